@@ -149,10 +149,11 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   QUOTA: {
     cause:
-      "The store has reached the size in --quota-bytes. Or a cuckoo filter or an anchor hash is full.",
-    effect: "The write was refused. Reads, deletes and compaction still work.",
+      "The store is full: new data is refused at 85 % of --quota-bytes. Or etcd or the disk of PostgreSQL is full. Or a cuckoo filter or an anchor hash is full.",
+    effect:
+      "The write was refused. Reads and deletes still work. On a Quorate store, so do workers, expiry, locks and elections.",
     remedy:
-      "Delete keys that you do not need, then run quorate compact --all and quorate alarm clear NOSPACE. Or raise --quota-bytes.",
+      "A Quorate store accepts data again as soon as it has room. Wait for workers and expiry, delete data, or raise --quota-bytes. The log names the largest objects.",
   },
   COMPACTED: {
     cause: "The requested revision is older than the history that is kept.",

@@ -110,7 +110,7 @@ export const SETTINGS: readonly Setting[] = [
     key: "quotaBytes",
     operand: "BYTES",
     meaning:
-      "Maximum size of keys and history. Above it, writes fail with QUOTA. Suffixes: k, m, g.",
+      "Maximum size of keys and history. From 85 % on, new data fails with QUOTA. Suffixes: k, m, g.",
     defaultValue: "1g",
     read: (value) => parseWithUnit(value, SIZES, "a number of bytes such as 1073741824 or 512m"),
   },

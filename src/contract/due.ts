@@ -154,6 +154,7 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
       tx.due(atMs, within(object), target, args, within(below)),
     cancelDue: (atMs, object) => tx.cancelDue(atMs, within(object)),
     atomically: (step) => tx.atomically(step),
+    useReserve: (reserve) => tx.useReserve(reserve),
   };
 }
 

@@ -18,7 +18,14 @@ import { fail, failure, QuorateError } from "../base/errors.ts";
 import { COMMIT_REVISION } from "./commit-revision.ts";
 import type { DueScope } from "./due.ts";
 import { dueKey, dueValue } from "./due.ts";
-import type { CommitRevision, Procedure, ProcedureName, Tx, TxRangeOptions } from "./procedure.ts";
+import type {
+  CommitRevision,
+  Procedure,
+  ProcedureName,
+  Reserve,
+  Tx,
+  TxRangeOptions,
+} from "./procedure.ts";
 import {
   BATCH_KEYS_MAX,
   PROCEDURE_KEYS_MAX,
@@ -180,7 +187,9 @@ export class ProcedureTx implements Tx {
       return step();
     } catch (error) {
       for (const { key, write, isDeadline } of this.#undo.splice(start).reverse()) {
-        this.#writeBytes += sizeOf(write) - sizeOf(this.#writes.get(key));
+        const undone = this.#writes.get(key);
+        this.#writeBytes += sizeOf(write) - sizeOf(undone);
+        this.replaced?.(key, undone, write);
         if (write === undefined) this.#writes.delete(key);
         else this.#writes.set(key, write);
         if (isDeadline) this.#deadlines.add(key);
@@ -189,6 +198,11 @@ export class ProcedureTx implements Tx {
       throw error;
     }
   }
+
+  useReserve(_reserve: Reserve): void {}
+
+  /** Called when the transaction's write to `key` changes. Undefined stands for no write. */
+  protected replaced?(key: Bytes, before?: Write, after?: Write): void;
 
   #checkDue(atMs: number, object: string): void {
     if (typeof atMs !== "number" || Number.isNaN(atMs))
@@ -205,6 +219,7 @@ export class ProcedureTx implements Tx {
     this.#undo.push({ key, write: before, isDeadline: this.#deadlines.delete(key) });
     this.#writes.set(key, write);
     this.#writeBytes += sizeOf(write) - sizeOf(before);
+    this.replaced?.(key, before, write);
     if (this.#writes.size > this.#keysMax)
       this.#exceed("TOO_MANY_OPERATIONS", `needs more than ${this.#keysMax} writes`);
     if (this.#writeBytes > WRITE_BYTES_MAX)

@@ -28,6 +28,15 @@ export const WRITE_BYTES_MAX: number = 4 << 20;
  */
 export type CommitRevision = number & { readonly __commitRevision: true };
 
+/**
+ * The parts of the quota that new data cannot take. Each may also use those before it.
+ *
+ * - `work`: finishing or changing what is already stored.
+ * - `locks`: locks, elections and barriers.
+ * - `deadlines`: expiry and sweeps.
+ */
+export type Reserve = "work" | "locks" | "deadlines";
+
 export interface TxRangeOptions {
   /** The maximum number of keys to return. By default, only the transaction's limits apply. */
   readonly limit?: number | undefined;
@@ -85,6 +94,12 @@ export interface Tx {
   cancelDue(atMs: number, object: string): void;
   /** Calls `step`. If it throws, undoes its writes and deadlines, and rethrows the error. */
   atomically<T>(step: () => T): T;
+  /**
+   * Lets the current step use a reserve of a full store. The step is the innermost call of
+   * `atomically`, or else the whole procedure. Without this call, a step that makes the store grow
+   * counts as new data and is refused first, with QUOTA. Other backends have no reserves.
+   */
+  useReserve(reserve: Reserve): void;
 }
 
 /** A named procedure. Any change in its behaviour requires a new version in its name. */

@@ -5,7 +5,7 @@
  * - Without a sort, keys are returned in ascending order, and only the first `limit` matches are
  *   collected.
  * - With a sort, all keys are fetched, filtered and sorted before `limit` applies.
- * - `count` ignores the limit and the filters.
+ * - `count` ignores the limit and the filters, so the whole range is read unless `skipCount` is set.
  * - A sort without an order is ascending.
  */
 import type { Bytes } from "../base/bytes.ts";
@@ -26,13 +26,14 @@ export interface RangeSource {
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean;
   /**
    * `find` and `walk` are versions of `get` and `scan` that can pause for other work. A source
-   * omits them if its reads are small or must not pause.
+   * omits them if its reads are small or must not pause. The `visit` of `walk` returns the cost of
+   * its work, or undefined to stop.
    */
   find?(key: Bytes): Generator<undefined, KeyValue | undefined>;
   walk?(
     from: Bytes,
     end: Bytes | undefined,
-    visit: (kv: KeyValue) => number,
+    visit: (kv: KeyValue) => number | undefined,
   ): Generator<undefined, undefined>;
 }
 
@@ -100,12 +101,12 @@ export function* rangeWork(
   const found: KeyValue[] = [];
   let count = 0;
   let matching = 0;
-  const visit = (kv: KeyValue): number => {
+  const visit = (kv: KeyValue): number | undefined => {
     count++;
     if (request.countOnly === true || !wanted(kv)) return 0;
     matching++;
     if (found.length < stopAt) found.push(sorted ? kv : toResult(kv, request));
-    return 0;
+    return request.skipCount === true && matching > stopAt ? undefined : 0;
   };
   const end = scanEnd(request.end);
   if (source.walk === undefined) source.scan(request.key, end, (kv) => visit(kv) === 0);

@@ -103,6 +103,7 @@ const rangeCodec: Codec<Body<RangeRequest>> = struct<Body<RangeRequest>>({
   minCreateRevision: optional(uintCodec),
   maxCreateRevision: optional(uintCodec),
   consistency: optional(oneOf(["linearizable", "serializable"])),
+  skipCount: optional(booleanCodec),
 });
 type PutOptions = Omit<Body<PutRequest>, "key" | "value">;
 const putOptions: Codec<PutOptions> = struct<PutOptions>({

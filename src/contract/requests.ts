@@ -43,6 +43,11 @@ export interface RangeRequest {
     | undefined;
   readonly keysOnly?: boolean | undefined;
   readonly countOnly?: boolean | undefined;
+  /**
+   * Stops at the limit, so that a page costs only its size. `count` is then unspecified. This is an
+   * extension to etcd's model.
+   */
+  readonly skipCount?: boolean | undefined;
   readonly minModRevision?: number | undefined;
   readonly maxModRevision?: number | undefined;
   readonly minCreateRevision?: number | undefined;

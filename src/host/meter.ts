@@ -1,5 +1,5 @@
 /** A metrics registry that renders the Prometheus text format. */
-import type { Counter, Gauge, Histogram, Meter } from "../base/ports/meter.ts";
+import type { Counter, Gauge, Gauges, Histogram, Meter } from "../base/ports/meter.ts";
 
 export interface Registry extends Meter {
   /** Returns all metrics in the Prometheus text format, version 0.0.4. */
@@ -13,7 +13,7 @@ interface Instrument {
 }
 
 export function registry(): Registry {
-  const all = new Map<string, Instrument & Partial<Counter & Gauge & Histogram>>();
+  const all = new Map<string, Instrument>();
   const getOrCreate = <T extends Instrument>(name: string, make: () => T): T => {
     const known = all.get(name) as T | undefined;
     if (known !== undefined) return known;
@@ -24,6 +24,7 @@ export function registry(): Registry {
   return {
     counter: (name, help) => getOrCreate(name, () => counterOf(help)),
     gauge: (name, help) => getOrCreate(name, () => gaugeOf(help)),
+    gauges: (name, help, label) => getOrCreate(name, () => gaugesOf(help, label)),
     histogram: (name, help, bounds) => getOrCreate(name, () => histogramOf(help, bounds)),
     render: () => {
       const blocks = [...all].map(([name, each]) =>
@@ -57,6 +58,19 @@ function gaugeOf(help: string): Instrument & Gauge {
       value = to;
     },
     lines: (name) => [`${name} ${value}`],
+  };
+}
+
+function gaugesOf(help: string, label: string): Instrument & Gauges {
+  let values: Parameters<Gauges["set"]>[0] = [];
+  const escaped = (text: string): string => text.replace(/["\\]/g, "\\$&").replace(/\n/g, "\\n");
+  return {
+    kind: "gauge",
+    help,
+    set: (to) => {
+      values = to;
+    },
+    lines: (name) => values.map(([text, value]) => `${name}{${label}="${escaped(text)}"} ${value}`),
   };
 }
 

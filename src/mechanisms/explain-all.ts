@@ -70,7 +70,14 @@ async function findObjects(
     const first = `${layer.prefix}${utf8(`${root}/`)}` as Bytes;
     const end = prefixEnd(first);
     for (let key = first, more = true; more;) {
-      const range = { kind: "range", key, end, limit: KEYS_PER_READ, keysOnly: true } as const;
+      const range = {
+        kind: "range",
+        key,
+        end,
+        limit: KEYS_PER_READ,
+        keysOnly: true,
+        skipCount: true,
+      } as const;
       const read = await layer.keyspace.call(range, options);
       found.push(...read.kvs);
       const last = read.kvs.at(-1);

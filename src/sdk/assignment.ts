@@ -21,6 +21,7 @@ export { queue } from "../mechanisms/assignment/queue/queue.ts";
 export type {
   Added,
   AddOptions,
+  BulkOptions,
   Cancelled,
   JobResult,
   QueueHandle,

@@ -273,7 +273,7 @@ function backendOf(url: string | Backend, options: ConnectOptions): Backend {
       return {
         label: redactUrl(url),
         foreign: true,
-        open: async (signal) => (await import("./etcd.ts")).etcdFromUrl(url).open(signal),
+        open: async (...args) => (await import("./etcd.ts")).etcdFromUrl(url).open(...args),
       };
     case "postgres://":
     case "postgresql://":

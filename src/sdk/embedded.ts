@@ -77,6 +77,7 @@ export async function openReplica(
     procedures,
     label,
     onDeadlineFailed: (warning) => options.logger?.warn(`${label}: ${warning}`),
+    onNearlyFull: (warning) => options.logger?.warn(`${label}: ${warning}`),
     snapshotLogBytes: SNAPSHOT_LOG_BYTES,
     historyBytes: hostHeapBytes() * HISTORY_HEAP_SHARE,
     strict: options.strict ? prng(entropy.u32()) : undefined,
@@ -93,7 +94,12 @@ export async function openReplica(
  */
 async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
   const fire = fireDue(procedureSet(allProcedures));
-  const overdue = { kind: "range", end: dueKey(time, ""), limit: OVERDUE_PAGE } as const;
+  const overdue = {
+    kind: "range",
+    end: dueKey(time, ""),
+    limit: OVERDUE_PAGE,
+    skipCount: true,
+  } as const;
   for (let from = DUE_PREFIX; ;) {
     const { kvs } = await keyspace.call({ ...overdue, key: from });
     const last = kvs.at(-1);

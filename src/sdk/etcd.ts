@@ -4,7 +4,7 @@
  */
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
-import { hostClock } from "../host/clock.ts";
+import { hostClock, idleClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { EtcdTls } from "../host/grpc-client.ts";
 import { describeInvalidAddress, redactUrl, requireEncodedPassword } from "./address.ts";
@@ -29,6 +29,8 @@ export interface EtcdOptions {
  * Guarantee: operations are linearizable, writes are stored on a majority, and fencing tokens are
  * monotonic. Deadlines, such as those of `lock.lease`, are measured by the clients' clocks and
  * fired by a connected client.
+ *
+ * etcd must run with `--auto-compaction-retention`. Otherwise its history fills it.
  */
 export function etcd(options: EtcdOptions = {}): Backend {
   requireKnownOptions("backend etcd", options, { endpoints: true, tls: true });
@@ -38,13 +40,20 @@ export function etcd(options: EtcdOptions = {}): Backend {
   return {
     label,
     foreign: true,
-    open: async (signal) => {
-      const [{ grpcClient }, { openEtcd }] = await Promise.all([
+    open: async (signal, logger) => {
+      const [{ grpcClient }, { openEtcd }, { warnIfNeverCompacted }] = await Promise.all([
         import("../host/grpc-client.ts"),
         import("../backends/etcd/etcd.ts"),
+        import("../backends/etcd/compaction-check.ts"),
       ]);
       const client = await grpcClient(endpoints, options.tls);
-      return await openEtcd({ client, clock: hostClock, entropy: hostEntropy, label }, signal);
+      const opened = await openEtcd(
+        { client, clock: hostClock, entropy: hostEntropy, label },
+        signal,
+      );
+      if (logger !== undefined)
+        void warnIfNeverCompacted(opened, idleClock, (line) => logger.warn(line));
+      return opened;
     },
   };
 }

@@ -25,6 +25,7 @@ export function dashboardMeter(all: Registry): Meter {
   return {
     counter: (name, help) => all.counter(name, help),
     gauge: (name, help) => all.gauge(name, help),
+    gauges: (name, help, label) => all.gauges(name, help, label),
     histogram: (name, help, bounds) => {
       const own = all.histogram(name, help, bounds);
       const alias = ETCD_ALIASES[name];

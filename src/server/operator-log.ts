@@ -29,6 +29,7 @@ export interface ServerEvent {
     | "session-lost"
     | "disk-slow"
     | "deadline-failed"
+    | "nearly-full"
     | "alarm-raised"
     | "alarm-cleared"
     | "member-joined"
@@ -114,6 +115,10 @@ export class OperatorLog {
 
   readonly deadlineFailed = (message: string): void => {
     this.#emit({ level: "warn", event: "deadline-failed", message, details: {} });
+  };
+
+  readonly nearlyFull = (message: string): void => {
+    this.#emit({ level: "warn", event: "nearly-full", message, details: {} });
   };
 
   /** Called just before a lease expires. `held` lists its keys. */

@@ -99,6 +99,7 @@ export function driverOptions(
     meter: log?.wrapMeter(dashboardMeter(meter)) ?? dashboardMeter(meter),
     onExpired: log?.expired,
     onDeadlineFailed: log?.deadlineFailed,
+    onNearlyFull: log?.nearlyFull,
     pauseDeadlines: options.pauseDeadlines,
     cluster,
     formats: options.formats,

@@ -2,6 +2,9 @@
  * Tests that the quota holds under load and that an operator can recover a full store with the CLI.
  */
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { describe, test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
@@ -16,7 +19,7 @@ const CONNECTIONS = 8;
 const WRITERS = 256;
 
 describe("quota", { timeout: 240_000 }, () => {
-  test(`[HEAD-QUOTA] ${WRITERS} concurrent writers never exceed the quota, and the CLI can recover the full store`, async () => {
+  test(`[HEAD-QUOTA] [FULL-4] ${WRITERS} concurrent writers never exceed the quota, and the CLI can recover the full store`, async () => {
     const server = await startServer({ listen: "127.0.0.1:0", quotaBytes: QUOTA_BYTES });
     const connections = await Promise.all(
       Array.from({ length: CONNECTIONS }, (_, at) => connect(server.url, { service: `w${at}` })),
@@ -63,7 +66,7 @@ describe("quota", { timeout: 240_000 }, () => {
     assert.ok(samples > WRITERS, `${samples} samples`);
     assert.ok(peak <= QUOTA_BYTES, `${peak} of ${QUOTA_BYTES} bytes`);
     assert.ok(
-      peak > QUOTA_BYTES * 0.9,
+      peak > QUOTA_BYTES * 0.84,
       `${peak} of ${QUOTA_BYTES} bytes: usage never came near the quota`,
     );
     assert.deepEqual(full.alarms, ["NOSPACE"]);
@@ -75,24 +78,60 @@ describe("quota", { timeout: 240_000 }, () => {
     try {
       shell.environment["QUORATE_URL"] = server.url;
       const run = async (line: string): Promise<number | null> => (await shell.run(line)).code;
-      assert.equal(await run("quorate put small 1"), 3, "the alarm must block even a small put");
-      assert.equal(await run("quorate del filler"), 0);
-      assert.equal(await run("quorate compact --all"), 0);
-      assert.equal(
-        await run("quorate put small 1"),
-        3,
-        "puts must fail until the alarm is cleared",
-      );
+      assert.equal(await run(`quorate put large ${"v".repeat(1_000)}`), 3);
       assert.equal((await shell.run("quorate alarm list")).stdout, "NOSPACE\n");
-      assert.equal(await run("quorate alarm clear NOSPACE"), 0);
+      const health = await fetch(`${server.url.replace("quorate", "http")}/health`);
+      assert.equal(health.status, 200);
+      assert.match(await health.text(), /ALARM NOSPACE/);
+      assert.equal(await run("quorate del filler"), 0);
       assert.equal(await run("quorate put small 1"), 0);
       assert.equal(await run("quorate status"), 0);
     } finally {
       await shell.close();
     }
-    assert.ok((await status()).bytes < QUOTA_BYTES / 4);
+    assert.deepEqual((await status()).alarms, []);
     for (const each of connections) await each.close();
     await server.close();
+  });
+
+  test("[FULL-4] a full store accepts data after a restart with a larger quota", async (t) => {
+    const dataDir = mkdtempSync(join(tmpdir(), "quorate-quota-"));
+    t.after(() => rmSync(dataDir, { recursive: true, force: true }));
+    const outcomes = [];
+    for (const [at, quotaBytes] of [100_000, 100_000, 1_000_000].entries()) {
+      const server = await startServer({ listen: "127.0.0.1:0", dataDir, quotaBytes });
+      const q = await connect(server.url);
+      const put = q.kv.put(`key${at}`, "v".repeat(84_000));
+      const outcome = await put.then(
+        ({ ok }) => ok,
+        (error: QuorateError) => error.code,
+      );
+      outcomes.push([outcome, ...server.driver.status().alarms]);
+      await q.close();
+      await server.close();
+    }
+    assert.deepEqual(outcomes, [[true, "NOSPACE"], ["QUOTA", "NOSPACE"], [true]]);
+  });
+
+  test("[CLI-17] del deletes more keys than one transaction may change", async (t) => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    const [q, shell] = [await connect(server.url), new Shell()];
+    t.after(async () => {
+      await shell.close();
+      await q.close();
+      await server.close();
+    });
+    for (let page = 0; page < 101; page++) {
+      const success = Array.from(
+        { length: 100 },
+        (_, at) => ({ kind: "put", key: utf8(`o/${page}/${at}`), value: utf8("") }) as const,
+      );
+      await q.commitment.keyspace.call({ kind: "txn", compare: [], success, failure: [] });
+    }
+    await q.kv.put("o0", "beside the prefix");
+    shell.environment["QUORATE_URL"] = server.url;
+    assert.match((await shell.run("quorate del o/ --prefix")).stdout, /^deleted 10100 at revision/);
+    assert.equal(server.driver.status().keys, 1);
   });
 
   test("[REM-5] if the store is too full to register a new client, the client fails with QUOTA and does not retry", async () => {

@@ -17,7 +17,7 @@ const BY_MESSAGE: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [
     /database space exceeded/,
     "QUOTA",
-    "Compact, defragment and disarm the alarm, or raise etcd's quota.",
+    "Run etcdctl compact, defrag and alarm disarm. Start etcd with --auto-compaction-retention.",
   ],
   [/too many requests/, "OVERLOADED", "Send fewer requests at a time."],
   [/request is too large|larger than max/, "TOO_LARGE", "Send less at once."],

@@ -222,7 +222,11 @@ class Branch {
     }
     if (this.#shared?.name === "write") this.#shared = undefined;
     const scan = scanOf(request);
-    const fields = { ...bounds(request), ...scan, at, count: !this.#isFromPump };
+    const skipsCount = request.skipCount === true && (scan.limit ?? 0) > 0;
+    // One more row shows whether the limit cut the result.
+    const limit = skipsCount ? (scan.limit ?? 0) + 1 : scan.limit;
+    const counts = !this.#isFromPump && !skipsCount;
+    const fields = { ...bounds(request), ...scan, limit, at, count: counts };
     const index = this.#command.step("scan", fields, this.#when);
     return (done) => {
       const { rows, count } = done.answers[index] as { rows: Row[]; count: number };

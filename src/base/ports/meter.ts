@@ -9,6 +9,10 @@ export interface Counter {
 export interface Gauge {
   set(value: number): void;
 }
+/** A family of gauges that differ in one label. `set` replaces all of them. */
+export interface Gauges {
+  set(values: readonly (readonly [label: string, value: number])[]): void;
+}
 export interface Histogram {
   record(value: number): void;
 }
@@ -17,6 +21,7 @@ export interface Histogram {
 export interface Meter {
   counter(name: string, help: string): Counter;
   gauge(name: string, help: string): Gauge;
+  gauges(name: string, help: string, label: string): Gauges;
   histogram(name: string, help: string, bounds: readonly number[]): Histogram;
 }
 
@@ -25,5 +30,6 @@ const nothing = { add: () => {}, set: () => {}, record: () => {} };
 export const silentMeter: Meter = {
   counter: () => nothing,
   gauge: () => nothing,
+  gauges: () => nothing,
   histogram: () => nothing,
 };

@@ -115,8 +115,8 @@ itself (quorate serve --history-keep). Use this command only to free space at on
       path: "alarm clear",
       operands: "<kind>",
       summary: "Clear an alarm after you have removed its cause",
-      details: `The alarm NOSPACE means that the store is full. Writes are refused until it is cleared. First delete keys that
-you do not need, then run quorate compact --all, then clear the alarm.`,
+      details: `The alarm NOSPACE of a full Quorate store ends by itself when there is room. It needs clearing only if an
+operator raised it, or if the backend is etcd.`,
       flags: [],
       examples: ["quorate alarm list", "quorate alarm clear NOSPACE"],
       load: async () => (await import("../commands/maintenance.ts")).clear,

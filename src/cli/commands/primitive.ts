@@ -18,6 +18,7 @@ import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { escapeText, formatValue } from "../explain-format.ts";
 import type { Flags } from "../flags.ts";
 import { table, type Terminal } from "../output.ts";
+import { showProgress } from "../progress.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -94,6 +95,7 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
       }
       const result = await handle[methodName]?.(...first, {
         ...part((each) => !isHandleOption(each)),
+        ...(method.isBulk === true && { onProgress: showProgress(context.terminal, "changed") }),
         // The `watch` of a primitive with sessions takes no timeout.
         ...(method.streams === true && descriptor.session === true
           ? { signal: context.interrupt }

@@ -65,6 +65,8 @@ export interface Method {
    * ends or the user interrupts.
    */
   readonly streams?: true | undefined;
+  /** True if the method works page by page and takes `onProgress`. The CLI shows the progress. */
+  readonly isBulk?: true | undefined;
   /** The cost in round trips and flushes. */
   readonly cost: string;
 }

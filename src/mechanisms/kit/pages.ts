@@ -27,7 +27,14 @@ export async function* readPages(
   const end = prefixEnd(on.withNamespace(on.key(part)));
   let revision: number | undefined;
   for (let more = true; more;) {
-    const request: RangeRequest = { kind: "range", key: after(last), end, limit, revision };
+    const request: RangeRequest = {
+      kind: "range",
+      key: after(last),
+      end,
+      limit,
+      revision,
+      skipCount: true,
+    };
     const page = await withObjectName(on, on.layer.keyspace.call(request, options));
     if (isSnapshot) revision ??= page.revision;
     yield { kvs: page.kvs, revision: revision ?? page.revision };

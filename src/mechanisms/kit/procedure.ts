@@ -7,7 +7,7 @@
  * - I2 The check is part of `run`, so it holds on every backend.
  */
 import { fail } from "../../base/errors.ts";
-import type { Procedure, Tx } from "../../contract/procedure.ts";
+import type { Procedure, Reserve, Tx } from "../../contract/procedure.ts";
 import { describeMismatch, type Schema } from "./schema.ts";
 import { after, type Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -48,14 +48,34 @@ export function procedure<A, R>(
   };
 }
 
-/** Declares a procedure that only a deadline may run. */
+/** Declares a procedure of a lock, an election or a barrier. It works on a full store. */
+export function lockProcedure<A, R>(
+  name: string,
+  schema: Schema<A>,
+  run: (tx: Tx, args: A) => R,
+  contention: (args: A) => string,
+): Procedure<A, R> {
+  return procedure(name, schema, withReserve("locks", run), contention);
+}
+
+/** Declares a procedure that only a deadline may run. It works on a full store. */
 export function deadlineProcedure<A, R>(
   name: string,
   schema: Schema<A>,
   run: (tx: Tx, args: A) => R,
   contention: (args: A) => string,
 ): Procedure<A, R> {
-  return { ...procedure(name, schema, run, contention), isDeadline: true };
+  return {
+    ...procedure(name, schema, withReserve("deadlines", run), contention),
+    isDeadline: true,
+  };
+}
+
+function withReserve<A, R>(reserve: Reserve, run: (tx: Tx, args: A) => R): typeof run {
+  return (tx, args) => {
+    tx.useReserve(reserve);
+    return run(tx, args);
+  };
 }
 
 /**

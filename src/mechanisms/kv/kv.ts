@@ -122,7 +122,13 @@ export function kv(on: OnCommitment): Kv {
     const { limit, after: last, ...options } = given;
     requireWholeNumber(object, "limit", limit);
     const next = last === undefined ? key : after((layer.prefix + utf8(last)) as Bytes);
-    const request = { kind: "range", key: next > key ? next : key, end, limit } as const;
+    const request = {
+      kind: "range",
+      key: next > key ? next : key,
+      end,
+      limit,
+      skipCount: true,
+    } as const;
     const { kvs, revision, more } = await withObjectName(
       { object },
       layer.keyspace.call(request, options),

@@ -4,7 +4,7 @@
  *
  * Source of the check names and output format: etcd `server/etcdserver/api/etcdhttp/health.go`.
  */
-import type { AlarmKind, StatusResponse } from "../../contract/requests.ts";
+import type { StatusResponse } from "../../contract/requests.ts";
 import { VERSION } from "../../store/driver/driver.ts";
 
 /** Supplies the data for the status pages. */
@@ -93,13 +93,13 @@ async function runChecks(
 const PAGES: Readonly<Record<string, (source: PageSource, query: URLSearchParams) => Page>> = {
   "/health": (source, query) => {
     const excluded = query.getAll("exclude");
-    const harmful = (kind: AlarmKind): boolean => kind !== "CLOCK" && !excluded.includes(kind);
     const status = source.status();
     const alarms = status.alarms.filter((kind) => !excluded.includes(kind));
     // With `serializable=true`, the probe checks only this process, so it must pass without a
     // leader.
     const isServing = status.leader !== 0n || query.get("serializable") === "true";
-    const healthy = source.ready() && isServing && !alarms.some(harmful);
+    // A full store stays in service, because it needs its workers to drain.
+    const healthy = source.ready() && isServing && !alarms.includes("CORRUPT");
     const alarm = alarms.length === 0 ? "" : `ALARM ${alarms.join(",")}`;
     const reason = isServing ? alarm : "RAFT NO LEADER";
     const health = String(healthy);

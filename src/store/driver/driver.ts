@@ -96,6 +96,8 @@ export interface DriverOptions {
   readonly onExpired?: ((held: readonly KeyValue[], ttlMs: number) => void) | undefined;
   /** Receives a warning when a deadline fails, at most once a second. */
   readonly onDeadlineFailed?: ((warning: string) => void) | undefined;
+  /** Receives a warning that names the largest objects, from 80 % of the quota on. */
+  readonly onNearlyFull?: ((warning: string) => void) | undefined;
   /** Fires no deadlines. They stay stored. */
   readonly pauseDeadlines?: boolean | undefined;
   /**
@@ -171,7 +173,7 @@ async function start(
   const quotaBytes = options.quotaBytes ?? QUOTA_BYTES;
   const bounds = { ...boundsOf(options, quotaBytes), logged: opened !== undefined };
   const replica = factories.replica({ raft, base, time, ...bounds });
-  const pump = new Pump(options, { replica, time, quotaBytes, opened, clusterId, tickMs });
+  const pump = new Pump(options, { replica, time, quota: bounds.head, opened, clusterId, tickMs });
   await pump.start(isAlone);
   return pump;
 }
@@ -187,6 +189,7 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
     head: {
       procedures,
       quotaBytes,
+      keepsHistory: historyMs === Infinity,
       minLeaseTtlMs: options.minLeaseTtlMs ?? 1_000,
       leaseId: () => id63(entropy),
       strict,

@@ -27,6 +27,7 @@ import type {
 import type { Operation } from "../keyspace/auth/authority.ts";
 import type { TokenView } from "../keyspace/auth/users.ts";
 import type { KeyspaceTime } from "../keyspace/keyspace-time.ts";
+import type { QuotaOptions } from "../keyspace/quota.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -52,6 +53,7 @@ import { snapshotFrames } from "./snapshot-files.ts";
 import { memberStateOf, statusOf } from "./status.ts";
 import { Storage } from "./storage.ts";
 import { Ticker } from "./ticker.ts";
+import { Usage } from "./usage.ts";
 import { DirectoryMaintenance } from "./directory-maintenance.ts";
 
 /** How long a closing member waits for requests in flight. */
@@ -61,7 +63,7 @@ const SNAPSHOT_LOG_BYTES: number = 256 << 20;
 export interface PumpParts {
   readonly replica: Replica;
   readonly time: KeyspaceTime;
-  readonly quotaBytes: number;
+  readonly quota: QuotaOptions;
   readonly opened: OpenedDirectory | undefined;
   readonly clusterId: bigint;
   readonly tickMs: number | undefined;
@@ -88,7 +90,8 @@ export class Pump implements Driver {
   readonly #stopListeners: ((failure: Failure) => void)[] = [];
   readonly #stateListeners: ((state: MemberState) => void)[] = [];
   readonly #ids: { readonly clusterId: bigint; readonly memberId: bigint };
-  readonly #quotaBytes: number;
+  readonly #quota: QuotaOptions;
+  readonly #usage: Usage;
   readonly #flushMs: { record(value: number): void };
   readonly #entries: { add(by?: number): void };
   #pumpScheduled = false;
@@ -110,7 +113,8 @@ export class Pump implements Driver {
     this.#clock = options.clock;
     this.#time = parts.time;
     this.#formats = options.formats ?? FORMATS;
-    this.#quotaBytes = parts.quotaBytes;
+    this.#quota = parts.quota;
+    this.#usage = new Usage(options, parts.quota);
     this.#replica = replica;
     this.#deliveries = new Deliveries(base, this.#clock);
     this.#ids = { clusterId: parts.clusterId, memberId: BigInt(raft.id) };
@@ -248,7 +252,7 @@ export class Pump implements Driver {
 
   status(): StatusResponse {
     const nowMs = this.#time.advance(this.#clock.monotonicMs(), this.#clock.wallMs());
-    const of = { ids: this.#ids, quotaBytes: this.#quotaBytes, watchers: this.#deliveries.count };
+    const of = { ids: this.#ids, quota: this.#quota, watchers: this.#deliveries.count };
     return statusOf(this.#replica, of, nowMs);
   }
 
@@ -494,6 +498,7 @@ export class Pump implements Driver {
     this.#step({ kind: "maintain" });
     this.#deadlines.schedule();
     this.#deadlines.measure();
+    this.#usage.measure(this.#replica.base);
   }
 
   #stop(reason: Failure): void {

@@ -1,5 +1,7 @@
 /** Builds a driver's status for clients and for the peer network. */
 import type { AlarmKind, StatusResponse } from "../../contract/requests.ts";
+import type { QuotaOptions } from "../keyspace/quota.ts";
+import { isFull } from "../keyspace/quota.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { MemberState } from "./api.ts";
 import { VERSION } from "./version.ts";
@@ -9,7 +11,7 @@ export function statusOf(
   replica: Replica,
   of: {
     readonly ids: Pick<StatusResponse, "clusterId" | "memberId">;
-    readonly quotaBytes: number;
+    readonly quota: QuotaOptions;
     readonly watchers: number;
   },
   nowMs: number,
@@ -25,19 +27,22 @@ export function statusOf(
     version: VERSION,
     keys: base.versions.liveKeys,
     bytes: base.bytes,
-    quotaBytes: of.quotaBytes,
+    quotaBytes: of.quota.quotaBytes,
     leases: base.leases.count,
     watchers: of.watchers,
-    alarms: alarmsOf(replica),
+    alarms: alarmsOf(replica, of.quota),
     time: Math.max(base.time, nowMs),
     procedures: replica.procedureNames,
     tokenBase: base.tokenBase,
   };
 }
 
-/** Returns the cluster's alarms, plus CORRUPT while this member is under repair. */
-function alarmsOf({ base, raft }: Replica): readonly AlarmKind[] {
-  return [...new Set([...base.alarms, ...(raft.isRepairing ? (["CORRUPT"] as const) : [])])];
+/** Returns the logged alarms, plus NOSPACE while the store is full and CORRUPT during a repair. */
+function alarmsOf({ base, raft }: Replica, quota: QuotaOptions): readonly AlarmKind[] {
+  const alarms = new Set(base.alarms);
+  if (isFull(base, quota)) alarms.add("NOSPACE");
+  if (raft.isRepairing) alarms.add("CORRUPT");
+  return [...alarms];
 }
 
 /** Returns the member's state. `identity` identifies its data directory. */

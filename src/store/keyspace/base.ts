@@ -40,8 +40,8 @@ import type { Version } from "./versions.ts";
 import { Versions, visibleAt, visibleWork } from "./versions.ts";
 
 /** Bytes of storage quota charged for each lease and for each registered caller id. */
-const LEASE_BYTES = 128;
-const CALLER_BYTES = 256;
+export const LEASE_BYTES = 128;
+export const CALLER_BYTES = 256;
 /** Hashing 256 bytes counts as the same work as visiting one key. */
 const HASHED_BITS = 8;
 
@@ -79,11 +79,11 @@ export class Base {
   }
   get bytes(): number {
     return (
-      this.versions.bytes +
-      this.users.bytes +
-      this.leases.count * LEASE_BYTES +
-      this.callers.count * CALLER_BYTES
+      this.versions.bytes + this.users.bytes + this.leases.count * LEASE_BYTES + this.callerBytes
     );
+  }
+  get callerBytes(): number {
+    return this.callers.count * CALLER_BYTES;
   }
 
   get(key: Bytes): KeyValue | undefined {
@@ -317,12 +317,16 @@ export class Base {
     let target = this.timeline.dropBefore(this.time - keepMs) ?? 0;
     // Skip the size check until compacted versions are removed, because `historyBytes` still
     // includes them.
-    if (this.isCompactionDone && this.versions.historyBytes > keepBytes) {
-      const first = this.versions.seek(this.compactRevision + 1);
-      const middle = first + ((this.versions.seek(this.revision + 1) - first) >> 1);
-      target = Math.max(target, this.versions.change(middle)?.modRevision ?? 0);
-    }
+    if (this.isCompactionDone && this.versions.historyBytes > keepBytes)
+      target = Math.max(target, this.historyMiddle);
     return target > this.compactRevision ? target : undefined;
+  }
+
+  /** The revision that divides the changes in the history into halves, or 0 if there are none. */
+  get historyMiddle(): number {
+    const first = this.versions.seek(this.compactRevision + 1);
+    const middle = first + ((this.versions.seek(this.revision + 1) - first) >> 1);
+    return this.versions.change(middle)?.modRevision ?? 0;
   }
 
   /** Returns the history position of the first change at or after `revision`. */

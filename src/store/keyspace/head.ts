@@ -6,7 +6,7 @@
  * - I1 A command's effects are added atomically. A command that throws loses only its own effects.
  * - I2 If a command has a caller id and changes something, its reply is logged with its effects. A
  *   retry gets that reply.
- * - I3 The combined size of the base, the overlay and the request stays within the quota.
+ * - I3 The live data of the base, the overlay and the request stays within the quota (`quota.ts`).
  * - I4 A command is authorized against the same state that it is evaluated on.
  *
  * The replica decides when to finish (seal) an entry, commit it and reply. Deduplication is in
@@ -20,7 +20,8 @@ import type { AuthCommand, Identity } from "../../contract/auth.ts";
 import { NOBODY } from "../../contract/auth.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { DUE_PREFIX, FIRE_DUE, fireDue } from "../../contract/due.ts";
-import { thrownBy } from "../../contract/procedure-tx.ts";
+import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
+import type { ReadSource } from "../../contract/procedure-tx.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type {
   CallerStamp,
@@ -34,12 +35,15 @@ import { Authority } from "./auth/authority.ts";
 import { evaluateAuthCommand } from "./auth/commands.ts";
 import { deadlineAccess, userAccess } from "./auth/procedure-access.ts";
 import type { Base } from "./base.ts";
+import { CALLER_BYTES, LEASE_BYTES } from "./base.ts";
 import type { Effects, MetaChange, Outcome } from "./effects.ts";
 import { HeadCallers } from "./head-callers.ts";
 import { runGuarded, GuardedReads, HeadReads, runProcedure } from "./run-procedure.ts";
 import type { GrantOptions } from "./meta-commands.ts";
 import { compact, grantLease, revokeLease, switchAlarm } from "./meta-commands.ts";
 import { metaBytes, Overlay, TRANSACTION_BYTES } from "./overlay.ts";
+import type { QuotaOptions } from "./quota.ts";
+import { isFull, Quota, QuotaTx } from "./quota.ts";
 import type { RangeSource } from "../../contract/range.ts";
 import { REPLY_BYTES_MAX, replyBytes, shortened } from "./reply-bytes.ts";
 import { Scratch } from "./scratch.ts";
@@ -47,17 +51,11 @@ import type { TransactionScope } from "./transaction.ts";
 import { evaluateDelete, evaluatePut, evaluateTxn } from "./transaction.ts";
 import { leaseNotFound, validateRequest } from "../../contract/validate.ts";
 
-/**
- * Maximum bytes of quota to reserve for new caller ids, enough for about 250. The reserve lets
- * clients register even when the store is full.
- */
-const CALLER_RESERVE_BYTES: number = 64 << 10;
 /** Limit on uncommitted bytes. Further commands wait, or are refused if too many are waiting. */
 const OVERLAY_BYTES_MAX: number = 6 << 20;
 
-export interface HeadOptions extends GrantOptions {
+export interface HeadOptions extends GrantOptions, QuotaOptions {
   readonly procedures: ProcedureSet;
-  readonly quotaBytes: number;
   /**
    * Enables strict mode, which suspends and re-runs procedures at random to detect nondeterminism.
    */
@@ -87,6 +85,7 @@ export class Head {
   /** Checks permissions against the latest users and roles, including uncommitted changes. */
   #authority: Authority;
   #callers: HeadCallers;
+  #quota: Quota;
   #lowestDueKey: Bytes | undefined;
   readonly procedureNames: readonly string[];
 
@@ -94,7 +93,7 @@ export class Head {
     this.#base = base;
     this.#options = options;
     this.procedureNames = [...options.procedures.keys(), FIRE_DUE].sort();
-    [this.#overlay, this.#authority, this.#callers] = createHeadState(base);
+    [this.#overlay, this.#authority, this.#callers, this.#quota] = createHeadState(base, options);
   }
 
   get openCount(): number {
@@ -129,7 +128,10 @@ export class Head {
   }
   /** Discards all uncommitted effects. Called when leadership is lost. */
   rollback(): void {
-    [this.#overlay, this.#authority, this.#callers] = createHeadState(this.#base);
+    [this.#overlay, this.#authority, this.#callers, this.#quota] = createHeadState(
+      this.#base,
+      this.#options,
+    );
   }
 
   /** Authorizes `command` for `identity` and evaluates it, with `time` as the current time. */
@@ -185,13 +187,13 @@ export class Head {
   /** Adds effects that the replica initiates, such as closing idle callers. */
   propose(meta: readonly MetaChange[]): void {
     for (const change of meta) if (change.kind === "callerClosed") this.#callers.forget(change.id);
-    this.#add({ revision: 0, changes: [], meta }, [], 0);
+    this.#add({ revision: 0, changes: [], meta }, undefined);
   }
 
-  #add(effects: Effects, states: readonly KeyValue[], changeBytes: number): void {
-    let bytes = TRANSACTION_BYTES + changeBytes;
+  #add(effects: Effects, scratch: Scratch | undefined): void {
+    let bytes = TRANSACTION_BYTES + (scratch?.bytes ?? 0);
     for (const meta of effects.meta) bytes += metaBytes(meta);
-    this.#overlay.add(effects, states, bytes);
+    this.#overlay.add(effects, scratch?.states() ?? [], bytes, scratch?.growth ?? 0);
   }
 
   /**
@@ -247,36 +249,31 @@ export class Head {
       meta.push(record);
     }
     const effects = { revision: changes.length > 0 ? scratch.revision : 0, changes, meta };
-    const full = this.#checkQuota(command, effects, bytes);
-    if (full !== undefined) return full;
-    this.#overlay.add(effects, scratch.states(), bytes);
+    const growth = scratch.growth + metaGrowth(command, meta);
+    this.#checkQuota(command, scratch, growth, bytes);
+    this.#overlay.add(effects, scratch.states(), bytes, growth);
+    this.trimHistory();
     for (const { kind, key } of changes)
       if (kind === "put" && key.startsWith(DUE_PREFIX) && key <= (this.#lowestDueKey ?? key))
         this.#lowestDueKey = key;
     return { reply, wrote: true };
   }
 
-  /** Refuses a command that would exceed the quota, and raises the NOSPACE alarm. */
-  #checkQuota(command: Command, effects: Effects, bytes: number): Evaluation | undefined {
-    if (!grows(command, effects)) return undefined;
-    const { quotaBytes } = this.#options;
-    const alarmed = this.#overlay.alarm("NOSPACE");
-    const total = this.#base.bytes + this.#overlay.bytes + bytes;
-    // Registering a caller id may use the reserved part of the quota. Otherwise a new client could
-    // not register with a full store, and so could not free any space.
-    if (command.kind === "callerOpen" && total <= quotaBytes) return undefined;
-    if (!alarmed && total <= quotaBytes - callerReserve(quotaBytes)) return undefined;
-    if (!alarmed) this.propose([{ kind: "alarmed", alarm: "NOSPACE", on: true }]);
-    const reply: Reply = {
-      ok: false,
-      failure: failure("QUOTA", {
-        object: "keyspace",
-        what: `the quota of ${quotaBytes} bytes is used up`,
-        remedy: "Delete keys, compact, then clear the alarm NOSPACE; or raise --quota-bytes.",
-        details: { quotaBytes },
-      }),
-    };
-    return { reply, wrote: !alarmed };
+  /** Throws QUOTA if the command makes the store grow beyond the share for its purpose. */
+  #checkQuota({ kind }: Command, { hasPut }: Scratch, growth: number, bytes: number): void {
+    const quota = this.#quota;
+    if (hasPut) quota.requireTrimmed();
+    // A procedure's transaction has checked each of its steps.
+    if (kind === "run") return;
+    if (kind === "callerOpen") return quota.requireForCaller(growth);
+    const counted = hasPut && quota.countsEveryPut ? bytes : growth;
+    if (counted > 0) quota.require(counted, kind === "leaseGrant" ? "locks" : "data");
+  }
+
+  /** Compacts the history if it no longer fits beside the data. */
+  trimHistory(): void {
+    const revision = this.#quota.trimTarget();
+    if (revision !== undefined) this.propose([{ kind: "compacted", revision }]);
   }
 
   #scope(scratch: Scratch): TransactionScope {
@@ -316,7 +313,7 @@ export class Head {
       case "compact":
         return compact(this.#overlay, command);
       case "alarm":
-        return switchAlarm(this.#overlay, command);
+        return switchAlarm(this.#overlay, command, isFull(this.#base, this.#options));
       case "auth":
         return this.#auth(command.order);
       default:
@@ -371,7 +368,12 @@ export class Head {
     const reads = new GuardedReads(source, userAccess(this.#authority, identity));
     const procedure = this.#procedure(command.procedure, identity, reads);
     const { strict } = this.#options;
-    const run = runGuarded(reads, () => runProcedure(procedure, command, reads, time, strict));
+    const quota = this.#quota;
+    const begin = (from: ReadSource): ProcedureTx =>
+      quota.hasAmpleRoom
+        ? new ProcedureTx(from, procedure, time)
+        : new QuotaTx(from, procedure, time, { quota, stored: scratch });
+    const run = runGuarded(reads, () => runProcedure(procedure, command, reads, begin, strict));
     for (const write of run.writes) {
       if (write.kind === "delete") scratch.delete(write.key);
       else this.#putFor(scratch, write.key, write.value, write.lease);
@@ -393,43 +395,34 @@ export class Head {
     const { meta } = revokeLease(this.#overlay, id, scratch);
     const revision = scratch.changes.length > 0 ? scratch.revision : 0;
     const effects = { revision, changes: scratch.changes, meta: meta ?? [] };
-    this.#add(effects, scratch.states(), scratch.bytes);
+    this.#add(effects, scratch);
   }
 }
 
 /**
  * Creates an empty layer for uncommitted changes on top of `base`. Also creates a permission
- * checker and a command deduplicator, which both read that layer.
+ * checker, a command deduplicator and a quota, which all read that layer.
  */
-function createHeadState(base: Base): [Overlay, Authority, HeadCallers] {
+function createHeadState(
+  base: Base,
+  options: QuotaOptions,
+): [Overlay, Authority, HeadCallers, Quota] {
   const overlay = new Overlay(base);
   const authority = new Authority(overlay.users, (id) => overlay.leaseKeys(id));
-  return [overlay, authority, new HeadCallers(base, overlay, authority)];
+  return [
+    overlay,
+    authority,
+    new HeadCallers(base, overlay, authority),
+    new Quota(base, overlay, options),
+  ];
 }
 
-/** Returns the bytes of quota that are reserved for registering new caller ids. */
-function callerReserve(quotaBytes: number): number {
-  return Math.min(CALLER_RESERVE_BYTES, quotaBytes / 16);
-}
-
-/**
- * Reports whether the quota applies to the command. Deletes, compaction and alarms are exempt,
- * because they are needed to recover a full store.
- */
-function grows(command: Command, effects: Effects): boolean {
-  switch (command.kind) {
-    case "put":
-    case "leaseGrant":
-    case "callerOpen":
-      return true;
-    case "txn":
-    case "run":
-      return effects.changes.some((change) => change.kind === "put");
-    case "auth":
-      return /^(add|grant)/.test(command.order.kind);
-    default:
-      return false;
-  }
+/** Returns the bytes of quota that the command takes for anything but keys. */
+function metaGrowth(command: Command, meta: readonly MetaChange[]): number {
+  if (command.kind === "leaseGrant") return LEASE_BYTES;
+  if (command.kind === "callerOpen") return CALLER_BYTES;
+  if (command.kind !== "auth" || !/^(add|grant)/.test(command.order.kind)) return 0;
+  return meta.reduce((sum, change) => sum + metaBytes(change), 0);
 }
 
 function replyRecord(caller: CallerStamp, request: Command["kind"], reply: Reply): MetaChange {

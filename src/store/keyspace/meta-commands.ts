@@ -87,12 +87,19 @@ export function compact(overlay: Overlay, request: CompactRequest): Outcome {
   return { response: { revision }, meta: [{ kind: "compacted", revision: request.revision }] };
 }
 
-export function switchAlarm(overlay: Overlay, { action, alarm }: AlarmRequest): Outcome {
+/** While the store `isFull`, the response lists NOSPACE even if nobody has raised that alarm. */
+export function switchAlarm(
+  overlay: Overlay,
+  { action, alarm }: AlarmRequest,
+  isFull: boolean,
+): Outcome {
   const { revision } = overlay;
-  const raised = ALARM_KINDS.filter((kind) => overlay.alarm(kind));
   const on = action === "activate";
-  if (action === "get" || alarm === undefined || on === raised.includes(alarm))
-    return { response: { revision, alarms: raised } };
-  const alarms = on ? [...raised, alarm] : raised.filter((kind) => kind !== alarm);
-  return { response: { revision, alarms }, meta: [{ kind: "alarmed", alarm, on }] };
+  const changes = action !== "get" && alarm !== undefined && on !== overlay.alarm(alarm);
+  const alarms = ALARM_KINDS.filter(
+    (kind) =>
+      (isFull && kind === "NOSPACE") || (changes && kind === alarm ? on : overlay.alarm(kind)),
+  );
+  const response = { revision, alarms };
+  return changes ? { response, meta: [{ kind: "alarmed", alarm, on }] } : { response };
 }

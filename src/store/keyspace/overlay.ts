@@ -29,6 +29,7 @@ interface PendingEntry {
   readonly keys: KeyValue[];
   readonly meta: MetaChange[];
   bytes: number;
+  growth: number;
 }
 
 /**
@@ -71,9 +72,10 @@ export class Overlay {
   #compact = 0;
   #tokenBase = 0;
   #sealed: { readonly index: number; readonly mark: PendingEntry }[] = [];
-  #open: PendingEntry = { keys: [], meta: [], bytes: 0 };
+  #open: PendingEntry = { keys: [], meta: [], bytes: 0, growth: 0 };
   #transactions: Effects[] = [];
   #bytes = 0;
+  #growth = 0;
   revision: number;
 
   constructor(base: Base) {
@@ -100,6 +102,10 @@ export class Overlay {
 
   get bytes(): number {
     return this.#bytes;
+  }
+  /** The bytes by which the live data will have grown once everything is committed. */
+  get growth(): number {
+    return this.#growth;
   }
   get openCount(): number {
     return this.#transactions.length;
@@ -159,9 +165,9 @@ export class Overlay {
 
   /**
    * Adds one transaction's effects. `states` are the final versions of its keys, and `bytes` is its
-   * size.
+   * size. `growth` is what it adds to the live data.
    */
-  add(effects: Effects, states: readonly KeyValue[], bytes: number): void {
+  add(effects: Effects, states: readonly KeyValue[], bytes: number, growth: number): void {
     assert(
       effects.changes.length === 0 || effects.revision === this.revision + 1,
       "head revisions grow by one",
@@ -172,6 +178,8 @@ export class Overlay {
     for (const meta of effects.meta) this.#addMeta(meta);
     this.#open.bytes += bytes;
     this.#bytes += bytes;
+    this.#open.growth += growth;
+    this.#growth += growth;
     this.#transactions.push(effects);
   }
 
@@ -235,7 +243,7 @@ export class Overlay {
   seal(index: number): readonly Effects[] {
     const transactions = this.#transactions;
     this.#sealed.push({ index, mark: this.#open });
-    this.#open = { keys: [], meta: [], bytes: 0 };
+    this.#open = { keys: [], meta: [], bytes: 0, growth: 0 };
     this.#transactions = [];
     return transactions;
   }
@@ -245,6 +253,7 @@ export class Overlay {
     while ((this.#sealed[0]?.index ?? Infinity) <= index) {
       const { mark } = this.#sealed.shift() as { mark: PendingEntry };
       this.#bytes -= mark.bytes;
+      this.#growth -= mark.growth;
       for (const kv of mark.keys) if (this.layer.own(kv.key) === kv) this.layer.drop(kv.key);
       for (const meta of mark.meta) this.#dropMeta(meta);
     }
@@ -318,6 +327,11 @@ export function metaBytes(meta: MetaChange): number {
     default:
       return 64;
   }
+}
+
+/** Returns the bytes of quota that a key takes, or 0 if it does not exist. */
+export function liveBytes(kv: KeyValue | undefined): number {
+  return kv === undefined ? 0 : kv.key.length + kv.value.length + VERSION_OVERHEAD_BYTES;
 }
 
 export function changeBytes(change: Change): number {

@@ -17,8 +17,7 @@ import { decodeData } from "../../contract/json-data.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { KeyOperation, ProcedureAccess } from "./auth/procedure-access.ts";
-import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
-import { ProcedureTx } from "../../contract/procedure-tx.ts";
+import type { ProcedureTx, ReadSource, Write } from "../../contract/procedure-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
 /** The most keys that one call may scan. A read by age or in reverse scans its whole range. */
@@ -138,17 +137,20 @@ export interface Run {
   readonly deadlines: ReadonlySet<Bytes>;
 }
 
+/** Begins a transaction that reads from `source`. */
+type Begin = (source: ReadSource) => ProcedureTx;
+
 export function runProcedure(
   procedure: Procedure<never, unknown>,
   request: RunRequest,
   reads: ReadSource,
-  time: number,
+  begin: Begin,
   strict: Prng | undefined,
 ): Run {
-  if (strict !== undefined) interruptOnce(procedure, request, reads, time, strict);
-  const first = attempt(procedure, request, reads, time);
+  if (strict !== undefined) interruptOnce(procedure, request, reads, begin, strict);
+  const first = attempt(procedure, request, begin(reads));
   if (strict === undefined) return first;
-  const second = attempt(procedure, request, reads, time);
+  const second = attempt(procedure, request, begin(reads));
   if (trace(first) === trace(second)) return first;
   throw fail("INVALID", {
     object: `procedure ${procedure.name}`,
@@ -157,13 +159,7 @@ export function runProcedure(
   });
 }
 
-function attempt(
-  procedure: Procedure<never, unknown>,
-  request: RunRequest,
-  reads: ReadSource,
-  time: number,
-): Run {
-  const tx = new ProcedureTx(reads, procedure, time);
+function attempt(procedure: Procedure<never, unknown>, request: RunRequest, tx: ProcedureTx): Run {
   const args = decodeData(request.args) as never;
   const result = procedure.run(withKeyPrefix(tx, request.prefix ?? ("" as Bytes)), args);
   if (tx.poisoned) throw new Suspension();
@@ -175,7 +171,7 @@ function interruptOnce(
   procedure: Procedure<never, unknown>,
   request: RunRequest,
   reads: ReadSource,
-  time: number,
+  begin: Begin,
   strict: Prng,
 ): void {
   let left = strict.below(4);
@@ -190,7 +186,7 @@ function interruptOnce(
     byAge: (key, end, limit) => interrupt(reads.byAge(key, end, limit)),
   };
   try {
-    attempt(procedure, request, source, time);
+    attempt(procedure, request, begin(source));
   } catch {
     // The error is expected, because this attempt exists only to be interrupted.
   }

@@ -15,7 +15,7 @@ import { WRITE_BYTES_MAX } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { Change } from "./effects.ts";
 import { Layer, tombstone } from "./layer.ts";
-import { changeBytes } from "./overlay.ts";
+import { changeBytes, liveBytes } from "./overlay.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
 /** Maximum number of keys and bytes that one transaction may change. */
@@ -28,6 +28,9 @@ export class Scratch implements RangeSource {
   /** The revision that the transaction gets if it changes anything. */
   readonly revision: number;
   bytes = 0;
+  /** The bytes by which the changes make the live data grow. Negative if it shrinks. */
+  growth = 0;
+  hasPut = false;
 
   constructor(below: RangeSource, revision: number) {
     this.#layer = new Layer(below);
@@ -48,7 +51,10 @@ export class Scratch implements RangeSource {
   /** Sets the key and returns its previous version. */
   put(key: Bytes, value: Bytes, lease: bigint): KeyValue | undefined {
     const before = this.#layer.get(key);
-    this.#record({ kind: "put", key, value, lease });
+    const change = { kind: "put", key, value, lease } as const;
+    this.#record(change);
+    this.growth += changeBytes(change) - liveBytes(before);
+    this.hasPut = true;
     this.#layer.set({
       key,
       value,
@@ -65,6 +71,7 @@ export class Scratch implements RangeSource {
     const before = this.#layer.get(key);
     if (before === undefined) return undefined;
     this.#record({ kind: "delete", key });
+    this.growth -= liveBytes(before);
     this.#layer.set(tombstone(key, this.revision));
     return before;
   }

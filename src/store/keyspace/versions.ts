@@ -193,13 +193,13 @@ export class Versions {
    * caller must protect the revision from compaction with `Base.pin`.
    *
    * Work is counted in units. Each key and each skipped version costs one unit, and `visit` returns
-   * the cost of its own work. The generator pauses about every 512 units.
+   * the cost of its own work, or undefined to stop. The generator pauses about every 512 units.
    */
   *walk(
     from: Bytes,
     end: Bytes | undefined,
     revision: number,
-    visit: (version: Version) => number,
+    visit: (version: Version) => number | undefined,
   ): Generator<undefined, undefined> {
     let work = 0;
     for (let next: Bytes | undefined = from; next !== undefined;) {
@@ -215,7 +215,9 @@ export class Versions {
           work = 0;
           yield;
         }
-        work += at === undefined || at.deleted ? 1 : 1 + visit(at);
+        const cost = at === undefined || at.deleted ? 0 : visit(at);
+        if (cost === undefined) return undefined;
+        work += 1 + cost;
         if (work < WORK_PER_STEP) continue;
         work = 0;
         yield;

@@ -56,6 +56,19 @@ async function quorate(
 }
 
 onPostgres("the PostgreSQL backend", 2, (test) => {
+  test("[FULL-7] a page does not count the rest of its range", async ({ client }) => {
+    const q = await client();
+    await Promise.all(Array.from({ length: 20 }, (_, at) => q.kv.put(`page/${at}`, "")));
+    const read = async (limit: number, skipCount: boolean): Promise<readonly unknown[]> => {
+      const range = { key: utf8("page/"), end: utf8("page0"), limit, skipCount };
+      const { kvs, more, count } = await q.commitment.keyspace.call({ kind: "range", ...range });
+      return [kvs.length, more, count];
+    };
+    assert.deepEqual(await read(5, true), [5, true, 6]);
+    assert.deepEqual(await read(20, true), [20, false, 20]);
+    assert.deepEqual(await read(5, false), [5, true, 20]);
+  });
+
   test(`[PG-1] random commands match the reference model while connections are cut during commits (seed ${SEED})`, async ({
     client,
     proxy,

@@ -389,10 +389,14 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
         `{"action":"${action}","memberID":"${memberId}","alarm":"${kind}"}`,
       );
     await alarm("ACTIVATE", "NOSPACE");
-    assert.deepEqual(await get("/health"), [503, '{"health":"false","reason":"ALARM NOSPACE"}\n']);
-    assert.equal((await get("/health?exclude=NOSPACE"))[0], 200);
+    assert.deepEqual(await get("/health"), [200, '{"health":"true","reason":"ALARM NOSPACE"}\n']);
+    assert.deepEqual(await get("/health?exclude=NOSPACE"), [
+      200,
+      '{"health":"true","reason":""}\n',
+    ]);
     assert.equal((await get("/readyz"))[0], 200);
     await alarm("ACTIVATE", "CORRUPT");
+    assert.equal((await get("/health"))[0], 503);
     const [status, text] = await get("/readyz");
     assert.equal(status, 503);
     assert.match(text, /^\[-\]data_corruption failed: alarm CORRUPT$/m);

@@ -58,6 +58,7 @@ function record(name: string, tx: Tx, args: unknown, run: (tx: Tx) => unknown): 
       tx.cancelDue(...all);
     },
     atomically: (step) => tx.atomically(step),
+    useReserve: (reserve) => tx.useReserve(reserve),
   });
   const before = [...read.values()].sort((a, b) => a.createRevision - b.createRevision);
   keep(name, args, tx.now, before, timers);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { after } from "../../../src/base/bytes.ts";
+import type { Tx } from "../../../src/contract/procedure.ts";
 import type { Command } from "../../../src/contract/requests.ts";
 import { runToCompletion } from "../../../src/contract/range.ts";
 import { b, HeadFixture, proc, put, run, stamp } from "./head-fixture.ts";
@@ -206,7 +207,93 @@ test("[HEAD-QUOTA] uncommitted writes cannot exceed the quota, and reaching it r
   }
   fixture.commit();
   assert.ok(taken > 80 && taken < 112, `${taken} writes were accepted`);
-  assert.deepEqual([...fixture.base.alarms], ["NOSPACE"]);
+  assert.deepEqual(fixture.ok({ kind: "alarm", action: "get" }).alarms, ["NOSPACE"]);
+});
+
+test("[FULL-4] a new leader decides from the committed state alone", () => {
+  const fixture = new HeadFixture({ quotaBytes: 100_000 });
+  const large = "v".repeat(60_000);
+  fixture.ok(put("a", large));
+  fixture.assertRejects(put("b", large), "QUOTA");
+  fixture.head.rollback();
+  fixture.ok(put("b", large));
+  fixture.commit();
+  fixture.ok({ kind: "deleteRange", key: b("b") });
+  fixture.ok(put("a", large));
+  fixture.head.rollback();
+  fixture.assertRejects(put("a", large), "QUOTA");
+});
+
+test("[FULL-1] a reserve ends with the step that asked for it, and an undone step takes no space", () => {
+  const write = (tx: Tx, key: string, bytes: number): boolean => {
+    try {
+      tx.atomically(() => {
+        if (key.startsWith("work")) tx.useReserve("work");
+        tx.put(b(key), b("v".repeat(bytes)));
+      });
+      return true;
+    } catch {
+      return false;
+    }
+  };
+  const steps = proc("t/steps@1", (tx) => [
+    write(tx, "new1", 90_000),
+    write(tx, "new2", 84_000),
+    write(tx, "work1", 4_000),
+    write(tx, "new3", 1),
+    write(tx, "work2", 4_000),
+    write(tx, "new2", 83_999),
+  ]);
+  const fixture = new HeadFixture({ quotaBytes: 100_000 }, [steps]);
+  assert.deepEqual(fixture.result(run("t/steps@1")), [false, true, true, false, false, true]);
+});
+
+test("[FULL-3] if all history is kept, it counts as data until it is compacted", () => {
+  const fixture = new HeadFixture({ quotaBytes: 100_000, keepsHistory: true });
+  const large = put("a", "v".repeat(30_000));
+  fixture.ok(large);
+  fixture.ok(large);
+  fixture.assertRejects(large, "QUOTA");
+  fixture.commit();
+  fixture.ok({ kind: "compact", revision: fixture.base.revision });
+  fixture.commit();
+  runToCompletion(fixture.base.compactWork());
+  fixture.ok(large);
+});
+
+test("[FULL-5] history that a reader holds back is bounded, and does not block deletion", () => {
+  const fixture = new HeadFixture({ quotaBytes: 4 << 20 });
+  const release = fixture.base.pin(fixture.base.revision);
+  const large = put("a", "v".repeat(1 << 20));
+  for (let puts = 0; fixture.send(large).ok; puts++) {
+    assert.ok(puts < 20, "the history grows without bound");
+    fixture.commit();
+    runToCompletion(fixture.base.compactWork());
+  }
+  fixture.assertRejects(large, "OVERLOADED");
+  fixture.ok({ kind: "deleteRange", key: b("a") });
+  release();
+  for (let round = 0; round < 2; round++) {
+    fixture.head.trimHistory();
+    fixture.commit();
+    runToCompletion(fixture.base.compactWork());
+  }
+  fixture.ok(large);
+});
+
+test("[FULL-7] a range that skips its count reads one key beyond its limit", () => {
+  const fixture = new HeadFixture();
+  for (let at = 0; at < 2_000; at++) fixture.ok(put(`k${at}`, ""));
+  fixture.commit();
+  const read = (skipCount: boolean): readonly unknown[] => {
+    const range = { kind: "range", key: b("k"), end: b("l"), limit: 32, skipCount } as const;
+    const work = fixture.base.range(range);
+    assert.ok("next" in work);
+    const { kvs, more, count } = runToCompletion(work);
+    return [kvs.length, more, count];
+  };
+  assert.deepEqual(read(true), [32, true, 33]);
+  assert.deepEqual(read(false), [32, true, 2_000]);
 });
 
 test("[HEAD-QUOTA] during a NOSPACE alarm, only commands that grow the store fail", () => {

@@ -45,6 +45,7 @@ export const add: BatchProcedure<AddStep, AddReply> = batchProcedure(
   }),
   (tx, { key, by, min, max }) => {
     const kv = tx.get(key as Bytes);
+    if (kv !== undefined) tx.useReserve("work");
     const state = kv === undefined ? { value: 0 } : counterState.decode(kv);
     const before = state.value;
     if (by === undefined) {

@@ -87,6 +87,8 @@ export class OutageDetector {
       if (error.code === "TIMEOUT" && this.#clock.monotonicMs() - beganAt > timeoutMs)
         return { is: "overload" };
       if (!isOutage(error)) throw error;
+      // A full store has replied, and it still counts the keys that it knows.
+      if (error.code === "QUOTA") this.#endSilence();
       return { is: "outage", cause: `${error.code}: ${error.failure.what}` };
     } finally {
       either?.stop();

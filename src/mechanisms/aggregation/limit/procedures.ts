@@ -134,6 +134,7 @@ export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
   takeStep,
   (tx, { prefix, keys, ...request }) => {
     const kvs = keys.map((key) => tx.get(key as Bytes));
+    if (!kvs.includes(undefined)) tx.useReserve("work");
     const found = kvs.map((kv) => stateOf(kv, tx.now));
     const { reply, states = [] } = decide(found, request, tx.now);
     for (const [i, state] of states.entries()) {

@@ -22,7 +22,7 @@ export interface Admitted extends Result {
 export interface NotAdmitted extends Result {
   readonly ok: false;
   /**
-   * "outage" means that the backend did not reply in time. That is not the caller's fault, so send
+   * "outage" means that the backend did not reply in time, or has no room for a new key. That is not the caller's fault, so send
    * 503 instead of 429.
    */
   readonly reason: "limited" | "outage";
@@ -72,6 +72,6 @@ export function resultOf(
   const reason = outage ? "outage" : "limited";
   const who = refusedBy === 0 ? key : `the group of ${key}`;
   const used = `${who} has used its ${policies[refusedBy]?.rate}`;
-  const why = `${outage ? "the backend did not answer in time" : used}; try again in ${delayMs} ms`;
+  const why = `${outage ? "the backend did not answer in time, or is full" : used}; try again in ${delayMs} ms`;
   return { ok, reason, why, retryAfterMs: delayMs, remaining, headers };
 }

@@ -74,7 +74,12 @@ export const queueDescriptor: Descriptor = {
     explain: readMethod("count the jobs in each state", json),
     watch: readMethod("show the job counts whenever they change", json, {}, polls),
     retry: writeMethod("requeue a failed job", shape({ ok: flag }), { id: text }, one),
-    retryAll: writeMethod("requeue all failed jobs", integer, {}, { ...paged, preview: "explain" }),
+    retryAll: writeMethod(
+      "requeue all failed jobs",
+      integer,
+      {},
+      { ...paged, isBulk: true, preview: "explain" },
+    ),
     cancel: writeMethod("cancel the job and its children", changeResult, cancelling, {
       ...one,
       preview: "get",
@@ -83,7 +88,7 @@ export const queueDescriptor: Descriptor = {
       "cancel all jobs in the given state",
       integer,
       { state },
-      { ...paged, positional: ["state"], deletes: true },
+      { ...paged, isBulk: true, positional: ["state"], deletes: true },
     ),
     pause: writeMethod("stop starting jobs until the queue is resumed", changeResult),
     resume: writeMethod("resume a paused queue", changeResult),

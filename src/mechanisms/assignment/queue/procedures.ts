@@ -346,6 +346,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@3",
   queueStep,
   (tx, step) => {
+    if (step.do !== "add" && step.do !== "extend") tx.useReserve("work");
     const jobs = jobsOf(tx, step.prefix);
     switch (step.do) {
       case "turn":

@@ -83,6 +83,11 @@ export type Added = Accepted & { readonly id: string };
 /** "done": the job has already succeeded. */
 export type Cancelled = Accepted | Refused<"not-found" | "done">;
 
+export interface BulkOptions extends CallOptions {
+  /** Called after each page of jobs, with the number of jobs changed so far. */
+  readonly onProgress?: ((count: number) => void) | undefined;
+}
+
 type CancelOptions = CallOptions & { readonly reason?: string | undefined };
 
 export type JobResult =
@@ -145,10 +150,13 @@ export interface QueueHandle<In = unknown, Out = In> {
   cancel(id: string, options?: CancelOptions): Promise<Cancelled>;
   /** Requeues a failed job and resets its attempt count. */
   retry(id: string, options?: CallOptions): Promise<Retried>;
-  /** Requeues all failed jobs and returns their count. Not atomic. */
-  retryAll(options?: CallOptions): Promise<number>;
-  /** Lists the jobs in `state`, cancels them and returns their count. Not atomic. */
-  cancelAll(state: Exclude<JobState, "done">, options?: CallOptions): Promise<number>;
+  /** Requeues all failed jobs and returns their count. Works page by page, so it is not atomic. */
+  retryAll(options?: BulkOptions): Promise<number>;
+  /**
+   * Cancels the jobs that are in `state` now, and returns their count. Works page by page, so it is
+   * not atomic.
+   */
+  cancelAll(state: Exclude<JobState, "done">, options?: BulkOptions): Promise<number>;
   /**
    * Lists jobs as an async iterable. A job that changes state during the listing may be missed.
    * Cost: two round trips per 32 jobs.
@@ -306,10 +314,10 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     };
   }
 
-  async retryAll(options: CallOptions = {}): Promise<number> {
+  async retryAll(options: BulkOptions = {}): Promise<number> {
     const parents: number[] = [];
-    let count = await this.#changeAll("failed", options, async (id) => {
-      const retried = await this.retry(id, options).catch((error: unknown) => {
+    let count = await this.#changeAll("failed", options, async (id, call) => {
+      const retried = await this.retry(id, call).catch((error: unknown) => {
         if (!QuorateError.is(error, "LAYOUT")) throw error;
       });
       // An unreadable job stays set aside.
@@ -319,13 +327,14 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     });
     // Children must be requeued before their parents. A child has a higher job number than its
     // parent, so sort in descending order.
+    const call = { signal: options.signal, timeoutMs: options.timeoutMs };
     for (const number of parents.toSorted((x, y) => y - x))
-      if ((await this.retry(`#${number}`, options)).ok) count++;
+      if ((await this.retry(`#${number}`, call)).ok) count++;
     return count;
   }
 
-  cancelAll(state: JobState, options: CallOptions = {}): Promise<number> {
-    return this.#changeAll(state, options, async (id) => (await this.cancel(id, options)).ok);
+  cancelAll(state: JobState, options: BulkOptions = {}): Promise<number> {
+    return this.#changeAll(state, options, async (id, call) => (await this.cancel(id, call)).ok);
   }
 
   async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
@@ -393,21 +402,24 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
 
   async #changeAll(
     state: JobState,
-    call: CallOptions,
-    change: (id: string) => Promise<boolean>,
+    options: BulkOptions,
+    change: (id: string, call: CallOptions) => Promise<boolean>,
   ): Promise<number> {
-    requireCallOptions(this.#on.object, call, {});
-    // List all jobs first. Otherwise a job that keeps failing could be retried forever.
-    const all = [];
-    for await (const ids of this.#numbers(this.#letterOf(state), call)) all.push(ids);
+    requireCallOptions(this.#on.object, options, { onProgress: true });
+    const { onProgress, ...call } = options;
+    if (onProgress !== undefined) requireCallback(this.#on.object, onProgress);
+    const letter = this.#letterOf(state);
+    let began: number | undefined;
     let changed = 0;
-    for (const ids of all) changed += (await Promise.all(ids.map(change))).filter(Boolean).length;
+    for await (const { kvs, revision } of readPages(this.#on, letter, call, PAGING)) {
+      const last = (began ??= revision);
+      // Skip jobs that entered the state later. Otherwise a failing job could be retried forever.
+      const older = kvs.filter(({ createRevision }) => createRevision <= last);
+      const changes = older.map(({ key }) => change(this.#numberAt(letter, key), call));
+      changed += (await Promise.all(changes)).filter(Boolean).length;
+      onProgress?.(changed);
+    }
     return changed;
-  }
-
-  async *#numbers(letter: string, call: CallOptions): AsyncGenerator<readonly string[], void> {
-    for await (const { kvs } of readPages(this.#on, letter, call, PAGING))
-      yield kvs.map(({ key }) => this.#numberAt(letter, key));
   }
 
   #numberAt(letter: string, key: string): string {

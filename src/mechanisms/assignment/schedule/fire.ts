@@ -24,7 +24,7 @@ import { scheduleState } from "./state.ts";
 import type { NextTime } from "./times.ts";
 import { decide, jobId, latestTime, markStarted, plannedTimes } from "./times.ts";
 import * as is from "../../kit/schema.ts";
-import { deadlineProcedure, PAGE_BYTES } from "../../kit/procedure.ts";
+import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
 
 /** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;
@@ -32,12 +32,14 @@ const PAGE = 6;
 const OVERLAP_POLL_MS = 1_000;
 
 export const fire: Procedure<FireArgs, void> = {
-  ...deadlineProcedure(
+  ...procedure(
     FIRE.name,
     is.struct<FireArgs>({ key: is.key, queue: is.text }),
     addDueJobs,
     (args) => FIRE.contention(args),
   ),
+  // Not a `deadlineProcedure`: its jobs are new data, so it must not use the reserve.
+  isDeadline: true,
   ignoresRevisions: true,
 };
 

@@ -115,6 +115,7 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
   "assignment/schedule/steps@3",
   scheduleStep,
   (tx, step) => {
+    if (step.do !== "define") tx.useReserve("work");
     const key = step.key as Bytes;
     const kv = tx.get(key);
     if (step.do === "delete") return remove(tx, key, kv);

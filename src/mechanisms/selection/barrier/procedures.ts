@@ -20,7 +20,7 @@ import { decodeRecord, encodeRecord } from "../contention/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import * as is from "../../kit/schema.ts";
 import { newContender } from "../contention/schemas.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { lockProcedure, procedure } from "../../kit/procedure.ts";
 
 /** Every backend can compare and delete this many keys in one transaction. */
 export const PARTIES_MAX = 90;
@@ -110,6 +110,8 @@ export const arrive: Procedure<ArriveArgs, ArriveReply> = procedure(
   (tx, args) => {
     const { prefix } = args;
     const before = readState(tx, prefix);
+    // A barrier's state has no expiry, so a new barrier is new data.
+    if (before !== undefined) tx.useReserve("locks");
     const { parties, generation: last } = before ?? { parties: args.parties, generation: 0 };
     const generation = last + 1;
     const key = (generationPrefix(prefix, generation) + args.id) as Bytes;
@@ -150,7 +152,7 @@ export interface DepartReply {
 }
 
 /** Withdraws an arrival, unless all parties of its round have already arrived. */
-export const depart: Procedure<DepartArgs, DepartReply> = procedure(
+export const depart: Procedure<DepartArgs, DepartReply> = lockProcedure(
   "selection/barrier/depart@1",
   is.struct<DepartArgs>({ prefix: is.prefix, id: is.key, generation: is.count }),
   (tx, { prefix, id, generation }) => {
@@ -185,7 +187,7 @@ export interface LeaveReply {
  * Removes a party from a double barrier. Returns how many parties of the same round are still
  * inside. Idempotent.
  */
-export const leaveGeneration: Procedure<LeaveArgs, LeaveReply> = procedure(
+export const leaveGeneration: Procedure<LeaveArgs, LeaveReply> = lockProcedure(
   "selection/barrier/leave@1",
   is.struct<LeaveArgs>({ prefix: is.prefix, id: is.key, generation: is.count }),
   (tx, { prefix, id, generation }) => {
@@ -212,7 +214,7 @@ export interface StoredArrival {
   readonly record: SeenRecord;
 }
 
-export const survey: Procedure<{ readonly prefix: string }, BarrierSnapshot> = procedure(
+export const survey: Procedure<{ readonly prefix: string }, BarrierSnapshot> = lockProcedure(
   "selection/barrier/survey@1",
   is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {

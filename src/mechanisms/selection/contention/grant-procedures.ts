@@ -29,7 +29,7 @@ import {
 import { updateRecord, decodeRecord, describe, grantKey, isContender } from "./layout.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema } from "./schemas.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { lockProcedure } from "../../kit/procedure.ts";
 
 /** Reads the front of the lock's queue (I3), and the grant record that names the holder. */
 function readHead(tx: Tx, prefix: string): Pick<Queue, "present" | "grant"> {
@@ -53,7 +53,7 @@ function grantToNext(tx: Tx, prefix: string, waiters: readonly KeyValue[]): void
  * Chooses the next holder of a lock. A waiter runs this when it finds that the recorded holder's
  * key is gone.
  */
-export const promote: Procedure<{ readonly prefix: string }, null> = procedure(
+export const promote: Procedure<{ readonly prefix: string }, null> = lockProcedure(
   "selection/contention/promote@2",
   is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
@@ -77,7 +77,7 @@ export interface ReleaseArgs {
  * Removes a holder or waiter from a lock whose holder is named in a grant record. If the holder
  * leaves, the next waiter gets the lock.
  */
-export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = procedure(
+export const release: Procedure<ReleaseArgs, { readonly left: boolean }> = lockProcedure(
   "selection/contention/release@2",
   is.struct<ReleaseArgs>({
     prefix: is.prefix,
@@ -131,7 +131,7 @@ export type HandOverResult =
   | { readonly state: "nobody" | "absent" };
 
 /** Passes the lock to a waiter, and records that waiter as the holder. */
-export const handOver: Procedure<HandOverArgs, HandOverResult> = procedure(
+export const handOver: Procedure<HandOverArgs, HandOverResult> = lockProcedure(
   "selection/contention/hand-over@2",
   is.struct<HandOverArgs>({
     prefix: is.prefix,
@@ -174,19 +174,20 @@ export interface CancelHandOverArgs {
  * Cancels hand-over requests that may still be in flight. Returns whether the caller still holds
  * the lock.
  */
-export const cancelHandOver: Procedure<CancelHandOverArgs, { readonly owns: boolean }> = procedure(
-  "selection/contention/cancel-hand-over@1",
-  is.struct<CancelHandOverArgs>({ key: is.key, created: is.count, number: is.count }),
-  (tx, { key, created, number }) => {
-    const own = tx.get(key as Bytes);
-    // A holder is never preempted, so it holds the lock as long as its key exists.
-    if (own === undefined || own.createRevision !== created) return { owns: false };
-    const stays = Math.max(number, decodeRecord(own).stays ?? 0);
-    tx.put(own.key, updateRecord(own, { stays }), { lease: own.lease });
-    return { owns: true };
-  },
-  ({ key }) => key,
-);
+export const cancelHandOver: Procedure<CancelHandOverArgs, { readonly owns: boolean }> =
+  lockProcedure(
+    "selection/contention/cancel-hand-over@1",
+    is.struct<CancelHandOverArgs>({ key: is.key, created: is.count, number: is.count }),
+    (tx, { key, created, number }) => {
+      const own = tx.get(key as Bytes);
+      // A holder is never preempted, so it holds the lock as long as its key exists.
+      if (own === undefined || own.createRevision !== created) return { owns: false };
+      const stays = Math.max(number, decodeRecord(own).stays ?? 0);
+      tx.put(own.key, updateRecord(own, { stays }), { lease: own.lease });
+      return { owns: true };
+    },
+    ({ key }) => key,
+  );
 
 function matchesName(kv: KeyValue, to: string): boolean {
   const { service, host, label } = decodeRecord(kv);
@@ -206,7 +207,7 @@ export interface RevokeResult {
 }
 
 /** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
-export const markRevoked: Procedure<RevokeArgs, RevokeResult> = procedure(
+export const markRevoked: Procedure<RevokeArgs, RevokeResult> = lockProcedure(
   "selection/contention/revoke@1",
   is.struct<RevokeArgs>({ prefix: is.prefix, reason: is.text, by: is.text }),
   (tx, { prefix, reason, by }) => {

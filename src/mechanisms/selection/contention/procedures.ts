@@ -35,7 +35,7 @@ import { type Contender, findBlocker, resizeRule, type Rule } from "./rules.ts";
 import { writeWaits, type Within } from "./wait-graph.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, ruleSchema, withinSchema } from "./schemas.ts";
-import { deadlineProcedure, procedure } from "../../kit/procedure.ts";
+import { deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
 
 export interface EnterArgs {
   readonly prefix: string;
@@ -62,7 +62,7 @@ export interface EnterArgs {
 }
 
 /** Adds a contender to the queue and returns its position. Idempotent. */
-export const enter: Procedure<EnterArgs, QueuePosition> = procedure(
+export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
   "selection/contention/enter@4",
   is.struct<EnterArgs>({
     prefix: is.prefix,
@@ -222,7 +222,7 @@ export interface CheckArgs {
 }
 
 /** Returns a contender's current position. Writes nothing. */
-export const check: Procedure<CheckArgs, QueuePosition> = procedure(
+export const check: Procedure<CheckArgs, QueuePosition> = lockProcedure(
   "selection/contention/check@1",
   is.struct<CheckArgs>({
     prefix: is.prefix,
@@ -264,7 +264,7 @@ export interface LeaveArgs {
 }
 
 /** Removes a holder or waiter from the queue. Idempotent. */
-export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = procedure(
+export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = lockProcedure(
   "selection/contention/leave@3",
   is.struct<LeaveArgs>({
     key: is.key,
@@ -316,7 +316,7 @@ export interface ExtendArgs {
 /**
  * Moves a lease's deadline to `ttlMs` from now. Returns no `expiresAt` if the lease does not exist.
  */
-export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = procedure(
+export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = lockProcedure(
   "selection/contention/extend@2",
   is.struct<ExtendArgs>({ key: is.key, ttlMs: is.durationMs }),
   (tx, args) => {
@@ -341,7 +341,7 @@ export interface ProclaimArgs {
 }
 
 /** Changes a leader's published value. Returns `done: false` if the leader's key is gone. */
-export const proclaim: Procedure<ProclaimArgs, { readonly done: boolean }> = procedure(
+export const proclaim: Procedure<ProclaimArgs, { readonly done: boolean }> = lockProcedure(
   "selection/contention/proclaim@1",
   is.struct<ProclaimArgs>({ key: is.key, created: is.count, value: is.text, raw: is.flag }),
   (tx, args) => {
@@ -381,7 +381,7 @@ export interface ListArgs {
   readonly etcdName?: boolean | undefined;
 }
 
-export const list: Procedure<ListArgs, Listing> = procedure(
+export const list: Procedure<ListArgs, Listing> = lockProcedure(
   "selection/contention/list@3",
   is.struct<ListArgs>({ prefix: is.prefix, permits: is.flag, etcdName: is.optional(is.flag) }),
   (tx, args) => {
@@ -408,7 +408,7 @@ export interface ResizeArgs {
 }
 
 /** Changes the number of permits. Current holders keep their permits. */
-export const resize: Procedure<ResizeArgs, null> = procedure(
+export const resize: Procedure<ResizeArgs, null> = lockProcedure(
   "selection/contention/resize@3",
   is.struct<ResizeArgs>({ prefix: is.prefix, permits: is.positive }),
   (tx, { prefix, permits }) => {

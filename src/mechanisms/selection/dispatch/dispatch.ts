@@ -225,7 +225,13 @@ async function explain(on: PrimitiveObject, call?: CallOptions): Promise<Dispatc
   const counts = { object: on.object, offered: 0, taken: 0 };
   const first = on.withNamespace(takerKey(on.prefix, ""));
   for (let key = first; ;) {
-    const range = { kind: "range", key, end: prefixEnd(first), limit: KEYS_PER_READ } as const;
+    const range = {
+      kind: "range",
+      key,
+      end: prefixEnd(first),
+      limit: KEYS_PER_READ,
+      skipCount: true,
+    } as const;
     const { kvs, more } = await withObjectName(on, on.layer.keyspace.call(range, call));
     for (const kv of kvs)
       if (isReadable(on, takerRecord, kv))

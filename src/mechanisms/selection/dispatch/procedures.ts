@@ -140,6 +140,7 @@ export const jobSteps: BatchProcedure<JobStep, JobReply> = {
   ...batchProcedure("selection/dispatch/steps@2", jobStep, (tx, step) => {
     if (step.do === "cancel") deleteIfUnreadable(tx, step);
     const before = readJob(tx, step);
+    if (before !== undefined && step.do !== "offer") tx.useReserve("work");
     const decided = decide(tx, step, before);
     if (decided !== undefined && decided !== before) store(tx, step, before, decided);
     return {

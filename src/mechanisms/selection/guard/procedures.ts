@@ -30,6 +30,7 @@ export const admit: Procedure<AdmitArgs, null> = procedure(
   is.struct<AdmitArgs>({ key: is.key, object: is.text, token: is.integer, holder: is.text }),
   (tx, { key, object, token, holder }) => {
     const kv = tx.get(key as Bytes);
+    if (kv !== undefined) tx.useReserve("work");
     const last = kv === undefined ? undefined : guardRecord.decode(kv);
     if (!accepts(last, token, holder)) throw staleToken(object, token, holder, last);
     if (token !== last?.token) tx.put(key as Bytes, guardRecord.encode({ ...last, token, holder }));

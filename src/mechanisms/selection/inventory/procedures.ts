@@ -184,6 +184,7 @@ export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step
     "selection/inventory/steps@2",
     is.tuple(is.prefix, stepSchema),
     (tx, [prefix, step]) => {
+      if (!["stock", "hold", "wait"].includes(step.do)) tx.useReserve("work");
       const ledger = new Ledger(tx, prefix);
       const { removing = false } = ledger.totals;
       if (removing && step.do !== "remove") {

@@ -26,7 +26,7 @@ import { type ContenderRecord, encodeRecord, grantKey } from "../contention/layo
 import { writeWaits, type Within } from "../contention/wait-graph.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, withinSchema } from "../contention/schemas.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { lockProcedure } from "../../kit/procedure.ts";
 
 /** The maximum number of locks per call. This many fit in one transaction on every backend. */
 export const NAMES_MAX = 16;
@@ -61,7 +61,7 @@ interface Queue {
   readonly all: boolean;
 }
 
-export const enterAll: Procedure<EnterAllArgs, MultiPosition> = procedure(
+export const enterAll: Procedure<EnterAllArgs, MultiPosition> = lockProcedure(
   "selection/locks/enter@1",
   is.struct<EnterAllArgs>({
     prefixes: prefixesSchema,
@@ -144,7 +144,7 @@ export interface CheckAllArgs {
   readonly held?: readonly string[] | undefined;
 }
 
-export const checkAll: Procedure<CheckAllArgs, MultiPosition> = procedure(
+export const checkAll: Procedure<CheckAllArgs, MultiPosition> = lockProcedure(
   "selection/locks/check@1",
   is.struct<CheckAllArgs>({
     prefixes: prefixesSchema,
@@ -185,7 +185,7 @@ export interface LeaveAllArgs {
   readonly waits: readonly string[];
 }
 
-export const leaveAll: Procedure<LeaveAllArgs, { readonly left: number }> = procedure(
+export const leaveAll: Procedure<LeaveAllArgs, { readonly left: number }> = lockProcedure(
   "selection/locks/leave@1",
   is.struct<LeaveAllArgs>({ keys: keysSchema, created: is.count, waits: keysSchema }),
   (tx, { keys, created, waits }) => {

@@ -267,6 +267,7 @@ class Room {
       this.#remove(place);
       place = undefined;
     }
+    if (place !== undefined) this.#tx.useReserve("work");
     place = place === undefined ? this.#join(visitor) : this.#revisit(place);
     if (place.state === "entered") return { is: "inside", until: place.until };
     const position = place.ticket - state.front + 1;
@@ -274,6 +275,7 @@ class Room {
   }
 
   leave(visitor: string): RoomReply {
+    this.#tx.useReserve("work");
     const kv = this.#tx.get(this.#key(`v/${visitor}`));
     if (kv === undefined) return { is: "absent" };
     const place = placeRecord.read(kv);

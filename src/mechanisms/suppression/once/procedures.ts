@@ -108,6 +108,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const kv = tx.get(key);
     const state = kv === undefined ? undefined : onceState.decode(kv);
     const found = state === undefined || isExpired(state, tx.now) ? undefined : state;
+    if (found !== undefined) tx.useReserve("work");
     if (step.do === "begin") return begin(tx, key, step, found);
     if (found === undefined || found.claim !== step.claim || found.done === true)
       return { is: "lost" };

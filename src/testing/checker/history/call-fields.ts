@@ -62,6 +62,7 @@ const range = record<RangeRequest>({
   ),
   keysOnly: optional(flag),
   countOnly: optional(flag),
+  skipCount: optional(flag),
   minModRevision: optional(integer),
   maxModRevision: optional(integer),
   minCreateRevision: optional(integer),

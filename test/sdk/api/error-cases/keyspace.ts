@@ -52,8 +52,8 @@ export const keyspaceErrors = {
       title: "a write would exceed --quota-bytes",
       outcome: "definite",
       object: /^keyspace$/,
-      what: /^the quota of 65536 bytes is used up$/,
-      remedy: /^Delete keys, compact, then clear the alarm NOSPACE; or raise --quota-bytes\.$/,
+      what: /^has no room for \d+ more bytes: \d+ are in use, and the limit for new data is 55705 of the quota of 65536$/,
+      remedy: /Or delete data, or raise --quota-bytes\.$/,
       exit: 3,
       trigger: async (fixture) => {
         const { url } = await fixture.server({ quotaBytes: 65_536 });

@@ -1,0 +1,219 @@
+/**
+ * Decides which writes a nearly full store accepts. The quota is divided by purpose, so that new
+ * data is refused first and the store can still drain.
+ *
+ * Invariants:
+ * - I1 A write is refused only if it makes the live data grow beyond the share of its purpose.
+ * - I2 History does not count, because it is trimmed to fit. If the operator keeps all history,
+ *   every put counts in full.
+ * - I3 The decision depends only on the replicated state and the quota. Nothing records that the
+ *   store was full, so nothing has to be cleared.
+ */
+import type { Bytes } from "../../base/bytes.ts";
+import { fail } from "../../base/errors.ts";
+import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
+import { ProcedureTx } from "../../contract/procedure-tx.ts";
+import type { Procedure, Reserve } from "../../contract/procedure.ts";
+import { WRITE_BYTES_MAX } from "../../contract/procedure.ts";
+import type { RangeSource } from "../../contract/range.ts";
+import type { Base } from "./base.ts";
+import type { Overlay } from "./overlay.ts";
+import { changeBytes, liveBytes } from "./overlay.ts";
+
+type Purpose = "data" | Reserve;
+
+/** The share of the quota up to which each purpose may make the live data grow. */
+const SHARES: Readonly<Record<Purpose, number>> = {
+  data: 0.85,
+  work: 0.9,
+  locks: 0.94,
+  deadlines: 0.96,
+};
+const REFUSED: Readonly<Record<Purpose, string>> = {
+  data: "new data",
+  work: "running work",
+  locks: "sessions and locks",
+  deadlines: "deadlines",
+};
+/** The store reports NOSPACE from here on, just before it refuses new data. */
+const ALARM_SHARE = 0.84;
+/** History is trimmed when it brings the store above this share. */
+const TRIM_SHARE = 0.98;
+/** Caller ids may always take this share, because a client needs one to delete anything. */
+const CALLERS_SHARE = 0.02;
+/** The history that readers may hold back beyond its usual quarter of the quota. */
+const HELD_BYTES_MAX: number = 16 << 20;
+
+export interface QuotaOptions {
+  readonly quotaBytes: number;
+  /** Set if history is never trimmed automatically. */
+  readonly keepsHistory?: boolean | undefined;
+}
+
+/** Returns the committed bytes that count against the shares of the quota. */
+export function usedBytes(base: Base, { keepsHistory }: QuotaOptions): number {
+  return keepsHistory === true ? base.bytes : base.bytes - base.versions.historyBytes;
+}
+
+/** Reports whether the committed state leaves next to no room for new data. */
+export function isFull(base: Base, options: QuotaOptions): boolean {
+  return usedBytes(base, options) >= ALARM_SHARE * options.quotaBytes;
+}
+
+/** Applies the quota to the leader's latest state, including uncommitted changes. */
+export class Quota {
+  readonly #base: Base;
+  readonly #overlay: Overlay;
+  readonly #options: QuotaOptions;
+
+  constructor(base: Base, overlay: Overlay, options: QuotaOptions) {
+    this.#base = base;
+    this.#overlay = overlay;
+    this.#options = options;
+  }
+
+  /** Whether a put counts in full, even if it replaces a larger value. */
+  get countsEveryPut(): boolean {
+    return this.#options.keepsHistory === true || this.#overlay.alarm("NOSPACE");
+  }
+
+  /** Whether any single transaction fits, so that its steps need no accounting. */
+  get hasAmpleRoom(): boolean {
+    return this.#fits(WRITE_BYTES_MAX, "data");
+  }
+
+  get #usedBytes(): number {
+    const { bytes, growth } = this.#overlay;
+    const uncommitted = this.#options.keepsHistory === true ? bytes : growth;
+    return usedBytes(this.#base, this.#options) + uncommitted;
+  }
+
+  #fits(growth: number, purpose: Purpose): boolean {
+    const limit = SHARES[purpose] * this.#options.quotaBytes;
+    return this.#usedBytes + growth <= limit && !this.#overlay.alarm("NOSPACE");
+  }
+
+  /** Throws QUOTA unless `growth` more bytes fit into the share of `purpose`. */
+  require(growth: number, purpose: Purpose): void {
+    if (this.#fits(growth, purpose)) return;
+    if (this.#overlay.alarm("NOSPACE")) {
+      throw fail("QUOTA", {
+        object: "keyspace",
+        what: "an operator has raised the alarm NOSPACE, which blocks all puts",
+        remedy: "Run quorate alarm clear NOSPACE.",
+      });
+    }
+    const { quotaBytes, keepsHistory } = this.#options;
+    const [used, limit] = [this.#usedBytes, Math.floor(SHARES[purpose] * quotaBytes)];
+    throw fail("QUOTA", {
+      object: "keyspace",
+      what: `has no room for ${growth} more bytes: ${used} are in use, and the limit for ${REFUSED[purpose]} is ${limit} of the quota of ${quotaBytes}`,
+      remedy:
+        keepsHistory === true
+          ? "This server keeps all history. Delete keys and run quorate compact --all, or raise --quota-bytes."
+          : "Try again when work has finished or records have expired. Or delete data, or raise --quota-bytes.",
+      details: { quotaBytes },
+    });
+  }
+
+  /** Throws QUOTA unless a new caller id, which takes `growth` bytes, fits. */
+  requireForCaller(growth: number): void {
+    const taken = this.#base.callerBytes + Math.max(0, this.#overlay.growth) + growth;
+    const { quotaBytes } = this.#options;
+    if (taken <= CALLERS_SHARE * quotaBytes) return;
+    if (this.#usedBytes + growth > SHARES.locks * quotaBytes) this.require(growth, "locks");
+  }
+
+  /** Throws OVERLOADED while slow readers keep so much history that the quota is exceeded. */
+  requireTrimmed(): void {
+    const { quotaBytes, keepsHistory } = this.#options;
+    const base = this.#base;
+    if (base.bytes <= quotaBytes || keepsHistory === true) return;
+    if (base.versions.historyBytes <= quotaBytes / 4 + HELD_BYTES_MAX) return;
+    throw fail("OVERLOADED", {
+      object: "keyspace",
+      what: `holds ${base.versions.historyBytes} bytes of history that it cannot trim yet`,
+      remedy: "Try again. If this lasts, end the snapshot download that is reading that history.",
+    });
+  }
+
+  /** Returns the revision to compact to if the history no longer fits beside the data. */
+  trimTarget(): number | undefined {
+    const { quotaBytes, keepsHistory } = this.#options;
+    const [base, overlay] = [this.#base, this.#overlay];
+    const excess = base.bytes + overlay.bytes - TRIM_SHARE * quotaBytes;
+    if (excess <= 0 || keepsHistory === true) return undefined;
+    if (overlay.compactRevision > base.compactRevision || !base.isCompactionDone) return undefined;
+    const { historyBytes } = base.versions;
+    // Keep the newer half if that is enough, because watchers may not have read it yet.
+    const target = excess < historyBytes / 2 ? base.historyMiddle : base.revision;
+    return historyBytes > 0 && target > base.compactRevision ? target : undefined;
+  }
+}
+
+/** A procedure's transaction on a nearly full store. It refuses each step that does not fit. */
+export class QuotaTx extends ProcedureTx {
+  readonly #quota: Quota;
+  readonly #stored: RangeSource;
+  #purpose: Purpose = "data";
+  /** The bytes by which the writes so far make the store grow. */
+  #growth = 0;
+  /** The part of `#growth` that belongs to steps that were accepted. */
+  #accepted = 0;
+
+  constructor(
+    source: ReadSource,
+    procedure: Procedure<never, unknown>,
+    now: number,
+    { quota, stored }: { readonly quota: Quota; readonly stored: RangeSource },
+  ) {
+    super(source, procedure, now);
+    this.#quota = quota;
+    this.#stored = stored;
+  }
+
+  override get writes(): readonly Write[] {
+    const writes = super.writes;
+    this.#check(0);
+    return writes;
+  }
+
+  override useReserve(reserve: Reserve): void {
+    this.#purpose = reserve;
+  }
+
+  override atomically<T>(step: () => T): T {
+    const [purpose, accepted] = [this.#purpose, this.#accepted];
+    const unchecked = this.#growth - accepted;
+    try {
+      return super.atomically(() => {
+        const result = step();
+        // A step within work that uses the reserve is checked together with that work.
+        if (purpose === "data") this.#check(unchecked);
+        return result;
+      });
+    } catch (error) {
+      this.#accepted = accepted;
+      throw error;
+    } finally {
+      this.#purpose = purpose;
+    }
+  }
+
+  /** Accepts the growth that has not been checked yet, apart from the `earlier` bytes of it. */
+  #check(earlier: number): void {
+    const own = this.#growth - this.#accepted - earlier;
+    if (own > 0) this.#quota.require(this.#growth, this.#purpose);
+    this.#accepted += own;
+  }
+
+  protected override replaced(key: Bytes, before?: Write, after?: Write): void {
+    this.#growth += this.#bytes(key, after) - this.#bytes(key, before);
+  }
+
+  /** Returns the size of `key` after `write`, or its stored size if there is no write. */
+  #bytes(key: Bytes, write: Write | undefined): number {
+    if (write !== undefined) return write.kind === "put" ? changeBytes(write) : 0;
+    return this.#quota.countsEveryPut ? 0 : liveBytes(this.#stored.get(key));
+  }
+}

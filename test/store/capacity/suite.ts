@@ -1,0 +1,78 @@
+/**
+ * Fills one store through each primitive in turn, and checks that it drains without an operator.
+ * A new primitive fails here until `fillers.ts` and the capacity guide describe it.
+ */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { descriptors } from "../../../src/mechanisms/descriptors.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { type Filler, FILLERS, idOf, KEEP_MS } from "./fillers.ts";
+import { fill, forEach, isQuota, type SmallStore, withSmallStore } from "./small-store.ts";
+
+const GUIDE = new URL("../../../../docs/guide/capacity.md", import.meta.url);
+/** A sweep that missed an entry waits a minute before it looks again. */
+const DRAINED_MS = 2 * KEEP_MS + 61_000;
+
+export function fullStoreSuite(quotaBytes: number): void {
+  for (const name of [...descriptors.map((each) => each.name), "kv"])
+    test(`[FULL-1] [FULL-2] [FULL-4] a store of ${quotaBytes} bytes that ${name} has filled drains`, (t) =>
+      withSmallStore(quotaBytes, async (store) => {
+        const filler = FILLERS[name];
+        assert.ok(filler !== undefined, `say in fillers.ts how ${name} fills a store`);
+        const { count, bytesEach } = await fillAndDrain(store, filler, quotaBytes);
+        t.diagnostic(`${name}: ${count} items of ${bytesEach} bytes`);
+        const row = new RegExp(`^\\| \`${name}\` \\|[^|]*\\| ([\\d,]+) \\|`, "m");
+        const documented = Number(row.exec(readFileSync(GUIDE, "utf8"))?.[1]?.replace(",", ""));
+        assert.ok(
+          Math.abs(documented - bytesEach) <= 0.2 * bytesEach,
+          `the capacity guide gives ${documented} bytes for ${name}, but an item takes ${bytesEach}`,
+        );
+      }));
+}
+
+async function fillAndDrain(
+  store: SmallStore,
+  filler: Filler,
+  quotaBytes: number,
+): Promise<{ readonly count: number; readonly bytesEach: number }> {
+  const { clock, driver } = store;
+  const producer = await store.connect();
+  const items = await fill((item) => filler.add(producer.q, idOf(item), clock));
+  await clock.sleep(1_000);
+  const fullBytes = await store.usedBytes();
+  assert.ok(fullBytes > 0.84 * quotaBytes, `refused at ${fullBytes} bytes`);
+  assert.ok(driver.status().bytes <= quotaBytes, `${driver.status().bytes} bytes with history`);
+  assert.deepEqual(driver.status().alarms, ["NOSPACE"]);
+  assert.equal(store.warnings.length, 1);
+
+  const { q } = await store.connect();
+  const put = (): Promise<unknown> => q.kv.put("new", "x".repeat(quotaBytes / 50));
+  await assert.rejects(put, isQuota);
+  if (filler.isLock !== true) await lockAndElect(q);
+  await filler.finish?.(q, items);
+  producer.kill();
+  await clock.sleep(DRAINED_MS);
+
+  const { reuse, remove } = filler;
+  if (reuse !== undefined) await forEach(items, (item) => reuse(q, idOf(item)));
+  if (remove !== undefined) {
+    // Start with a full store, even if the producer's session has freed some of it.
+    const padding = await fill((item) => q.kv.put(`padding/${item}`, "x".repeat(1_000)));
+    await forEach(items, async (item) => assert.ok(await remove(q, idOf(item)), "it was dropped"));
+    await forEach(padding, (item) => q.kv.delete(`padding/${item}`));
+  }
+  const leftBytes = await store.usedBytes();
+  assert.ok(leftBytes < 4_096, `${leftBytes} bytes are left`);
+  assert.deepEqual(driver.status().alarms, []);
+  await put();
+  await lockAndElect(q);
+  return { count: items.length, bytesEach: Math.round(fullBytes / items.length) };
+}
+
+async function lockAndElect(q: Quorate): Promise<void> {
+  assert.ok((await q.lock("report").tryRun(() => {})).ok);
+  const lease = await q.lock("import").lease({ ttlMs: 1_000 });
+  assert.ok(lease.ok);
+  await using _leadership = await q.election("poller").campaign();
+}
