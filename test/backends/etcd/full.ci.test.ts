@@ -21,7 +21,7 @@ test("[FULL-9] a full etcd is reported, loses no job, and resumes work", OPTIONS
     async () => {
       for (let puts = 0; puts < 200; puts++) await producer.kv.put("one", "v".repeat(1 << 20));
     },
-    { code: "QUOTA", outcome: "definite", remedy: /--auto-compaction-retention/ },
+    { code: "QUOTA", outcome: "definite", message: /--auto-compaction-retention/ },
   );
   await assert.rejects(
     producer.queue("jobs").add("refused"),

@@ -15,11 +15,11 @@ export interface Filler {
   /** Set if the items use the reserve for locks. They end with their process. */
   readonly isLock?: true;
   /** For an object whose settings outlive a killed process: uses it once, which deletes them. */
-  reuse?(q: Quorate, id: string): Promise<unknown>;
+  readonly reuse?: (q: Quorate, id: string) => Promise<unknown>;
   /** Finishes the work that the items stand for. The store is full when it is called. */
   finish?(q: Quorate, items: readonly number[]): Promise<void>;
   /** For items without an expiry: deletes one, and reports whether it was still there. */
-  remove?(q: Quorate, id: string): Promise<boolean>;
+  readonly remove?: (q: Quorate, id: string) => Promise<boolean>;
 }
 
 /** Returns an id with the length of a UUID. */
@@ -28,8 +28,8 @@ export function idOf(item: number): string {
 }
 
 /** Resolves once a call that waits for others has been stored. */
-function started(call: Promise<unknown>, clock: VirtualClock): Promise<unknown> {
-  return Promise.race([call, clock.sleep(1)]);
+function started(q: Quorate, clock: VirtualClock, call: Promise<unknown>): Promise<unknown> {
+  return Promise.race([call, clock.sleep(1).then(() => q.kv.delete("none"))]);
 }
 
 /** Runs a worker until it has handled `count` different jobs. */
@@ -64,12 +64,12 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
   },
   election: { isLock: true, add: (q, id) => q.election(id).campaign() },
   barrier: {
-    add: (q, id, clock) => started(q.barrier(id, { parties: 2 }).arrive(), clock),
+    add: (q, id, clock) => started(q, clock, q.barrier(id, { parties: 2 }).arrive()),
     finish: async (q) => assert.ok((await q.barrier(idOf(0), { parties: 2 }).arrive()).ok),
     remove: async (q, id) => (await q.kv.delete(`barrier/${id}/state`)).ok,
   },
   "double-barrier": {
-    add: (q, id, clock) => started(q.doubleBarrier(id, { parties: 2 }).enter(), clock),
+    add: (q, id, clock) => started(q, clock, q.doubleBarrier(id, { parties: 2 }).enter()),
     remove: async (q, id) => (await q.kv.delete(`double-barrier/${id}/state`)).ok,
   },
   guard: {

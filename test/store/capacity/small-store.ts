@@ -24,10 +24,10 @@ export interface SmallStore {
   readonly driver: Driver;
   readonly warnings: readonly string[];
   /** Starts a process. `kill` ends it without releasing anything. */
-  connect(): Promise<{ readonly q: Quorate; kill(): void }>;
-  metrics(): string;
+  readonly connect: () => Promise<{ readonly q: Quorate; kill(): void }>;
+  readonly metrics: () => string;
   /** The bytes that count against the quota, as of the next maintenance. */
-  usedBytes(): Promise<number>;
+  readonly usedBytes: () => Promise<number>;
 }
 
 /** Runs `body` on a new store while virtual time passes. */
