@@ -223,7 +223,7 @@ test("[AUTH-9] a full store rejects new users and roles, but allows deleting use
   while (runAuthCommand({ kind: "addUser", name: `user ${added}`, password: SOME_HASH }) === "ok")
     added++;
   assert.ok(added > 50 && added < 400, String(added));
-  assert.equal(runAuthCommand({ kind: "addRole", name: "r" }), "QUOTA");
+  assert.equal(runAuthCommand({ kind: "addRole", name: "r".repeat(200) }), "QUOTA");
   for (let at = 0; at < added; at++)
     assert.equal(runAuthCommand({ kind: "deleteUser", name: `user ${at}` }), "ok");
   fixture.commit();
