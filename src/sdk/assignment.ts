@@ -13,6 +13,7 @@ export { queue } from "../mechanisms/assignment/queue/queue.ts";
 export type {
   Added,
   AddOptions,
+  BulkOptions,
   Cancelled,
   JobResult,
   QueueHandle,
