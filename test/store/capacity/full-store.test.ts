@@ -37,6 +37,26 @@ test("[FULL-1] a batch that mixes new and finishing steps loses only the new one
       assert.ok(each.status === "rejected" && isQuota(each.reason));
   }));
 
+test("[FULL-10] a queue drains although failed attempts have used up the reserve for work", () =>
+  withSmallStore(QUOTA, async ({ connect, clock, usedBytes }) => {
+    const { q } = await connect();
+    const jobs = q.queue("jobs", { retry: { attempts: 1_000 } });
+    await fill(() => jobs.add("x".repeat(500)));
+    const { ready } = await jobs.explain();
+    let [isDown, sent] = [true, 0];
+    const stop = new AbortController();
+    const send = (): unknown => (isDown ? assert.fail("the receiver is down") : sent++);
+    const { done } = jobs.work(send, { concurrency: 8, signal: stop.signal });
+    await clock.sleep(20_000);
+    assert.ok((await usedBytes()) > 0.89 * QUOTA);
+    assert.ok((await q.lock("free").tryRun(() => {})).ok);
+    isDown = false;
+    await clock.sleep(120_000);
+    stop.abort();
+    await done;
+    assert.equal(sent, ready);
+  }));
+
 test("[FULL-2] work that began before the store was full stores its result", () =>
   withSmallStore(QUOTA, async ({ connect }) => {
     const { q } = await connect();

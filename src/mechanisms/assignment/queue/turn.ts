@@ -188,6 +188,8 @@ export const RULES: QueueRules = {
 export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const { worker, by, turn, claimMs, want, leaves } = step;
   const { tx } = jobs;
+  // Claims take little room, and without them a store that is full of jobs could not drain.
+  if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
   const before = workerOf(jobs.get(`w${worker}`));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
   let claims = before?.claims ?? 0;

@@ -6,6 +6,8 @@
  * - I1 A worker whose claims have expired continues under a new name, so that a delayed turn of the
  *   old name has no effect.
  * - I2 After a lost reply, the worker fetches the jobs that the turn may have claimed.
+ * - I3 Failed attempts cannot keep a full store from draining. If there is no room to record one,
+ *   its job is released instead.
  */
 import { text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -75,6 +77,8 @@ type Request = kit.TurnRequest<JobTask, JobData>;
 
 /** Progress is sent with every turn until it is stored, so it must not outgrow a request. */
 const PROGRESS_BYTES_MAX = 65_536;
+/** How long a worker takes no jobs after a full store has refused its turn. */
+const FULL_PAUSE_MS = 1_000;
 
 export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, JobData> {
   readonly claimMs: number;
@@ -93,6 +97,8 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   #turn = 0;
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
+  /** True if the last turn was refused because the store is full. */
+  #isFull = false;
 
   constructor(
     on: PrimitiveObject,
@@ -108,11 +114,13 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
     const [{ itemName }, worker] = [this.#on, this.#name];
     const reply = await this.#send(request).catch((error: unknown) => {
       this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
+      this.#isFull = QuorateError.is(error, "QUOTA");
       // The backend registers a worker only in turn 1.
       if (this.#turn === 1 && !this.#isReplyLost) this.#turn = 0;
       throw error;
     });
-    this.#isReplyLost = false;
+    const wasFull = this.#isFull;
+    [this.#isReplyLost, this.#isFull] = [false, false];
     if (reply.is !== "claimed") {
       this.#rename();
       return { is: "lost" };
@@ -134,12 +142,13 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
       };
     });
     const pollInMs = isIdle === true ? Math.min(pauseMs, IDLE_MS * RENEW_SHARE) : 0;
-    return { is: "ok", tasks, pollInMs };
+    return { is: "ok", tasks, pollInMs: wasFull ? FULL_PAUSE_MS : pollInMs };
   }
 
   async #send(request: Request): Promise<QueueReply> {
     const [on, worker, { limit, leaves, timeoutMs }] = [this.#on, this.#name, request];
     const { prefix } = on;
+    if (this.#isFull) this.#progress.clear();
     // The progress of a job must arrive before its outcome, which ends the claim.
     const urgent = request.reports.flatMap(
       ({ task }) => this.#progress.get(task.claim + task.name) ?? [],
@@ -149,10 +158,11 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
       const claim = { job: task.name, claim: task.claim };
       const old = task.worker === worker ? undefined : task.worker;
       if (outcome.is === "done") return { ...claim, worker: old, is: "done", ...outcome.data };
-      return { ...claim, worker: old, ...outcome };
+      const isFinal = outcome.is === "failed" && (outcome.final === true || task.lastAttempt === 1);
+      return { ...claim, worker: old, ...(this.#isFull && !isFinal ? { is: "release" } : outcome) };
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
-    const want = this.#isReplyLost ? 0 : request.want;
+    const want = this.#isReplyLost || this.#isFull ? 0 : request.want;
     const { claimMs, concurrency, rate } = policyOf(this.#definition);
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
     const step = { prefix, worker, by, turn, claimMs, reports, want, leaves, concurrency, rate };

@@ -12,6 +12,13 @@ import { Recipe } from "../../../docs/guide/recipe.ts";
 
 const root = join(import.meta.dirname, "../../../../..");
 
+test("[WRK-9] the guide to workers prints the history of a failed job", async () => {
+  using recipe = new Recipe("workers");
+  const page = readFileSync(join(root, "docs", "guide", "workers.md"), "utf8");
+  const [, expected] = /```text\n([^]*?)```/.exec(page) ?? [];
+  assert.equal(await recipe.run("history.mjs", {}).waitForExit(), expected);
+});
+
 test("[DOC-31] each e-mail is sent once despite mail server errors and a killed worker", async (t) => {
   // The folder must be inside the package so that imports of `quorate` resolve.
   const folder = mkdtempSync(join(root, "dist", "guide-"));
