@@ -33,6 +33,7 @@ export const onceDescriptor: Descriptor = {
   layout: [
     "o/<name>/<key>",
     'value: JSON {"layout":1,"print","claim","effect","attempt","until","keep","hold","done","result"}',
+    "o/<name>/\\xff: a record of the same form, while the name is used with tx",
   ],
   options: shape({
     keepMs: number,

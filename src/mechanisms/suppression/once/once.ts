@@ -27,7 +27,6 @@ import { pollChanges, waitForKey } from "../../kit/follow.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
-import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf, withObjectName } from "../../kit/object.ts";
 import { dateOf } from "../../kit/date-of.ts";
@@ -37,7 +36,8 @@ import { boundedKey } from "../../kit/bounded-key.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
 import { onceInTransaction } from "./in-transaction.ts";
 import type { OnceStep } from "./procedures.ts";
-import { onceState, onceSteps } from "./procedures.ts";
+import { onceState, onceSteps, txMarkerKey } from "./procedures.ts";
+import { reserveForTx } from "./tx-marker.ts";
 
 export const ONCE: Kind = {
   name: "once",
@@ -86,7 +86,8 @@ export interface OnceAttempt {
 /**
  * With `tx`, the key commits together with the work's writes in `tx`, so those writes happen
  * exactly once. If the work throws, `tx` can only roll back. Keys used with `tx` are stored
- * separately, and are not visible to `get`, `list` or calls without `tx`.
+ * separately, and are not visible to `get` or `list`. While a name has keys that were used with
+ * `tx`, a call without `tx` throws INVALID, and the other way round.
  */
 export interface OnceRunOptions extends WaitOptions, TxOptions {
   /**
@@ -175,7 +176,7 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
   const object = objectOf(on, ONCE, name);
   requireOptions(object, options);
   const explain: OnceHandle["explain"] = async (given) => {
-    const keys = await object.count(after(object.prefix), prefixEnd(object.prefix), given);
+    const keys = await object.count(after(object.prefix), txMarkerKey(object.prefix), given);
     return { object: object.object, keys };
   };
   return {
@@ -276,6 +277,7 @@ async function runInTransaction<T>(
   // attempts.
   const effectKey = fingerprint(on.withNamespace(key), sha256);
   const joined = await joinTransaction(on, options);
+  await reserveForTx(on, keepMs);
   const { is, result } = await onceInTransaction(joined, { key, print, keepMs, waitMs }, (forget) =>
     work({ effectKey, attempt: 1, signal, forget }),
   );
@@ -346,8 +348,9 @@ function list(on: PrimitiveObject, options: ListOptions = {}): ReturnType<OnceHa
     paging: { limit: LIST_PAGE_SIZE, isSnapshot: false },
     read: async (kvs, call) => {
       const time = await backendTime(on, call);
+      const marker = on.withNamespace(txMarkerKey(on.prefix));
       return kvs.map((kv) =>
-        isReadable(on, onceState, kv) ? toOnceRecord(on, kv, time) : undefined,
+        kv.key !== marker && isReadable(on, onceState, kv) ? toOnceRecord(on, kv, time) : undefined,
       );
     },
   });

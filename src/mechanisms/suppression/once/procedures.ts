@@ -12,6 +12,7 @@
  * deletes expired records in pages.
  */
 import type { Bytes } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
@@ -159,6 +160,7 @@ function begin(
     if (state.until > tx.now) return { is: "running", leftMs: state.until - tx.now };
     if (hold && state.rerun !== true) return { is: "unknown" };
   }
+  if (state === undefined) requireNoTxMarker(tx, prefixOf(key));
   const { effect = claim, attempt = 0 } = state ?? {};
   const until = tx.now + claimMs;
   const keep = Math.max(until, tx.now + keepMs);
@@ -187,6 +189,22 @@ export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
     return hold === true && rerun !== true ? Infinity : Math.max(keep, until);
   },
 );
+
+/** Returns the key that reserves a name for calls with `tx`. It sorts after every UTF-8 key. */
+export function txMarkerKey(prefix: string): Bytes {
+  return `${prefix}\xff` as Bytes;
+}
+
+/** Throws INVALID if the name is reserved for calls with `tx`. See `tx-marker.ts`. */
+function requireNoTxMarker(tx: Tx, prefix: string): void {
+  const kv = tx.get(txMarkerKey(prefix));
+  if (kv === undefined || (onceState.read(kv)?.keep ?? 0) <= tx.now) return;
+  throw fail("INVALID", {
+    object: "once",
+    what: "has keys that were used with tx, which a call without tx would not see",
+    remedy: "Pass tx, use another name, or wait until those keys have expired.",
+  });
+}
 
 /** Returns the prefix `o/<name>/` of the object that `key` belongs to. */
 function prefixOf(key: Bytes): string {
