@@ -330,6 +330,8 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
 
   async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
     const part = options?.state === undefined ? "j" : this.#letterOf(options.state);
+    requireListOptions(this.#on, options, Object.keys(STATE_LETTERS));
+    await waitForStaged(this.#on, { signal: options.signal, timeoutMs: options.timeoutMs });
     yield* listItems(this.#on, options, {
       states: Object.keys(STATE_LETTERS),
       part,
@@ -377,7 +379,8 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
       return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
     });
     const request = { kind: "txn", compare: [], success, failure: [] } as const;
-    const replies = (await withObjectName(on, on.layer.keyspace.call(request, options))).responses;
+    const call = await waitForStaged(on, options);
+    const replies = (await withObjectName(on, on.layer.keyspace.call(request, call))).responses;
     const counts = replies.map((each) => (each.kind === "range" ? each.count : 0));
     const [ready = 0, delayed = 0, parked = 0, blocked = 0, ...others] = counts;
     const [running = 0, failed = 0, workers = 0, pauses, unreadable = 0] = others;
