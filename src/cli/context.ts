@@ -5,9 +5,11 @@
  * - I1 A connection is always closed, even if the command throws.
  * - I2 The first SIGINT or SIGTERM aborts `interrupt`. The second exits the process immediately.
  */
+import { existsSync } from "node:fs";
 import { asFailure, fail, type Failure, failure, QuorateError } from "../base/errors.ts";
 import type { CallOptions, Keyspace } from "../contract/keyspace.ts";
 import { redactUrl } from "../sdk/address.ts";
+import type { Backend } from "../sdk/backend.ts";
 import type { Quorate, TlsConnectOptions } from "../sdk/index.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "./exit-codes.ts";
 import type { Flags } from "./flags.ts";
@@ -34,18 +36,25 @@ export type CommandHandler = (
   flags: Flags,
 ) => Promise<ExitCode>;
 
+interface ConnectionOptions {
+  /** Set by commands that add data. Only they may create a PostgreSQL schema or a data directory. */
+  readonly creates?: boolean | undefined;
+  readonly sessionTtlMs?: number | undefined;
+}
+
 /** Connects, calls `use`, and closes the connection. Throws if connecting or `use` fails. */
 export async function withConnection(
   context: Context,
   use: (q: Quorate) => Promise<ExitCode>,
-  options: { readonly sessionTtlMs?: number | undefined } = {},
+  { creates = false, sessionTtlMs }: ConnectionOptions = {},
 ): Promise<ExitCode> {
   const { connect } = await import("../sdk/index.ts");
   const timeout = AbortSignal.timeout(context.timeoutMs);
   const signal = AbortSignal.any([context.interrupt, timeout]);
   const { credentials, tls } = context;
-  const given = { service: "quorate-cli", signal, credentials, tls, ...options };
-  const q = await connect(context.url, given).catch((error: unknown) => {
+  const given = { service: "quorate-cli", signal, credentials, tls, sessionTtlMs };
+  const target = creates ? context.url : await existingStore(context.url);
+  const q = await connect(target, given).catch((error: unknown) => {
     const timedOut = timeout.aborted && !context.interrupt.aborted;
     throw timedOut && QuorateError.is(error, "ABORTED")
       ? connectTimeoutError(context, error)
@@ -58,6 +67,17 @@ export async function withConnection(
   }
 }
 
+/** Returns a target for `connect` that fails with CONFIG instead of creating a store. */
+async function existingStore(url: string): Promise<string | Backend> {
+  if (/^postgres(ql)?:\/\//.test(url))
+    return (await import("../sdk/postgres-backend.ts")).postgresBackend({ url }, false);
+  if (!url.startsWith("file:")) return url;
+  const directory = (await import("../sdk/connect.ts")).filePath(url);
+  if (existsSync(directory)) return url;
+  const remedy = "Check the path. Only a command that adds data creates the directory.";
+  throw fail("CONFIG", { object: `data directory ${directory}`, what: "does not exist", remedy });
+}
+
 function connectTimeoutError({ url, timeoutMs }: Context, cause: Error): QuorateError {
   const what = `did not accept a connection within ${timeoutMs} ms`;
   const remedy = "Check that a Quorate server listens there, or raise --timeout-ms.";
@@ -68,13 +88,17 @@ function connectTimeoutError({ url, timeoutMs }: Context, cause: Error): Quorate
 export async function withKeyspace(
   context: Context,
   use: (keyspace: Keyspace) => Promise<ExitCode>,
+  options?: ConnectionOptions,
 ): Promise<ExitCode> {
-  return await withConnection(context, (q) => use(q.commitment.keyspace));
+  return await withConnection(context, (q) => use(q.commitment.keyspace), options);
 }
 
-/** Reads `--ttl-ms`, the time after which an unresponsive process loses its session. */
-export function sessionTtl(flags: Flags): { readonly sessionTtlMs?: number | undefined } {
-  return { sessionTtlMs: flags.integer("ttl-ms", 100) };
+/**
+ * Returns the options of a command that holds something. `--ttl-ms` is the time after which an
+ * unresponsive process loses its session.
+ */
+export function holderOptions(flags: Flags): ConnectionOptions {
+  return { creates: true, sessionTtlMs: flags.integer("ttl-ms", 100) };
 }
 
 /** Returns the signal and timeout for one call. */

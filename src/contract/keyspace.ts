@@ -107,6 +107,11 @@ export interface Keyspace {
    */
   sql?(): Promise<SqlSupport | undefined>;
   /**
+   * Stops or restarts the backend's own polling. After a restart, it resolves when overdue work is
+   * done. Never rejects.
+   */
+  setPolling?(isOn: boolean): Promise<void>;
+  /**
    * Calls `listener` with the connection state, immediately and after each change. Returns a
    * function that removes the listener.
    */

@@ -11,6 +11,7 @@ import { driverError } from "./driver-error.ts";
 import type { GrpcStream, GrpcStreamHandler, GrpcClient } from "../base/ports/grpc.ts";
 import { GrpcStatus } from "../base/ports/grpc.ts";
 import { isLoopback } from "../base/ports/network.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 
 /** TLS options for connecting to etcd. All values are in PEM format. */
 export interface EtcdTls {
@@ -38,28 +39,33 @@ export async function grpcClient(
 ): Promise<GrpcClient> {
   const grpc = await loadGrpc();
   const clients = endpoints.map(
-    (endpoint) => new grpc.Client(endpoint, credentials(grpc, tls), channelOptions(endpoint)),
+    (endpoint) =>
+      new grpc.Client(endpoint, credentials(grpc, tls), channelOptions(endpoint, endpoints.length)),
   );
   return new GrpcJsClient(grpc, clients);
 }
 
-/** Each channel accepts replies of any size, has its own connection and reconnects quickly. */
+/** Each channel accepts replies of any size and has its own connection. */
 const CHANNEL = {
   "grpc.max_receive_message_length": -1,
   "grpc.use_local_subchannel_pool": 1,
-  "grpc.initial_reconnect_backoff_ms": 50,
-  "grpc.max_reconnect_backoff_ms": 2_000,
   "grpc.keepalive_time_ms": 10_000,
   "grpc.keepalive_timeout_ms": 5_000,
 };
 
 /**
  * Returns the channel options. Loopback endpoints bypass `http_proxy`, as they do in etcd's own
- * clients.
+ * clients. The pauses between attempts grow with the number of members, so that all channels
+ * together try fewer than 40 times in 20 s.
  */
-function channelOptions(endpoint: string): ChannelOptions {
+function channelOptions(endpoint: string, members: number): ChannelOptions {
   const host = endpoint.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
-  return isLoopback(host) ? { ...CHANNEL, "grpc.enable_http_proxy": 0 } : CHANNEL;
+  return {
+    ...CHANNEL,
+    "grpc.initial_reconnect_backoff_ms": 25 * (1 + members ** 2),
+    "grpc.max_reconnect_backoff_ms": 500 + 1_500 * members,
+    ...(isLoopback(host) && { "grpc.enable_http_proxy": 0 }),
+  };
 }
 
 function credentials(grpc: Grpc, tls: EtcdTls | undefined): ChannelCredentials {
@@ -86,14 +92,22 @@ class GrpcJsClient implements GrpcClient {
     this.#clients = clients;
   }
 
-  unary(path: string, request: Uint8Array): Promise<Uint8Array> {
+  unary(path: string, request: Uint8Array, signal?: AbortSignal): Promise<Uint8Array> {
     const client = this.#client();
     return new Promise((resolve, reject) => {
       const settle = (error: ServiceError | null, response?: Uint8Array): void => {
+        stopWaiting();
         if (error === null) resolve(response ?? new Uint8Array());
         else reject(this.#handleError(client, error));
       };
-      client.makeUnaryRequest(path, toBuffer, (bytes: Buffer) => bytes, request, settle);
+      const call = client.makeUnaryRequest(
+        path,
+        toBuffer,
+        (bytes: Buffer) => bytes,
+        request,
+        settle,
+      );
+      const stopWaiting = onAbort(signal, () => call.cancel());
     });
   }
 

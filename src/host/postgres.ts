@@ -31,6 +31,7 @@ export interface PgClient {
 }
 
 const CONNECT_MS = 10_000;
+const KEEP_ALIVE_MS = 30_000;
 
 /**
  * Takes connections from `pool`. They are destroyed after use, because they may have an active
@@ -62,6 +63,9 @@ export async function fromUrl(url: string): Promise<SqlConnect> {
     const client = new pg.Client({
       connectionString: url,
       connectionTimeoutMillis: CONNECT_MS,
+      // An idle client sends no statements, so a firewall might forget its connections.
+      keepAlive: true,
+      keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
       fallback_application_name: "quorate",
     });
     // An error may arrive in the same packet that completes the connection. Without a listener it

@@ -27,6 +27,7 @@ import type { Backend } from "./backend.ts";
 import { closeOn } from "./close-on.ts";
 import type { LazyKeyspace } from "./lazy.ts";
 import { lazyKeyspace } from "./lazy.ts";
+import { logOutages } from "./log-outages.ts";
 import { requireOptions, requireTarget } from "./options.ts";
 import { Quorate } from "./quorate.ts";
 
@@ -64,7 +65,7 @@ export interface ConnectOptions {
    */
   readonly credentials?: UserCredentials | undefined;
   /**
-   * Receives warnings about lost sessions, failed jobs, failed deadlines and stalled workers.
+   * Receives warnings about outages, lost sessions, failed jobs, failed deadlines and stalled workers.
    * `console` and pino both work. By default, nothing is logged.
    */
   readonly logger?: Logger | undefined;
@@ -136,13 +137,13 @@ async function openChecked(backend: Backend, options: ConnectOptions): Promise<K
   const keyspace = await backend.open(options.signal, options.logger);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
-    if (backend.foreign)
-      await (await import("./deadline-poller.ts")).pollDeadlines(keyspace, options.logger);
+    logOutages(keyspace, options.logger);
+    if (!backend.foreign) return keyspace;
+    return await (await import("./background.ts")).withBackgroundWork(keyspace, options.logger);
   } catch (error) {
     await keyspace.close();
     throw error;
   }
-  return keyspace;
 }
 
 function connectLazily(...args: ConnectArgs): LazyQuorate {
@@ -309,7 +310,8 @@ function createEvaluator(): RemoteOptions["evaluate"] {
   };
 }
 
-function filePath(url: string): string {
+/** Returns the data directory of a `file:` URL. */
+export function filePath(url: string): string {
   const path = url.slice("file:".length).replace(/^\/\//, "");
   return resolve(path === "" ? ".quorate" : path);
 }

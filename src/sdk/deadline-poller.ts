@@ -1,19 +1,20 @@
 /**
- * Fires deadlines on backends that do not run Quorate's code. Every connected client polls,
- * regardless of which primitives it uses.
+ * Fires deadlines on backends that do not run Quorate's code. Every active client polls,
+ * regardless of which primitives it uses. An idle client wakes only for the next deadline that it
+ * has seen.
  *
  * Invariants:
  * - I1 The transaction that fires a record also deletes it, so concurrent pollers are safe.
  * - I2 The client that fired last keeps firing on time. Another client takes over when it sees the
  *   same first record twice and that record is 300 ms overdue. This avoids duplicate work without a
  *   lock.
- * - I3 Each client polls at least every 600 ms, so a killed client delays a deadline by at most 900
- *   ms.
+ * - I3 Each active client polls at least every 600 ms, so a killed client delays a deadline by at
+ *   most 900 ms.
  * - I4 A record that cannot be fired stays in the index and does not block later records. It is
  *   logged, and retried after a growing pause.
  * - I5 Waiting for the next poll does not keep the process alive.
  *
- * Cost: about two reads per second for each client.
+ * Cost: about two reads per second for each active client.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { after } from "../base/bytes.ts";
@@ -25,11 +26,10 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { procedure, procedureSet } from "../contract/procedure.ts";
 import type { KeyValue } from "../contract/requests.ts";
-import { hostClock, idleClock } from "../host/clock.ts";
+import { idleClock } from "../host/clock.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";
 import { sleep } from "../base/ports/clock.ts";
 
-const FIRST_POLL_MS = 1_000;
 const TAKEOVER_MS = 300;
 const POLL_MS = 600;
 /**
@@ -77,27 +77,27 @@ const readEarliest = procedure(
  */
 const fire = { ...fireDue(procedures), contention: () => "due" };
 
-/**
- * Processes expired deadlines in the background until `keyspace` is closed. Resolves after the
- * first poll, or after one second at most. This keeps a program's first call from seeing a lock
- * that expired while no client was connected.
- */
-export async function pollDeadlines(keyspace: Keyspace, logger?: Poller["logger"]): Promise<void> {
-  const polled = new AbortController();
-  void pollLoop(keyspace, logger, () => polled.abort());
-  await sleep(hostClock, FIRST_POLL_MS, polled.signal);
+export interface DeadlinePoller {
+  /** Switches regular polling off or on. After switching it on, resolves when a poll has ended. */
+  setPolling(isOn: boolean): Promise<void>;
 }
 
-async function pollLoop(
-  keyspace: Keyspace,
-  logger: Poller["logger"],
-  onPolled: () => void,
-): Promise<void> {
+/** Processes expired deadlines from the first `setPolling(true)` until `keyspace` is closed. */
+export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): DeadlinePoller {
   const closed = new AbortController();
   const { signal } = closed;
-  keyspace.observe((state) => state === "closed" && closed.abort());
+  /** Aborting this controller wakes the poll loop. */
+  let pause = new AbortController();
+  keyspace.observe((state) => {
+    if (state !== "closed") return;
+    closed.abort();
+    pause.abort();
+  });
   const poller = { keyspace, signal, logger, failures: new DueFailures() };
   let retrying: Promise<void> | undefined;
+  let looping: Promise<void> | undefined;
+  let isPolling = false;
+  const waiters: (() => void)[] = [];
   let isInCharge = true;
   let firedAt = -Infinity;
   let firstKey: Bytes | undefined;
@@ -120,14 +120,31 @@ async function pollLoop(
     return 0;
   };
 
-  while (!signal.aborted) {
-    const waitMs = await poll().catch(() => Infinity);
-    onPolled();
-    retrying ??= retryFailed(poller).finally(() => (retrying = undefined));
-    const isBusy = isInCharge && idleClock.monotonicMs() - firedAt < BUSY_MS;
-    const pauseMs = isBusy ? BUSY_POLL_MS : POLL_MS * (0.7 + 0.3 * Math.random());
-    await sleep(idleClock, Math.min(waitMs, pauseMs), signal);
-  }
+  const loop = async (): Promise<void> => {
+    while (!signal.aborted) {
+      pause = new AbortController();
+      const served = waiters.splice(0);
+      // A client that returns from a pause cannot know whether another client is in charge.
+      if (served.length > 0) isInCharge = true;
+      const waitMs = await poll().catch(() => POLL_MS);
+      for (const resolve of served) resolve();
+      retrying ??= retryFailed(poller).finally(() => (retrying = undefined));
+      const isBusy = isInCharge && idleClock.monotonicMs() - firedAt < BUSY_MS;
+      const pauseMs = isBusy ? BUSY_POLL_MS : POLL_MS * (0.7 + 0.3 * Math.random());
+      await sleep(idleClock, isPolling ? Math.min(waitMs, pauseMs) : waitMs, pause.signal);
+    }
+  };
+
+  return {
+    setPolling: (isOn) =>
+      new Promise((resolve) => {
+        isPolling = isOn;
+        if (!isOn || signal.aborted) return resolve();
+        waiters.push(resolve);
+        pause.abort();
+        looping ??= loop();
+      }),
+  };
 }
 
 /**

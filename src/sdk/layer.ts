@@ -20,6 +20,7 @@ import { onAbort } from "../base/ports/on-abort.ts";
 import { waitBounded } from "../mechanisms/kit/retry-release.ts";
 import type { OwnedSession } from "../mechanisms/membership/session/session.ts";
 import { openSession } from "../mechanisms/membership/session/session.ts";
+import { endWhenUnused } from "./unused-session.ts";
 
 export interface LayerOptions {
   readonly identity: Identity;
@@ -61,6 +62,7 @@ const ALIVE_MS = 0x7fff_ffff;
 export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): OwnedLayer {
   const { clock = hostClock, entropy = hostEntropy } = options;
   const closing = new AbortController();
+  let sessionUsedAt = 0;
   let opening: Promise<OwnedSession> | undefined;
   let current: OwnedSession | undefined;
   const callbacks = countCallbacks(clock);
@@ -74,11 +76,14 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     };
     signal.addEventListener("abort", onLost, { once: true });
     current = opened;
+    const lastUsedAt = (): number => (alive.isBusy() ? clock.monotonicMs() : sessionUsedAt);
+    void endWhenUnused(opened, keyspace, clock, lastUsedAt);
     return opened;
   };
 
   const session = async (signal?: AbortSignal, timeoutMs = TIMEOUT_MS): Promise<Session> => {
-    const until = clock.monotonicMs() + timeoutMs;
+    sessionUsedAt = clock.monotonicMs();
+    const until = sessionUsedAt + timeoutMs;
     for (;;) {
       if (closing.signal.aborted) throw closing.signal.reason;
       if (current !== undefined && !current.signal.aborted) return current;
@@ -166,6 +171,7 @@ function closedError(object: string, because: string | undefined): Error {
  */
 function createKeepAlive(clock: Clock): {
   readonly retain: () => () => void;
+  readonly isBusy: () => boolean;
   readonly release: () => void;
 } {
   let busyCount = 0;
@@ -188,6 +194,7 @@ function createKeepAlive(clock: Clock): {
         if (--busyCount === 0) disarm();
       };
     },
+    isBusy: () => busyCount > 0,
     release: () => {
       isReleased = true;
       disarm();

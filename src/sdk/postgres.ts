@@ -1,10 +1,7 @@
 /** The entry point `quorate/postgres`, which uses your PostgreSQL database as the backend. */
-import { procedureSet } from "../contract/procedure.ts";
-import { hostClock } from "../host/clock.ts";
-import { hostEntropy } from "../host/entropy.ts";
 import type { Backend } from "./backend.ts";
+import { postgresBackend } from "./postgres-backend.ts";
 import type { PostgresOptions } from "./postgres-options.ts";
-import { postgresTarget } from "./postgres-options.ts";
 
 export type { PgClient, PgPool } from "../host/postgres.ts";
 export type { Backend } from "./backend.ts";
@@ -23,19 +20,5 @@ export type { PostgresOptions } from "./postgres-options.ts";
  * errors are definite.
  */
 export function postgres(options: PostgresOptions): Backend {
-  const { label, id, schema, driver } = postgresTarget(options);
-  return {
-    label,
-    id,
-    foreign: true,
-    open: async (signal, logger) => {
-      const [connect, { openPostgres }, { allProcedures }] = await Promise.all([
-        driver(),
-        import("../backends/postgres/postgres.ts"),
-        import("../mechanisms/procedures.ts"),
-      ]);
-      const given = { connect, schema, label, logger, clock: hostClock, entropy: hostEntropy };
-      return await openPostgres({ ...given, procedures: procedureSet(allProcedures) }, signal);
-    },
-  };
+  return postgresBackend(options, true);
 }

@@ -181,3 +181,18 @@ test("[SEL-6] a user can connect and run procedures without permission to write 
   assert.equal((await keyspace.run(base, null)).result, 0);
   await keyspace.close();
 });
+
+test("[ETCD-11] a call that times out is cancelled", async () => {
+  let last: AbortSignal | undefined;
+  const keyspace = await openFakeEtcd({
+    unary: (path, _request, signal) => {
+      if (path !== METHODS.put.path) return Promise.reject(new GrpcStatus(3, "invalid", false));
+      last = signal;
+      return new Promise(() => {});
+    },
+  });
+  const put = keyspace.call({ kind: "put", key: utf8("a"), value: utf8("1") }, { timeoutMs: 5 });
+  await assert.rejects(put, { code: "TIMEOUT" });
+  assert.equal(last?.aborted, true);
+  await keyspace.close();
+});

@@ -7,6 +7,7 @@
  *   retried until its timeout.
  * - I2 Reads are retried.
  * - I3 Leases and revisions are etcd's own, so other etcd clients can see which locks are held.
+ * - I4 A call that times out or is aborted is cancelled at the server.
  *
  * Cost: one round trip per call. `status` makes four in parallel. For procedures, see
  * `optimistic/pump.ts`.
@@ -27,7 +28,7 @@ import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { sleep } from "../../base/ports/clock.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Empty, LeaseId, LeaseKeepAliveResponse, Method } from "../../wire/etcd/messages.ts";
@@ -57,8 +58,7 @@ export const ETCD_GUARANTEE: Guarantee = {
 };
 
 const CONNECT_MS = 5_000;
-const RETRY_MS = 20;
-const RETRY_MAX_MS = 1_000;
+const PAUSES = { minMs: 20, maxMs: 1_000 };
 const UNAVAILABLE = 14;
 
 export interface EtcdOptions {
@@ -123,6 +123,7 @@ class Etcd implements Keyspace {
         return clock.wallMs();
       },
       tokenBase: () => this.#tokenBase,
+      transact: (...given) => this.#call(...given),
     });
   }
 
@@ -141,34 +142,40 @@ class Etcd implements Keyspace {
     request: R,
     options?: CallOptions,
   ): Promise<contract.ResponseOf[R["kind"]]> {
+    return this.#call(request, options);
+  }
+
+  /** The request is not sent again after the monotonic time that `deadline` returns. */
+  #call<R extends contract.Request>(
+    request: R,
+    options: CallOptions | undefined,
+    deadline = (): number => Infinity,
+  ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(this.#closedError());
-    let wanted = true;
+    const abandoned = new AbortController();
     return awaitReply(
       this.#options.clock,
       this.label,
       request,
       options,
-      (state, done) => {
-        void this.#sendWithRetry(request, state, () => wanted && this.#state !== "closed").then(
-          done,
-        );
-      },
+      (state, done) =>
+        void this.#sendWithRetry(request, state, abandoned.signal, deadline).then(done),
       () => {
-        wanted = false;
+        abandoned.abort();
         return this.#connectionError;
       },
     );
   }
 
   watch(...[request, options]: Parameters<Keyspace["watch"]>): ReturnType<Keyspace["watch"]> {
-    const { client, clock } = this.#options;
+    const { clock } = this.#options;
     return watchStream((sink) => {
       if (this.#state === "closed") {
         const reason = this.#closedError().failure;
         clock.soon(() => sink.ended(reason));
         return { resume: () => {}, cancel: () => {} };
       }
-      const opened: EtcdWatch = new EtcdWatch(client, clock, request, sink, () =>
+      const opened: EtcdWatch = new EtcdWatch(this.#options, request, sink, () =>
         this.#watches.delete(opened),
       );
       this.#watches.add(opened);
@@ -214,14 +221,17 @@ class Etcd implements Keyspace {
   async #sendWithRetry(
     request: contract.Request,
     state: { sent: boolean },
-    wanted: () => boolean,
+    signal: AbortSignal,
+    deadline: () => number,
   ): Promise<contract.Reply> {
-    for (let delayMs = RETRY_MS; ; delayMs = Math.min(RETRY_MAX_MS, 2 * delayMs)) {
+    const backoff = new Backoff(this.#options, PAUSES);
+    const wanted = (): boolean => !signal.aborted && this.#state !== "closed";
+    for (;;) {
       state.sent = true;
       try {
-        const response = await this.#send(request);
-        this.#setState("connected");
+        const response = await this.#send(request, signal);
         this.#connectionError = undefined;
+        this.#setState("connected");
         return { ok: true, response };
       } catch (error) {
         if (!(error instanceof GrpcStatus))
@@ -232,10 +242,12 @@ class Etcd implements Keyspace {
         }
         const canRetry = error.code === UNAVAILABLE && (error.unsent || !changesState(request));
         state.sent = !canRetry;
-        if (canRetry && wanted()) await sleep(this.#options.clock, delayMs);
+        if (canRetry && wanted()) await backoff.pause(signal);
         // Never resend a call that timed out or was aborted. Its caller has already received a
         // definite error.
         if (!canRetry || !wanted()) return { ok: false, failure: this.#failure(request, error) };
+        if (this.#options.clock.monotonicMs() >= deadline())
+          return { ok: false, failure: { ...this.#failure(request, error), code: "TIMEOUT" } };
       }
     }
   }
@@ -246,32 +258,36 @@ class Etcd implements Keyspace {
     return changesState(request) ? failed : { ...failed, outcome: "definite" };
   }
 
-  async #send(request: contract.Request): Promise<contract.Response> {
+  async #send(request: contract.Request, signal: AbortSignal): Promise<contract.Response> {
     switch (request.kind) {
       case "range":
         return convert.rangeResponse(
-          await this.#unary(METHODS.range, convert.rangeRequest(request)),
+          await this.#unary(METHODS.range, convert.rangeRequest(request), signal),
         );
       case "put":
-        return convert.putResponse(await this.#unary(METHODS.put, convert.putRequest(request)));
+        return convert.putResponse(
+          await this.#unary(METHODS.put, convert.putRequest(request), signal),
+        );
       case "deleteRange": {
         const message = convert.deleteRequest(request);
-        return convert.deleteResponse(await this.#unary(METHODS.deleteRange, message));
+        return convert.deleteResponse(await this.#unary(METHODS.deleteRange, message, signal));
       }
       case "txn":
-        return convert.txnResponse(await this.#unary(METHODS.txn, convert.txnRequest(request)));
+        return convert.txnResponse(
+          await this.#unary(METHODS.txn, convert.txnRequest(request), signal),
+        );
       case "compact":
-        return headerOnly(await this.#unary(METHODS.compact, request));
+        return headerOnly(await this.#unary(METHODS.compact, request, signal));
       case "leaseGrant":
       case "leaseRevoke":
       case "leaseKeepAlive":
       case "leaseTimeToLive":
       case "leases":
-        return await this.#sendLeaseRequest(request);
+        return await this.#sendLeaseRequest(request, signal);
       case "alarm":
       case "hash":
       case "status":
-        return await this.#sendMaintenanceRequest(request);
+        return await this.#sendMaintenanceRequest(request, signal);
       case "run":
       case "callerOpen":
       case "callerClose":
@@ -287,28 +303,29 @@ class Etcd implements Keyspace {
 
   async #sendLeaseRequest(
     request: contract.Request & { readonly kind: `lease${string}` },
+    signal: AbortSignal,
   ): Promise<contract.Response> {
     switch (request.kind) {
       case "leaseGrant": {
         const ttl = Math.ceil(request.ttlMs / 1_000);
-        const granted = await this.#unary(METHODS.leaseGrant, { id: request.id, ttl });
+        const granted = await this.#unary(METHODS.leaseGrant, { id: request.id, ttl }, signal);
         return { ...headerOnly(granted), id: granted.id, ttlMs: granted.ttl * 1_000 };
       }
       case "leaseRevoke":
-        return headerOnly(await this.#unary(METHODS.leaseRevoke, { id: request.id }));
+        return headerOnly(await this.#unary(METHODS.leaseRevoke, { id: request.id }, signal));
       case "leaseKeepAlive": {
-        const kept = await this.#keepAlive(request.id);
+        const kept = await this.#keepAlive(request.id, signal);
         return { ...headerOnly(kept), ttlMs: Math.max(0, kept.ttl) * 1_000 };
       }
       case "leaseTimeToLive": {
         const { id, keys } = request;
-        const left = await this.#unary(METHODS.leaseTimeToLive, { id, keys });
+        const left = await this.#unary(METHODS.leaseTimeToLive, { id, keys }, signal);
         const ttlMs = left.ttl < 0 ? -1 : left.ttl * 1_000;
         const grantedTtlMs = left.grantedTtl * 1_000;
         return { ...headerOnly(left), ttlMs, grantedTtlMs, keys: left.keys };
       }
       case "leases": {
-        const all = await this.#unary(METHODS.leaseLeases, {});
+        const all = await this.#unary(METHODS.leaseLeases, {}, signal);
         return { ...headerOnly(all), ids: all.leases.map((lease) => lease.id) };
       }
     }
@@ -316,33 +333,34 @@ class Etcd implements Keyspace {
 
   async #sendMaintenanceRequest(
     request: contract.AlarmRequest | contract.HashRequest | contract.StatusRequest,
+    signal: AbortSignal,
   ): Promise<contract.Response> {
     switch (request.kind) {
       case "alarm": {
         const action = { get: 0, activate: 1, deactivate: 2 }[request.action];
         const alarm = request.alarm === "NOSPACE" ? 1 : request.alarm === "CORRUPT" ? 2 : 0;
-        const raised = await this.#unary(METHODS.alarm, { action, alarm });
+        const raised = await this.#unary(METHODS.alarm, { action, alarm }, signal);
         return { ...headerOnly(raised), alarms: convert.alarmKinds(raised) };
       }
       case "hash": {
         const { revision = 0 } = request;
-        const hashed = await this.#unary(METHODS.hashKv, { revision });
+        const hashed = await this.#unary(METHODS.hashKv, { revision }, signal);
         const { hash, compactRevision } = hashed;
         return { ...headerOnly(hashed), hash, compactRevision };
       }
       case "status":
-        return await this.#status();
+        return await this.#status(signal);
     }
   }
 
-  async #status(): Promise<contract.StatusResponse> {
+  async #status(signal: AbortSignal): Promise<contract.StatusResponse> {
     const everything = { key: OPEN_END, rangeEnd: OPEN_END, countOnly: true };
     const nothing: Init<Empty> = {};
     const [status, range, leases, alarms] = await Promise.all([
-      this.#unary(METHODS.status, nothing),
-      this.#unary(METHODS.range, everything),
-      this.#unary(METHODS.leaseLeases, nothing),
-      this.#unary(METHODS.alarm, {}),
+      this.#unary(METHODS.status, nothing, signal),
+      this.#unary(METHODS.range, everything, signal),
+      this.#unary(METHODS.leaseLeases, nothing, signal),
+      this.#unary(METHODS.alarm, {}, signal),
     ]);
     return {
       revision: convert.revisionOf(status),
@@ -368,9 +386,10 @@ class Etcd implements Keyspace {
   async #unary<Q extends object, S extends object>(
     method: Method<Q, S>,
     request: Init<Q>,
+    signal: AbortSignal,
   ): Promise<S> {
     const { client } = this.#options;
-    const bytes = await client.unary(method.path, method.request.encode(request));
+    const bytes = await client.unary(method.path, method.request.encode(request), signal);
     return this.#decode(method, bytes);
   }
 
@@ -378,7 +397,7 @@ class Etcd implements Keyspace {
    * Renews a lease. Each renewal opens its own stream, because a long-lived stream would keep the
    * process alive.
    */
-  async #keepAlive(id: bigint): Promise<LeaseKeepAliveResponse> {
+  async #keepAlive(id: bigint, signal: AbortSignal): Promise<LeaseKeepAliveResponse> {
     const { path, request } = METHODS.leaseKeepAlive;
     const bytes = await new Promise<Uint8Array>((resolve, reject) => {
       const stream = this.#options.client.duplex(path, {
@@ -388,6 +407,7 @@ class Etcd implements Keyspace {
         },
         ended: (status) => reject(status),
       });
+      onAbort(signal, () => stream.cancel());
       const message: Init<LeaseId> = { id };
       stream.send(request.encode(message));
     });

@@ -11,6 +11,8 @@ import { asFailure, failure } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { WatchResponse } from "../../wire/etcd/messages.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
@@ -18,8 +20,6 @@ import { batchEvents, revisionOf, watchCreate } from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
 import type { GrpcStream, GrpcStatus, GrpcClient } from "../../base/ports/grpc.ts";
 
-const REOPEN_MS = 50;
-const REOPEN_MAX_MS = 2_000;
 /** Status codes after which the watch reconnects: CANCELLED, UNKNOWN, INTERNAL and UNAVAILABLE. */
 const TRANSIENT: ReadonlySet<number> = new Set([1, 2, 13, 14]);
 
@@ -31,6 +31,7 @@ export class EtcdWatch implements WatchHandle {
   readonly #request: WatchRequest;
   readonly #sink: WatchSink;
   readonly #onClose: () => void;
+  readonly #backoff: Backoff;
   #stream: GrpcStream | undefined;
   #cancelReopen: Cancel = () => {};
   #ended = false;
@@ -40,17 +41,16 @@ export class EtcdWatch implements WatchHandle {
   /** The number of events of revision `#next` that were already delivered. */
   #delivered = 0;
   #skip = 0;
-  #failures = 0;
 
   constructor(
-    client: GrpcClient,
-    clock: Clock,
+    ports: { readonly client: GrpcClient; readonly clock: Clock; readonly entropy: Entropy },
     request: WatchRequest,
     sink: WatchSink,
     onClose: () => void,
   ) {
-    this.#client = client;
-    this.#clock = clock;
+    this.#client = ports.client;
+    this.#clock = ports.clock;
+    this.#backoff = new Backoff(ports);
     this.#request = request;
     this.#sink = sink;
     this.#onClose = onClose;
@@ -96,7 +96,7 @@ export class EtcdWatch implements WatchHandle {
   #onStreamEnd(status: GrpcStatus): void {
     this.#stream = undefined;
     if (!TRANSIENT.has(status.code)) return this.end(failureOf(status, this.#object()));
-    const delayMs = Math.min(REOPEN_MAX_MS, REOPEN_MS * 2 ** Math.min(this.#failures++, 8));
+    const delayMs = this.#backoff.nextMs();
     this.#cancelReopen = this.#clock.after(delayMs, () => this.#open(), { idle: true });
   }
 
@@ -116,7 +116,7 @@ export class EtcdWatch implements WatchHandle {
   #handleResponse(response: WatchResponse, events: Events): void {
     if (response.canceled) return this.end(this.#cancelError(response));
     if (response.created) {
-      this.#failures = 0;
+      this.#backoff.reset();
       const revision = revisionOf(response);
       if (this.#next === 0) this.#next = revision + 1;
       if (!this.#started) this.#sink.started(revision);

@@ -349,7 +349,7 @@ describe("commit pump", () => {
     assert.equal(await read(key), "1", "the increment was applied once");
   });
 
-  test("[SEL-32] the backend requests made for a procedure call use that call's timeout", async () => {
+  test("[SEL-32] the backend requests made for a procedure call use the rest of that call's timeout", async () => {
     const key = resetPump();
     const given: (number | undefined)[] = [];
     const patient: Keyspace = {
@@ -361,7 +361,8 @@ describe("commit pump", () => {
     };
     const pump = optimistic(patient, { clock: hostClock, entropy: hostEntropy, now: () => 1_000 });
     await pump(increment, { key }, { timeoutMs: 60_000 });
-    assert.deepEqual(given, [60_000, 60_000]);
+    const [read = 0, commit = 0] = given;
+    assert.ok(read < 61_000 && commit <= read && commit > 30_000, given.join());
   });
 
   test("[OPT-11] a call that conflicts on every attempt fails with CONTENTION", async () => {

@@ -11,6 +11,8 @@
  * - I2 A call's result or error reflects the state at a single point after the call began. Its
  *   reads were either fetched after the call began or validated by a commit.
  * - I3 Calls with the same contention key complete in order.
+ * - I4 A commit is not sent, or sent again, after one of its writing calls has timed out or was
+ *   aborted. This needs a backend that provides `transact`.
  *
  * Cost: 1 round trip if the reads are cached from the last commit. A stale cache makes it 2 round
  * trips, because the failed commit returns the new values. Uncached reads add 1 round trip per
@@ -36,7 +38,7 @@ import type { Reply, TxnOperation, TxnRequest, TxnResponse } from "../../contrac
 import type { Write } from "../../contract/procedure-tx.ts";
 import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { sleep } from "../../base/ports/clock.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply } from "../../contract/await-reply.ts";
 import type { CallState } from "../../contract/await-reply.ts";
@@ -53,12 +55,13 @@ const CONFLICTS_MAX = 64;
  * jitter.
  */
 const IMMEDIATE_RETRIES = 2;
-const BACKOFF_MAX_MS = 64;
+const PAUSES = { minMs: 2, maxMs: 64 };
 /**
  * After repeated conflicts, this many batches run under the backend's commit lock (see
  * `exclusively`). Commits then become optimistic again.
  */
 const EXCLUSIVE_ROUNDS = 16;
+const TIMEOUT_MARGIN_MS = 10;
 /** The maximum number of calls in one batch. */
 const CALLS_MAX = 128;
 /**
@@ -103,8 +106,15 @@ export interface PumpOptions {
 /**
  * Sends a transaction to the backend. The pump uses only the `kvs` of range reads, and ignores the
  * responses to other operations.
+ *
+ * `deadline` returns the monotonic time after which the transaction should not take effect. If the
+ * backend drops the transaction for that reason, it throws a definite TIMEOUT.
  */
-export type Transact = (request: TxnRequest, options: CallOptions) => Promise<TxnResponse>;
+export type Transact = (
+  request: TxnRequest,
+  options: CallOptions,
+  deadline?: () => number,
+) => Promise<TxnResponse>;
 
 /**
  * Runs a procedure in this process. `Keyspace.run` falls back to this if the backend cannot run the
@@ -119,7 +129,8 @@ export type Evaluate = <A, R>(
 interface Job extends Call {
   readonly state: CallState;
   readonly done: (reply: Reply) => void;
-  readonly timeoutMs: number;
+  /** The monotonic time at which the call times out. */
+  readonly deadline: number;
   /** The call's sequence number, assigned in order of arrival. */
   readonly number: number;
   conflicts: number;
@@ -163,6 +174,8 @@ interface Queue {
    * find the call that caused the rejection.
    */
   runsSingleCall: boolean;
+  /** The pauses between the conflicts of the first call. */
+  backoff?: Backoff | undefined;
 }
 
 export function optimistic(keyspace: Keyspace, options: PumpOptions): Evaluate {
@@ -209,7 +222,7 @@ class Pump {
           prefix,
           state,
           done,
-          timeoutMs: options.timeoutMs ?? TIMEOUT_MS,
+          deadline: this.#options.clock.monotonicMs() + (options.timeoutMs ?? TIMEOUT_MS),
           number: ++this.#calls,
           conflicts: 0,
           abandoned: false,
@@ -351,7 +364,7 @@ class Pump {
       const revision = cache.revision === 0 ? undefined : cache.revision;
       const success = page.map((read) => rangeFor(read, revision));
       const request = { kind: "txn" as const, compare: [], success, failure: [] };
-      const read = await transact(request, longestTimeout(jobs));
+      const read = await transact(request, this.#longestTimeout(jobs));
       if (cache.revision === 0) cache.revision = read.revision;
       cacheResults(cache, page, read);
     }
@@ -368,10 +381,13 @@ class Pump {
       failure: reads.map((read) => rangeFor(read)),
     };
     jobs.forEach((job, at) => (job.state.sent = wrote(outcomes[at])));
+    const writers = jobs.filter((job) => job.state.sent);
+    const deadline = (): number =>
+      Math.min(...writers.map((job) => (job.abandoned ? -Infinity : job.deadline)));
     const freshFor = this.#calls;
     let committed: TxnResponse;
     try {
-      committed = await transact(request, longestTimeout(jobs));
+      committed = await transact(request, this.#longestTimeout(jobs), deadline);
     } catch (error) {
       queue.cache = undefined;
       return this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
@@ -393,9 +409,11 @@ class Pump {
     outcomes: readonly Outcome[],
     reason: Failure,
   ): void {
-    if (reason.outcome === "definite" && jobs.length > 1) {
+    // After a definite timeout, the calls that still have time are evaluated again.
+    const isLate = reason.code === "TIMEOUT";
+    if (reason.outcome === "definite" && (isLate || jobs.length > 1)) {
       for (const job of jobs) job.state.sent = false;
-      queue.runsSingleCall = true;
+      queue.runsSingleCall = !isLate;
       return;
     }
     const lost = jobs.filter((_job, at) => reason.outcome === "definite" || wrote(outcomes[at]));
@@ -422,10 +440,17 @@ class Pump {
       if (most >= IMMEDIATE_RETRIES) queue.exclusive = EXCLUSIVE_ROUNDS;
       return;
     }
-    if (most <= IMMEDIATE_RETRIES) return;
-    const ceiling = Math.min(BACKOFF_MAX_MS, 2 ** (most - IMMEDIATE_RETRIES));
-    const { clock, entropy } = this.#options;
-    await sleep(clock, (entropy.u32() / 0x1_0000_0000) * ceiling);
+    if (most <= IMMEDIATE_RETRIES) queue.backoff = undefined;
+    else await (queue.backoff ??= new Backoff(this.#options, PAUSES)).pause();
+  }
+
+  /**
+   * Returns the timeout for a request that several calls share, which is the longest time that one
+   * of them has left. The margin lets each call time out on its own first.
+   */
+  #longestTimeout(jobs: readonly Job[]): CallOptions {
+    const leftMs = Math.max(...jobs.map((job) => job.deadline)) - this.#options.clock.monotonicMs();
+    return { timeoutMs: Math.max(0, Math.ceil(leftMs)) + TIMEOUT_MARGIN_MS };
   }
 
   #complete(
@@ -481,14 +506,6 @@ function cacheResults(cache: ReadCache, reads: readonly Read[], { responses }: T
     const result = responses[at];
     if (result?.kind === "range") cache.results.set(readName(read), { read, kvs: result.kvs });
   });
-}
-
-/**
- * Returns the timeout for a request that several calls share, which is the longest of their
- * timeouts. Each call still times out on its own.
- */
-function longestTimeout(jobs: readonly Job[]): CallOptions {
-  return { timeoutMs: Math.max(...jobs.map(({ timeoutMs }) => timeoutMs)) };
 }
 
 /**

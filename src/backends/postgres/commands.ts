@@ -18,9 +18,10 @@ import type { RangeSource } from "../../contract/range.ts";
 import { runToCompletion, rangeWork, checkRevision } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
+import type { Page } from "./paged-range.ts";
 import { DELETED_MAX, KEY_BYTES_MAX } from "./read-sql.ts";
 import type { Row } from "./rows.ts";
-import { bounds, escapeBytes, keyValue } from "./rows.ts";
+import { bounds, escapeBytes, keyValue, unescapeBytes } from "./rows.ts";
 
 const STAGED = "\0staged/";
 
@@ -135,6 +136,17 @@ export function addTxn(
     const succeeded = done.held[group] !== false;
     const responses = (succeeded ? success : otherwise).map((read) => read(done));
     return { revision: done.revision, succeeded, responses };
+  };
+}
+
+/** Adds a read of the first page of `range`. See `paged-range.ts`. */
+export function addPage(command: Command, range: contract.RangeRequest): Reader<Page> {
+  const read = new Branch(command, {}, false).add(range);
+  command.steps[0] = { ...command.steps[0], paged: true };
+  return (done) => {
+    const { kind: _, ...page } = read(done) as contract.RangeResponse & { readonly kind: "range" };
+    const { next } = done.answers[0] as { readonly next: string | null };
+    return next === null ? page : { ...page, next: unescapeBytes(next) };
   };
 }
 

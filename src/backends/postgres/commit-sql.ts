@@ -9,6 +9,7 @@
  * - I3 A message is executed at most once, even if duplicates arrive in any order.
  * - I4 Expired leases are revoked before any command runs.
  * - I5 No lock or setting outlives its transaction.
+ * - I6 A command whose deadline has passed is skipped, and its result is null.
  */
 import { settingsSql } from "./read-sql.ts";
 
@@ -150,7 +151,8 @@ begin
   end;
   select revision, at into head, now_ms from present;
   -- Extend the leases, because clients could not renew them while the server was down.
-  update leases set expires = greatest(expires, ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint);
+  update leases set expires = greatest(expires,
+    ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock));
   if seen <> (select lineage from meta) then
     -- Commits may have been lost. Their tokens are below the current time in microseconds,
     -- so new tokens start from that time.
@@ -163,10 +165,20 @@ end $$;
 `;
 
 const tidySql = (schema: string): string => `
+-- Reports whether a dump, a subscriber or a standby may be reading the keys table. A rewrite could
+-- give it an empty table or duplicate rows, or cancel the queries on a standby.
+create or replace function ${schema}.is_copied() returns boolean language plpgsql as $$
+begin
+  perform pg_stat_clear_snapshot();
+  return exists (select from pg_stat_activity where datname = current_database() and application_name = 'pg_dump')
+    or exists (select from pg_stat_replication)
+    or exists (select from pg_replication_slots where database = current_database())
+    or exists (select from pg_publication_tables where schemaname = '${schema}' and tablename = 'keys');
+end $$;
 -- Rewrites the keys table to drop dead row versions. Any long transaction on the server
 -- retains these versions, which slows down hot keys.
 -- The rewritten table looks empty to an older snapshot, so readers lock the table before
--- they take a snapshot. A running dump prevents the rewrite.
+-- they take a snapshot.
 create or replace function ${schema}.rewrite_keys() returns void language plpgsql as $$
 declare
   size bigint := pg_relation_size('keys');
@@ -176,15 +188,13 @@ begin
   if not exists (select from pg_stat_activity where greatest(age(backend_xid), age(backend_xmin)) > 200) then return; end if;
   select count(*), sum(row_bytes) into live_rows, live_bytes
   from (select 64 + length(key) + length(value) as row_bytes from keys limit ${REWRITTEN_ROWS_MAX}) counted;
-  if live_rows < ${REWRITTEN_ROWS_MAX} and live_bytes < least(size / 2, ${REWRITTEN_BYTES_MAX}) then
+  if live_rows < ${REWRITTEN_ROWS_MAX} and live_bytes < least(size / 2, ${REWRITTEN_BYTES_MAX}) and not is_copied() then
     lock table keys nowait;
     live := array(select k from keys k);
     truncate keys;
     insert into keys select * from unnest(live);
-    perform pg_stat_clear_snapshot();
-    if exists (select from pg_stat_activity where datname = current_database() and application_name = 'pg_dump') then
-      raise lock_not_available;
-    end if;
+    -- A copy may have begun during the rewrite.
+    if is_copied() then raise lock_not_available; end if;
   end if;
   update meta set rewrite_at_bytes = pg_relation_size('keys') * 3 / 2;
 exception when lock_not_available or insufficient_privilege then
@@ -237,6 +247,7 @@ begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   perform ${lockSql(schema)};
   if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;
+  perform keep_time((message->>'earliest')::bigint);
   perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
   if not found then perform recover(); end if;
   select * into head, now_ms, expiry from present;
@@ -252,6 +263,10 @@ begin
   if not found then
     if now_ms > (message->>'repeatUntil')::bigint then raise 'the commit was repeated too late to know its outcome'; end if;
     for c in 0 .. jsonb_array_length(commands) - 1 loop
+      if now_ms > (message->'deadlines'->>c)::bigint then
+        done := done || null::json;
+        continue;
+      end if;
       applied := apply(commands->c, now_ms, head);
       head := applied.head;
       done := done || applied.result;

@@ -3,16 +3,23 @@
  *
  * Invariants:
  * - I1 Statements are sent one at a time.
- * - I2 Every wait has a timeout. After a timeout, the connection is closed and the reply timeout
- *   doubles.
+ * - I2 PostgreSQL cancels a statement at its time limit, before the client gives up on the
+ *   connection. A server process that waits for a lock does not notice a closed socket, and would
+ *   keep its connection slot.
+ *
+ * The client sends no cancel requests. One that arrives during a wait for a synchronous standby
+ * would make an unreplicated commit look successful.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../base/ports/sql.ts";
-import { isTransient } from "./errors.ts";
+import { isCancelled, isTransient } from "./errors.ts";
 
 const CONNECT_MS = 10_000;
-const REPLY_TIMEOUT_MS = 3_000;
-const REPLY_TIMEOUT_MAX_MS = 60_000;
+/** The default time limit of a statement. */
+export const LIMIT_MS = 2_000;
+/** The minimum time without a reply after which a connection counts as broken. */
+export const SILENCE_MS = 3_000;
+const NETWORK_MS = 500;
 
 export class Connection {
   /** Set by the caller that begins a transaction. Reset when the connection is dropped. */
@@ -23,7 +30,6 @@ export class Connection {
   #session: SqlSession | undefined;
   #opening: Promise<SqlSession> | undefined;
   #last: Promise<unknown> = Promise.resolve();
-  #timeoutMs = REPLY_TIMEOUT_MS;
   #isClosed = false;
 
   constructor(connect: SqlConnect, clock: Clock, events?: SqlEvents) {
@@ -42,19 +48,29 @@ export class Connection {
     return await this.#opening;
   }
 
-  /** Runs a statement without retrying. Rejects with the driver's error. */
-  query(text: string, values?: readonly unknown[], timeoutMs?: number): Promise<readonly SqlRow[]> {
+  /**
+   * Runs a statement without retrying. Rejects with the driver's error. The statement may take
+   * `limitMs`, and wait for a lock for half as long. With `values`, only the client has a limit.
+   */
+  query(
+    text: string,
+    values?: readonly unknown[],
+    limitMs: number = LIMIT_MS,
+  ): Promise<readonly SqlRow[]> {
+    const lockMs = Math.ceil(limitMs / 2);
+    const limits = `set local statement_timeout = ${Math.ceil(limitMs)}; set local lock_timeout = ${lockMs};`;
+    // One statement of the message may wait for a lock, and the next may use its whole limit.
+    const timeoutMs = Math.max(SILENCE_MS, Math.ceil(lockMs + limitMs + NETWORK_MS));
     const rows = this.#last.then(async () => {
       const session = await this.open();
       try {
-        const result = await this.#withTimeout(
-          session.query(text, values),
-          timeoutMs ?? this.#timeoutMs,
-        );
-        this.#timeoutMs = REPLY_TIMEOUT_MS;
-        return result;
+        const sql = values === undefined ? limits + text : text;
+        return await this.#withTimeout(session.query(sql, values), timeoutMs);
       } catch (error) {
-        if (this.inTransaction || isTransient(error)) this.drop();
+        if (isTransient(error) && !isCancelled(error)) this.drop();
+        else if (this.inTransaction)
+          await this.#withTimeout(session.query("rollback"), SILENCE_MS).catch(() => this.drop());
+        this.inTransaction = false;
         throw error;
       }
     });
@@ -94,10 +110,9 @@ export class Connection {
 
   #withTimeout<T>(work: Promise<T>, limitMs: number): Promise<T> {
     return new Promise((resolve, reject) => {
-      const onTimeout = (): void => {
-        this.#timeoutMs = Math.min(2 * this.#timeoutMs, REPLY_TIMEOUT_MAX_MS);
-        reject(new Error(`no reply within ${limitMs} ms`));
-      };
+      // If this process was busy, the reply may be waiting in the socket. Let it arrive first.
+      const onTimeout = (): void =>
+        this.#clock.soon(() => reject(new Error(`no reply within ${limitMs} ms`)));
       const cancel = this.#clock.after(limitMs, onTimeout, { idle: true });
       void work.then(resolve, reject).then(cancel);
     });

@@ -22,6 +22,24 @@ export function isTransient(error: unknown): boolean {
   return (error as { severity: unknown }).severity === "PANIC";
 }
 
+/**
+ * Returns true if PostgreSQL cancelled the statement at a time limit. The transaction had no
+ * effect, and the connection still works.
+ */
+export function isCancelled(error: unknown): boolean {
+  return isTooSlow(error) || sqlState(error) === "55P03";
+}
+
+/** Returns true if the statement reached its time limit for another reason than a lock. */
+export function isTooSlow(error: unknown): boolean {
+  return sqlState(error) === "57014";
+}
+
+export function reasonOf(error: unknown): string {
+  const { message, code } = (error ?? {}) as { message?: string; code?: string };
+  return message || (code ?? "no reason was given");
+}
+
 const INIT = "quorate postgres init";
 const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string])[] = [
   [/^28/, "UNAUTHENTICATED", "Check the user and the password."],
@@ -30,7 +48,7 @@ const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string]
   [
     /^42501/,
     "PERMISSION_DENIED",
-    `Run ${INIT} as a role that may create the schema. Then grant the application's role USAGE on the schema and ALL on its tables.`,
+    `Run ${INIT} as a role that may create the schema. Then grant the application's role USAGE on the schema, ALL on its tables and EXECUTE on its functions.`,
   ],
   [/^(3F|42P01|42883)/, "CONFIG", `Run ${INIT}. It needs PostgreSQL 13 or later.`],
   [/^53100/, "QUOTA", "Free some space on the disk of PostgreSQL."],
@@ -39,8 +57,7 @@ const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string]
 
 export function failureOf(error: unknown, object: string, outcome: Outcome): Failure {
   const state = sqlState(error);
-  const { message, code: errno } = (error ?? {}) as { message?: string; code?: string };
-  const reason = message || (errno ?? "no reason was given");
+  const reason = reasonOf(error);
   const what =
     state === undefined
       ? `cannot be reached: ${reason}`

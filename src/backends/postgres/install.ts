@@ -1,5 +1,5 @@
 /**
- * Finds or creates the schema. Any number of processes may do so concurrently, even through a
+ * Finds, creates or upgrades the schema. Any number of processes may do so concurrently, even through a
  * transaction pooler.
  *
  * The script is sent as one message and runs in one transaction. A process that crashes therefore
@@ -8,20 +8,32 @@
 import { fail } from "../../base/errors.ts";
 import { lockSql } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";
-import { LAYOUT, schemaSql } from "./schema.ts";
+import { existsSql, LAYOUT, type Migration, MIGRATIONS, schemaSql } from "./schema.ts";
 
-const INSTALL_MS = 30_000;
+const INSTALL_MS = 60_000;
+/** While a migration waits for a table, commits and users' transactions queue behind it. */
+const MIGRATION_LOCK_MS = 2_000;
+const BEGIN = "set transaction isolation level read committed;";
 
-/** The immutable properties of a store. */
+interface Meta {
+  readonly id: string;
+  readonly layout: number;
+  readonly oldest_client: number;
+  readonly token_base: number;
+}
+
 export interface Store {
   readonly id: string;
   readonly database: string;
   readonly tokenBase: number;
+  readonly layout: number;
+  /** The layout of the oldest client that can use this store. */
+  readonly oldestClient: number;
 }
 
 /**
  * Returns the store in `schema`, or undefined if there is none. Throws CONFIG for a standby server
- * or a reserved schema name, and LAYOUT for an unknown layout version. Driver errors pass through.
+ * or a reserved schema name. Driver errors pass through.
  */
 export async function findStore(
   connection: Connection,
@@ -43,33 +55,81 @@ export async function findStore(
   if (server?.["found"] !== "true") return undefined;
   const [row] = await connection.query(`select to_json(m)::text as meta from ${schema}.meta m`);
   const text = (row?.["meta"] ?? "{}") as string;
-  const meta = JSON.parse(text) as { layout?: number; id: string; token_base: number };
-  if (meta.layout === LAYOUT)
-    return { id: meta.id, database: server["database"] as string, tokenBase: meta.token_base };
-  throw fail("LAYOUT", {
-    object: `schema ${schema} at ${label}`,
-    what: `has layout ${meta.layout ?? "none"}, but this version requires layout ${LAYOUT}`,
-    remedy: "Run the version that created it, or name another schema.",
-  });
+  const meta = JSON.parse(text) as Partial<Meta>;
+  const { id, layout, oldest_client: oldestClient, token_base: tokenBase } = meta;
+  if (id === undefined || layout === undefined || oldestClient === undefined || !tokenBase) {
+    const what = "has a table meta that does not describe a Quorate store";
+    throw fail("LAYOUT", { object: nameOf(schema, label), what, remedy: "Name another schema." });
+  }
+  return { id, database: server["database"] as string, tokenBase, layout, oldestClient };
 }
 
-/** Returns the store in `schema`, and creates it first if it is missing. */
+/**
+ * Returns the store in `schema`. Throws CONFIG if there is none, and LAYOUT if a client that needs
+ * `layout` cannot use it.
+ */
+export async function requireStore(
+  connection: Connection,
+  schema: string,
+  label: string,
+  layout: number = LAYOUT,
+): Promise<Store> {
+  const store = await findStore(connection, schema, label);
+  const object = nameOf(schema, label);
+  if (store !== undefined) return requireLayout(store, object, layout);
+  const remedy = "Check the name of the database. To create the schema, run quorate postgres init.";
+  throw fail("CONFIG", { object, what: "does not exist", remedy });
+}
+
+/** Like `requireStore`, but creates the store if it is missing. It never upgrades a store. */
 export async function ensureStore(
   connection: Connection,
   schema: string,
   label: string,
 ): Promise<Store> {
-  for (;;) {
-    const store = await findStore(connection, schema, label);
-    if (store !== undefined) return store;
-    const script = `set transaction isolation level read committed; select ${lockSql(schema)};
+  const store = await findStore(connection, schema, label);
+  if (store !== undefined) return requireLayout(store, nameOf(schema, label), LAYOUT);
+  const script = `${BEGIN} select ${lockSql(schema)};
 do $install$ begin
   if not ${existsSql(schema)} then execute $script$${schemaSql(schema)}$script$; end if;
 end $install$`;
-    await connection.query(script, undefined, INSTALL_MS);
-  }
+  await connection.query(script, undefined, INSTALL_MS);
+  return await requireStore(connection, schema, label);
 }
 
-function existsSql(schema: string): string {
-  return `exists (select from pg_tables where schemaname = '${schema}' and tablename = 'meta')`;
+/** Creates the store, or applies the migrations that it lacks. */
+export async function migrate(
+  connection: Connection,
+  schema: string,
+  migrations: readonly Migration[] = MIGRATIONS,
+): Promise<void> {
+  const script = `${BEGIN} select ${lockSql(schema)}; set local lock_timeout = ${MIGRATION_LOCK_MS};
+${schemaSql(schema, migrations)}`;
+  await connection.query(script, undefined, INSTALL_MS);
+}
+
+/**
+ * Makes new tokens start from the current time, as they do after a failover. The empty commit finds
+ * an unknown lineage, and therefore assumes that commits were lost.
+ */
+export async function raiseTokens(connection: Connection, schema: string): Promise<void> {
+  const script = `${BEGIN} select ${lockSql(schema)}; update ${schema}.meta set lineage = 'restored';
+select ${schema}.commit('{"caller": 0, "sequence": 0, "commands": []}')`;
+  await connection.query(script, undefined, INSTALL_MS);
+}
+
+function requireLayout(store: Store, object: string, layout: number): Store {
+  if (store.layout < layout) {
+    const what = `has layout ${store.layout}, but this release needs layout ${layout}`;
+    const remedy =
+      "Run quorate postgres init from this release, or the script that it prints with --print. The previous release keeps working.";
+    throw fail("LAYOUT", { object, what, remedy });
+  }
+  if (store.oldestClient <= layout) return store;
+  const what = `has layout ${store.layout}, which is too new for this release with layout ${layout}`;
+  throw fail("LAYOUT", { object, what, remedy: "Upgrade Quorate in this program." });
+}
+
+function nameOf(schema: string, label: string): string {
+  return `schema ${schema} at ${label}`;
 }

@@ -7,51 +7,80 @@
  * - I2 A message that gets no reply is resent with the same commands, as long as a caller waits for
  *   one of them.
  * - I3 An error is definite only if it is certain that no copy of the message took effect.
+ * - I4 A write that reaches the commit lock after its deadline is not executed.
+ * - I5 A read that is too slow for its lane moves to `slowLane`, so that other reads go on.
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallState } from "../../contract/await-reply.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import { sleep } from "../../base/ports/clock.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Command, Result } from "./commands.ts";
-import type { Connection } from "./connection.ts";
-import { failureOf, isTransient } from "./errors.ts";
+import { type Connection, SILENCE_MS } from "./connection.ts";
+import { failureOf, isCancelled, isTooSlow, isTransient } from "./errors.ts";
 
 const COMMANDS_MAX = 256;
 /** No more commands are added to a batch once its keys and values reach this size. */
 const BYTES_MAX = 2 << 20;
-const RETRY_MS = 10;
-const RETRY_MAX_MS = 250;
+/** These pauses can be short, because the dialer limits the connection attempts. */
+const PAUSES = { minMs: 4, maxMs: 250 };
+const LIMIT_MIN_MS = 1_000;
+/** The time limit doubles after each attempt that used it up, to at most this multiple. */
+const LIMIT_GROWTH_MAX = 16;
 
 export interface Entry {
   readonly command: Command;
   readonly bytes: number;
   readonly state: CallState;
   isWanted: boolean;
+  /** Returns the monotonic time after which the command must not be executed. */
+  readonly deadline: () => number;
+  /** Set if a batch with this command was too slow. The command is then sent alone. */
+  isSuspect?: boolean;
   readonly onResult: (result: Result) => void;
   readonly onError: (failure: Failure) => void;
+  /** Called if the deadline has passed and the command certainly had no effect. */
+  readonly onLate?: (() => void) | undefined;
 }
 
-/** Makes one attempt to send a batch of commands. */
-export type Send = (isRepeated: boolean) => Promise<readonly Result[]>;
+/** The result of each command, or null if PostgreSQL skipped it. */
+export type Results = readonly (Result | null)[];
+
+/** Makes one attempt to send a batch of commands. PostgreSQL cancels it after `limitMs`. */
+export type Send = (limitMs: number, isRepeated: boolean) => Promise<Results>;
 
 export interface LaneOptions {
   readonly connection: Connection;
   readonly clock: Clock;
+  readonly entropy: Entropy;
   readonly label: string;
-  readonly message: (commands: readonly Command[]) => Send;
-  /** Called with each transient error, before the retry. */
-  readonly onTransientError: (error: unknown) => void;
+  /** The time limit of a message at its first attempt. */
+  readonly limitMs: number;
+  readonly slowLane?: Lane;
+  readonly message: (entries: readonly Entry[]) => Send;
+  /** Called after each attempt that has set or cleared `fault`, and after each success. */
+  readonly onHealth: (lane: Lane) => void;
 }
 
 export class Lane {
+  /** The error that keeps this lane from working. The next reply clears it. */
+  fault: unknown;
   readonly #options: LaneOptions;
   readonly #borrowers: ((resume: () => void) => void)[] = [];
   #waiting: Entry[] = [];
-  #sent: readonly Entry[] = [];
+  #sent: Entry[] = [];
   #running: Promise<void> | undefined;
+  #limitMs: number;
+  /** When the first of the current series of failed attempts began. */
+  #failingSince: number | undefined;
 
   constructor(options: LaneOptions) {
     this.#options = options;
+    this.#limitMs = options.limitMs;
+  }
+
+  get isBusy(): boolean {
+    return this.#running !== undefined;
   }
 
   add(entry: Entry, place: "first" | "last" = "last"): void {
@@ -102,42 +131,116 @@ export class Lane {
       connection.inTransaction = false;
     } while (this.#waiting.length > 0 || this.#borrowers.length > 0);
     this.#running = undefined;
+    if (this.fault === undefined) this.#failingSince = undefined;
   }
 
   async #sendNext(): Promise<void> {
-    const { clock, connection, label, message, onTransientError } = this.#options;
+    const { clock, connection, message } = this.#options;
+    const backoff = new Backoff(this.#options, PAUSES);
+    /** Set while a copy of the message may have taken effect. */
     let send: Send | undefined;
-    for (let delayMs = 0; ; delayMs = Math.min(2 * delayMs + RETRY_MS, RETRY_MAX_MS)) {
+    for (;;) {
       const isRepeated = send !== undefined;
-      this.#waiting = this.#waiting.filter((entry) => entry.isWanted);
-      if (!(isRepeated ? this.#sent : this.#waiting).some((entry) => entry.isWanted)) return;
+      const beganAt = clock.monotonicMs();
+      if (isRepeated ? !this.#sent.some((entry) => entry.isWanted) : !this.#prune()) return;
       try {
         await connection.open();
-        send ??= message(this.#take());
-        const results = await send(isRepeated);
-        return this.#sent.forEach((entry, at) => entry.onResult(results[at] as Result));
+        if (!isRepeated && !this.#take()) return;
+        send ??= message(this.#sent);
+        return this.#deliver(await send(this.#nextLimitMs(), isRepeated));
       } catch (error) {
-        if (!isTransient(error)) {
-          for (const entry of send === undefined ? this.#waiting.splice(0) : this.#sent) {
-            const mayHaveCommitted = isRepeated && entry.command.changes;
-            entry.onError(failureOf(error, label, mayHaveCommitted ? "indefinite" : "definite"));
-          }
-          return;
+        if (!isTransient(error)) return this.#fail(error, isRepeated);
+        if (isTooSlow(error) && this.#isolateSlowReads()) return;
+        // A lock timeout precedes the commit. A statement timeout might coincide with it.
+        if (isCancelled(error) && !isTooSlow(error) && !isRepeated) {
+          this.#putBack(this.#sent.splice(0));
+          send = undefined;
         }
-        onTransientError(error);
-        await sleep(clock, delayMs);
+        this.#noteFailure(error, beganAt);
+        await backoff.pause();
       }
     }
   }
 
-  #take(): readonly Command[] {
+  /** Removes the queued commands that must not run. Returns true if others remain. */
+  #prune(): boolean {
+    const now = this.#options.clock.monotonicMs();
+    this.#waiting = this.#waiting.filter((entry) => {
+      if (entry.isWanted && entry.deadline() > now) return true;
+      entry.onLate?.();
+      return false;
+    });
+    return this.#waiting.length > 0;
+  }
+
+  /** Moves the next batch to `#sent`. Returns false if there is none. */
+  #take(): boolean {
+    if (!this.#prune()) return false;
     let [count, bytes] = [0, 0];
     for (const entry of this.#waiting) {
+      if (entry.isSuspect === true && count > 0) break;
       bytes += entry.bytes;
-      if (++count === COMMANDS_MAX || bytes >= BYTES_MAX) break;
+      if (++count === COMMANDS_MAX || bytes >= BYTES_MAX || entry.isSuspect === true) break;
     }
-    this.#sent = this.#waiting.splice(0, count).filter((entry) => entry.isWanted);
+    this.#sent = this.#waiting.splice(0, count);
     for (const { state } of this.#sent) state.sent = true;
-    return this.#sent.map(({ command }) => command);
+    return true;
+  }
+
+  /** Queues commands again that certainly had no effect. */
+  #putBack(entries: readonly Entry[]): void {
+    for (const { state } of entries) state.sent = false;
+    this.#waiting.unshift(...entries);
+  }
+
+  #nextLimitMs(): number {
+    const deadline = Math.max(...this.#sent.map((entry) => entry.deadline()));
+    const leftMs = deadline - this.#options.clock.monotonicMs();
+    return Math.max(LIMIT_MIN_MS, Math.min(this.#limitMs, leftMs));
+  }
+
+  #deliver(results: Results): void {
+    this.#noteReply();
+    this.#putBack(this.#sent.filter((_, at) => results[at] === null));
+    this.#sent.forEach(
+      (entry, at) => results[at] === null || entry.onResult(results[at] as Result),
+    );
+  }
+
+  #fail(error: unknown, isRepeated: boolean): void {
+    this.#noteReply();
+    for (const entry of this.#sent.length === 0 ? this.#waiting.splice(0) : this.#sent) {
+      const outcome = isRepeated && entry.command.changes ? "indefinite" : "definite";
+      entry.onError(failureOf(error, this.#options.label, outcome));
+    }
+  }
+
+  /** Sends each read of a slow batch alone, or passes a single read on. */
+  #isolateSlowReads(): boolean {
+    const { slowLane } = this.#options;
+    if (slowLane === undefined) return false;
+    const entries = this.#sent.splice(0);
+    for (const entry of entries) entry.isSuspect = true;
+    if (entries.length === 1) slowLane.add(entries[0] as Entry);
+    else this.#putBack(entries);
+    return true;
+  }
+
+  #noteReply(): void {
+    this.#limitMs = this.#options.limitMs;
+    this.#failingSince = this.fault = undefined;
+    this.#options.onHealth(this);
+  }
+
+  #noteFailure(error: unknown, beganAt: number): void {
+    const { clock, limitMs, onHealth } = this.#options;
+    const now = clock.monotonicMs();
+    if (isCancelled(error) || now - beganAt >= SILENCE_MS)
+      this.#limitMs = Math.min(2 * this.#limitMs, LIMIT_GROWTH_MAX * limitMs);
+    this.#failingSince ??= beganAt;
+    // A short wait for a lock is no outage.
+    if (isCancelled(error) && now - this.#failingSince < SILENCE_MS) return;
+    this.fault = error;
+    onHealth(this);
   }
 }

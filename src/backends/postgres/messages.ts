@@ -2,14 +2,17 @@
  * Sends messages to PostgreSQL. A message is one call of the SQL function `read` or `commit`. It
  * takes one round trip and leaves no session state behind.
  *
- * Each reply includes the server's time, from which the client estimates the server's clock.
+ * Each reply includes the store's time, from which the client estimates the store's clock. Each
+ * commit includes a lower bound for that time, which keeps it running if the server's clock is set
+ * back.
  */
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Command, Result } from "./commands.ts";
+import type { Command } from "./commands.ts";
 import { RETENTION_MS, lockSql } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";
-import type { Send } from "./lane.ts";
+import type { Entry, Results, Send } from "./lane.ts";
 import { jsonLiteral } from "./rows.ts";
+import { CLOCK_STEP_MS } from "./time-sql.ts";
 import type { Notice } from "./watches.ts";
 
 /**
@@ -24,17 +27,21 @@ const LOCK_IDLE_TIMEOUT_MS = 500;
  * committed while its transaction waited for a lock.
  */
 const ISOLATION = "transaction isolation level read committed";
+/** The store's time advances by at least this share of the local monotonic time. */
+const RATE_MIN = 0.9;
 
 export interface Reply {
   readonly revision: number;
   readonly time: number;
   /** The earliest expiry time of any lease. */
   readonly nextExpiry: number | null;
-  readonly results: readonly Result[];
+  readonly results: Results;
   readonly notice?: Notice | null;
 }
 
 export class Messages {
+  /** True if the last reply showed that the server's clock was set back. A commit repairs that. */
+  isClockBehind = false;
   readonly #schema: string;
   readonly #caller: string;
   readonly #clock: Clock;
@@ -43,6 +50,8 @@ export class Messages {
   #tidiedAt = -Infinity;
   /** The server's time minus the local monotonic time. */
   #offsetMs = -Infinity;
+  /** The offset of the lower bound that `#earliest` returns. */
+  #earliestOffsetMs = 0;
 
   constructor(schema: string, caller: bigint, clock: Clock, onReply: (reply: Reply) => void) {
     this.#schema = schema;
@@ -56,13 +65,14 @@ export class Messages {
     return Math.floor(this.#clock.monotonicMs() + this.#offsetMs);
   }
 
-  read(connection: Connection, commands: readonly Command[]): Promise<readonly Result[]> {
+  read(connection: Connection, entries: readonly Entry[], limitMs: number): Promise<Results> {
+    const commands = entries.map(({ command }) => command);
     const begin = `set ${ISOLATION}; lock table ${this.#schema}.keys in access share mode;`;
-    return this.#send(connection, begin + this.#call("read", commands));
+    return this.#send(connection, begin + this.#call("read", commands), limitMs);
   }
 
   /** Reads under the commit lock, and keeps the lock until the next commit on `connection`. */
-  readLocked(connection: Connection, command: Command): Promise<readonly Result[]> {
+  readLocked(connection: Connection, command: Command): Promise<Results> {
     const begin = connection.inTransaction
       ? ""
       : `begin ${ISOLATION}; set local idle_in_transaction_session_timeout = ${LOCK_IDLE_TIMEOUT_MS}; select ${lockSql(this.#schema)};`;
@@ -70,7 +80,8 @@ export class Messages {
     return this.#send(connection, begin + this.#call("read", [command]));
   }
 
-  commit(connection: Connection, commands: readonly Command[]): Send {
+  commit(connection: Connection, entries: readonly Entry[]): Send {
+    const commands = entries.map(({ command }) => command);
     const at = this.#clock.monotonicMs();
     const tidy = at - this.#tidiedAt >= TIDY_MS;
     if (tidy) this.#tidiedAt = at;
@@ -78,10 +89,15 @@ export class Messages {
     // After this time a retry is unsafe, because the stored reply to the first attempt may have
     // been deleted.
     const repeatUntil = this.now() + RETENTION_MS / 2;
-    return async (isRepeated) => {
-      const call = this.#call("commit", isRepeated ? { ...message, repeatUntil } : message);
+    return async (limitMs, isRepeated) => {
+      // JSON turns an infinite deadline into null, which never passes.
+      const deadlines = entries.map((entry) =>
+        entry.isWanted ? Math.max(0, Math.ceil(entry.deadline() + this.#offsetMs)) : 0,
+      );
+      const attempt = { deadlines, earliest: this.#earliest(), ...(isRepeated && { repeatUntil }) };
+      const call = this.#call("commit", { ...message, ...attempt });
       const text = connection.inTransaction ? `${call}; commit` : `set ${ISOLATION};${call}`;
-      const results = await this.#send(connection, text);
+      const results = await this.#send(connection, text, limitMs);
       connection.inTransaction = false;
       return results;
     };
@@ -91,16 +107,29 @@ export class Messages {
     return ` select ${this.#schema}.${name}(${jsonLiteral(argument)}) as reply`;
   }
 
-  async #send(connection: Connection, text: string): Promise<readonly Result[]> {
-    const sentAt = this.#clock.monotonicMs();
-    const [row] = await connection.query(text);
+  /** Returns a time that the store has certainly reached. */
+  #earliest(): number {
+    return Math.floor(RATE_MIN * this.#clock.monotonicMs() + this.#earliestOffsetMs);
+  }
+
+  async #send(connection: Connection, text: string, limitMs?: number): Promise<Results> {
+    const [sentAt, earliest] = [this.#clock.monotonicMs(), this.#earliest()];
+    const [row] = await connection.query(text, undefined, limitMs);
     const reply = JSON.parse(row?.["reply"] as string) as Reply;
-    // The server read its clock, rounded down, at some point during the round trip. That gives a
-    // range of possible clock offsets. Adjust the estimate only if it is outside this range, so
-    // that a slow reply does not make it worse.
-    const least = reply.time - this.#clock.monotonicMs();
-    this.#offsetMs = Math.min(Math.max(this.#offsetMs, least), reply.time + 1 - sentAt);
+    this.isClockBehind = reply.time < earliest - CLOCK_STEP_MS;
+    if (!this.isClockBehind) this.#adjustClock(reply.time, sentAt);
     this.#onReply(reply);
     return reply.results;
+  }
+
+  /**
+   * The server read `time`, rounded down, at some point during the round trip. That gives a range
+   * of possible clock offsets. The estimate changes only if it is outside this range, so that a
+   * slow reply does not make it worse.
+   */
+  #adjustClock(time: number, sentAt: number): void {
+    const now = this.#clock.monotonicMs();
+    this.#offsetMs = Math.min(Math.max(this.#offsetMs, time - now), time + 1 - sentAt);
+    this.#earliestOffsetMs = Math.max(this.#earliestOffsetMs, time - RATE_MIN * now);
   }
 }

@@ -3,11 +3,12 @@
  * this process and commit optimistically.
  *
  * Invariants:
- * - I1 The client keeps three connections: one each for commits, reads and LISTEN. It needs no
- *   others, so a busy pool cannot block it.
+ * - I1 The client keeps three connections: one each for commits, reads and LISTEN. Slow reads use
+ *   the third. It needs no others, so a busy pool cannot block it.
  * - I2 A command is executed at most once, even if it is resent after a lost connection.
- * - I3 The client polls the revision every second. Watches advance and leases expire even if no
- *   notification arrives.
+ * - I3 While polling is on, the client reads the revision every second. Watches advance and leases
+ *   expire even if no notification arrives.
+ * - I4 The client is suspended until both reads and commits work.
  *
  * Cost: one round trip per call. Concurrent calls share a round trip. For procedures, see
  * `optimistic/pump.ts`.
@@ -19,12 +20,14 @@ import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type { JoinedTransaction, JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
+import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { connectAbortedError, awaitReply } from "../../contract/await-reply.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { validateRequest, requestBytes } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
+import { retry } from "../../base/ports/backoff.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
@@ -34,16 +37,18 @@ import type { SqlConnect, SqlRow } from "../../base/ports/sql.ts";
 import type { Evaluate, Transact } from "../optimistic/pump.ts";
 import { optimistic } from "../optimistic/pump.ts";
 import type { Executed, Reader, Result } from "./commands.ts";
-import { addTxn, Command } from "./commands.ts";
-import { Connection } from "./connection.ts";
+import { addPage, addTxn, Command } from "./commands.ts";
+import { Connection, LIMIT_MS } from "./connection.ts";
+import { Dialer } from "./dialer.ts";
 import { failureOf, isTransient } from "./errors.ts";
 import type { Store } from "./install.ts";
-import { ensureStore } from "./install.ts";
-import type { Entry } from "./lane.ts";
+import { ensureStore, requireStore } from "./install.ts";
+import type { Entry, LaneOptions } from "./lane.ts";
 import { Lane } from "./lane.ts";
 import { Listener } from "./listener.ts";
 import type { Reply } from "./messages.ts";
 import { Messages } from "./messages.ts";
+import { isPaged, readPaged } from "./paged-range.ts";
 import { addRequest } from "./requests.ts";
 import { Guards } from "./transactions/guards.ts";
 import { join } from "./transactions/join.ts";
@@ -67,7 +72,9 @@ const OPERATIONS_MAX = 16_384;
 const COMMIT_BYTES_MAX = 4 << 20;
 /** How long to retry the first connection, because PostgreSQL may still be starting. */
 const CONNECT_MS = 5_000;
-const CONNECT_AGAIN_MS = 100;
+/** A read that takes longer moves to the connection for slow reads. */
+const READ_LIMIT_MS = 1_000;
+const SLOW_READ_LIMIT_MS = 60_000;
 const POLL_MS = 1_000;
 /** The poll interval while watches are open and LISTEN does not work. */
 const FAST_POLL_MS = 20;
@@ -78,6 +85,7 @@ export interface PostgresOptions {
   readonly connect: SqlConnect;
   /** An SQL identifier that needs no quoting. */
   readonly schema: string;
+  readonly createsSchema: boolean;
   readonly label: string;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -89,52 +97,53 @@ export interface PostgresOptions {
   readonly logger?: CommitmentLayer["logger"];
 }
 
-export interface PostgresKeyspace extends keyspace.Keyspace {
-  readonly schema: string;
-  /**
-   * Runs a short statement on the read connection, without retrying. Rejects with the driver's
-   * error.
-   */
-  query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]>;
-}
-
 /**
- * Connects, and creates the schema if it is missing.
+ * Connects, and creates the schema if it is missing and `createsSchema` is set.
  *
  * Throws UNAVAILABLE if PostgreSQL cannot be reached, and ABORTED if the caller aborts. Throws
  * UNAUTHENTICATED or PERMISSION_DENIED if PostgreSQL refuses access. Throws CONFIG if the database
- * or a setting is unsuitable, and LAYOUT if the schema has an unknown version.
+ * or a setting is unsuitable, and LAYOUT if this release cannot use the schema's version.
  */
 export async function openPostgres(
   options: PostgresOptions,
   signal?: AbortSignal,
-): Promise<PostgresKeyspace> {
-  const { clock } = options;
+): Promise<keyspace.Keyspace> {
+  const { clock, label } = options;
   const until = clock.monotonicMs() + CONNECT_MS;
-  for (;;) {
-    try {
-      return await openOnce(options, signal);
-    } catch (error) {
-      const canRetry = QuorateError.is(error, "UNAVAILABLE") && isTransient(error.cause);
-      if (!canRetry || clock.monotonicMs() >= until) throw error;
-      await sleep(clock, CONNECT_AGAIN_MS, signal);
-    }
+  const canRetry = (error: unknown): boolean =>
+    QuorateError.is(error, "UNAVAILABLE") &&
+    isTransient(error.cause) &&
+    clock.monotonicMs() < until;
+  try {
+    return await retry(options, () => openOnce(options, signal), {
+      canRetry,
+      signal,
+      maxMs: 1_000,
+    });
+  } catch (error) {
+    throw signal?.aborted === true ? connectAbortedError(label, signal.reason) : error;
   }
 }
 
-async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise<PostgresKeyspace> {
+async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise<Postgres> {
   const { connect, clock, schema, label } = options;
   if (signal?.aborted === true) throw connectAbortedError(label, signal.reason);
-  const reading = new Connection(connect, clock);
+  // Until the client has started, a refused login is final.
+  let dial = connect;
+  const redial: SqlConnect = (events) => dial(events);
+  const dialer = new Dialer(connect, options);
+  const reading = new Connection(redial, clock);
   let opened: Postgres | undefined;
   let stopWaiting = (): void => {};
   const aborted = new Promise<never>((_, reject) => {
     stopWaiting = onAbort(signal, () => reject(connectAbortedError(label, signal?.reason)));
   });
   try {
-    const store = await Promise.race([ensureStore(reading, schema, label), aborted]);
-    opened = new Postgres(options, store, reading);
+    const finding = (options.createsSchema ? ensureStore : requireStore)(reading, schema, label);
+    const store = await Promise.race([finding, aborted]);
+    opened = new Postgres({ ...options, connect: redial }, store, reading, dialer);
     await Promise.race([opened.start(), aborted]);
+    dial = dialer.connect;
     return opened;
   } catch (error) {
     reading.close();
@@ -146,7 +155,7 @@ async function openOnce(options: PostgresOptions, signal?: AbortSignal): Promise
   }
 }
 
-class Postgres implements PostgresKeyspace {
+class Postgres implements keyspace.Keyspace {
   readonly guarantee: Guarantee = GUARANTEE;
   readonly label: string;
   readonly schema: string;
@@ -155,7 +164,9 @@ class Postgres implements PostgresKeyspace {
   readonly #options: PostgresOptions;
   readonly #readConnection: Connection;
   readonly #commitConnection: Connection;
+  readonly #dialer: Dialer;
   readonly #reads: Lane;
+  readonly #slowReads: Lane;
   readonly #commits: Lane;
   readonly #messages: Messages;
   readonly #listener: Listener;
@@ -163,47 +174,57 @@ class Postgres implements PostgresKeyspace {
   readonly #evaluate: Evaluate;
   readonly #closing = new AbortController();
   readonly #observers = new Set<(state: keyspace.WireState) => void>();
+  /** The lanes that have a fault, and in which an empty command waits for it to end. */
+  readonly #probed = new Set<Lane>();
+  /** Set while polling is on. */
+  #polling: AbortController | undefined;
   #state: keyspace.WireState = "connected";
   #connectionError: QuorateError | undefined;
   #nextExpiry = Infinity;
   /** Aborting this controller wakes the poll loop. */
   #pause = new AbortController();
 
-  constructor(options: PostgresOptions, store: Store, reading: Connection) {
+  constructor(options: PostgresOptions, store: Store, reading: Connection, dialer: Dialer) {
     const { connect, clock, entropy, label, schema } = options;
     const caller = id63(entropy);
     this.label = label;
     this.schema = schema;
     this.#store = store;
-    this.#mover = new Mover(this, options.procedures, clock, options.logger);
+    this.#mover = new Mover(this, options);
+    this.#dialer = dialer;
     this.#options = options;
     this.#readConnection = reading;
     this.#commitConnection = new Connection(connect, clock);
     this.#messages = new Messages(schema, caller, clock, (reply) => this.#onReply(reply));
-    const lane = {
-      clock: idle(clock),
-      label,
-      onTransientError: (error: unknown) => this.#onTransientError(error),
-    };
-    this.#reads = new Lane({
-      ...lane,
-      connection: reading,
-      message: (commands) => () => this.#messages.read(reading, commands),
-    });
-    this.#commits = new Lane({
-      ...lane,
-      connection: this.#commitConnection,
-      message: (commands) => this.#messages.commit(this.#commitConnection, commands),
-    });
     this.#watches = new Watches(clock, (command) => this.#submitInBackground(this.#reads, command));
     this.#listener = new Listener({
       connect,
       clock,
+      entropy,
       channel: `quorate ${store.id}`,
       probeChannel: `quorate probe ${caller}`,
       sender: reading,
       notified: (payload) => this.#watches.handleNotice(JSON.parse(payload) as Notice),
       changed: () => this.#pause.abort(),
+    });
+    const onHealth = (lane: Lane): void => this.#onHealth(lane);
+    const laneOn = (
+      connection: Connection,
+      limitMs: number,
+      more: Pick<LaneOptions, "message"> & Partial<LaneOptions>,
+    ): Lane =>
+      new Lane({ clock: idle(clock), entropy, label, connection, limitMs, onHealth, ...more });
+    const readOn =
+      (connection: Connection): LaneOptions["message"] =>
+      (entries) =>
+      (limitMs) =>
+        this.#messages.read(connection, entries, limitMs);
+    const third = this.#listener.connection;
+    const slowLane = laneOn(third, SLOW_READ_LIMIT_MS, { message: readOn(third), onHealth() {} });
+    this.#slowReads = slowLane;
+    this.#reads = laneOn(reading, READ_LIMIT_MS, { message: readOn(reading), slowLane });
+    this.#commits = laneOn(this.#commitConnection, LIMIT_MS, {
+      message: (entries) => this.#messages.commit(this.#commitConnection, entries),
     });
     this.#evaluate = optimistic(this, {
       clock,
@@ -211,7 +232,7 @@ class Postgres implements PostgresKeyspace {
       now: () => this.#messages.now(),
       tokenBase: () => store.tokenBase,
       operationsMax: OPERATIONS_MAX,
-      transact: (request, given) => this.#transact(request, given),
+      transact: (...given) => this.#transact(...given),
       exclusively: (work) => this.#exclusively(work),
     });
   }
@@ -219,10 +240,20 @@ class Postgres implements PostgresKeyspace {
   async start(): Promise<void> {
     // An empty commit revokes the leases that expired while no client was connected.
     const send = this.#messages.commit(this.#commitConnection, []);
-    await Promise.all([send(false), this.#listener.connection.open()]);
-    void this.#listener.run(this.#closing.signal);
-    void this.#poll();
-    void this.#mover.run(this.#closing.signal);
+    await Promise.all([send(LIMIT_MS, false), this.#listener.connection.open()]);
+  }
+
+  async setPolling(isOn: boolean): Promise<void> {
+    this.#polling?.abort();
+    this.#polling = undefined;
+    this.#pause.abort();
+    if (!isOn || this.#state === "closed") return;
+    const { signal } = (this.#polling = new AbortController());
+    void this.#listener.run(signal);
+    await Promise.all([
+      new Promise<void>((polled) => void this.#poll(signal, polled)),
+      new Promise<void>((moved) => void this.#mover.run(signal, moved)),
+    ]);
   }
 
   async call<R extends contract.Request>(
@@ -231,9 +262,25 @@ class Postgres implements PostgresKeyspace {
   ): Promise<contract.ResponseOf[R["kind"]]> {
     const refused = validateRequest(request as contract.Command);
     if (refused !== undefined) throw new QuorateError(refused);
+    if (request.kind === "range" && isPaged(request))
+      return (await this.#readRange(request, options)) as contract.ResponseOf[R["kind"]];
     const command = new Command();
     const read = addRequest(command, request, this.#options.entropy);
     return await this.#submit(request, command, read, options);
+  }
+
+  #readRange(
+    range: contract.RangeRequest,
+    options: keyspace.CallOptions | undefined,
+  ): Promise<contract.RangeResponse> {
+    const { clock } = this.#options;
+    const deadline = clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
+    return readPaged(range, (page) => {
+      const command = new Command();
+      const timeoutMs = Math.max(1, Math.ceil(deadline - clock.monotonicMs()));
+      const left = page === range ? options : { ...options, timeoutMs };
+      return this.#submit(page, command, addPage(command, page), left);
+    });
   }
 
   run<A, R>(
@@ -254,8 +301,9 @@ class Postgres implements PostgresKeyspace {
     }, options?.signal);
   }
 
-  query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]> {
-    return this.#readConnection.query(text, values);
+  /** Runs a short statement on the read connection, without retrying. Rejects with the driver's error. */
+  query(text: string): Promise<readonly SqlRow[]> {
+    return this.#readConnection.query(text);
   }
 
   sql(): Promise<SqlSupport> {
@@ -264,6 +312,7 @@ class Postgres implements PostgresKeyspace {
       awaitStaged: (options = {}) => this.#mover.awaitMoved(options, this.#closing.signal),
       guardTable: new Guards(
         this.#options.clock,
+        this.#options.entropy,
         async (like, command, options) =>
           (await this.#submit(like, command, (done) => done, options)) as Executed,
       ),
@@ -290,12 +339,13 @@ class Postgres implements PostgresKeyspace {
     if (this.#state === "closed") return;
     this.#setState("closed");
     this.#closing.abort();
-    this.#pause.abort();
+    void this.setPolling(false);
     this.#watches.end(this.#closedError());
     const drained = new AbortController();
-    void Promise.all([this.#commits.drained(), this.#reads.drained()]).then(() => drained.abort());
+    const lanes = [this.#commits, this.#reads, this.#slowReads];
+    void Promise.all(lanes.map((lane) => lane.drained())).then(() => drained.abort());
     await sleep(this.#options.clock, CLOSE_MS, drained.signal);
-    for (const lane of [this.#commits, this.#reads]) lane.end(this.#closedError());
+    for (const lane of lanes) lane.end(this.#closedError());
     for (const each of [this.#commitConnection, this.#readConnection, this.#listener.connection])
       each.close();
   }
@@ -305,7 +355,7 @@ class Postgres implements PostgresKeyspace {
     command: Command,
     read: Reader<contract.Response>,
     options: keyspace.CallOptions | undefined,
-    place?: "first",
+    { place, deadline }: { place?: "first"; deadline?: (() => number) | undefined } = {},
   ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
     const bytes = requestBytes(request as contract.Command);
@@ -324,15 +374,23 @@ class Postgres implements PostgresKeyspace {
           onError(asFailure(error, this.label));
         }
       };
-      entry = { command, bytes, state, isWanted: true, onResult, onError };
+      const timeoutAt = this.#options.clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
+      // Without a deadline of its own, a late command is reported by the call's timeout.
+      const timing =
+        deadline === undefined
+          ? { deadline: () => timeoutAt }
+          : { deadline, onLate: () => onError(lateError(this.label)) };
+      entry = { command, bytes, state, isWanted: true, onResult, onError, ...timing };
       (command.changes ? this.#commits : this.#reads).add(entry, place);
     };
     return awaitReply(this.#options.clock, this.label, request, options, send, onAbandon);
   }
 
-  async #transact(...[request, options]: Parameters<Transact>): ReturnType<Transact> {
+  async #transact(...[request, options, deadline]: Parameters<Transact>): ReturnType<Transact> {
     const command = new Command();
-    return await this.#submit(request, command, addTxn(command, request, true), options);
+    return await this.#submit(request, command, addTxn(command, request, true), options, {
+      deadline,
+    });
   }
 
   /**
@@ -342,16 +400,16 @@ class Postgres implements PostgresKeyspace {
   async #exclusively(work: (transact: Transact) => Promise<void>): Promise<void> {
     const resume = await this.#commits.borrow();
     let isBorrowed = true;
-    await work(async (request, options) => {
+    await work(async (request, options, deadline) => {
       const command = new Command();
       const read = addTxn(command, request, true);
       if (isBorrowed && !command.changes) {
         const [result] = await this.#messages
           .readLocked(this.#commitConnection, command)
           .catch(() => []);
-        if (result !== undefined) return read(command.unwrap(result));
+        if (result !== undefined && result !== null) return read(command.unwrap(result));
       }
-      const response = this.#submit(request, command, read, options, "first");
+      const response = this.#submit(request, command, read, options, { place: "first", deadline });
       isBorrowed = false;
       resume();
       return await response;
@@ -366,27 +424,32 @@ class Postgres implements PostgresKeyspace {
     if (this.#state === "closed") throw new QuorateError(this.#closedError());
     const result = await new Promise<Result>((onResult, reject) => {
       const onError = (reason: Failure): void => reject(new QuorateError(reason));
-      lane.add({ command, bytes: 0, state: { sent: false }, isWanted: true, onResult, onError });
+      const entry = { command, bytes: 0, state: { sent: false }, isWanted: true };
+      lane.add({ ...entry, deadline: () => Infinity, onResult, onError });
     });
     return command.unwrap(result);
   }
 
-  async #poll(): Promise<void> {
+  async #poll(polling: AbortSignal, onPolled: () => void): Promise<void> {
     const clock = idle(this.#options.clock);
-    while (this.#state !== "closed") {
+    while (!polling.aborted) {
       const { signal } = (this.#pause = new AbortController());
       try {
         this.#watches.advanceTo(
           (await this.#submitInBackground(this.#reads, new Command())).revision,
         );
-        // An empty commit is enough, because every commit first revokes expired leases.
-        if (this.#nextExpiry <= this.#messages.now())
+        // An empty commit is enough, because every commit first corrects the time and revokes
+        // expired leases.
+        if (this.#messages.isClockBehind || this.#nextExpiry <= this.#messages.now())
           await this.#submitInBackground(this.#commits, new Command());
       } catch {
         // Ignore the error. The application's own calls will hit it too and report it.
         this.#nextExpiry = Infinity;
       }
-      const needsFastPoll = !this.#listener.works && this.#watches.size > 0;
+      onPolled();
+      // A slow read holds up the notifications on its connection.
+      const isNotified = this.#listener.works && !this.#slowReads.isBusy;
+      const needsFastPoll = !isNotified && this.#watches.size > 0;
       const dueInMs = Math.max(1, this.#nextExpiry - this.#messages.now());
       await sleep(clock, Math.min(dueInMs, needsFastPoll ? FAST_POLL_MS : POLL_MS), signal);
     }
@@ -394,15 +457,23 @@ class Postgres implements PostgresKeyspace {
 
   #onReply({ revision, nextExpiry, notice }: Reply): void {
     this.#nextExpiry = nextExpiry ?? Infinity;
-    this.#connectionError = undefined;
-    this.#setState("connected");
     if (notice !== undefined && notice !== null) this.#watches.handleNotice(notice);
     else if (!this.#listener.works) this.#watches.advanceTo(revision);
   }
 
-  #onTransientError(error: unknown): void {
-    this.#connectionError = new QuorateError(failureOf(error, this.label, "definite"), error);
-    this.#setState("suspended");
+  #onHealth(lane: Lane): void {
+    if (lane.fault !== undefined && !this.#probed.has(lane)) {
+      this.#probed.add(lane);
+      const probed = (): void => void this.#probed.delete(lane);
+      this.#submitInBackground(lane, new Command()).then(probed, probed);
+    }
+    const fault = lane.fault ?? this.#reads.fault ?? this.#commits.fault;
+    if (fault === undefined) this.#dialer.reset();
+    this.#connectionError =
+      fault === undefined
+        ? undefined
+        : new QuorateError(failureOf(fault, this.label, "definite"), fault);
+    this.#setState(fault === undefined ? "connected" : "suspended");
   }
 
   #setState(state: keyspace.WireState): void {
@@ -416,6 +487,11 @@ class Postgres implements PostgresKeyspace {
     const remedy = "Connect again, or close it later.";
     return failure("CLOSED", { object: this.label, what, remedy });
   }
+}
+
+function lateError(object: string): Failure {
+  const what = "did not receive the commit before its deadline";
+  return failure("TIMEOUT", { object, what, remedy: "Try again.", outcome: "definite" });
 }
 
 function tooLarge(bytes: number): Failure {

@@ -5,6 +5,7 @@
  *
  * Cost: a read at a past revision also scans the history since that revision.
  */
+import { timeSql } from "./time-sql.ts";
 
 /** PostgreSQL limits a B-tree entry to 2,704 bytes. */
 export const KEY_BYTES_MAX = 2_600;
@@ -15,6 +16,13 @@ export const DELETED_MAX = 10_000;
  * last revision.
  */
 const CHANGES_AT_ONCE = 500;
+/**
+ * A page of a range, a page of changes and the reply to a message each end once they have this
+ * size.
+ */
+const PAGE_BYTES = 4 << 20;
+/** The size of a row without its key and value. */
+const ROW_BYTES = 64;
 /** `status` counts keys exactly up to this number. Larger counts are estimates. */
 const COUNTED_MAX = 10_000;
 
@@ -32,7 +40,7 @@ set max_parallel_workers_per_gather = 0`;
 }
 
 export function readSql(schema: string): string {
-  return [valuesSql, conditionsSql, rangesSql, answerSql, entrySql]
+  return [valuesSql, timeSql, conditionsSql, rangesSql, answerSql, entrySql]
     .map((part) => part(schema))
     .join("");
 }
@@ -53,12 +61,6 @@ returns json language sql stable as $$
     encode(k.key, 'escape'), case when with_value then encode(k.value, 'escape') else '' end,
     k.created, k.modified, k.version, k.lease::text) end
 $$;
-
--- The current revision and time. The time is never earlier than the last change.
-create or replace view ${schema}.present as
-  select revision, greatest(at, floor(date_part('epoch', clock_timestamp()) * 1000)::bigint) as at,
-    (select expires from ${schema}.leases order by expires limit 1) as next_expiry
-  from ${schema}.history order by revision desc limit 1;
 `;
 
 const conditionsSql = (schema: string): string => `
@@ -113,7 +115,7 @@ end $$;
 
 const rangesSql = (schema: string): string => `
 -- Returns the first rows of a range at a revision, possibly with extra rows.
--- The client sorts them and applies the limit.
+-- The client sorts them and applies the limit. If "next" is set, the range was cut before that key.
 create or replace function ${schema}.scan(step jsonb, pinned bigint, head bigint)
 returns json language plpgsql stable as $$
 declare
@@ -124,7 +126,16 @@ declare
   kept json[];
   changed json[] := '{}';
   total bigint;
+  next bytea;
 begin
+  if (step->'paged')::boolean then
+    next := (select key from (
+      select key, sum(${ROW_BYTES} + length(key) + length(value)) over earlier as bytes_before
+      from keys where key >= low and key < high and modified <= pinned
+      window earlier as (order by key rows between unbounded preceding and 1 preceding) order by key limit most
+    ) sized where bytes_before >= ${PAGE_BYTES} limit 1);
+    high := coalesce(next, high);
+  end if;
   case step->>'order'
     when 'key' then kept := array(select shown(k, with_value) from keys k
       where key >= low and key < high and modified <= pinned order by key limit most);
@@ -141,7 +152,7 @@ begin
     changed := array(select shown(before, with_value) from history
       where revision > pinned and key >= low and key < high and (before).modified <= pinned);
   end if;
-  return json_build_object('rows', kept || changed, 'count', total + cardinality(changed));
+  return json_build_object('rows', kept || changed, 'count', total + cardinality(changed), 'next', encode(next, 'escape'));
 end $$;
 
 -- Returns the changes to a range after a revision.
@@ -150,8 +161,12 @@ declare
   low bytea := bytes(step->>'key');
   high bytea := bound(step->>'end');
   since bigint := step->>'after';
-  upto bigint := coalesce((select revision from history where revision > since and key >= low and key < high
-    order by revision offset ${CHANGES_AT_ONCE} limit 1), head);
+  upto bigint := coalesce((select revision from (
+      select revision, count(*) over earlier as changes,
+        sum(coalesce(length((after).value), 0) + coalesce(length((before).value), 0)) over earlier as bytes
+      from history where revision > since and key >= low and key < high
+      window earlier as (order by revision rows unbounded preceding)
+    ) sized where changes > ${CHANGES_AT_ONCE} or bytes >= ${PAGE_BYTES} limit 1), head);
 begin
   return json_build_object('upTo', upto, 'changes', array(
     select json_build_array(revision, encode(key, 'escape'), shown(after),
@@ -205,16 +220,21 @@ end $$;
 
 const entrySql = (schema: string): string => `
 -- Executes read-only commands. Lock the keys table in an earlier statement (see rewrite_keys).
+-- Once the reply is large, the remaining commands are skipped and get null.
 create or replace function ${schema}.read(commands jsonb) returns text language plpgsql stable
 ${settingsSql(schema)} as $$
 declare
   head bigint; now_ms bigint; expiry bigint;
   command jsonb; step jsonb; held jsonb;
-  result json; answers json[]; results json[] := '{}';
+  result json; answers json[]; results json[] := '{}'; size bigint := 0;
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   select * into head, now_ms, expiry from present;
   for c in 0 .. jsonb_array_length(commands) - 1 loop
+    if size >= ${PAGE_BYTES} then
+      results := results || null::json;
+      continue;
+    end if;
     command := commands->c;
     held := decide(command->'conditions');
     result := refusal(command->'needs', held, head);
@@ -227,6 +247,7 @@ begin
       result := json_build_object('revision', head, 'held', held, 'answers', answers);
     end if;
     results := results || result;
+    size := size + octet_length(result::text);
   end loop;
   return json_build_object('revision', head, 'time', now_ms, 'nextExpiry', expiry, 'results', results);
 end $$;

@@ -1,47 +1,86 @@
 /**
- * The script that creates the tables and functions of a keyspace in PostgreSQL.
+ * The script that creates or upgrades the tables and functions of a keyspace in PostgreSQL.
  *
  * Invariants:
  * - I1 Only the function `commit` changes keys, history and leases. It holds the commit lock until
  *   its transaction ends.
  * - I2 The newest history row holds the current revision. That row is never deleted.
  * - I3 The history contains every change from revision `meta.compacted` onward.
+ * - I4 A released migration never changes. Any change to a table or function adds a migration.
  */
 import { commitSql, lockSql } from "./commit-sql.ts";
 import { readSql } from "./read-sql.ts";
-import { transactionsSql } from "./transactions/sql.ts";
+import { transactionsSql, transactionTablesSql } from "./transactions/sql.ts";
 
-/** The version of the tables and functions. A client rejects a schema with any other version. */
-export const LAYOUT = 1;
+/** One step in the history of the schema. Its position in the list is its layout, from 1. */
+export interface Migration {
+  /** Changes the tables. The functions and views are replaced after the last migration. */
+  readonly sql: (schema: string) => string;
+  /** The layout of the oldest client that still works. It must admit the previous release. */
+  readonly oldestClient: number;
+}
+
+export const MIGRATIONS: readonly Migration[] = [
+  { sql: (schema) => tablesSql(schema) + transactionTablesSql(schema), oldestClient: 1 },
+];
+
+/** The version of the tables and functions that this release needs. */
+export const LAYOUT: number = MIGRATIONS.length;
+
+/** Returns an SQL condition that is true if `schema` holds a store. */
+export function existsSql(schema: string): string {
+  return `exists (select from pg_tables where schemaname = '${schema}' and tablename = 'meta')`;
+}
 
 /**
- * Returns the script that creates `schema`. The name must be a valid SQL identifier without quotes.
- * Run the script in one transaction. A second run changes no data.
+ * Returns the script that creates `schema`, or applies the migrations that it lacks. The name must
+ * be a valid SQL identifier without quotes. The script is one statement. It changes nothing in a
+ * newer schema, and a second run changes no data.
  */
-export function schemaSql(schema: string): string {
-  return `-- The tables and functions of Quorate, layout ${LAYOUT}. Run this in one transaction.
-select ${lockSql(schema)};
-do $$ begin
-  -- "create schema if not exists" needs the CREATE privilege even if the schema exists.
-  if not exists (select from pg_namespace where nspname = '${schema}') then create schema ${schema}; end if;
-end $$;
-${tablesSql(schema)}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}`;
+export function schemaSql(schema: string, migrations: readonly Migration[] = MIGRATIONS): string {
+  const steps = migrations.map(
+    ({ sql, oldestClient }, at) => `
+-- Migration ${at + 1}.
+if installed < ${at + 1} then
+${sql(schema)}
+update ${schema}.meta set layout = ${at + 1}, oldest_client = ${oldestClient};
+end if;
+`,
+  );
+  return `-- Creates the tables and functions of Quorate, or upgrades them to layout ${migrations.length}.
+do $quorate$
+declare
+  installed integer := 0;
+begin
+perform ${lockSql(schema)};
+-- "create schema if not exists" needs the CREATE privilege even if the schema exists.
+if not exists (select from pg_namespace where nspname = '${schema}') then create schema ${schema}; end if;
+if ${existsSql(schema)} then
+  installed := (select layout from ${schema}.meta);
+end if;
+if installed > ${migrations.length} then return; end if;
+${steps.join("")}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}
+end $quorate$;
+`;
 }
 
 function tablesSql(schema: string): string {
   return `
 -- This table has one row. In all tables, integer times are milliseconds since 1970.
-create table if not exists ${schema}.meta (
-  layout integer primary key,
-  id uuid not null default gen_random_uuid(),
+create table ${schema}.meta (
+  layout integer not null default 0,
+  oldest_client integer not null default 0,
+  id uuid primary key default gen_random_uuid(),
   token_base bigint not null default extract(epoch from clock_timestamp()) * 1000000,
   compacted bigint not null default 0,
   server_started timestamptz,
   lineage text,
-  rewrite_at_bytes bigint not null default 0
+  rewrite_at_bytes bigint not null default 0,
+  lead_ms bigint not null default 0,
+  lead_since bigint not null default 0
 );
 
-create table if not exists ${schema}.keys (
+create table ${schema}.keys (
   key bytea primary key,
   value bytea not null,
   created bigint not null,
@@ -49,10 +88,10 @@ create table if not exists ${schema}.keys (
   version bigint not null,
   lease bigint not null
 );
-create index if not exists keys_lease on ${schema}.keys (lease) where lease <> 0;
+create index keys_lease on ${schema}.keys (lease) where lease <> 0;
 
 -- One row per change. "before" or "after" is null if the key did not exist at that point.
-create table if not exists ${schema}.history (
+create table ${schema}.history (
   revision bigint,
   ordinal bigint,
   at bigint not null,
@@ -62,29 +101,26 @@ create table if not exists ${schema}.history (
   primary key (revision, ordinal)
 );
 
-create table if not exists ${schema}.leases (
+create table ${schema}.leases (
   id bigint primary key,
   ttl bigint not null,
   expires bigint not null
 );
-create index if not exists leases_expires on ${schema}.leases (expires);
+create index leases_expires on ${schema}.leases (expires);
 
 -- The results of recent commits, kept for clients that retry after losing the reply.
-create table if not exists ${schema}.replies (
+create table ${schema}.replies (
   caller bigint,
   sequence bigint,
   at bigint not null,
   results json not null,
   primary key (caller, sequence)
 );
-create index if not exists replies_at on ${schema}.replies (at);
+create index replies_at on ${schema}.replies (at);
 
+insert into ${schema}.meta default values;
 -- The empty key is a marker that clients cannot use. A copy of the table without it is incomplete.
-with made as (
-  insert into ${schema}.meta (layout) select ${LAYOUT} where not exists (select from ${schema}.meta) returning 1
-), marked as (
-  insert into ${schema}.keys select '', '', 1, 1, 1, 0 from made
-)
-insert into ${schema}.history select 1, 0, 0, '' from made;
+insert into ${schema}.keys values ('', '', 1, 1, 1, 0);
+insert into ${schema}.history values (1, 0, 0, '');
 `;
 }

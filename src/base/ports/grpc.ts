@@ -33,8 +33,8 @@ export interface GrpcStream {
 
 /** A client for one service. Each call goes to one of the service's endpoints. */
 export interface GrpcClient {
-  /** Sends one request and resolves with the reply. Rejects with `GrpcStatus` if the call fails. */
-  unary(path: string, request: Uint8Array): Promise<Uint8Array>;
+  /** Sends one request and resolves with the reply. Rejects with `GrpcStatus` if the call fails. `signal` cancels the call at the server. */
+  unary(path: string, request: Uint8Array, signal?: AbortSignal): Promise<Uint8Array>;
   duplex(path: string, handler: GrpcStreamHandler): GrpcStream;
   /** Resolves when the client is connected. Rejects with `GrpcStatus` on timeout. */
   ready(timeoutMs: number): Promise<void>;

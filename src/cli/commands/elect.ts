@@ -6,7 +6,7 @@
  * - I1 The command resigns before it exits.
  * - I2 The exit code is 5 if leadership is lost.
  */
-import { withConnection, type Context, operand, sessionTtl } from "../context.ts";
+import { withConnection, type Context, operand, holderOptions } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { escapeText } from "../explain-format.ts";
@@ -30,7 +30,7 @@ export async function run(
   return await withConnection(
     context,
     (q) => lead(context, q, name, operands[1]),
-    sessionTtl(flags),
+    holderOptions(flags),
   );
 }
 

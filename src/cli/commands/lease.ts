@@ -1,6 +1,7 @@
 /**
  * `quorate lease grant|revoke|show|list` manages leases manually, for example for `put --lease`.
  */
+import type { Keyspace } from "../../contract/keyspace.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { type Flags, parseId, parseInteger } from "../flags.ts";
 import { hex, jsonBytes, escapeBytes } from "../output.ts";
@@ -13,12 +14,13 @@ export async function grant(
 ): Promise<ExitCode> {
   const ttlMs = parseInteger("ttl", operand(operands, 0, "ttl"), 1) * 1000;
   const id = flags.id("id") ?? 0n;
-  return await withKeyspace(context, async (keyspace) => {
+  const use = async (keyspace: Keyspace): Promise<ExitCode> => {
     const reply = await keyspace.call({ kind: "leaseGrant", id, ttlMs }, callOptions(context));
     const message = `lease ${hex(reply.id)} granted for ${reply.ttlMs / 1000} s`;
     print(context, message, { lease: hex(reply.id), ttlMs: reply.ttlMs });
     return EXIT.ok;
-  });
+  };
+  return await withKeyspace(context, use, { creates: true });
 }
 
 export async function revoke(context: Context, operands: readonly string[]): Promise<ExitCode> {

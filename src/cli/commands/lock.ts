@@ -10,7 +10,7 @@ import { fail } from "../../base/errors.ts";
 import type { AcquireOptions } from "../../mechanisms/selection/contention/api.ts";
 import type { Held as Acquired } from "../../mechanisms/kit/session-hold.ts";
 import type { NotHeld } from "../../mechanisms/selection/contention/api.ts";
-import { withConnection, type Context, operand, sessionTtl } from "../context.ts";
+import { withConnection, type Context, operand, holderOptions } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { type Held, runHolding } from "../run-under-lock.ts";
@@ -95,7 +95,7 @@ async function acquireAndRun(
         await result.release();
       }
     },
-    sessionTtl(flags),
+    holderOptions(flags),
   );
 }
 
@@ -118,7 +118,7 @@ async function holdFor(
     });
   const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
   const [name = "", ...command] = operands;
-  return await withConnection(context, async (q) => {
+  const use = async (q: Quorate): Promise<ExitCode> => {
     const { interrupt: signal, timeoutMs } = context;
     const sentAt = performance.now();
     const lock = q.lock(name, { label: labelOf(command, flags) });
@@ -152,7 +152,8 @@ async function holdFor(
     } finally {
       clearTimeout(timer);
     }
-  });
+  };
+  return await withConnection(context, use, { creates: true });
 }
 
 function holdExpiredError(name: string): Error {

@@ -1,8 +1,8 @@
-/** `quorate postgres init` and `quorate postgres doctor`. */
+/** `quorate postgres init`, `doctor` and `raise-tokens`. */
 import { Connection } from "../../backends/postgres/connection.ts";
 import { failureOf } from "../../backends/postgres/errors.ts";
-import { ensureStore, findStore } from "../../backends/postgres/install.ts";
-import { schemaSql } from "../../backends/postgres/schema.ts";
+import { findStore, migrate, raiseTokens, requireStore } from "../../backends/postgres/install.ts";
+import { LAYOUT, schemaSql } from "../../backends/postgres/schema.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
 import { redactUrl } from "../../sdk/address.ts";
@@ -23,10 +23,17 @@ export const init: CommandHandler = async (context, _operands, flags) => {
     return EXIT.ok;
   }
   return await withDatabase(context, given, async ({ connection, schema, label }) => {
-    const created = (await findStore(connection, schema, label)) === undefined;
-    await ensureStore(connection, schema, label);
-    if (terminal.format === "json") terminal.json({ schema, created });
-    else terminal.line(`schema ${schema} ${created ? "created" : "exists already"} at ${label}`);
+    const before = (await findStore(connection, schema, label))?.layout ?? 0;
+    if (before < LAYOUT) await migrate(connection, schema);
+    const { layout } = await requireStore(connection, schema, label);
+    const change =
+      before === 0
+        ? "created"
+        : before < layout
+          ? `upgraded from layout ${before}`
+          : "is up to date";
+    if (terminal.format === "json") terminal.json({ schema, created: before === 0, layout });
+    else terminal.line(`schema ${schema} ${change} at ${label}, layout ${layout}`);
     return EXIT.ok;
   });
 };
@@ -35,6 +42,16 @@ export const doctor: CommandHandler = (context, _operands, flags) =>
   withDatabase(context, flags.text("schema"), async (database) =>
     printChecks(context.terminal, await postgresChecks(database)),
   );
+
+export const raise: CommandHandler = (context, _operands, flags) =>
+  withDatabase(context, flags.text("schema"), async ({ connection, schema, label }) => {
+    const { terminal } = context;
+    await requireStore(connection, schema, label);
+    await raiseTokens(connection, schema);
+    if (terminal.format === "json") terminal.json({ schema, raised: true });
+    else terminal.line(`new tokens of schema ${schema} at ${label} start from the current time`);
+    return EXIT.ok;
+  });
 
 async function withDatabase(
   { url }: Context,

@@ -12,6 +12,7 @@ import { fail } from "../../base/errors.ts";
 import type { Descriptor, Method } from "../../mechanisms/kit/descriptor.ts";
 import type { Schema } from "../../mechanisms/kit/schema.ts";
 import { flag, json } from "../../mechanisms/kit/schema.ts";
+import type { Quorate } from "../../sdk/index.ts";
 import { needsConfirmation, EXPLAIN, flagOf, flagsOf, kebabCase } from "../catalogue/primitives.ts";
 import { callOptions, withConnection, type CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -59,7 +60,7 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
       const what = "cannot be undone, and there is no terminal to ask for confirmation";
       throw invalid(object, what, "Give --yes, or --dry-run to see what it would change.");
     }
-    return await withConnection(context, async (q) => {
+    const use = async (q: Quorate): Promise<ExitCode> => {
       const isHandleOption = (name: string): boolean => name in (descriptor.options?.fields ?? {});
       const part = (isWanted: (name: string) => boolean): Fields =>
         Object.fromEntries(Object.entries(given).filter(([each]) => isWanted(each)));
@@ -100,7 +101,8 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
           : callOptions(context)),
       });
       return await print(context.terminal, method, result, missing, given["limit"]);
-    });
+    };
+    return await withConnection(context, use, { creates: method.writes ?? method.holds });
   };
 }
 

@@ -2,6 +2,7 @@
  * `quorate put` writes one key in one request. The backend determines how durable the acknowledged
  * write is.
  */
+import type { Keyspace } from "../../contract/keyspace.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { argumentBytes, jsonKeyValue, escapeBytes, readStdin } from "../output.ts";
@@ -17,7 +18,7 @@ export async function run(
   const given = operand(operands, 1, "value (or - for standard input)");
   const value = given === "-" ? await readStdin() : argumentBytes(given, escapes);
   const lease = flags.id("lease");
-  return await withKeyspace(context, async (keyspace) => {
+  const use = async (keyspace: Keyspace): Promise<ExitCode> => {
     const reply = await keyspace.call(
       { kind: "put", key, value, lease, prevKv: flags.on("prev-kv") },
       callOptions(context),
@@ -31,5 +32,6 @@ export async function run(
         context.terminal.line(`before: ${escapeBytes(reply.prevKv.value)}`);
     }
     return EXIT.ok;
-  });
+  };
+  return await withKeyspace(context, use, { creates: true });
 }

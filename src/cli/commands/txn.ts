@@ -3,6 +3,7 @@ import { readFile } from "node:fs/promises";
 import { text } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { TxnOperationResponse, TxnResponse } from "../../contract/requests.ts";
+import type { Keyspace } from "../../contract/keyspace.ts";
 import { callOptions, type Context, withKeyspace } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { jsonKeyValue, escapeBytes, readStdin } from "../output.ts";
@@ -11,12 +12,13 @@ import { parseTxn } from "../txn-parser.ts";
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const [file = "-"] = operands;
   const request = parseTxn(file === "-" ? text(await readStdin()) : await fileText(file));
-  return await withKeyspace(context, async (keyspace) => {
+  const use = async (keyspace: Keyspace): Promise<ExitCode> => {
     const reply = await keyspace.call(request, callOptions(context));
     if (context.terminal.format === "json") context.terminal.json(jsonOf(reply));
     else print(context, reply);
     return reply.succeeded ? EXIT.ok : EXIT.no;
-  });
+  };
+  return await withKeyspace(context, use, { creates: true });
 }
 
 async function fileText(path: string): Promise<string> {

@@ -1,12 +1,13 @@
 /** Checks whether a PostgreSQL server is fit to be the backend. The checks change nothing. */
 import type { Connection } from "../../backends/postgres/connection.ts";
 import { failureOf } from "../../backends/postgres/errors.ts";
-import { findStore } from "../../backends/postgres/install.ts";
+import { requireStore } from "../../backends/postgres/install.ts";
 import { Listener } from "../../backends/postgres/listener.ts";
-import { LAYOUT, schemaSql } from "../../backends/postgres/schema.ts";
+import { schemaSql } from "../../backends/postgres/schema.ts";
 import { NOW_MS } from "../../backends/postgres/transactions/sql.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
+import { hostEntropy } from "../../host/entropy.ts";
 import type { SqlConnect } from "../../base/ports/sql.ts";
 import type { Check, Verdict } from "./check.ts";
 import { pass } from "./check.ts";
@@ -16,6 +17,8 @@ import { pass } from "./check.ts";
  * normally processes each row within a second, except during an upgrade.
  */
 const STAGED_SECONDS_MAX = 60;
+/** The check warns if two clocks differ by more than this. */
+const CLOCK_SECONDS_MAX = 2;
 
 export interface Database {
   readonly connect: SqlConnect;
@@ -76,6 +79,7 @@ export async function postgresChecks(database: Database): Promise<readonly Check
     const found = row?.["found"] as string;
     checks.push(row?.["ok"] === true ? pass(name, found) : { name, verdict, found, remedy });
   }
+  checks.push(await checkClock(database));
   const schema = await checkSchema(database).catch((error: unknown) => {
     const { what, remedy } = QuorateError.is(error)
       ? error.failure
@@ -84,8 +88,35 @@ export async function postgresChecks(database: Database): Promise<readonly Check
   });
   checks.push(schema);
   if (schema.verdict === "ok")
-    checks.push(await checkStagedRows(database), await checkOldestStagedRow(database));
+    for (const check of [checkStoreTime, checkStagedRows, checkOldestStagedRow])
+      checks.push(await check(database));
   return [...checks, await checkNotifications(database)];
+}
+
+async function checkClock({ connection }: Database): Promise<Check> {
+  const before = hostClock.wallMs();
+  const [row] = await connection.query(`select ${NOW_MS} as time`);
+  const time = Number(row?.["time"]);
+  const seconds = Math.round(Math.max(0, before - time, time - hostClock.wallMs()) / 1_000);
+  const [name, found] = ["clock", `differs from this machine's by ${seconds} s`];
+  const remedy =
+    "Synchronize both clocks, and let NTP slew instead of step. If the server's clock jumps ahead, locks expire before their holders know.";
+  return seconds <= CLOCK_SECONDS_MAX
+    ? pass(name, found)
+    : { name, verdict: "warn", found, remedy };
+}
+
+async function checkStoreTime({ connection, schema }: Database): Promise<Check> {
+  const [row] = await connection.query(
+    `select (at - ${schema}.wall_ms()) / 1000 as seconds from ${schema}.present`,
+  );
+  const seconds = Number(row?.["seconds"]);
+  const [name, found] = ["store time", `${seconds} s ahead of the server's clock`];
+  const remedy =
+    "The server's clock was set back. Schedules run early until the difference is gone. It shrinks by 3 minutes an hour.";
+  return seconds <= CLOCK_SECONDS_MAX
+    ? pass(name, found)
+    : { name, verdict: "warn", found, remedy };
 }
 
 async function checkStagedRows({ connection, schema }: Database): Promise<Check> {
@@ -105,13 +136,12 @@ async function checkOldestStagedRow({ connection, schema }: Database): Promise<C
   const [name, found] = ["oldest staged row", `${seconds} s`];
   if (seconds <= STAGED_SECONDS_MAX) return pass(name, found);
   const remedy =
-    "No client has moved the row. Keep a client connected, and pass { logger } to see its errors.";
+    "No client has moved the row. Keep a worker running, and pass { logger } to see its errors.";
   return { name, verdict: "warn", found, remedy };
 }
 
 async function checkSchema({ connection, schema, label }: Database): Promise<Check> {
-  if ((await findStore(connection, schema, label)) === undefined)
-    return badSchema(`${schema} does not exist`, "Run quorate postgres init.");
+  const { layout } = await requireStore(connection, schema, label);
   const rows = await connection.query(
     `select proname as name, has_function_privilege(oid, 'execute') as allowed from pg_proc where pronamespace = $1::regnamespace
     union all
@@ -120,13 +150,16 @@ async function checkSchema({ connection, schema, label }: Database): Promise<Che
     [schema],
   );
   const allowed = new Map(rows.map((row) => [row["name"], row["allowed"]]));
-  const created = /^create (?:or replace \w+|\w+ if not exists) (?:\w+\.)?(\w+)/gm;
+  const created = /^create (?:or replace \w+|table|index) (?:\w+\.)?(\w+)/gm;
   const names = [...schemaSql(schema).matchAll(created)].map(([, name]) => name);
   const missing = names.filter((name) => !allowed.has(name)).join(", ");
   if (missing !== "")
-    return badSchema(`lacks ${missing}`, "Run the script of quorate postgres init --print.");
+    return badSchema(
+      `lacks ${missing}`,
+      "Run the script of quorate postgres init --print. It restores functions and views. Restore tables from a backup.",
+    );
   const denied = names.filter((name) => allowed.get(name) !== true).join(", ");
-  if (denied === "") return pass("schema", `${schema}, layout ${LAYOUT}`);
+  if (denied === "") return pass("schema", `${schema}, layout ${layout}`);
   return badSchema(`rights are missing on ${denied}`, "Grant this role all privileges on them.");
 }
 
@@ -138,6 +171,7 @@ async function checkNotifications({ connect, connection }: Database): Promise<Ch
   const listener = new Listener({
     connect,
     clock: hostClock,
+    entropy: hostEntropy,
     channel: "",
     probeChannel: `quorate probe ${process.pid}`,
     sender: connection,

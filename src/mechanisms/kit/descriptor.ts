@@ -65,6 +65,8 @@ export interface Method {
    * ends or the user interrupts.
    */
   readonly streams?: true | undefined;
+  /** True if the method changes state. The CLI creates a missing store only for such a method. */
+  readonly writes?: true | undefined;
   /** The cost in round trips and flushes. */
   readonly cost: string;
 }
@@ -81,7 +83,7 @@ export function readMethod(
 
 /** Describes a method that costs one round trip and one flush. */
 export function writeMethod(...given: Parameters<typeof readMethod>): Method {
-  return { ...readMethod(...given), cost: "1 round trip, 1 flush", ...given[3] };
+  return { ...readMethod(...given), writes: true, cost: "1 round trip, 1 flush", ...given[3] };
 }
 
 /** Describes a method that streams changes. By default, it watches the backend. */

@@ -3,9 +3,6 @@
  * load, and for round-trip counts.
  */
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
-import { join } from "node:path";
-import { promisify } from "node:util";
 import pg from "pg";
 import { stagedKey } from "../../../src/backends/postgres/commands.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -21,9 +18,7 @@ import { ReferenceModel } from "../../support/reference-model.ts";
 import { randomCommand } from "../../store/keyspace/keyspace-generators.ts";
 import { until } from "../../support/until.ts";
 import { startLoadGenerator } from "./load-generator.ts";
-import { onPostgres } from "./fixture.ts";
-
-const CLI = join(import.meta.dirname, "../../../src/cli/main.js");
+import { onPostgres, quorate } from "./fixture.ts";
 
 /** Watches all keys from revision 2. Returns an array that grows as events arrive. */
 function eventsOf(keyspace: Keyspace, prevKv = false): readonly WatchEvent[] {
@@ -46,14 +41,6 @@ const comparable = (value: unknown): unknown =>
       name === "revision" ? undefined : typeof each === "bigint" ? `${each}` : each,
     ),
   );
-
-async function quorate(
-  ...args: string[]
-): Promise<{ code?: number; stdout: string; stderr: string }> {
-  return await promisify(execFile)(process.execPath, [CLI, ...args]).catch(
-    (error: unknown) => error as never,
-  );
-}
 
 onPostgres("the PostgreSQL backend", 2, (test) => {
   test(`[PG-1] random commands match the reference model while connections are cut during commits (seed ${SEED})`, async ({
@@ -222,15 +209,19 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
       /PERMISSION_DENIED.*postgres init/,
     );
     await client();
-    await pool.query(
-      `grant usage on schema ${schema} to guest; grant all on all tables in schema ${schema} to guest`,
+    await pool.query(`revoke execute on all functions in schema ${schema} from public;
+      grant usage on schema ${schema} to guest; grant all on all tables in schema ${schema} to guest`);
+    await assert.rejects(
+      client(url.replace("test@", "guest@")),
+      /DENIED.*EXECUTE on its functions/,
     );
+    await pool.query(`grant execute on all functions in schema ${schema} to guest`);
     const { kv } = await client(url.replace("test@", "guest@"));
     const odd = "$$); select 1; --\\'$script$";
     await kv.put(odd, odd);
     assert.equal((await kv.get(odd))?.value, odd);
     await assert.rejects(kv.put("k".repeat(3_000), ""), { outcome: "definite" });
-    await pool.query(`update ${schema}.meta set layout = 99`);
+    await pool.query(`update ${schema}.meta set layout = 99, oldest_client = 99`);
     await assert.rejects(client(), { code: "LAYOUT" });
   });
 

@@ -1,4 +1,7 @@
 /** A fixture that starts one PostgreSQL server per suite and gives each test its own schema. */
+import { execFile } from "node:child_process";
+import { join } from "node:path";
+import { promisify } from "node:util";
 import { after, before, describe, test } from "node:test";
 import pg from "pg";
 import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
@@ -20,6 +23,17 @@ export interface Fixture {
   readonly count: (sql: string) => Promise<number>;
 }
 
+const CLI = join(import.meta.dirname, "../../../src/cli/main.js");
+
+/** Runs the CLI. `code` is undefined after a success. */
+export async function quorate(
+  ...args: string[]
+): Promise<{ code?: number; stdout: string; stderr: string }> {
+  return await promisify(execFile)(process.execPath, [CLI, ...args]).catch(
+    (error: unknown) => error as never,
+  );
+}
+
 type FixtureTest = (title: string, body: (fixture: Fixture) => Promise<void>) => void;
 
 /** Defines a suite that runs against PostgreSQL, with up to `concurrency` tests at a time. */
@@ -27,11 +41,12 @@ export function onPostgres(
   title: string,
   concurrency: number,
   suite: (test: FixtureTest) => void,
+  settings?: Parameters<typeof startPostgres>[0],
 ): void {
   describe(title, { skip: postgresMissing, timeout: 240_000, concurrency }, () => {
     let server: PostgresProcess;
     let stores = 0;
-    before(async () => void (server = await startPostgres()));
+    before(async () => void (server = await startPostgres(settings)));
     after(() => server.stop());
     suite((name, body) => void test(name, () => withFixture(server, `store_${stores++}`, body)));
   });

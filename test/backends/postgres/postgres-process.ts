@@ -28,6 +28,8 @@ function newestBin(): string | undefined {
 }
 
 const bin = newestBin();
+/** Returns the path of one of PostgreSQL's programs, such as `pg_dump`. */
+export const programPath = (name: string): string => join(bin ?? "", name);
 /** The reason to skip tests that need PostgreSQL, or false if it is installed. */
 export const postgresMissing: string | false =
   bin === undefined ? "PostgreSQL is not installed" : false;
@@ -86,12 +88,20 @@ export function ownedDirectory(): string {
  * Starts a server that requires no passwords. `fsync` is off unless `durable` is set. Data survives
  * a process crash either way.
  */
-export async function startPostgres({ durable = false } = {}): Promise<PostgresProcess> {
+export async function startPostgres({
+  durable = false,
+  walLevel = "replica",
+} = {}): Promise<PostgresProcess> {
   const directory = ownedDirectory();
   const data = join(directory, "data");
   await run("cp", ["-a", await template(), data]);
   const port = await freePort();
-  const settings = ["listen_addresses=127.0.0.1", `fsync=${durable}`, "max_connections=300"];
+  const settings = [
+    "listen_addresses=127.0.0.1",
+    `fsync=${durable}`,
+    "max_connections=300",
+    `wal_level=${walLevel}`,
+  ];
   const args = [
     "-D",
     data,

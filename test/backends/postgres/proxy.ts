@@ -33,6 +33,9 @@ export class PostgresProxy {
    */
   onSent: (text: string) => Cut | "swallow" | undefined | void = () => {};
   cuts = 0;
+  /** The number of connections that clients have opened or tried to open. */
+  attempts = 0;
+  #isDown = false;
   readonly #links = new Set<Link>();
   readonly #server = createServer({ noDelay: true });
 
@@ -65,6 +68,12 @@ export class PostgresProxy {
     for (const link of this.#links) link.swallows ||= which === "all" || link.listens;
   }
 
+  /** Closes all connections and refuses new ones, or accepts them again. */
+  setDown(isDown: boolean): void {
+    this.#isDown = isDown;
+    if (isDown) for (const { client } of this.#links) client.destroy();
+  }
+
   close(): void {
     this.#server.close();
     for (const { client, server } of this.#links)
@@ -72,6 +81,8 @@ export class PostgresProxy {
   }
 
   #accept(client: Socket, port: number): void {
+    this.attempts++;
+    if (this.#isDown) return void client.destroy();
     const server = connect({ port, host: "127.0.0.1", noDelay: true });
     const link: Link = { client, server, listens: false, swallows: false };
     this.#links.add(link);

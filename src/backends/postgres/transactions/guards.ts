@@ -15,22 +15,28 @@ import { fail } from "../../../base/errors.ts";
 import type { GuardState, GuardTable } from "../../../contract/sql.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { Request } from "../../../contract/requests.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Clock, sleep } from "../../../base/ports/clock.ts";
+import type { Entropy } from "../../../base/ports/entropy.ts";
 import { Command, type Executed, int64 } from "../commands.ts";
 import { KEY_BYTES_MAX } from "../read-sql.ts";
 import { parseAdmitted, keyText, tooLarge } from "./join.ts";
 import { asciiJson } from "./staged.ts";
 
-const RETRY_MS = 50;
+const PAUSES = { minMs: 20, maxMs: 250 };
+/** No attempt begins with less time left than this. */
+const ATTEMPT_MS = 50;
 
 /** Sends `command`. The request `like` is used only for error reporting. */
 type Send = (like: Request, command: Command, options: CallOptions) => Promise<Executed>;
 
 export class Guards implements GuardTable {
   readonly #clock: Clock;
+  readonly #entropy: Entropy;
   readonly #send: Send;
 
-  constructor(clock: Clock, send: Send) {
+  constructor(clock: Clock, entropy: Entropy, send: Send) {
+    this.#entropy = entropy;
     this.#clock = clock;
     this.#send = send;
   }
@@ -63,13 +69,14 @@ export class Guards implements GuardTable {
   ): Promise<string> {
     const leftMs = (): number =>
       Math.max(1, Math.ceil(beganAt + timeoutMs - this.#clock.monotonicMs()));
+    const backoff = new Backoff({ clock: this.#clock, entropy: this.#entropy }, PAUSES);
     do {
       const { answers } = await this.#send(like, command, { signal, timeoutMs: leftMs() });
       if (answers[0] !== "busy") return answers[0] as string;
-      await sleep(this.#clock, Math.min(RETRY_MS, leftMs()), signal);
+      await sleep(this.#clock, Math.min(backoff.nextMs(), leftMs()), signal);
       // Stop retrying shortly before the deadline. If an attempt timed out, the caller could not
       // know whether it took effect.
-    } while (leftMs() > RETRY_MS);
+    } while (leftMs() > ATTEMPT_MS);
     const what = "is still in use by an open transaction";
     const remedy =
       "Try again after the transaction ends. If this call is part of that transaction, pass { tx }.";

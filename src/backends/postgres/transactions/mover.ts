@@ -8,7 +8,7 @@
  * - I2 Concurrent movers are safe, because only one can delete a row. The loser pauses, so one
  *   mover usually does all the work.
  * - I3 A row is set aside (marked as failed) only if the row itself causes the error, never because
- *   PostgreSQL is failing.
+ *   PostgreSQL is failing. A client with other procedures, such as a newer release, tries it again.
  * - I4 The mover rolls back a prepared change only if the user's transaction has ended and left no
  *   staged row. Both facts must come from the same snapshot.
  * - I5 Waiting for new rows does not keep the process alive.
@@ -16,32 +16,39 @@
  *   already in flight.
  *
  * Cost: one read every 50 ms while this client stages or moves calls, otherwise two per second.
+ * None while the client is idle.
  */
+import { utf8 } from "../../../base/bytes.ts";
+import { crc32c } from "../../../base/crc32c.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { causeSuffix } from "../../../contract/await-reply.ts";
 import type { Procedure, ProcedureSet } from "../../../contract/procedure.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import { idle, sleep } from "../../../base/ports/clock.ts";
+import type { Entropy } from "../../../base/ports/entropy.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { SqlRow } from "../../../base/ports/sql.ts";
-import { failureOf, isTransient } from "../errors.ts";
+import { failureOf, isCancelled, isTransient } from "../errors.ts";
+import { jsonLiteral } from "../rows.ts";
 import { NOW_MS } from "./sql.ts";
 import { asciiJson, createMoveProcedure, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
 
 const BUSY_POLL_MS = 50;
 const IDLE_POLL_MS = 500;
 const BUSY_MS = 5_000;
-const FIRST_POLL_MS = 4;
+const AFTER_ERROR = { minMs: IDLE_POLL_MS };
+const WHILE_WAITING = { minMs: 4, maxMs: BUSY_POLL_MS };
 /** The minimum interval between warnings about a persistent error. */
 const WARN_MS = 60_000;
 const ROWS_MAX = 96;
 /** No more rows are added to a page once it reaches this size. */
 const PAGE_BYTES = 1 << 20;
 /**
- * How long a call to an unknown procedure stays queued before it is marked as failed. During an
- * upgrade, a newer client may be able to run it.
+ * How long a call to an unknown procedure holds up later calls before it is set aside. During an
+ * upgrade, a newer client can then run them all in order.
  */
 const UPGRADE_MS = 60_000;
 /** The maximum number of expired idempotency keys that one cleanup deletes. */
@@ -57,15 +64,25 @@ const SETTINGS = `set transaction isolation level read committed;
 /** The backend methods needed to read and run the calls in the table `staged`. */
 export interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"> {
   readonly schema: string;
-  query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]>;
+  query(text: string): Promise<readonly SqlRow[]>;
+}
+
+interface MoverOptions {
+  readonly procedures: ProcedureSet;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly logger?: CommitmentLayer["logger"];
 }
 
 export class Mover {
   readonly #keyspace: SqlKeyspace;
-  readonly #procedures: ProcedureSet;
+  readonly #options: MoverOptions;
   readonly #move: Procedure<readonly StagedRow[], void>;
   readonly #clock: Clock;
-  readonly #logger: CommitmentLayer["logger"];
+  /** Identifies the set of procedures that this client can run. */
+  readonly #release: number;
+  /** The SQL condition for the rows that this client should move. */
+  readonly #isMovable: string;
   readonly #warnedAt = new Map<string, number>();
   /** Callers of `awaitMoved`, oldest first. */
   readonly #waiters = new Set<() => void>();
@@ -75,17 +92,14 @@ export class Mover {
   /** Aborting this controller wakes the poll loop immediately. */
   #pause = new AbortController();
 
-  constructor(
-    keyspace: SqlKeyspace,
-    procedures: ProcedureSet,
-    clock: Clock,
-    logger: CommitmentLayer["logger"],
-  ) {
-    this.#logger = logger;
+  constructor(keyspace: SqlKeyspace, options: MoverOptions) {
+    const { procedures, clock } = options;
     this.#keyspace = keyspace;
-    this.#procedures = procedures;
+    this.#options = options;
     this.#move = createMoveProcedure(procedures);
     this.#clock = clock;
+    this.#release = crc32c(utf8([...procedures.keys()].sort().join()));
+    this.#isMovable = `(error is null or ${this.#release} <> all (refused_by))`;
   }
 
   /** Switches to fast polling for the next `BUSY_MS`. */
@@ -95,14 +109,21 @@ export class Mover {
     this.#busyUntil = now + BUSY_MS;
   }
 
-  async run(closing: AbortSignal): Promise<void> {
-    while (!closing.aborted) {
-      const pauseMs = await this.#movePage().catch((error: unknown) => {
+  /** Moves rows until `signal` aborts. Calls `onMoved` whenever no full page was left. */
+  async run(signal: AbortSignal, onMoved: () => void): Promise<void> {
+    const backoff = new Backoff(this.#options, AFTER_ERROR);
+    while (!signal.aborted) {
+      let pauseMs = IDLE_POLL_MS;
+      try {
+        pauseMs = await this.#movePage();
+        backoff.reset();
+      } catch (error) {
         const isMovedByOther = QuorateError.is(error, "KEY_NOT_FOUND");
-        if (!isMovedByOther && !closing.aborted)
+        if (!isMovedByOther) pauseMs = backoff.nextMs();
+        if (!isMovedByOther && !signal.aborted && !this.#isOutage(error))
           this.#warnThrottled("staged calls cannot be moved", error);
-        return IDLE_POLL_MS;
-      });
+      }
+      if (pauseMs > 0) onMoved();
       this.#pause = new AbortController();
       await sleep(idle(this.#clock), pauseMs, this.#pause.signal);
     }
@@ -153,15 +174,22 @@ export class Mover {
     // Ignore rows inserted after the first read. Otherwise steady traffic would keep this loop
     // running forever.
     let bound = "";
-    for (let pauseMs = FIRST_POLL_MS; isWanted(); pauseMs = Math.min(2 * pauseMs, BUSY_POLL_MS)) {
+    const backoff = new Backoff(this.#options, WHILE_WAITING);
+    while (isWanted()) {
       const sql = `${SETTINGS} select id::text as last from ${this.#keyspace.schema}.staged
-        where error is null ${bound} order by id desc limit 1`;
+        where ${this.#isMovable} ${bound} order by id desc limit 1`;
       const rows = await this.#keyspace.query(sql).catch(() => undefined);
       if (rows?.length === 0) return;
       if (rows !== undefined) bound = `and id <= ${String(rows[0]?.["last"])}`;
       this.#pause.abort();
-      await sleep(this.#clock, pauseMs);
+      await backoff.pause();
     }
+  }
+
+  /** Reports whether `error` comes from an outage, which the connection logs once for all its work. */
+  #isOutage(error: unknown): boolean {
+    if (this.#keyspace.connectionError?.() !== undefined) return true;
+    return !QuorateError.is(error) && isTransient(error);
   }
 
   #warnThrottled(what: string, error: unknown): void {
@@ -176,7 +204,7 @@ export class Mover {
       ? error
       : new QuorateError(failureOf(error, "PostgreSQL", "definite"));
     try {
-      this.#logger?.warn(`${this.#keyspace.label}: ${what}: ${known.message}`);
+      this.#options.logger?.warn(`${this.#keyspace.label}: ${what}: ${known.message}`);
     } catch {
       // A logger that throws must not stop the poll loop.
     }
@@ -189,7 +217,7 @@ export class Mover {
     const page = (await this.#readPage()) as readonly (SqlRow & StagedRow)[];
     const unknown = page.findIndex(
       ({ procedure, recent }) =>
-        recent === "true" && procedure !== null && !this.#procedures.has(procedure),
+        recent === "true" && procedure !== null && !this.#options.procedures.has(procedure),
     );
     const rows = unknown < 0 ? page : page.slice(0, unknown);
     if (rows.length > 0) {
@@ -207,13 +235,13 @@ export class Mover {
   #readPage(): Promise<readonly SqlRow[]> {
     const { schema } = this.#keyspace;
     const read = (cleanup = ""): Promise<readonly SqlRow[]> =>
-      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema)}`);
+      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema, this.#isMovable)}`);
     const now = this.#clock.monotonicMs();
     if (now < this.#cleanupAt) return read();
     this.#cleanupAt = now + IDLE_POLL_MS;
     return read(cleanupSql(schema)).catch((error: unknown) => {
-      if (isTransient(error)) throw error;
-      this.#warnThrottled("cleaning up after transactions failed", error);
+      if (isTransient(error) && !isCancelled(error)) throw error;
+      if (!isCancelled(error)) this.#warnThrottled("cleaning up after transactions failed", error);
       return read();
     });
   }
@@ -231,8 +259,9 @@ export class Mover {
         await this.#moveAll(rows.slice(0, rows.length >> 1));
         return await this.#moveAll(rows.slice(rows.length >> 1));
       }
-      const sql = `update ${this.#keyspace.schema}.staged set error = $1 where id = $2`;
-      await this.#keyspace.query(sql, [asciiJson(error.message), rows[0]?.id]);
+      await this.#keyspace.query(`update ${this.#keyspace.schema}.staged
+        set error = ${jsonLiteral(asciiJson(error.message))}::json #>> '{}', refused_by = refused_by || ${this.#release}::bigint
+        where id = ${rows[0]?.id}`);
       this.#warn(`staged row ${rows[0]?.id} is set aside`, error);
     }
   }
@@ -243,10 +272,10 @@ function isCausedByRow(error: unknown): error is QuorateError {
   return codes.some((code) => QuorateError.is(error, code));
 }
 
-function pageSql(schema: string): string {
+function pageSql(schema: string, isMovable: string): string {
   return `select id::text, procedure, call, pending, (at > ${NOW_MS} - ${UPGRADE_MS})::text as recent from (
     select *, sum(octet_length(call)) over (order by id) - octet_length(call) as bytes_before
-    from (select * from ${schema}.staged where error is null order by id limit ${ROWS_MAX}) oldest
+    from (select * from ${schema}.staged where ${isMovable} order by id limit ${ROWS_MAX}) oldest
   ) page where bytes_before < ${PAGE_BYTES} order by page.id`;
 }
 

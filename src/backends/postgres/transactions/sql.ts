@@ -7,7 +7,41 @@
 export const ELSEWHERE = "QR002";
 export const NOW_MS = "(extract(epoch from statement_timestamp()) * 1000)::bigint";
 
-/** Returns this module's part of the schema script. */
+/** Returns this module's tables in layout 1. */
+export function transactionTablesSql(schema: string): string {
+  return `
+-- Calls staged by user transactions, to be run in the keyspace. A row with an error is set aside.
+-- "refused_by" lists the releases that have set it aside. Any other release tries it again.
+-- If "pending" names a key, "call" selects the "onCommit" or "onRollback" call stored in that key.
+create table ${schema}.staged (
+  id bigint generated always as identity primary key,
+  at bigint not null default ${NOW_MS},
+  procedure text,
+  call text not null,
+  pending text,
+  error text,
+  refused_by bigint[]
+);
+
+-- SHA-256 hashes of idempotency keys and inbox message ids. The result is null while the work runs.
+create table ${schema}.once (
+  key bytea primary key,
+  print text not null,
+  expires bigint not null,
+  result text
+);
+create index once_expires on ${schema}.once (expires);
+
+-- The highest token that each guard has admitted.
+create table ${schema}.guards (
+  key text primary key,
+  token bigint not null,
+  holder text not null
+);
+`;
+}
+
+/** Returns this module's functions. */
 export function transactionsSql(schema: string): string {
   // Compare the database name too, because a database created from a template has the same store
   // id.
@@ -19,17 +53,6 @@ export function transactionsSql(schema: string): string {
 
 function stagedSql(schema: string, requireStore: string): string {
   return `
--- Calls staged by user transactions, to be run in the keyspace. A row with an error is set aside.
--- If "pending" names a key, "call" selects the "onCommit" or "onRollback" call stored in that key.
-create table if not exists ${schema}.staged (
-  id bigint generated always as identity primary key,
-  at bigint not null default ${NOW_MS},
-  procedure text,
-  call text not null,
-  pending text,
-  error text
-);
-
 create or replace function ${schema}.stage(store text, name text, body text, key text)
 returns text language plpgsql as $$ begin
   ${requireStore}
@@ -41,15 +64,6 @@ end $$;
 
 function onceSql(schema: string, requireStore: string): string {
   return `
--- SHA-256 hashes of idempotency keys and inbox message ids. The result is null while the work runs.
-create table if not exists ${schema}.once (
-  key bytea primary key,
-  print text not null,
-  expires bigint not null,
-  result text
-);
-create index if not exists once_expires on ${schema}.once (expires);
-
 create or replace function ${schema}.claim_once(store text, hash bytea, payload text, keep_ms bigint, wait_ms text)
 returns text language plpgsql as $$
 declare
@@ -86,13 +100,6 @@ function guardsSql(schema: string, requireStore: string): string {
   // lock, until the insert commits.
   const inUse = `hashtextextended('quorate ${schema} ' || name, 0)`;
   return `
--- The highest token that each guard has admitted.
-create table if not exists ${schema}.guards (
-  key text primary key,
-  token bigint not null,
-  holder text not null
-);
-
 create or replace function ${schema}.raise_guard(store text, name text, given bigint, whose text)
 returns text language plpgsql as $$
 declare highest text;

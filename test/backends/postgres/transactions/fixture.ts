@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import pg from "pg";
+import { utf8 } from "../../../../src/base/bytes.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import { startPostgres } from "../postgres-process.ts";
 import { until } from "../../../support/until.ts";
@@ -21,6 +22,8 @@ export async function openFixture() {
   await admin.query("create database copy template postgres");
   await admin.query("create table notes (note text)");
   const q = await connect(url);
+  // An open watch keeps the client active, so that it moves rows while a test only runs SQL.
+  q.commitment.keyspace.watch({ key: utf8("active") });
   const count = async (from: string): Promise<number> =>
     Number((await admin.query(`select count(*) from ${from}`)).rows[0].count);
   const untilCount = (from: string, wanted: number): Promise<unknown> =>
@@ -38,12 +41,8 @@ export async function openFixture() {
     untilCount,
     untilMoved,
     countNotes: (note: string) => count(`notes where note = '${note}'`),
-    /**
-     * Waits until the calls of all committed transactions have been applied to the keyspace. Then
-     * returns the number of ready jobs.
-     */
+    /** Returns the number of ready jobs. */
     countJobs: async (...name: string[]) => {
-      await untilMoved();
       return (await q.queue(name).explain()).ready;
     },
     /** Waits until one transaction is blocked by another. */

@@ -1,0 +1,46 @@
+/**
+ * Reads a range in several messages if its values are large. Other reads run between the messages.
+ *
+ * Invariant: all pages are read at one revision, so the caller gets the same result as from one read.
+ */
+import type { Bytes } from "../../base/bytes.ts";
+import { QuorateError } from "../../base/errors.ts";
+import type { RangeRequest, RangeResponse } from "../../contract/requests.ts";
+
+/** The response for the start of a range. If `next` is set, the rest begins at that key. */
+export type Page = RangeResponse & { readonly next?: Bytes | undefined };
+
+/** Reports whether `request` returns the values of a range in key order. */
+export function isPaged({ end, sort, keysOnly, countOnly }: RangeRequest): boolean {
+  const isInKeyOrder = sort === undefined || (sort.target === "key" && sort.order !== "descend");
+  return end !== undefined && isInKeyOrder && keysOnly !== true && countOnly !== true;
+}
+
+export async function readPaged(
+  request: RangeRequest,
+  readPage: (request: RangeRequest) => Promise<Page>,
+): Promise<RangeResponse> {
+  let { next, ...all } = await readPage(request);
+  const { limit = 0, revision: given = 0 } = request;
+  const revision = given > 0 ? given : all.revision;
+  try {
+    while (next !== undefined) {
+      const left = limit > 0 ? limit - all.kvs.length : undefined;
+      const countOnly = left === 0;
+      const page: Page = await readPage({
+        ...request,
+        key: next,
+        revision,
+        limit: left,
+        countOnly,
+      });
+      const more = all.more || page.more || (countOnly && page.count > 0);
+      all = { ...all, kvs: all.kvs.concat(page.kvs), count: all.count + page.count, more };
+      next = page.next;
+    }
+  } catch (error) {
+    if (given > 0 || !QuorateError.is(error, "COMPACTED")) throw error;
+    return await readPaged(request, readPage);
+  }
+  return all;
+}

@@ -1,0 +1,151 @@
+/**
+ * Runs the background work of a backend that does not run Quorate's code, and pauses it while the
+ * connection is idle. An idle connection sends nothing until a deadline that it knows of is due.
+ *
+ * Invariants:
+ * - I1 A connection is idle if it has no open watch and has had no call for `IDLE_MS`. A session's
+ *   heartbeat counts as a call.
+ * - I2 The first calls after a pause wait until overdue work is done, so that they do not see a
+ *   lock that has expired. They wait for at most `CATCH_UP_MS`, and at most half of their timeout.
+ */
+import { sleep } from "../base/ports/clock.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
+import { findInvalidCallOption } from "../contract/call-options.ts";
+import type { CallOptions, Keyspace, Watch } from "../contract/keyspace.ts";
+import { TIMEOUT_MS } from "../contract/keyspace.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
+import type { SqlSupport } from "../contract/sql.ts";
+import { hostClock, idleClock } from "../host/clock.ts";
+import { pollDeadlines } from "./deadline-poller.ts";
+
+const IDLE_MS = 5_000;
+const CATCH_UP_MS = 1_000;
+
+/** Starts the background work. Resolves when overdue work is done, or after `CATCH_UP_MS`. */
+export async function withBackgroundWork(
+  keyspace: Keyspace,
+  logger: CommitmentLayer["logger"],
+): Promise<Keyspace> {
+  const deadlines = pollDeadlines(keyspace, logger);
+  const activity = new Activity((isOn) =>
+    Promise.all([keyspace.setPolling?.(isOn), deadlines.setPolling(isOn)]),
+  );
+  await activity.call(undefined, () => Promise.resolve());
+  const sql = async (): Promise<SqlSupport | undefined> => {
+    const support = await keyspace.sql?.();
+    return (
+      support && {
+        guardTable: support.guardTable,
+        join: (tx, options) => activity.call(undefined, () => support.join(tx, options)),
+        awaitStaged: (options) => activity.call(options, (left) => support.awaitStaged(left)),
+      }
+    );
+  };
+  return {
+    guarantee: keyspace.guarantee,
+    label: keyspace.label,
+    batchesCalls: keyspace.batchesCalls,
+    call: (request, options) => activity.call(options, (left) => keyspace.call(request, left)),
+    run: (procedure, args, options) =>
+      activity.call(options, (left) => keyspace.run(procedure, args, left)),
+    watch: (request, options) =>
+      untilEnded(keyspace.watch(request, options), options?.signal, activity.begin()),
+    ...(keyspace.sql !== undefined && { sql }),
+    observe: (listener) => keyspace.observe(listener),
+    connectionError: () => keyspace.connectionError?.(),
+    close: () => keyspace.close(),
+  };
+}
+
+/** Counts the open calls and watches, and switches polling on and off. */
+class Activity {
+  readonly #setPolling: (isOn: boolean) => Promise<unknown>;
+  #open = 0;
+  #lastEndedAt = 0;
+  #isIdle = true;
+  /** Aborts when the overdue work is done. */
+  #caughtUp = new AbortController();
+
+  constructor(setPolling: (isOn: boolean) => Promise<unknown>) {
+    this.#setPolling = setPolling;
+  }
+
+  /** Registers a call or watch. Call the returned function when it ends. */
+  begin(): () => void {
+    this.#open++;
+    if (this.#isIdle) void this.#runUntilIdle();
+    let hasEnded = false;
+    return () => {
+      if (!hasEnded) this.#open--;
+      hasEnded = true;
+      this.#lastEndedAt = hostClock.monotonicMs();
+    };
+  }
+
+  /** Calls `send` with the time that is left of `options`. */
+  async call<O extends CallOptions, R>(
+    options: O | undefined,
+    send: (left: O | undefined) => Promise<R>,
+  ): Promise<R> {
+    const end = this.begin();
+    try {
+      const canSend = this.#caughtUp.signal.aborted || findInvalidCallOption(options) !== undefined;
+      return await send(canSend ? options : await this.#catchUp(options));
+    } finally {
+      end();
+    }
+  }
+
+  async #catchUp<O extends CallOptions>(options: O | undefined): Promise<O> {
+    const { signal, timeoutMs = TIMEOUT_MS } = options ?? {};
+    const [beganAt, over] = [hostClock.monotonicMs(), new AbortController()];
+    const stops = [signal, this.#caughtUp.signal].map((each) => onAbort(each, () => over.abort()));
+    if (signal?.aborted !== true)
+      await sleep(hostClock, Math.min(CATCH_UP_MS, timeoutMs / 2), over.signal);
+    for (const stop of stops) stop();
+    const leftMs = Math.ceil(timeoutMs - (hostClock.monotonicMs() - beganAt));
+    return { ...options, timeoutMs: Math.max(1, leftMs) } as O;
+  }
+
+  async #runUntilIdle(): Promise<void> {
+    this.#isIdle = false;
+    const caughtUp = (this.#caughtUp = new AbortController());
+    void this.#setPolling(true).then(() => caughtUp.abort());
+    await sleep(idleClock, CATCH_UP_MS, caughtUp.signal);
+    caughtUp.abort();
+    for (let leftMs = IDLE_MS; leftMs > 0;) {
+      await sleep(idleClock, leftMs);
+      leftMs = this.#open > 0 ? IDLE_MS : this.#lastEndedAt + IDLE_MS - hostClock.monotonicMs();
+    }
+    this.#isIdle = true;
+    void this.#setPolling(false);
+  }
+}
+
+/** Returns a watch that calls `ended` when it is aborted, fails or is left. */
+function untilEnded(watch: Watch, signal: AbortSignal | undefined, ended: () => void): Watch {
+  const stop = onAbort(signal, ended);
+  const end = (): void => {
+    stop();
+    ended();
+  };
+  if (signal?.aborted === true) end();
+  watch.ready.catch(end);
+  return {
+    ready: watch.ready,
+    [Symbol.asyncIterator]: () => {
+      const batches = watch[Symbol.asyncIterator]();
+      return {
+        next: () => {
+          const next = batches.next();
+          next.catch(end);
+          return next;
+        },
+        return: async () => {
+          end();
+          return (await batches.return?.()) ?? { done: true, value: undefined };
+        },
+      };
+    },
+  };
+}

@@ -1,0 +1,35 @@
+/** Logs one line when the backend stops replying, and one when it replies again. */
+import { causeSuffix } from "../contract/await-reply.ts";
+import type { Keyspace } from "../contract/keyspace.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
+import { idleClock } from "../host/clock.ts";
+
+/** A shorter interruption, such as a reconnect or a change of leader, is not logged. */
+const OUTAGE_MS = 1_000;
+
+export function logOutages(keyspace: Keyspace, logger: CommitmentLayer["logger"]): void {
+  if (logger === undefined) return;
+  const warn = (message: string): void => {
+    try {
+      logger.warn(`${keyspace.label} ${message}`);
+    } catch {
+      // A logger that throws must not disturb the connection.
+    }
+  };
+  let outage: { readonly since: number; readonly cancel: () => void; isLogged?: true } | undefined;
+  const onOutage = (): void => {
+    if (outage !== undefined) outage.isLogged = true;
+    warn(`is unavailable, so calls wait for it${causeSuffix(keyspace.connectionError?.())}`);
+  };
+  keyspace.observe((state) => {
+    const now = idleClock.monotonicMs();
+    if (state === "suspended") {
+      outage ??= { since: now, cancel: idleClock.after(OUTAGE_MS, onOutage) };
+      return;
+    }
+    outage?.cancel();
+    if (state === "connected" && outage?.isLogged === true)
+      warn(`is available again after ${Math.round((now - outage.since) / 1_000)} s`);
+    outage = undefined;
+  });
+}

@@ -1,0 +1,1032 @@
+--
+-- PostgreSQL database dump
+--
+
+
+-- Dumped from database version 15.18 (Debian 15.18-0+deb12u1)
+-- Dumped by pg_dump version 15.18 (Debian 15.18-0+deb12u1)
+
+SET statement_timeout = 0;
+SET lock_timeout = 0;
+SET idle_in_transaction_session_timeout = 0;
+SET client_encoding = 'UTF8';
+SET standard_conforming_strings = on;
+SELECT pg_catalog.set_config('search_path', '', false);
+SET check_function_bodies = false;
+SET xmloption = content;
+SET client_min_messages = warning;
+SET row_security = off;
+
+--
+-- Name: quorate; Type: SCHEMA; Schema: -; Owner: -
+--
+
+CREATE SCHEMA quorate;
+
+
+--
+-- Name: announce(bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.announce(since bigint, head bigint) RETURNS json
+    LANGUAGE plpgsql
+    AS $$
+declare
+  changed json[] := array(select json_build_array(revision, encode(key, 'escape'), (after).key is null)
+    from history where revision > since order by revision, ordinal limit 101);
+  notice json := json_build_array(since + 1, head, changed);
+begin
+  if cardinality(changed) > 100 or octet_length(notice::text) > 7900 then
+    notice := json_build_array(since + 1, head);
+  end if;
+  -- Any role may listen and notify, but only roles that can read this schema know the channel.
+  perform pg_notify('quorate ' || id, notice::text) from meta;
+  return notice;
+end $$;
+
+
+--
+-- Name: answer(jsonb, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.answer(step jsonb, head bigint, now_ms bigint) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  pinned bigint := coalesce((step->>'at')::bigint, head);
+  wanted bytea[];
+begin
+  case step->>'do'
+    when 'get' then
+      wanted := array(select bytes(jsonb_array_elements_text(step->'keys')));
+      return to_json(array(
+        select shown(k) from keys k where key = any (wanted) and modified <= pinned
+        union all
+        select shown(before) from history
+        where pinned < head and revision > pinned and key = any (wanted) and (before).modified <= pinned));
+    when 'scan' then return scan(step, pinned, head);
+    when 'changes' then return changes(step, head);
+    when 'guard' then return (select to_json(token || ' ' || holder) from guards where key = step->>'name');
+    when 'leases' then return to_json(array(select id::text from leases));
+    when 'lease' then
+      return (select json_build_object('ttlMs', greatest(0, expires - now_ms), 'grantedTtlMs', ttl, 'keys', array(
+          select encode(key, 'escape') from keys where (step->'keys')::boolean and lease = id and lease <> 0))
+        from leases where id = (step->>'id')::bigint);
+    when 'hash' then
+      return (select json_build_object('compactRevision', (select compacted from meta),
+          'hash', sum(hashtext(shown(k)::text)) & 4294967295)
+        from (select k from keys k where modified <= pinned
+          union all select before from history where revision > pinned and (before).modified <= pinned) state);
+    when 'status' then
+      return (select json_build_object('compactRevision', compacted, 'tokenBase', token_base, 'time', now_ms,
+          'version', 'PostgreSQL ' || current_setting('server_version'),
+          'leases', (select count(*) from leases),
+          'bytes', pg_table_size('keys') + pg_table_size('history'),
+          'keys', (select case when count(*) < 10000 then count(*)
+              else greatest(count(*), (select reltuples::bigint from pg_class where oid = 'keys'::regclass)) end
+            from (select from keys where key > '' limit 10000) counted))
+        from meta);
+  end case;
+end $$;
+
+
+--
+-- Name: apply(jsonb, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.apply(command jsonb, now_ms bigint, INOUT head bigint, OUT result json) RETURNS record
+    LANGUAGE plpgsql
+    AS $$
+declare
+  next bigint := head + 1;
+  held jsonb := decide(command->'conditions');
+  steps jsonb := command->'steps';
+  step jsonb; writes jsonb; said json; answers json[] := '{}';
+begin
+  result := refusal(command->'needs', held, head);
+  if result is not null then return; end if;
+  for s in 0 .. jsonb_array_length(steps) - 1 loop
+    step := steps->s;
+    said := null;
+    if held @> (step->'when') then
+      case step->>'do'
+        when 'write' then said := write(step->'writes', next, s, now_ms);
+        when 'clear' then
+          writes := (select jsonb_agg(jsonb_build_array('delete', encode(key, 'escape'), step->'wants') order by key)
+            from keys where key >= bytes(step->>'key') and key < bound(step->>'end'));
+          said := write(writes, next, s, now_ms);
+        when 'revoke' then said := end_lease((step->>'id')::bigint, next, now_ms);
+        when 'grant' then
+          insert into leases values ((step->>'id')::bigint, (step->'ttlMs')::bigint, now_ms + 1 + (step->'ttlMs')::bigint);
+        when 'renew' then
+          update leases set expires = now_ms + 1 + ttl where id = (step->>'id')::bigint returning to_json(ttl) into said;
+        when 'unstage' then
+          delete from staged where id = any (array(select jsonb_array_elements_text(step->'ids')::bigint));
+        when 'set guard' then said := to_json(set_guard(step->>'name', (step->>'token')::bigint, step->>'holder'));
+        when 'compact' then perform compact((step->>'at')::bigint);
+        else said := answer(step, head, now_ms);
+      end case;
+      if said is not null and step->>'do' in ('write', 'clear', 'revoke') then head := next; end if;
+    end if;
+    answers := answers || said;
+  end loop;
+  result := json_build_object('revision', head, 'held', held, 'answers', answers);
+end $$;
+
+
+--
+-- Name: bound(text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.bound(escaped text) RETURNS bytea
+    LANGUAGE sql IMMUTABLE
+    AS $$
+  select coalesce(decode(escaped, 'escape'), decode(repeat('ff', 2601), 'hex'))
+$$;
+
+
+--
+-- Name: bytes(text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.bytes(escaped text) RETURNS bytea
+    LANGUAGE sql IMMUTABLE
+    AS $$
+  select decode(escaped, 'escape')
+$$;
+
+
+--
+-- Name: changes(jsonb, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.changes(step jsonb, head bigint) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  low bytea := bytes(step->>'key');
+  high bytea := bound(step->>'end');
+  since bigint := step->>'after';
+  upto bigint := coalesce((select revision from (
+      select revision, count(*) over earlier as changes,
+        sum(coalesce(length((after).value), 0) + coalesce(length((before).value), 0)) over earlier as bytes
+      from history where revision > since and key >= low and key < high
+      window earlier as (order by revision rows unbounded preceding)
+    ) sized where changes > 500 or bytes >= 4194304 limit 1), head);
+begin
+  return json_build_object('upTo', upto, 'changes', array(
+    select json_build_array(revision, encode(key, 'escape'), shown(after),
+      case when (step->'before')::boolean then shown(before) end)
+    from history where revision > since and revision <= upto and key >= low and key < high
+    order by revision, ordinal));
+end $$;
+
+
+--
+-- Name: claim_once(text, bytea, text, bigint, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.claim_once(store text, hash bytea, payload text, keep_ms bigint, wait_ms text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare
+  usual text := current_setting('lock_timeout');
+  now_ms bigint := (extract(epoch from statement_timestamp()) * 1000)::bigint;
+  known quorate.once;
+  outcome text;
+begin
+  if wait_ms is not null then
+    begin
+      perform set_config('lock_timeout', wait_ms, true);
+      outcome := quorate.claim_once(store, hash, payload, keep_ms, null);
+      perform set_config('lock_timeout', usual, true);
+      return outcome;
+    exception when lock_not_available then return 'running';
+    end;
+  end if;
+  if store is distinct from (select id || current_database() from quorate.meta) then
+    raise 'Quorate is connected to another database' using errcode = 'QR002';
+  end if;
+  loop
+    select * into known from quorate.once where key = hash and expires > now_ms;
+    exit when found;
+    insert into quorate.once as o values (hash, payload, now_ms + keep_ms) on conflict (key)
+      do update set print = payload, expires = excluded.expires, result = null where o.expires <= now_ms;
+    if found then return 'yours'; end if;
+  end loop;
+  if known.print <> payload then return 'mismatch'; end if;
+  return coalesce('done ' || known.result, 'running');
+end $$;
+
+
+--
+-- Name: commit(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.commit(message jsonb) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+declare
+  commands jsonb := message->'commands';
+  sender bigint := message->>'caller';
+  number bigint := message->>'sequence';
+  since bigint; head bigint; now_ms bigint; expiry bigint; due bigint;
+  applied record; done json[] := '{}'; reply json; notice json;
+begin
+  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
+  if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;
+  perform keep_time((message->>'earliest')::bigint);
+  perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
+  if not found then perform recover(); end if;
+  select * into head, now_ms, expiry from present;
+  since := head;
+  while expiry <= now_ms loop
+    select id, expires into due, expiry from leases order by expires limit 1;
+    if expiry <= now_ms then
+      if end_lease(due, head + 1, now_ms) is not null then head := head + 1; end if;
+    end if;
+  end loop;
+  -- Skip duplicates. Also skip this message if the caller has moved on to a later one.
+  select results into reply from replies where caller = sender and sequence >= number order by sequence limit 1;
+  if not found then
+    if now_ms > (message->>'repeatUntil')::bigint then raise 'the commit was repeated too late to know its outcome'; end if;
+    for c in 0 .. jsonb_array_length(commands) - 1 loop
+      if now_ms > (message->'deadlines'->>c)::bigint then
+        done := done || null::json;
+        continue;
+      end if;
+      applied := apply(commands->c, now_ms, head);
+      head := applied.head;
+      done := done || applied.result;
+    end loop;
+    reply := to_json(done);
+    -- Record a retry even if it changed nothing, because the original may still arrive.
+    if pg_current_xact_id_if_assigned() is not null or message ? 'repeatUntil' then
+      insert into replies values (sender, number, now_ms, reply);
+    end if;
+  end if;
+  if head > since then notice := announce(since, head); end if;
+  if (message->'tidy')::boolean then perform tidy(now_ms); end if;
+  return json_build_object('revision', head, 'time', now_ms, 'nextExpiry', expiry, 'results', reply, 'notice', notice);
+end $$;
+
+
+--
+-- Name: compact(bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.compact(oldest bigint) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+begin
+  delete from history where revision >= (select compacted from meta) and revision < oldest;
+  update meta set compacted = oldest where compacted < oldest;
+end $$;
+
+
+--
+-- Name: decide(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.decide(groups jsonb) RETURNS jsonb
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  held jsonb := '{}';
+  holds boolean;
+begin
+  for i in 0 .. jsonb_array_length(groups) - 1 loop
+    holds := not exists (
+      select from jsonb_array_elements(groups->i) c
+      left join keys k on k.key >= bytes(c->>0) and k.key < bound(c->>1)
+      where (c->3 @> to_jsonb(sign(case c->>2
+        when 'mod' then btint8cmp(coalesce(k.modified, 0), (c->>4)::bigint)
+        when 'create' then btint8cmp(coalesce(k.created, 0), (c->>4)::bigint)
+        when 'version' then btint8cmp(coalesce(k.version, 0), (c->>4)::bigint)
+        when 'lease' then btint8cmp(coalesce(k.lease, 0), (c->>4)::bigint)
+        else byteacmp(k.value, bytes(c->>4)) end)::integer)) is not true);
+    held := held || jsonb_build_object(i, holds);
+  end loop;
+  return held;
+end $$;
+
+
+--
+-- Name: end_lease(bigint, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.end_lease(ended bigint, next bigint, now_ms bigint) RETURNS json
+    LANGUAGE plpgsql
+    AS $$
+declare
+  writes jsonb := (select jsonb_agg(jsonb_build_array('delete', encode(key, 'escape'), '') order by key)
+    from keys where lease = ended and lease <> 0);
+begin
+  delete from leases where id = ended;
+  return write(writes, next, 0, now_ms);
+end $$;
+
+
+--
+-- Name: is_copied(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.is_copied() RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+begin
+  perform pg_stat_clear_snapshot();
+  return exists (select from pg_stat_activity where datname = current_database() and application_name = 'pg_dump')
+    or exists (select from pg_stat_replication)
+    or exists (select from pg_replication_slots where database = current_database())
+    or exists (select from pg_publication_tables where schemaname = 'quorate' and tablename = 'keys');
+end $$;
+
+
+--
+-- Name: keep_time(bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.keep_time(earliest bigint) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+begin
+  earliest := greatest(earliest, (select at from history order by revision desc limit 1));
+  if earliest > (select wall + lead + 1000 from clock) then
+    update meta set lead_ms = earliest - wall_ms(), lead_since = wall_ms();
+  end if;
+end $$;
+
+
+--
+-- Name: raise_guard(text, text, bigint, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.raise_guard(store text, name text, given bigint, whose text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare highest text;
+begin
+  if store is distinct from (select id || current_database() from quorate.meta) then
+    raise 'Quorate is connected to another database' using errcode = 'QR002';
+  end if;
+  perform pg_advisory_xact_lock_shared(hashtextextended('quorate quorate ' || name, 0));
+  insert into quorate.guards as g values (name, given, whose) on conflict (key)
+    do update set token = greatest(g.token, given), holder = case when given > g.token then whose else g.holder end
+    returning token || ' ' || holder into highest;
+  return highest;
+end $$;
+
+
+--
+-- Name: read(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.read(commands jsonb) RETURNS text
+    LANGUAGE plpgsql STABLE
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+declare
+  head bigint; now_ms bigint; expiry bigint;
+  command jsonb; step jsonb; held jsonb;
+  result json; answers json[]; results json[] := '{}'; size bigint := 0;
+begin
+  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  select * into head, now_ms, expiry from present;
+  for c in 0 .. jsonb_array_length(commands) - 1 loop
+    if size >= 4194304 then
+      results := results || null::json;
+      continue;
+    end if;
+    command := commands->c;
+    held := decide(command->'conditions');
+    result := refusal(command->'needs', held, head);
+    if result is null then
+      answers := '{}';
+      for s in 0 .. jsonb_array_length(command->'steps') - 1 loop
+        step := command->'steps'->s;
+        answers := answers || case when held @> (step->'when') then answer(step, head, now_ms) end;
+      end loop;
+      result := json_build_object('revision', head, 'held', held, 'answers', answers);
+    end if;
+    results := results || result;
+    size := size + octet_length(result::text);
+  end loop;
+  return json_build_object('revision', head, 'time', now_ms, 'nextExpiry', expiry, 'results', results);
+end $$;
+
+
+--
+-- Name: recover(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.recover() RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+declare
+  head bigint; now_ms bigint;
+  seen text := 'keys'::regclass::oid || '/';
+begin
+  if not exists (select from keys where key = '') then
+    raise data_corrupted using message = 'the table quorate.keys is incomplete';
+  end if;
+  begin
+    seen := seen || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8)
+      || '/' || (select system_identifier from pg_control_system());
+  exception when others then
+    -- The timeline is not readable, so assume that it changes with every server start.
+    seen := seen || date_part('epoch', pg_postmaster_start_time());
+  end;
+  select revision, at into head, now_ms from present;
+  -- Extend the leases, because clients could not renew them while the server was down.
+  update leases set expires = greatest(expires,
+    ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock));
+  if seen <> (select lineage from meta) then
+    -- Commits may have been lost. Their tokens are below the current time in microseconds,
+    -- so new tokens start from that time.
+    head := greatest(head + 1, now_ms * 1000 - (select token_base from meta));
+    insert into history values (head, 0, now_ms, '');
+    perform compact(head);
+  end if;
+  update meta set server_started = pg_postmaster_start_time(), lineage = seen;
+end $$;
+
+
+--
+-- Name: refusal(jsonb, jsonb, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.refusal(needs jsonb, held jsonb, head bigint) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  need jsonb;
+  met boolean;
+begin
+  for i in 0 .. jsonb_array_length(needs) - 1 loop
+    need := needs->i;
+    continue when not held @> (need->'when');
+    case need->>'is'
+      when 'lease' then met := exists (select from leases where id = (need->>'id')::bigint);
+      when 'no lease' then met := not exists (select from leases where id = (need->>'id')::bigint);
+      when 'key' then met := exists (select from keys where key = bytes(need->>'key'));
+      when 'revision' then met := (need->>'at')::bigint between (select compacted from meta) and head;
+      when 'few keys' then met := not exists (
+        select from keys where key >= bytes(need->>'key') and key < bound(need->>'end') offset 10000);
+      when 'staged' then met := jsonb_array_length(need->'ids') = (
+        select count(*) from staged where id = any (array(select jsonb_array_elements_text(need->'ids')::bigint)));
+    end case;
+    if not met then
+      return json_build_object('revision', head, 'unmet', i, 'compacted', (select compacted from meta));
+    end if;
+  end loop;
+  return null;
+end $$;
+
+
+--
+-- Name: rewrite_keys(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.rewrite_keys() RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+declare
+  size bigint := pg_relation_size('keys');
+  live quorate.keys[]; live_rows bigint; live_bytes bigint;
+begin
+  if size < greatest(65536, (select rewrite_at_bytes from meta)) then return; end if;
+  if not exists (select from pg_stat_activity where greatest(age(backend_xid), age(backend_xmin)) > 200) then return; end if;
+  select count(*), sum(row_bytes) into live_rows, live_bytes
+  from (select 64 + length(key) + length(value) as row_bytes from keys limit 20000) counted;
+  if live_rows < 20000 and live_bytes < least(size / 2, 8388608) and not is_copied() then
+    lock table keys nowait;
+    live := array(select k from keys k);
+    truncate keys;
+    insert into keys select * from unnest(live);
+    -- A copy may have begun during the rewrite.
+    if is_copied() then raise lock_not_available; end if;
+  end if;
+  update meta set rewrite_at_bytes = pg_relation_size('keys') * 3 / 2;
+exception when lock_not_available or insufficient_privilege then
+  return;
+end $$;
+
+
+--
+-- Name: scan(jsonb, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.scan(step jsonb, pinned bigint, head bigint) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  low bytea := bytes(step->>'key');
+  high bytea := bound(step->>'end');
+  most bigint := step->>'limit';
+  with_value boolean := step->'values';
+  kept json[];
+  changed json[] := '{}';
+  total bigint;
+  next bytea;
+begin
+  if (step->'paged')::boolean then
+    next := (select key from (
+      select key, sum(64 + length(key) + length(value)) over earlier as bytes_before
+      from keys where key >= low and key < high and modified <= pinned
+      window earlier as (order by key rows between unbounded preceding and 1 preceding) order by key limit most
+    ) sized where bytes_before >= 4194304 limit 1);
+    high := coalesce(next, high);
+  end if;
+  case step->>'order'
+    when 'key' then kept := array(select shown(k, with_value) from keys k
+      where key >= low and key < high and modified <= pinned order by key limit most);
+    when 'reverse' then kept := array(select shown(k, with_value) from keys k
+      where key >= low and key < high and modified <= pinned order by key desc limit most);
+    when 'age' then kept := array(select shown(k, with_value) from (select k from keys k
+      where key >= low and key < high and modified <= pinned order by created, key limit most) oldest);
+  end case;
+  total := cardinality(kept);
+  if total = most and (step->'count')::boolean then
+    total := (select count(*) from keys where key >= low and key < high and modified <= pinned);
+  end if;
+  if pinned < head then
+    changed := array(select shown(before, with_value) from history
+      where revision > pinned and key >= low and key < high and (before).modified <= pinned);
+  end if;
+  return json_build_object('rows', kept || changed, 'count', total + cardinality(changed), 'next', encode(next, 'escape'));
+end $$;
+
+
+--
+-- Name: set_guard(text, bigint, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.set_guard(name text, given bigint, whose text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$ begin
+  if not pg_try_advisory_xact_lock(hashtextextended('quorate quorate ' || name, 0)) then return 'busy'; end if;
+  if given is not null then
+    return quorate.raise_guard((select id || current_database() from quorate.meta), name, given, whose);
+  end if;
+  delete from quorate.guards where key = name;
+  return found::text;
+end $$;
+
+
+SET default_tablespace = '';
+
+SET default_table_access_method = heap;
+
+--
+-- Name: keys; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.keys (
+    key bytea NOT NULL,
+    value bytea NOT NULL,
+    created bigint NOT NULL,
+    modified bigint NOT NULL,
+    version bigint NOT NULL,
+    lease bigint NOT NULL
+);
+
+
+--
+-- Name: shown(quorate.keys, boolean); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.shown(k quorate.keys, with_value boolean DEFAULT true) RETURNS json
+    LANGUAGE sql STABLE
+    AS $$
+  select case when k.key is not null then json_build_array(
+    encode(k.key, 'escape'), case when with_value then encode(k.value, 'escape') else '' end,
+    k.created, k.modified, k.version, k.lease::text) end
+$$;
+
+
+--
+-- Name: stage(text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.stage(store text, name text, body text, key text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$ begin
+  if store is distinct from (select id || current_database() from quorate.meta) then
+    raise 'Quorate is connected to another database' using errcode = 'QR002';
+  end if;
+  insert into quorate.staged (procedure, call, pending) values (name, body, key);
+  return pg_current_xact_id();
+end $$;
+
+
+--
+-- Name: tidy(bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.tidy(now_ms bigint) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+declare
+  horizon bigint := now_ms - 300000;
+  oldest bigint := (select compacted from meta);
+begin
+  if (select at from history where revision > oldest order by revision limit 1) < horizon then
+    perform compact(max(revision))
+    from (select revision, at from history where revision > oldest order by revision limit 5000) front
+    where at < horizon;
+  end if;
+  delete from replies where ctid = any (array(select ctid from replies where at < horizon limit 5000));
+  perform rewrite_keys();
+end $$;
+
+
+--
+-- Name: wall_ms(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.wall_ms() RETURNS bigint
+    LANGUAGE sql
+    AS $$
+  select floor(date_part('epoch', clock_timestamp()) * 1000)::bigint
+$$;
+
+
+--
+-- Name: write(jsonb, bigint, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.write(writes jsonb, next bigint, step_number bigint, now_ms bigint) RETURNS json
+    LANGUAGE plpgsql
+    AS $$
+declare
+  result json;
+begin
+  with changed as (
+    select n, bytes(w->>1) as key, w->>0 = 'put' as is_put, w->>2 as wants, k as before,
+      case when w->>0 = 'put' then row(bytes(w->>1), coalesce(bytes(w->>3), k.value), coalesce(k.created, next), next,
+        coalesce(k.version, 0) + 1, coalesce((w->>4)::bigint, k.lease))::keys end as after
+    from jsonb_array_elements(writes) with ordinality given (w, n) left join keys k on k.key = bytes(w->>1)
+    where w->>0 = 'put' or k.key is not null
+  ), deleted as (
+    delete from keys where key = any (array(select key from changed where not is_put))
+  ), stored as (
+    insert into keys select (after).* from changed where is_put
+    on conflict (key) do update
+    set value = excluded.value, modified = next, version = excluded.version, lease = excluded.lease
+  ), logged as (
+    insert into history select next, (step_number << 32) + n, now_ms, key, before, after from changed
+  )
+  select coalesce(json_agg(shown(before, wants = 'row')) filter (where wants <> '' and (before).version > 0), '[]')
+  into result from changed having count(*) > 0;
+  return result;
+end $$;
+
+
+--
+-- Name: meta; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.meta (
+    layout integer DEFAULT 0 NOT NULL,
+    oldest_client integer DEFAULT 0 NOT NULL,
+    id uuid DEFAULT gen_random_uuid() NOT NULL,
+    token_base bigint DEFAULT (EXTRACT(epoch FROM clock_timestamp()) * (1000000)::numeric) NOT NULL,
+    compacted bigint DEFAULT 0 NOT NULL,
+    server_started timestamp with time zone,
+    lineage text,
+    rewrite_at_bytes bigint DEFAULT 0 NOT NULL,
+    lead_ms bigint DEFAULT 0 NOT NULL,
+    lead_since bigint DEFAULT 0 NOT NULL
+);
+
+
+--
+-- Name: clock; Type: VIEW; Schema: quorate; Owner: -
+--
+
+CREATE VIEW quorate.clock AS
+ SELECT wall.wall,
+    GREATEST((0)::bigint, (meta.lead_ms - (GREATEST((0)::bigint, (wall.wall - meta.lead_since)) / 20))) AS lead
+   FROM quorate.meta,
+    quorate.wall_ms() wall(wall);
+
+
+--
+-- Name: guards; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.guards (
+    key text NOT NULL,
+    token bigint NOT NULL,
+    holder text NOT NULL
+);
+
+
+--
+-- Name: history; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.history (
+    revision bigint NOT NULL,
+    ordinal bigint NOT NULL,
+    at bigint NOT NULL,
+    key bytea NOT NULL,
+    before quorate.keys,
+    after quorate.keys
+);
+
+
+--
+-- Name: leases; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.leases (
+    id bigint NOT NULL,
+    ttl bigint NOT NULL,
+    expires bigint NOT NULL
+);
+
+
+--
+-- Name: once; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.once (
+    key bytea NOT NULL,
+    print text NOT NULL,
+    expires bigint NOT NULL,
+    result text
+);
+
+
+--
+-- Name: present; Type: VIEW; Schema: quorate; Owner: -
+--
+
+CREATE VIEW quorate.present AS
+ SELECT history.revision,
+    GREATEST(history.at, ( SELECT (clock.wall + clock.lead)
+           FROM quorate.clock)) AS at,
+    ( SELECT leases.expires
+           FROM quorate.leases
+          ORDER BY leases.expires
+         LIMIT 1) AS next_expiry
+   FROM quorate.history
+  ORDER BY history.revision DESC
+ LIMIT 1;
+
+
+--
+-- Name: replies; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.replies (
+    caller bigint NOT NULL,
+    sequence bigint NOT NULL,
+    at bigint NOT NULL,
+    results json NOT NULL
+);
+
+
+--
+-- Name: staged; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.staged (
+    id bigint NOT NULL,
+    at bigint DEFAULT ((EXTRACT(epoch FROM statement_timestamp()) * (1000)::numeric))::bigint NOT NULL,
+    procedure text,
+    call text NOT NULL,
+    pending text,
+    error text,
+    refused_by bigint[]
+);
+
+
+--
+-- Name: staged_id_seq; Type: SEQUENCE; Schema: quorate; Owner: -
+--
+
+ALTER TABLE quorate.staged ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
+    SEQUENCE NAME quorate.staged_id_seq
+    START WITH 1
+    INCREMENT BY 1
+    NO MINVALUE
+    NO MAXVALUE
+    CACHE 1
+);
+
+
+--
+-- Data for Name: guards; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.guards (key, token, holder) FROM stdin;
+guard/doc/last	7	"ann"
+\.
+
+
+--
+-- Data for Name: history; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
+1	0	0	\\x	\N	\N
+2	1	1798223753920	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798223753934	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798223753934	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383232333735333933317d",3,3,1,0)
+3	3	1798223753934	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798223753934	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798223753934	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+4	1	1798223753947	\\x6f2f7061796d656e74732fff	\N	("\\\\x6f2f7061796d656e74732fff","\\\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313832333837333934352c22646f6e65223a747275657d",4,4,1,0)
+4	2	1798223753947	\\x6f2f7061796d656e74732f	\N	("\\\\x6f2f7061796d656e74732f","\\\\x31",4,4,1,0)
+4	3	1798223753947	\\x6475652f303030343935313832333837333934352f6f2f7061796d656e74732f	\N	("\\\\x6475652f303030343935313832333837333934352f6f2f7061796d656e74732f","\\\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d",4,4,1,0)
+\.
+
+
+--
+-- Data for Name: keys; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
+\\x	\\x	1	1	1	0
+\\x6772656574696e67	\\x68656c6c6f	2	2	1	0
+\\x712f656d61696c732f6e	\\x31	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383232333735333933317d	3	3	1	0
+\\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
+\\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
+\\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
+\\x6f2f7061796d656e74732fff	\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313832333837333934352c22646f6e65223a747275657d	4	4	1	0
+\\x6f2f7061796d656e74732f	\\x31	4	4	1	0
+\\x6475652f303030343935313832333837333934352f6f2f7061796d656e74732f	\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d	4	4	1	0
+\.
+
+
+--
+-- Data for Name: leases; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.leases (id, ttl, expires) FROM stdin;
+\.
+
+
+--
+-- Data for Name: meta; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since) FROM stdin;
+1	1	38feb6bc-8b46-4301-937b-aaa105f0bda0	1798223753878281	1	2026-12-25 18:35:49.742771+00	16632/00000001/7723311508560296579	0	0	0
+\.
+
+
+--
+-- Data for Name: once; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.once (key, print, expires, result) FROM stdin;
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672		4951823753953	{"result":"receipt"}
+\.
+
+
+--
+-- Data for Name: replies; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.replies (caller, sequence, at, results) FROM stdin;
+4722547822861315949	1	1798223753907	[]
+4722547822861315949	2	1798223753920	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+4722547822861315949	3	1798223753934	[{"revision" : 3, "held" : {"0": true}, "answers" : [[],null,null]}]
+4722547822861315949	4	1798223753947	[{"revision" : 4, "held" : {"0": true}, "answers" : [[],null,null]}]
+\.
+
+
+--
+-- Data for Name: staged; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.staged (id, at, procedure, call, pending, error, refused_by) FROM stdin;
+1	1798223753961	assignment/queue/steps@3	{"procedure":"assignment/queue/steps@3","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"12onhwrjgpsal2qjk6dmu36a5","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N
+\.
+
+
+--
+-- Name: staged_id_seq; Type: SEQUENCE SET; Schema: quorate; Owner: -
+--
+
+SELECT pg_catalog.setval('quorate.staged_id_seq', 1, true);
+
+
+--
+-- Name: guards guards_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.guards
+    ADD CONSTRAINT guards_pkey PRIMARY KEY (key);
+
+
+--
+-- Name: history history_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.history
+    ADD CONSTRAINT history_pkey PRIMARY KEY (revision, ordinal);
+
+
+--
+-- Name: keys keys_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.keys
+    ADD CONSTRAINT keys_pkey PRIMARY KEY (key);
+
+
+--
+-- Name: leases leases_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.leases
+    ADD CONSTRAINT leases_pkey PRIMARY KEY (id);
+
+
+--
+-- Name: meta meta_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.meta
+    ADD CONSTRAINT meta_pkey PRIMARY KEY (id);
+
+
+--
+-- Name: once once_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.once
+    ADD CONSTRAINT once_pkey PRIMARY KEY (key);
+
+
+--
+-- Name: replies replies_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.replies
+    ADD CONSTRAINT replies_pkey PRIMARY KEY (caller, sequence);
+
+
+--
+-- Name: staged staged_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.staged
+    ADD CONSTRAINT staged_pkey PRIMARY KEY (id);
+
+
+--
+-- Name: keys_lease; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX keys_lease ON quorate.keys USING btree (lease) WHERE (lease <> 0);
+
+
+--
+-- Name: leases_expires; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX leases_expires ON quorate.leases USING btree (expires);
+
+
+--
+-- Name: once_expires; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX once_expires ON quorate.once USING btree (expires);
+
+
+--
+-- Name: replies_at; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX replies_at ON quorate.replies USING btree (at);
+
+
+--
+-- PostgreSQL database dump complete
+--
+
+

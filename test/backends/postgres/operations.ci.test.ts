@@ -1,0 +1,379 @@
+/** Tests what operators do to PostgreSQL: replication, dumps, migrations, restores and clocks. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+import { Connection } from "../../../src/backends/postgres/connection.ts";
+import { migrate, requireStore } from "../../../src/backends/postgres/install.ts";
+import { openPostgres } from "../../../src/backends/postgres/postgres.ts";
+import {
+  LAYOUT,
+  type Migration,
+  MIGRATIONS,
+  schemaSql,
+} from "../../../src/backends/postgres/schema.ts";
+import { utf8 } from "../../../src/base/bytes.ts";
+import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
+import { hostClock } from "../../../src/host/clock.ts";
+import { hostEntropy } from "../../../src/host/entropy.ts";
+import { fromUrl } from "../../../src/host/postgres.ts";
+import { allProcedures } from "../../../src/mechanisms/procedures.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { until } from "../../support/until.ts";
+import { type Fixture, onPostgres, quorate } from "./fixture.ts";
+import { withPooler } from "./pooler.ts";
+import { programPath } from "./postgres-process.ts";
+
+/** One dump for each layout. A released dump never changes. */
+const DUMPS = join(import.meta.dirname, "../../../../test/backends/postgres/dumps");
+const HOUR_MS = 3_600_000;
+const FOREVER_MS = 100 * 365 * 24 * HOUR_MS;
+
+/** Creates a database and returns its URL. */
+async function createDatabase({ pool, server }: Fixture, name: string): Promise<string> {
+  await pool.query(`create database ${name}`);
+  return server.url.replace(/postgres$/, name);
+}
+
+const psql = (url: string, input: string): string =>
+  execFileSync(programPath("psql"), ["-XqAt", "-v", "ON_ERROR_STOP=1", url], {
+    input,
+    encoding: "utf8",
+  });
+
+async function inTransaction<T>(
+  pool: pg.Pool,
+  work: (tx: pg.PoolClient) => Promise<T>,
+): Promise<T> {
+  const tx = await pool.connect();
+  try {
+    await tx.query("begin");
+    const result = await work(tx);
+    await tx.query("commit");
+    return result;
+  } catch (error) {
+    await tx.query("rollback");
+    throw error;
+  } finally {
+    tx.release();
+  }
+}
+
+const payments = (q: Quorate, name = "payments", keepMs = FOREVER_MS) =>
+  q.once(name, { keepMs, onUnknown: "rerun" });
+
+async function recordDump(fixture: Fixture): Promise<void> {
+  const url = await createDatabase(fixture, "recorded");
+  const [q, pool] = [await fixture.client(url), new pg.Pool({ connectionString: url })];
+  await q.kv.put("greeting", "hello");
+  await q.queue("emails").add("stored");
+  await inTransaction(pool, async (tx) => {
+    await payments(q).run("order-1", () => "receipt", { tx });
+    await q.guard("doc").admit({ token: 7, holder: "ann" }, { tx });
+    await q.queue("emails").add("staged", { tx });
+    await q.close();
+  });
+  await pool.end();
+  const dump = execFileSync(programPath("pg_dump"), ["--no-owner", url], { encoding: "utf8" });
+  writeFileSync(
+    join(DUMPS, `layout-${LAYOUT}.sql`),
+    dump.replaceAll(/^\\(un)?restrict .*\n/gm, ""),
+  );
+}
+
+onPostgres(
+  "operating PostgreSQL",
+  1,
+  (test) => {
+    test("[PG-15] a subscriber keeps up with a publication that leaves out truncate", async (fixture) => {
+      const [from, to] = [
+        await createDatabase(fixture, "shop"),
+        await createDatabase(fixture, "copy"),
+      ];
+      const q = await fixture.client(from);
+      const orders = "create table orders (id int primary key);";
+      psql(
+        from,
+        `${orders} create publication p for all tables with (publish = 'insert, update, delete');
+        select pg_create_logical_replication_slot('s', 'pgoutput');`,
+      );
+      psql(
+        to,
+        `${schemaSql("quorate")} truncate quorate.meta, quorate.keys, quorate.history; ${orders}
+        create subscription s connection '${from}' publication p with (create_slot = false);`,
+      );
+      const untilAtSubscriber = async (select: string): Promise<void> => {
+        for (let tries = 0; psql(to, select) !== "t\n"; await sleep(200))
+          assert.ok(tries++ < 100, select);
+      };
+      try {
+        await untilAtSubscriber("select bool_and(srsubstate = 'r') from pg_subscription_rel");
+        const file = (): string => psql(from, "select pg_relation_filenode('quorate.keys')");
+        const before = file();
+        await inTransaction(fixture.pool, async (report) => {
+          await report.query("select pg_current_xact_id()");
+          for (let round = 0; round < 500; round++) await q.kv.put("hot", "x".repeat(1_000));
+        });
+        assert.equal(file(), before);
+        psql(from, "insert into orders values (1)");
+        await untilAtSubscriber("select count(*) = 1 from orders");
+      } finally {
+        psql(to, "drop subscription s");
+      }
+    });
+
+    test("[PG-16] the dump of each layout is restored and upgraded to the schema of a new store", async (fixture) => {
+      if (process.env["QUORATE_REWRITE"] === "1") await recordDump(fixture);
+      assert.equal(readdirSync(DUMPS).length, LAYOUT, "record the new layout with --rewrite");
+      const definitions = (url: string): string =>
+        psql(
+          url,
+          `select proname, prosrc, proconfig from pg_proc where pronamespace = 'quorate'::regnamespace order by 1;
+          select table_name, column_name, udt_name from information_schema.columns where table_schema = 'quorate' order by 1, 2;
+          select indexdef from pg_indexes where schemaname = 'quorate' order by 1;`,
+        );
+      const fresh = await createDatabase(fixture, "fresh");
+      psql(fresh, schemaSql("quorate"));
+      for (let layout = 1; layout <= LAYOUT; layout++) {
+        const url = await createDatabase(fixture, `layout_${layout}`);
+        psql(url, readFileSync(join(DUMPS, `layout-${layout}.sql`), "utf8"));
+        assert.equal((await quorate("postgres", "init", "--url", url)).code, undefined);
+        assert.equal(definitions(url), definitions(fresh), "a change of the SQL needs a migration");
+        const [q, pool] = [await fixture.client(url), new pg.Pool({ connectionString: url })];
+        assert.equal((await q.kv.get("greeting"))?.value, "hello");
+        const payloads = [];
+        for await (const { payload } of q.queue("emails").list()) payloads.push(payload);
+        assert.deepEqual(payloads, ["stored", "staged"]);
+        assert.equal((await q.guard("doc").last())?.token, 7);
+        const replay = await inTransaction(pool, (tx) =>
+          payments(q).run("order-1", () => "again", { tx }),
+        );
+        assert.deepEqual(replay, { ok: true, value: "receipt", duplicate: true });
+        await pool.end();
+      }
+    });
+
+    test("[PG-16] a client works on the next layout, and a client of the next layout says what to run", async ({
+      client,
+      url,
+      pool,
+      schema,
+      count,
+    }) => {
+      const next: Migration = {
+        sql: (name) => `alter table ${name}.staged add column note text;`,
+        oldestClient: LAYOUT,
+      };
+      const running = await client();
+      await running.kv.put("k", "kept");
+      const connection = new Connection(await fromUrl(url), hostClock);
+      const openNext = (): Promise<unknown> => requireStore(connection, schema, "db", LAYOUT + 1);
+      try {
+        await assert.rejects(openNext(), /LAYOUT.*Run quorate postgres init/);
+        for (let runs = 0; runs < 2; runs++)
+          await migrate(connection, schema, [...MIGRATIONS, next]);
+        await openNext();
+        // The script of the older release must not replace the newer functions.
+        await pool.query(`alter function ${schema}.tidy cost 7; ${schemaSql(schema)}`);
+        assert.equal(
+          await count(`select procost from pg_proc where oid = '${schema}.tidy'::regproc`),
+          7,
+        );
+        for (const q of [running, await client()]) {
+          await inTransaction(pool, (tx) => q.queue("emails").add(1, { tx }));
+          assert.equal((await q.kv.get("k"))?.value, "kept");
+        }
+        assert.equal((await running.queue("emails").explain()).ready, 2);
+        await migrate(connection, schema, [
+          ...MIGRATIONS,
+          next,
+          { sql: () => "", oldestClient: LAYOUT + 1 },
+        ]);
+        await assert.rejects(client(), /LAYOUT.*Upgrade Quorate/);
+      } finally {
+        connection.close();
+      }
+    });
+
+    test("[UTX-5] a staged call that an old release has set aside is run by a new release", async ({
+      client,
+      url,
+      pool,
+      schema,
+      count,
+    }) => {
+      const old = await client();
+      const key = utf8("moved");
+      const added = procedure(
+        "test/added@1",
+        (tx) => tx.put(key, key),
+        () => "",
+      );
+      const call = JSON.stringify({ procedure: added.name, args: null, prefix: "" });
+      await pool.query(`insert into ${schema}.staged (at, procedure, call) values (0, $1, $2)`, [
+        added.name,
+        call,
+      ]);
+      await old.queue("any").explain();
+      assert.equal(await count(`select count(error) from ${schema}.staged`), 1);
+      const newer = await openPostgres({
+        ...{ connect: await fromUrl(url), schema, createsSchema: false, label: "db" },
+        ...{ clock: hostClock, entropy: hostEntropy },
+        procedures: procedureSet([...allProcedures, added]),
+      });
+      await newer.setPolling?.(true).finally(() => newer.close());
+      assert.equal((await old.commitment.keyspace.call({ kind: "range", key })).count, 1);
+      assert.equal(await count(`select count(*) from ${schema}.staged`), 0);
+    });
+
+    test("[PG-11] a command that only reads creates no schema and no data directory", async ({
+      url,
+      schema,
+      count,
+    }) => {
+      const parent = mkdtempSync(join(tmpdir(), "quorate-typo-"));
+      for (const command of [
+        ["explain", "--url", url],
+        ["status", "--url", url],
+        ["counter", "n", "get", "--url", url],
+        ["explain", "--url", `file:${parent}/data`],
+      ])
+        assert.match((await quorate(...command)).stderr, /CONFIG.*does not exist/);
+      assert.equal(existsSync(`${parent}/data`), false);
+      rmSync(parent, { recursive: true });
+      const schemas = `select count(*) from pg_namespace where nspname = '${schema}'`;
+      assert.equal(await count(schemas), 0);
+      await quorate("counter", "n", "add", "1", "--url", url);
+      assert.equal(await count(schemas), 1);
+    });
+
+    for (const jumps of [[-1], [1, 0]])
+      test(`[PG-17] time keeps running after the server's clock is moved to ${jumps.join(" and ")} hours`, async ({
+        client,
+        url,
+        pool,
+        schema,
+      }) => {
+        const q = await client();
+        const time = async (): Promise<number> =>
+          (await q.commitment.keyspace.call({ kind: "status" })).time;
+        for (const hours of jumps) {
+          const before = await time();
+          await pool.query(`create or replace function ${schema}.wall_ms() returns bigint language sql as $$
+            select (date_part('epoch', clock_timestamp()) * 1000)::bigint + ${hours * HOUR_MS} $$`);
+          await q.kv.put("k", "v");
+          assert.ok((await time()) >= before - 1_000);
+        }
+        assert.ok((await q.lock("night").lease({ ttlMs: 300 })).ok);
+        await (await client()).lock("night").run(() => {}, { signal: AbortSignal.timeout(20_000) });
+        const { stdout } = await quorate("postgres", "doctor", "--url", url);
+        assert.match(stdout, /ok\W+clock.*warn\W+store time\W+3[56]\d\d s ahead/s);
+      });
+
+    test("[UTX-9] list and explain of a queue and an outbox see what a transaction has just committed", async ({
+      client,
+      pool,
+    }) => {
+      const q = await client();
+      for (let round = 1; round <= 4; round++) {
+        await inTransaction(pool, (tx) => q.queue("emails").add(round, { tx }));
+        const listed = [];
+        for await (const job of q.queue("emails").list()) listed.push(job);
+        await inTransaction(pool, (tx) => q.outbox("hooks").publish(round, { tx }));
+        assert.deepEqual(
+          [listed.length, (await q.outbox("hooks").explain()).ready],
+          [round, round],
+        );
+      }
+    });
+
+    test("[UTX-11] a key that is used with and without tx runs once, in any order", async ({
+      client,
+      pool,
+    }) => {
+      const [a, b] = [await client(), await client()];
+      const attempt = async (name: string, ...ways: readonly (readonly string[])[]) => {
+        let runs = 0;
+        const work = (): number => ++runs;
+        const run = (way: string): Promise<unknown> =>
+          way === "tx"
+            ? inTransaction(pool, (tx) => payments(a, name).run("order", work, { tx }))
+            : payments(b, name).run("order", work);
+        const results = [];
+        for (const together of ways) results.push(...(await Promise.allSettled(together.map(run))));
+        const errors = results.flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
+        assert.equal(runs, 1);
+        assert.match(
+          errors.join("\n"),
+          new RegExp(`^.*INVALID \\(definite\\) once ${name}: has keys that were used with.*$`),
+        );
+      };
+      await attempt("first", ["tx"], ["plain"]);
+      await attempt("second", ["plain"], ["tx"]);
+      for (let round = 0; round < 10; round++) await attempt(`race-${round}`, ["tx", "plain"]);
+      assert.equal((await payments(a, "first").explain()).keys, 0);
+      assert.equal((await payments(a, "first").list().next()).done, true);
+    });
+
+    test("[UTX-1] [UTX-7] [RES-1] calls with tx work behind a transaction pooler", (fixture) =>
+      withPooler(fixture.url, async (url) => {
+        const [q, pool] = [await fixture.client(url), new pg.Pool({ connectionString: url })];
+        let runs = 0;
+        const checkout = (order: number, fails = false): Promise<unknown> =>
+          inTransaction(pool, async (tx) => {
+            await q.guard(`order-${order}`).admit({ token: 1, holder: "a" }, { tx });
+            const work = async (): Promise<void> => {
+              runs++;
+              await q.queue("receipts").add(order, { tx });
+            };
+            await payments(q).run(`order-${order}`, work, { tx });
+            if (fails) throw new Error("changed my mind");
+          });
+        await assert.rejects(checkout(0, true), /changed my mind/);
+        await Promise.all([1, 1, 2].map((order) => checkout(order)));
+        const receipts: unknown[] = [];
+        assert.deepEqual([runs, (await q.queue("receipts").explain()).ready], [3, 2]);
+        q.queue("receipts").work(({ payload }) => void receipts.push(payload));
+        await until(
+          () => receipts.length === 2,
+          () => "jobs are missing",
+        );
+        assert.deepEqual(new Set(receipts), new Set([1, 2]));
+        await Promise.all([q.close(), pool.end()]);
+      }));
+
+    test("[PG-7] after a disk snapshot is restored, raise-tokens keeps tokens from repeating", async ({
+      client,
+      server,
+      url,
+    }) => {
+      const token = async (): Promise<number> => {
+        await using q = await client();
+        return await q.lock("a").run((held) => held.token);
+      };
+      const { data } = server;
+      await token();
+      await server.restart(() => execFileSync("cp", ["-a", data, `${data}.snapshot`]));
+      await token();
+      const lost = await token();
+      await server.restart(() => {
+        rmSync(data, { recursive: true });
+        renameSync(`${data}.snapshot`, data);
+      });
+      assert.equal((await quorate("postgres", "raise-tokens", "--url", url)).code, undefined);
+      assert.ok((await token()) > lost);
+    });
+  },
+  { walLevel: "logical" },
+);
