@@ -67,6 +67,8 @@ export interface Method {
   readonly streams?: true | undefined;
   /** True if the method works page by page and takes `onProgress`. The CLI shows the progress. */
   readonly isBulk?: true | undefined;
+  /** True if the method changes state. The CLI creates a missing store only for such a method. */
+  readonly writes?: true | undefined;
   /** The cost in round trips and flushes. */
   readonly cost: string;
 }
@@ -83,7 +85,7 @@ export function readMethod(
 
 /** Describes a method that costs one round trip and one flush. */
 export function writeMethod(...given: Parameters<typeof readMethod>): Method {
-  return { ...readMethod(...given), cost: "1 round trip, 1 flush", ...given[3] };
+  return { ...readMethod(...given), writes: true, cost: "1 round trip, 1 flush", ...given[3] };
 }
 
 /** Describes a method that streams changes. By default, it watches the backend. */
