@@ -143,9 +143,10 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
     remedy: "Check the current state before you repeat the operation.",
   },
   PROCEDURE_UNKNOWN: {
-    cause: "The server is older than the client and does not know this operation.",
+    cause:
+      "The server does not know this operation. The client is newer than the server, or more than one release older.",
     effect: NO_EFFECT,
-    remedy: "Upgrade the server.",
+    remedy: "Upgrade the server first, then its clients. See docs/guide/upgrade.md.",
   },
   QUOTA: {
     cause:

@@ -12,8 +12,6 @@ import { unmetRequirements } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Evaluate } from "../backends/optimistic/pump.ts";
-import type { RemoteOptions } from "../backends/remote/remote.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
 import type { Network } from "../base/ports/network.ts";
 import type { LocalOptions } from "./embedded.ts";
@@ -291,24 +289,6 @@ function backendOf(url: string | Backend, options: ConnectOptions): Backend {
   }
 }
 
-/**
- * Returns a function that runs a procedure in this process. It is the fallback for procedures that
- * the backend does not know.
- */
-function createEvaluator(): RemoteOptions["evaluate"] {
-  let made: Promise<Evaluate> | undefined;
-  return async (keyspace, procedure, args, options) => {
-    made ??= Promise.all([
-      import("../backends/optimistic/pump.ts"),
-      import("../backends/optimistic/time.ts"),
-    ]).then(([{ optimistic }, { keyspaceTime }]) => {
-      const time = keyspaceTime(keyspace, hostClock);
-      return optimistic(keyspace, { clock: hostClock, entropy: hostEntropy, ...time });
-    });
-    return (await made)(procedure, args, options);
-  };
-}
-
 function filePath(url: string): string {
   const path = url.slice("file:".length).replace(/^\/\//, "");
   return resolve(path === "" ? ".quorate" : path);
@@ -321,7 +301,6 @@ function localOptions(label: string, options: ConnectOptions): LocalOptions {
     program: options.service ?? programName(),
     strict: options.strict === true,
     logger: options.logger,
-    evaluate: createEvaluator(),
   };
 }
 
@@ -345,7 +324,6 @@ async function openOverWire(
       credentials: options.credentials ?? credentials,
       guarantee: REMOTE_GUARANTEE,
       program: options.service ?? programName(),
-      evaluate: createEvaluator(),
     },
     signal,
   );

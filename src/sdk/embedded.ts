@@ -15,7 +15,6 @@ import {
   FILE_GUARANTEE,
   MEMORY_GUARANTEE,
 } from "../backends/embedded/embedded.ts";
-import type { RemoteOptions } from "../backends/remote/remote.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import { hostHeapBytes } from "../host/heap.ts";
@@ -48,7 +47,6 @@ export interface LocalOptions {
   readonly label: string;
   readonly program: string;
   readonly strict: boolean;
-  readonly evaluate: RemoteOptions["evaluate"];
   readonly logger?: CommitmentLayer["logger"];
   /** `clock` and `entropy` default to those of the host. */
   readonly clock?: Clock | undefined;
@@ -68,7 +66,7 @@ export async function openReplica(
   disk: Disk | undefined,
   options: LocalOptions,
 ): Promise<{ readonly driver: Driver; readonly keyspace: Keyspace }> {
-  const { label, evaluate, clock = hostClock, entropy = hostEntropy } = options;
+  const { label, clock = hostClock, entropy = hostEntropy } = options;
   const procedures = procedureSet(allProcedures);
   const driver = await openDriver({
     disk,
@@ -82,7 +80,7 @@ export async function openReplica(
     strict: options.strict ? prng(entropy.u32()) : undefined,
   });
   const guarantee = disk === undefined ? MEMORY_GUARANTEE : FILE_GUARANTEE;
-  const keyspace = embeddedKeyspace({ driver, clock, guarantee, evaluate });
+  const keyspace = embeddedKeyspace({ driver, clock, guarantee });
   if (disk !== undefined) await fireOverdue(keyspace, driver.status().time).catch(() => {});
   return { driver, keyspace };
 }

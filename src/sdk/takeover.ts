@@ -20,11 +20,12 @@
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { FILE_GUARANTEE } from "../backends/embedded/embedded.ts";
+import { DIAL_BACKOFF } from "../backends/remote/link.ts";
 import { openRemote } from "../backends/remote/remote.ts";
 import { hostClock } from "../host/clock.ts";
 import { connectToHolder, readHolder } from "../host/directory-lock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import { sleep } from "../base/ports/clock.ts";
+import { Backoff } from "../base/ports/backoff.ts";
 import type { Network } from "../base/ports/network.ts";
 import { StoreIdentity } from "./data-directory.ts";
 import type { LocalOptions } from "./embedded.ts";
@@ -35,7 +36,6 @@ import { serveDirectory } from "./serve-directory.ts";
  * data.
  */
 const ATTACH_MS = 15_000;
-const RETRY_MS = 20;
 
 /**
  * Attaches to the process that serves `directory`. If that fails, throws `inUse` with the reason
@@ -49,6 +49,7 @@ export async function attach(
 ): Promise<Keyspace> {
   const takeover = new Takeover(directory, options);
   const beganMs = hostClock.monotonicMs();
+  const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, DIAL_BACKOFF);
   for (;;) {
     try {
       const remote = await openRemote(
@@ -60,7 +61,6 @@ export async function attach(
           label: options.label,
           guarantee: FILE_GUARANTEE,
           program: options.program,
-          evaluate: options.evaluate,
         },
         signal,
       );
@@ -75,7 +75,7 @@ export async function attach(
         await takeover.close();
         throw attachError(inUse, error, passedMs);
       }
-      await sleep(hostClock, RETRY_MS, signal);
+      await backoff.pause(signal);
     }
   }
 }

@@ -4,8 +4,6 @@
  */
 import type { Identity } from "../contract/layer.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import { optimistic } from "../backends/optimistic/pump.ts";
-import { keyspaceTime } from "../backends/optimistic/time.ts";
 import type { RemoteOptions } from "../backends/remote/remote.ts";
 import { openRemote, REMOTE_GUARANTEE } from "../backends/remote/remote.ts";
 import { Quorate } from "../sdk/quorate.ts";
@@ -39,19 +37,7 @@ export async function connectTo(parts: ClientParts, signal?: AbortSignal): Promi
     label: `quorate://${servers.join()}`,
     guarantee: REMOTE_GUARANTEE,
     program: identity.service,
-    evaluate: localEvaluator(machine),
   };
   const keyspace = through(await openRemote(options, signal));
   return new Quorate(keyspace, { identity, sessionTtlMs, clock, entropy });
-}
-
-/**
- * Returns an evaluator that runs a procedure on the client's machine. It is used for procedures
- * that the backend does not have.
- */
-export function localEvaluator({ clock, random }: Machine): NonNullable<RemoteOptions["evaluate"]> {
-  return (keyspace, procedure, args, options) => {
-    const time = keyspaceTime(keyspace, clock);
-    return optimistic(keyspace, { clock, entropy: random, ...time })(procedure, args, options);
-  };
 }

@@ -17,7 +17,7 @@ import { loadExplain } from "../sdk/load-explain.ts";
 import { Quorate } from "../sdk/quorate.ts";
 import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";
-import { connectTo, localEvaluator, SESSION_TTL_MS } from "./client.ts";
+import { connectTo, SESSION_TTL_MS } from "./client.ts";
 import { virtualScheduler } from "./scheduler.ts";
 import { VirtualClock } from "./virtual-time.ts";
 
@@ -79,7 +79,6 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
     label: LABEL,
     program: service,
     strict,
-    evaluate: localEvaluator(machine),
     clock: machine.clock,
     entropy: machine.random,
   });

@@ -10,7 +10,7 @@ import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
 import type { Request, ResponseOf } from "../../src/contract/requests.ts";
 import type { Evaluate } from "../../src/backends/optimistic/pump.ts";
 import { optimistic } from "../../src/backends/optimistic/pump.ts";
-import { keyspaceTime } from "../../src/backends/optimistic/time.ts";
+import { keyspaceTime } from "./keyspace-time.ts";
 import type { Clock } from "../../src/base/ports/clock.ts";
 import { sleep } from "../../src/base/ports/clock.ts";
 import type { Entropy } from "../../src/base/ports/entropy.ts";

@@ -5,7 +5,7 @@
  * the `memory:` backend also loses all its data. Calls are not authenticated, because the process
  * has direct access to the data.
  */
-import { asFailure, fail, QuorateError } from "../../base/errors.ts";
+import { asFailure, fail } from "../../base/errors.ts";
 import { SYSTEM } from "../../contract/auth.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
@@ -40,20 +40,10 @@ export interface EmbeddedOptions {
   readonly driver: Driver;
   readonly clock: Clock;
   readonly guarantee: Guarantee;
-  /** Runs a procedure on the client side. Used for procedures that the driver does not have. */
-  readonly evaluate?:
-    | (<A, R>(
-        keyspace: Keyspace,
-        procedure: Procedure<A, R>,
-        args: A,
-        options: RunOptions,
-      ) => Promise<ProcedureResult<R>>)
-    | undefined;
 }
 
 export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
   const { driver, clock } = options;
-  const known = new Set(driver.status().procedures);
   const listeners = new Set<(state: WireState) => void>();
   let closed: Promise<void> | undefined;
   driver.onStopped(() => notifyState("closed"));
@@ -94,11 +84,6 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
       args: A,
       runOptions: RunOptions = {},
     ): Promise<ProcedureResult<R>> => {
-      if (!known.has(procedure.name)) {
-        if (options.evaluate !== undefined)
-          return options.evaluate(keyspace, procedure, args, runOptions);
-        throw new QuorateError(unknownProcedure(procedure.name));
-      }
       const request = {
         kind: "run" as const,
         procedure: procedure.name,
@@ -119,12 +104,4 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
     },
   };
   return keyspace;
-}
-
-function unknownProcedure(name: string): ReturnType<typeof asFailure> {
-  return fail("PROCEDURE_UNKNOWN", {
-    object: `procedure ${name}`,
-    what: "is not registered with this backend",
-    remedy: "Pass the procedure to the backend when you open it.",
-  }).failure;
 }

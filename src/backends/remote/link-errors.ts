@@ -46,6 +46,14 @@ export function unavailableError(address: Address, what: string, cause?: Error):
   return fail("UNAVAILABLE", { object, what, remedy, outcome: "definite" }, cause);
 }
 
+export function loginRefusedError(address: Address, refusal: Failure): QuorateError {
+  const object = `server ${addressText(address)}`;
+  const what = `refuses a login that worked before: ${refusal.what}`;
+  const remedy = "Restore the user and its password, or connect again with the new credentials.";
+  const cause = new QuorateError(refusal);
+  return fail("UNAVAILABLE", { object, what, remedy, outcome: "definite" }, cause);
+}
+
 export function noLeaderError(address: Address | undefined): QuorateError {
   const object = address === undefined ? "cluster" : `server ${addressText(address)}`;
   const remedy = "More than half of the voters must reach each other: see quorate cluster status.";

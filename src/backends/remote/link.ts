@@ -13,12 +13,16 @@
  *   established.
  * - I6 If the client cannot reach the leader, the connected server forwards requests until a new
  *   leader is reported.
+ * - I7 Connection attempts back off until a request succeeds. A handshake alone is no success. Only
+ *   the attempt to reach a newly reported leader never waits.
+ * - I8 Once a login has worked, a refused login is treated as a lost connection.
  */
 import { toArray } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { WireState } from "../../contract/keyspace.ts";
 import type { Failure } from "../../base/errors.ts";
-import type { Reply } from "../../contract/requests.ts";
+import type { Reply, Request } from "../../contract/requests.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import type { Address, ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
@@ -37,6 +41,7 @@ import { Endpoints } from "./endpoints.ts";
 import {
   wrongProtocolError,
   isVersionMismatch,
+  loginRefusedError,
   noLeaderError,
   unavailableError,
   unreachableError,
@@ -44,10 +49,10 @@ import {
 } from "./link-errors.ts";
 import type { RemoteOptions } from "./remote.ts";
 
-const BACKOFF_MIN_MS = 20;
-const BACKOFF_MAX_MS = 2_000;
-/** The maximum backoff exponent after repeated redirects. It limits the delay to 160 ms. */
-const REDIRECT_EXPONENT_MAX = 3;
+/** The time between the starts of two connection attempts. It allows at most 38 attempts in 20 s. */
+export const DIAL_BACKOFF = { minMs: 20, maxMs: 1_280 } as const;
+/** The pause before a request that a non-leader rejected is resent. Elections end quickly. */
+const REDIRECT_BACKOFF = { minMs: 20, maxMs: 120 };
 /** The timeout for connecting and receiving `hello`. The server may still be loading its data. */
 const HANDSHAKE_MS = 5_000;
 /** The handshake timeout when there are other endpoints to try. */
@@ -78,6 +83,8 @@ export interface LinkEvents {
   replied(id: number, reply: Reply): void;
   watch(message: WatchMessage): void;
   interrupted(): void;
+  /** Called when the server refused the login, and therefore did not execute this request. */
+  notExecuted(id: number): void;
   /** Called when it is time to resend the requests that were rejected by a non-leader. */
   readyToRetry(): void;
   /**
@@ -106,8 +113,14 @@ export class Link {
   /** The address of `#stream`. */
   #current: Address | undefined;
   #cluster: string | undefined;
-  /** The number of consecutive rejections by servers that are not the leader. */
-  #redirects = 0;
+  readonly #dialBackoff: Backoff;
+  /** The earliest start of the next connection attempt, by the monotonic clock. */
+  #nextDialMs = -Infinity;
+  readonly #redirectBackoff: Backoff;
+  /** True if a non-leader has rejected a request since the last success or change of leader. */
+  #wasRedirected = false;
+  /** True once a request has succeeded with the configured credentials. */
+  #hasLoggedIn = false;
   /** True while rejected requests wait for the client to find the leader and connect to it. */
   #isRedirecting = false;
   /** The highest term for which a server has reported a leader. */
@@ -121,7 +134,6 @@ export class Link {
    */
   #lastError: QuorateError | undefined;
   #state: WireState = "suspended";
-  #attempts = 0;
   #flushScheduled = false;
   #keepsAlive = false;
   #backlog = 0;
@@ -130,7 +142,6 @@ export class Link {
   #cancelRetry: Cancel = () => {};
   #cancelRedirect: Cancel = () => {};
   #cancelLivenessCheck: Cancel = () => {};
-  procedures: ReadonlySet<string> | undefined;
   /** True after the server has sent `goAway`. It accepts no new requests. */
   isServerDraining = false;
 
@@ -138,6 +149,8 @@ export class Link {
     this.#options = options;
     this.#events = events;
     this.#endpoints = new Endpoints(options.addresses);
+    this.#dialBackoff = new Backoff(options, DIAL_BACKOFF);
+    this.#redirectBackoff = new Backoff(options, REDIRECT_BACKOFF);
   }
 
   /** True if the client cannot reach the leader, so the connected server must forward requests. */
@@ -159,7 +172,8 @@ export class Link {
     let last: unknown;
     for (let tries = this.#options.addresses.length; tries > 0; tries--) {
       try {
-        return await this.#dial(this.#endpoints.next(), signal);
+        await this.#dial(this.#endpoints.next(), signal);
+        return this.#resetDialBackoff();
       } catch (error) {
         last = error;
         if (signal?.aborted === true) break;
@@ -226,6 +240,10 @@ export class Link {
    */
   #dial(address: Address, signal: AbortSignal | undefined): Promise<void> {
     const { network, clock, label } = this.#options;
+    const nowMs = clock.monotonicMs();
+    // An idle client has no successful requests. For it, a connection that lasted is the success.
+    if (nowMs > this.#nextDialMs + DIAL_BACKOFF.maxMs) this.#dialBackoff.reset();
+    this.#nextDialMs = nowMs + this.#dialBackoff.nextMs();
     return new Promise((resolve, reject) => {
       const giveUp = new AbortController();
       let opened: ByteStream | undefined;
@@ -319,7 +337,7 @@ export class Link {
     return !this.#endpoints.hasMultiple || (this.#cluster ?? cluster) === cluster;
   }
 
-  #onHello(stream: ByteStream, address: Address, { procedures, cluster }: Hello): void {
+  #onHello(stream: ByteStream, address: Address, { cluster }: Hello): void {
     if (this.#state === "closed") return stream.destroy();
     const before = this.#stream;
     if (before !== undefined) {
@@ -330,11 +348,10 @@ export class Link {
     this.#stream = stream;
     this.#current = address;
     this.#cluster = cluster;
-    this.#attempts = 0;
     this.#backlog = 0;
-    this.#lastError = undefined;
+    // The handshake does not show whether the login works again.
+    if (!QuorateError.is(this.#lastError?.cause, "UNAUTHENTICATED")) this.#lastError = undefined;
     this.isServerDraining = false;
-    this.procedures = new Set(procedures);
     stream.keepAlive(this.#keepsAlive);
     // Discard unsent messages of the previous connection. Their senders resend them.
     this.#writer.take();
@@ -360,7 +377,7 @@ export class Link {
     const isNewTerm = urls !== "" && term > this.#leaderTerm;
     if (isNewTerm) {
       this.#leaderTerm = term;
-      this.#redirects = 0;
+      this.#resetRedirects();
       this.#unreachableLeader = "";
     }
     // If the server names the unreachable leader again, it could not forward the request. Try the
@@ -376,7 +393,7 @@ export class Link {
     const leader = urls.join();
     if (leader === this.#leader) return;
     if (!this.needsForwarding && (!this.#isRedirecting || leader === "")) return;
-    this.#redirects = 0;
+    this.#resetRedirects();
     this.#scheduleRedirect(urls);
   }
 
@@ -388,15 +405,14 @@ export class Link {
     const where = this.#endpoints.prefer(isKnownUnreached ? [] : leaderUrls, this.#current);
     if (leader === "") this.#lastError ??= noLeaderError(this.#current);
     else if (where === "unreachable") this.#unreachableLeader = leader;
-    // Keep the backoff short, because rejections do not last. Elections end quickly, and a new
-    // leader rejects requests only briefly.
-    const attempts = Math.min(REDIRECT_EXPONENT_MAX, this.#redirects);
-    const isAtOnce = this.#redirects === 0 && leader !== "" && where !== "here";
-    const delayMs = isAtOnce ? 0 : this.#backoffMs(attempts);
-    this.#redirects++;
+    const isAtOnce = !this.#wasRedirected && leader !== "" && where !== "here";
+    const delayMs = isAtOnce ? 0 : this.#redirectBackoff.nextMs();
+    this.#wasRedirected = true;
     this.#cancelRedirect();
     const go = (): void => {
-      if (leader !== "" && where !== "elsewhere") this.#retryHere();
+      // Staying costs little, because the connected server announces a new leader.
+      const mustStay = !isAtOnce && this.#dialInMs > 0;
+      if (mustStay || (leader !== "" && where !== "elsewhere")) this.#retryHere();
       else this.#switchEndpoint(leader);
     };
     this.#cancelRedirect = this.#options.clock.after(delayMs, go, { idle: !this.#keepsAlive });
@@ -433,14 +449,17 @@ export class Link {
   #handleMessage(message: ServerMessage): void {
     switch (message.kind) {
       case "reply":
-        if (message.reply.ok) {
-          this.#redirects = 0;
-          this.#lastError = undefined;
-        }
+        if (message.reply.ok) this.#onSuccess(message.of);
+        else if (this.#dropIfLoginRefused(message.reply.failure))
+          return this.#events.notExecuted(message.id);
         return this.#events.replied(message.id, message.reply);
       case "watchStarted":
+        this.#hasLoggedIn = this.#options.credentials !== undefined;
+        return this.#events.watch(message);
       case "watchBatch":
+        return this.#events.watch(message);
       case "watchEnded":
+        if (this.#dropIfLoginRefused(message.failure)) return;
         return this.#events.watch(message);
       case "goAway":
         this.isServerDraining = true;
@@ -456,6 +475,41 @@ export class Link {
       case "snapshotEnded":
         return;
     }
+  }
+
+  #onSuccess(kind: Request["kind"]): void {
+    this.#hasLoggedIn = this.#options.credentials !== undefined;
+    this.#lastError = undefined;
+    // A member reports its status even while the cluster is down.
+    if (kind === "status") return;
+    this.#resetRedirects();
+    this.#resetDialBackoff();
+  }
+
+  #resetRedirects(): void {
+    this.#wasRedirected = false;
+    this.#redirectBackoff.reset();
+  }
+
+  #resetDialBackoff(): void {
+    this.#nextDialMs = -Infinity;
+    this.#dialBackoff.reset();
+  }
+
+  /** The time until the next connection attempt may start. */
+  get #dialInMs(): number {
+    return Math.max(0, this.#nextDialMs - this.#options.clock.monotonicMs());
+  }
+
+  /**
+   * Drops the connection if `failure` refuses a login that has worked before, and returns true. The
+   * next connection logs in again.
+   */
+  #dropIfLoginRefused(failure: Failure): boolean {
+    if (!this.#hasLoggedIn || failure.code !== "UNAUTHENTICATED") return false;
+    if (this.#current !== undefined) this.#lastError = loginRefusedError(this.#current, failure);
+    this.#stream?.destroy();
+    return true;
   }
 
   /**
@@ -501,9 +555,7 @@ export class Link {
 
   #retry(): void {
     const { clock } = this.#options;
-    const delayMs = this.#attempts === 0 ? 0 : this.#backoffMs(this.#attempts);
     const address = this.#endpoints.next();
-    this.#attempts++;
     const reconnect = (): void => {
       this.#dial(address, undefined).catch((error: unknown) => {
         if (this.#state === "closed") return;
@@ -516,16 +568,7 @@ export class Link {
         this.#retry();
       });
     };
-    this.#cancelRetry = clock.after(delayMs, reconnect, { idle: !this.#keepsAlive });
-  }
-
-  /**
-   * Returns a backoff delay with full jitter, so that clients that lost the same server do not all
-   * reconnect at once.
-   */
-  #backoffMs(attempts: number): number {
-    const ceiling = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(attempts, 8));
-    return (this.#options.entropy.u32() / 0x1_0000_0000) * ceiling;
+    this.#cancelRetry = clock.after(this.#dialInMs, reconnect, { idle: !this.#keepsAlive });
   }
 
   #setState(state: WireState): void {

@@ -13,6 +13,7 @@
  *   resent on the next connection.
  * - I6 After a leader change, the former leader might already have executed a request. Such a
  *   request is resent only if it is stamped or idempotent.
+ * - I7 A request that timed out or was aborted is never sent again.
  *
  * Cost: one round trip per call, plus one to open a caller.
  *
@@ -77,15 +78,6 @@ export interface RemoteOptions {
   readonly program: string;
   /** Required if the server has authentication enabled. */
   readonly credentials?: { readonly user: string; readonly password: string } | undefined;
-  /** Runs a procedure in this process. Used for procedures that the server does not have. */
-  readonly evaluate?:
-    | (<A, R>(
-        keyspace: Keyspace,
-        procedure: Procedure<A, R>,
-        args: A,
-        options: RunOptions,
-      ) => Promise<ProcedureResult<R>>)
-    | undefined;
 }
 
 /** The guarantees of the remote backend, which are those of the server's replica. */
@@ -153,6 +145,7 @@ class Remote implements Keyspace {
       replied: (id, reply) => this.#onReply(id, reply),
       watch: (message) => this.#watches.handleMessage(message),
       interrupted: () => this.#onDisconnect(),
+      notExecuted: (id) => this.#onNotExecuted(id),
       readyToRetry: () => this.#sendParked(),
       refused: (reason) => this.#failAll(reason),
       expecting: () => this.#waiting.size > 0 || this.#watches.count > 0,
@@ -203,24 +196,14 @@ class Remote implements Keyspace {
     args: A,
     options: RunOptions = {},
   ): Promise<ProcedureResult<R>> {
-    const { evaluate } = this.#options;
-    const known = this.#link.procedures?.has(procedure.name) !== false;
-    if (!known && evaluate !== undefined) return evaluate(this, procedure, args, options);
     const request = {
       kind: "run" as const,
       procedure: procedure.name,
       args: encodeArgs(args, procedure.name),
       prefix: options.prefix,
     };
-    try {
-      const response: RunResponse = await this.call(request, options);
-      return { result: decodeData(response.result) as R, revision: response.revision };
-    } catch (error) {
-      // After a reconnect, the request might have reached a server that runs another version and
-      // lacks the procedure.
-      if (evaluate === undefined || !QuorateError.is(error, "PROCEDURE_UNKNOWN")) throw error;
-      return evaluate(this, procedure, args, options);
-    }
+    const response: RunResponse = await this.call(request, options);
+    return { result: decodeData(response.result) as R, revision: response.revision };
   }
 
   observe(listener: (state: WireState) => void): () => void {
@@ -328,6 +311,12 @@ class Remote implements Keyspace {
     });
   }
 
+  /** The last copy of the request had no effect. The request is resent on the next connection. */
+  #onNotExecuted(id: number): void {
+    const waiting = this.#waiting.get(id);
+    if (waiting !== undefined && --waiting.sends === 0) waiting.state.sent = false;
+  }
+
   #onDisconnect(): void {
     this.#watches.onDisconnect();
     // Drop requests that timed out or were aborted. Their sequence numbers then count as
@@ -345,14 +334,14 @@ class Remote implements Keyspace {
   }
 
   #sendParked(): void {
-    const parked = this.#waiting.all().filter(({ isParked }) => isParked);
-    this.#transmitAll(parked.filter(isNeeded));
-    // Drop requests that timed out or were aborted, instead of resending them.
-    for (const each of parked) if (!isNeeded(each)) this.#remove(each);
+    this.#transmitAll(this.#waiting.all().filter(({ isParked }) => isParked));
   }
 
   #transmitAll(all: readonly PendingRequest[]): void {
-    for (const waiting of all.toSorted((a, b) => a.place - b.place)) this.#transmit(waiting);
+    // Drop requests that timed out or were aborted, instead of resending them.
+    for (const waiting of all) if (!isNeeded(waiting)) this.#remove(waiting);
+    const needed = all.filter(isNeeded);
+    for (const waiting of needed.sort((a, b) => a.place - b.place)) this.#transmit(waiting);
   }
 
   #onReply(id: number, reply: Reply): void {
@@ -453,12 +442,13 @@ function isRepeatable({ request, stamp }: PendingRequest): boolean {
 /**
  * Makes the error of a resent write indefinite if an earlier copy might have been executed. There
  * are two such cases:
- * - The error is SHUTDOWN, which applies only to the last copy.
+ * - The error is SHUTDOWN or UNAUTHENTICATED, which applies only to the last copy.
  * - The write is not deduplicated, so the success of its first copy might have caused the error.
  */
 function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
   const { request, sends } = waiting;
-  const coversLastCopyOnly = reason.code === "SHUTDOWN" || !isRepeatable(waiting);
+  const coversLastCopyOnly =
+    reason.code === "SHUTDOWN" || reason.code === "UNAUTHENTICATED" || !isRepeatable(waiting);
   if (sends < 2 || !coversLastCopyOnly || !changesState(request)) return reason;
   return { ...reason, outcome: "indefinite" };
 }

@@ -48,7 +48,14 @@ export class HeadCallers {
    * must be evaluated.
    */
   recall(stamp: CallerStamp, identity: Identity): Reply | undefined {
-    if (!this.#isOwner(stamp.id, identity)) return { ok: false, failure: callerUnknown(stamp) };
+    if (!this.#isOwner(stamp.id, identity)) {
+      // A refused login owns no caller. Report the login, so that the client keeps its caller.
+      const login =
+        identity.kind === "refused"
+          ? this.#authority.authorize(identity, { kind: "status" })
+          : undefined;
+      return { ok: false, failure: login ?? callerUnknown(stamp) };
+    }
     const lowest = this.#replyCache.acknowledge(stamp, this.#base.callers.get(stamp.id));
     if (this.#replyCache.isNew(stamp)) return checkWindow(stamp);
     const known = this.#overlay.reply(stamp.id, stamp.sequence) ?? this.#replyCache.get(stamp);

@@ -361,8 +361,9 @@ export class Head {
     if (procedure !== undefined) return procedure;
     throw fail("PROCEDURE_UNKNOWN", {
       object: `procedure ${name}`,
-      what: "is not known to this version",
-      remedy: "Upgrade the server, or let the client evaluate it.",
+      what: `did not run, because the server's release has no procedure ${name}`,
+      remedy:
+        "Upgrade the server first, then its clients. A client may be one release older than the server, but not newer.",
     });
   }
 

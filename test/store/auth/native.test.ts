@@ -190,7 +190,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     assert.equal(await send(anns, put("a/1")), "ok");
     const password = await hostPasswords.hash("new");
     await runAuthCommand({ kind: "changePassword", name: "ann", password });
-    assert.equal(await send(anns, put("a/1")), "UNAUTHENTICATED definite");
+    await assert.rejects(anns.kv.put("a/1", "v", { timeoutMs: 500 }), { code: "TIMEOUT" });
     assert.equal(await send(await connectAs({ ...ann, password: "new" }), put("a/1")), "ok");
     await runAuthCommand({ kind: "disable" });
     assert.equal(await send(anns, put("a/1")), "ok");

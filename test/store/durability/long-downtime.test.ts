@@ -18,8 +18,7 @@ const WEEK_MS = 7 * 24 * 3_600_000;
 /** Connects to `path` with the wall clock set back by one week. */
 async function connectAWeekAgo(path: string): Promise<Quorate> {
   const clock = { ...hostClock, wallMs: () => hostClock.wallMs() - WEEK_MS };
-  const evaluate = (): Promise<never> => assert.fail("the replica knows every procedure");
-  const own = { label: path, program: "test", strict: false, evaluate, clock };
+  const own = { label: path, program: "test", strict: false, clock };
   const { keyspace } = await openReplica(hostDisk(path), own);
   const identity = { service: "test", host: "test", pid: 1 };
   return new Quorate(keyspace, { identity, sessionTtlMs: 10_000, clock, entropy: hostEntropy });

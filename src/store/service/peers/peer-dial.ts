@@ -9,6 +9,7 @@
  */
 import { toArray } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
@@ -25,8 +26,7 @@ import {
 import type { Self } from "./handshake.ts";
 import { helloOf, checkIdentity } from "./handshake.ts";
 
-const BACKOFF_MIN_MS = 20;
-const BACKOFF_MAX_MS = 1_000;
+const BACKOFF = { minMs: 20, maxMs: 1_000 };
 /** Timeout for connecting and completing the handshake. */
 export const HANDSHAKE_MS = 5_000;
 /**
@@ -67,6 +67,7 @@ export class PeerDial {
   #address: PeerAddress;
   #stream: ByteStream | undefined;
   #dialling: AbortController | undefined;
+  readonly #backoff: Backoff;
   #attempts = 0;
   /** Whether anything was written since the last keepalive tick. */
   #wrote = false;
@@ -77,6 +78,7 @@ export class PeerDial {
 
   constructor(ports: PeerPorts, self: Self, address: PeerAddress, lane: Lane, events: DialEvents) {
     this.#ports = ports;
+    this.#backoff = new Backoff(ports, BACKOFF);
     this.#self = self;
     this.#address = address;
     this.#lane = lane;
@@ -104,6 +106,7 @@ export class PeerDial {
     if (this.#isClosed || this.isOpen || this.#dialling !== undefined) return;
     this.#cancelRetry();
     this.#attempts = 0;
+    this.#backoff.reset();
     this.#dial();
   }
 
@@ -204,6 +207,7 @@ export class PeerDial {
   #open(stream: ByteStream, identity: string): void {
     this.#stream = stream;
     this.#attempts = 0;
+    this.#backoff.reset();
     this.#silentTicks = 0;
     this.#scheduleTick();
     this.#events.opened(identity);
@@ -233,12 +237,10 @@ export class PeerDial {
 
   #retry(): void {
     if (this.#isClosed) return;
-    const { clock, entropy } = this.#ports;
-    const ceiling = Math.min(BACKOFF_MAX_MS, BACKOFF_MIN_MS * 2 ** Math.min(this.#attempts, 8));
-    const drawn = entropy.u32() / 0x1_0000_0000;
+    const { clock } = this.#ports;
     this.#attempts++;
     this.#cancelRetry();
-    const delayMs = ceiling * (0.5 + drawn / 2);
+    const delayMs = this.#backoff.nextMs();
     this.#cancelRetry = clock.after(delayMs, () => this.#dial(), { idle: true });
   }
 }

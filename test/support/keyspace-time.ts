@@ -2,10 +2,10 @@
  * Estimates keyspace time in the client. Fetches the backend's time periodically and extrapolates
  * with the monotonic clock.
  */
-import type { Keyspace } from "../../contract/keyspace.ts";
-import type { StatusResponse } from "../../contract/requests.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import type { PumpOptions } from "./pump.ts";
+import type { Keyspace } from "../../src/contract/keyspace.ts";
+import type { StatusResponse } from "../../src/contract/requests.ts";
+import type { Clock } from "../../src/base/ports/clock.ts";
+import type { PumpOptions } from "../../src/backends/optimistic/pump.ts";
 
 const REFRESH_MS = 10_000;
 

@@ -1,0 +1,196 @@
+/**
+ * The data of each primitive in a release's fixture. `write` stores it, and `check` uses it two
+ * hours later. The writer's session is then still open, and deadlines of one hour have passed.
+ *
+ * `check` also runs on the data of earlier releases, so it may rely only on what they wrote.
+ */
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Primitives } from "../../src/sdk/quorate.ts";
+
+export const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+
+interface Sample {
+  readonly write: (q: Primitives, name: string) => Promise<unknown>;
+  readonly check: (q: Primitives, name: string) => Promise<unknown>;
+}
+
+const ONCE = { keepMs: DAY_MS, onUnknown: "rerun" } as const;
+const LIMIT = { rate: "1/d", onOutage: "closed" } as const;
+const ROOM = { admit: "100/s", inside: 1, stayMs: DAY_MS } as const;
+const PARTIES = { parties: 2 };
+
+/** Waits until `holds` returns true. The test's timeout ends the wait. */
+async function eventually(holds: () => Promise<boolean>): Promise<void> {
+  while (!(await holds())) await sleep(5, undefined, { ref: false });
+}
+
+const untilStored = (q: Primitives, prefix: string): Promise<void> =>
+  eventually(async () => (await q.kv.range({ prefix })).entries.length > 0);
+
+/** Leaves a call waiting. It fails when the store closes. */
+const leaveWaiting = (call: Promise<unknown>): void => void call.catch(() => {});
+
+/** Returns the payloads of the first `count` jobs that `start` passes to its handler. */
+async function take(
+  count: number,
+  start: (
+    handler: (job: { readonly payload: unknown }) => void,
+    options: { readonly signal: AbortSignal },
+  ) => { readonly done: Promise<void> },
+): Promise<readonly unknown[]> {
+  const [payloads, stop] = [[] as unknown[], new AbortController()];
+  const handler = ({ payload }: { readonly payload: unknown }): void => {
+    if (payloads.push(payload) === count) stop.abort();
+  };
+  await start(handler, { signal: stop.signal }).done;
+  return payloads;
+}
+
+export const SAMPLES: Readonly<Record<string, Sample>> = {
+  lock: {
+    async write(q, name) {
+      await q.lock(name).acquire();
+      await q.lock("leased for an hour").lease({ ttlMs: HOUR_MS });
+      await q.lock("leased for a day").lease({ ttlMs: DAY_MS });
+    },
+    async check(q, name) {
+      assert.equal((await q.lock(name).tryAcquire()).ok, false);
+      assert.equal((await q.lock("leased for an hour").tryAcquire()).ok, true);
+      assert.equal((await q.lock("leased for a day").tryAcquire()).ok, false);
+    },
+  },
+  locks: {
+    write: (q) => q.locks(["left", "right"]).acquire(),
+    check: async (q) => assert.equal((await q.locks(["right", "free"]).tryAcquire()).ok, false),
+  },
+  rwlock: {
+    write: (q, name) => q.rwlock(name).acquire({ mode: "read" }),
+    async check(q, name) {
+      assert.equal((await q.rwlock(name).tryAcquire({ mode: "write" })).ok, false);
+      assert.equal((await q.rwlock(name).tryAcquire({ mode: "read" })).ok, true);
+    },
+  },
+  semaphore: {
+    write: (q, name) => q.semaphore(name, { permits: 2 }).acquire(),
+    async check(q, name) {
+      assert.equal((await q.semaphore(name, { permits: 2 }).tryAcquire()).ok, true);
+      assert.equal((await q.semaphore(name, { permits: 2 }).tryAcquire()).ok, false);
+    },
+  },
+  election: {
+    write: (q, name) => q.election(name).campaign(),
+    check: async (q, name) => assert.equal((await q.election(name).leader())?.service, "fixture"),
+  },
+  guard: {
+    write: (q, name) => q.guard(name).admit({ token: 7, key: "ann" }),
+    async check(q, name) {
+      await assert.rejects(q.guard(name).admit({ token: 6, key: "bob" }), { code: "STALE_TOKEN" });
+      await q.guard(name).admit({ token: 8, key: "bob" });
+    },
+  },
+  inventory: {
+    async write(q, name) {
+      const seats = q.inventory(name, { holdMs: HOUR_MS });
+      await seats.stock(["sold", "held"]);
+      const hold = await seats.hold(["sold"], { for: "ann" });
+      assert.ok(hold.ok);
+      await seats.confirm(hold.id, { key: "payment" });
+      await seats.hold(["held"], { for: "bob" });
+    },
+    async check(q, name) {
+      assert.equal((await q.inventory(name).hold(["sold"], { for: "eve" })).ok, false);
+      assert.equal((await q.inventory(name).hold(["held"], { for: "eve" })).ok, true);
+    },
+  },
+  latch: {
+    write: (q, name) => q.latch(name, { count: 2 }).countDown(),
+    async check(q, name) {
+      await q.latch(name, { count: 2 }).countDown();
+      assert.equal((await q.latch(name, { count: 2 }).wait({ waitMs: 0 })).ok, true);
+    },
+  },
+  barrier: {
+    async write(q, name) {
+      leaveWaiting(q.barrier(name, PARTIES).arrive());
+      await untilStored(q, `barrier/${name}/at/`);
+    },
+    check: async (q, name) => assert.ok((await q.barrier(name, PARTIES).arrive()).ok),
+  },
+  "double-barrier": {
+    async write(q, name) {
+      leaveWaiting(q.doubleBarrier(name, PARTIES).enter());
+      await untilStored(q, `double-barrier/${name}/at/`);
+    },
+    check: async (q, name) => assert.ok((await q.doubleBarrier(name, PARTIES).enter()).ok),
+  },
+  "waiting-room": {
+    write: (q, name) => q.waitingRoom(name, ROOM).enter("ann"),
+    async check(q, name) {
+      const room = q.waitingRoom(name, ROOM);
+      assert.equal((await room.enter("bob")).ok, false);
+      assert.equal((await room.enter("ann")).ok, true);
+    },
+  },
+  dispatch: {
+    async write(q, name) {
+      const rides = q.dispatch(name);
+      leaveWaiting(rides.offer("ride", { to: ["ann", "bob"], respondMs: 1.5 * HOUR_MS }));
+      await eventually(async () => (await rides.current("ann")) !== undefined);
+    },
+    async check(q, name) {
+      assert.equal((await q.dispatch(name).accept("ride", "ann")).ok, false);
+      assert.equal((await q.dispatch(name).accept("ride", "bob")).ok, true);
+    },
+  },
+  queue: {
+    async write(q, name) {
+      const jobs = q.queue(name, { keepResultMs: DAY_MS });
+      await jobs.add("done", { id: "done" });
+      await take(1, (handler, options) => jobs.work(handler, options));
+      await jobs.add("ready");
+      await jobs.add("delayed", { delayMs: HOUR_MS });
+    },
+    async check(q, name) {
+      const jobs = q.queue(name);
+      assert.equal((await jobs.get("done"))?.state, "done");
+      const payloads = await take(2, (handler, options) => jobs.work(handler, options));
+      assert.deepEqual(payloads, ["ready", "delayed"]);
+    },
+  },
+  schedule: {
+    write: (q, name) => q.schedule(name, { cron: "30 1 * * *" }).addTo("scheduled", "report"),
+    async check(q) {
+      const payloads = await take(1, (handler, options) =>
+        q.queue("scheduled").work(handler, options),
+      );
+      assert.deepEqual(payloads, ["report"]);
+    },
+  },
+  limit: {
+    write: (q, name) => q.limit(name, LIMIT).allow("ann"),
+    async check(q, name) {
+      assert.equal((await q.limit(name, LIMIT).allow("ann")).ok, false);
+      assert.equal((await q.limit(name, LIMIT).allow("bob")).ok, true);
+    },
+  },
+  counter: {
+    write: (q, name) => q.counter(name).add(41),
+    check: async (q, name) => assert.equal((await q.counter(name).add(1)).value, 42),
+  },
+  once: {
+    write: (q, name) => q.once(name, ONCE).run("order", () => "first"),
+    async check(q, name) {
+      const replay = await q.once(name, ONCE).run("order", () => "second");
+      assert.equal(replay.ok && replay.value, "first");
+    },
+  },
+  outbox: {
+    write: (q, name) => q.outbox(name).publish("message"),
+    async check(q, name) {
+      const payloads = await take(1, (handler, options) => q.outbox(name).relay(handler, options));
+      assert.deepEqual(payloads, ["message"]);
+    },
+  },
+};

@@ -1,0 +1,20 @@
+/** `npm run fixtures`: rewrites the fixture of the unreleased version. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { NAMESPACES, openAt, writeUnreleased, WRITTEN_AT_MS } from "./fixture.ts";
+import { SAMPLES } from "./samples.ts";
+
+const directory = mkdtempSync(join(tmpdir(), "quorate-fixture-"));
+for (const namespace of NAMESPACES) {
+  const q = await openAt(directory, WRITTEN_AT_MS, assert.fail);
+  for (const [name, { write }] of Object.entries(SAMPLES))
+    await write(q.namespace(namespace), name);
+  // Closing only the keyspace writes a snapshot and releases nothing. The last store stays open, so
+  // its files are those of a killed process.
+  if (namespace === "snapshot") await q.commitment.keyspace.close();
+}
+writeUnreleased(directory);
+rmSync(directory, { recursive: true });
+process.exit(0);
