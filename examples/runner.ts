@@ -2,21 +2,20 @@
  * Runs an example while killing its processes, and checks its invariant.
  *
  * The example's processes are killed with SIGKILL and restarted, as are the servers of
- * `--backend cluster`. The outside world, such as customers or a card processor, is simulated in
- * this process. It is never killed, and the invariant is checked against its records.
+ * `--backend cluster`. Long runs also pause processes and take the backend away.
+ *
+ * The outside world, such as customers or a card processor, is simulated in this process. It is
+ * never killed, and the invariant is checked against its records.
  */
-import type { ChildProcess } from "node:child_process";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { existsSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import pg from "pg";
 import { freePorts } from "../test/support/free-ports.ts";
-import { postgresMissing, startPostgres } from "../test/backends/postgres/postgres-process.ts";
-import { PostgresProxy } from "../test/backends/postgres/proxy.ts";
 import { parseCommandLine, exitWithError, parsePositiveInteger } from "../tools/command-line.ts";
+import type { Backend } from "./backend.ts";
+import { startBackend } from "./backend.ts";
+import { Program } from "./program.ts";
 
 /** The definition of an example. It is the default export of `examples/NAME/index.ts`. */
 export interface Example {
@@ -24,7 +23,7 @@ export interface Example {
   readonly invariant: string;
   /**
    * The number of processes that run `examples/NAME/process.ts`. Each gets its number and port in
-   * the environment variables PROCESS and PORT.
+   * the environment variables PROCESS and PORT, and prints a line when it has started up.
    */
   readonly processes: number;
   /** Starts simulating the outside world. */
@@ -54,8 +53,10 @@ export interface Outside {
 
 /** The timeout for the first operation, including the startup of all processes. */
 const START_MS = 60_000;
-/** The share of commits during which `--backend postgres` cuts the connection. */
-const CUT_SHARE = 0.01;
+/** A run of this length also has pauses and outages. */
+const LONG_RUN_S = 60;
+/** The length of a pause or an outage. It is twice the longest claim of any example. */
+const AWAY_MS = 4_000;
 const SHOW_EVERY_MS = 5_000;
 
 /** The names of the examples, which are the subfolders with an `index.js`. */
@@ -71,9 +72,10 @@ Runs an example while its processes are killed, and checks its invariant. Exampl
                       "postgres" starts PostgreSQL, crashes it, and cuts connections during commits.
                       With postgres://… the run uses a temporary schema.
                       Default: a temporary directory
-  --seconds N         duration of the load, default 30
-  --kill-every-ms N   time between two kills, default 2000
-  --finish-seconds N  time allowed to finish after the last kill, default 10
+  --seconds N         duration of the load, default 30. From ${LONG_RUN_S} s on, processes are also paused,
+                      and a backend that the runner started is taken away, each time for ${AWAY_MS / 1_000} s
+  --kill-every-ms N   time between two faults, default 2000
+  --finish-seconds N  time allowed to finish after the last fault, default 10
   --unsafe            turns off the example's protection and stops at the first violation
   --json FILE         writes the result, which is also the last line of the output
 
@@ -125,12 +127,15 @@ async function main(): Promise<number> {
   process.once("exit", () => rmSync(directory, { recursive: true, force: true }));
   const ports = await freePorts(example.processes);
   const outside = await example.begin({ ports });
-  const programs = await start(given, ports, outside, directory);
+  const backend = await startBackend(given.backend, directory);
+  const processes = startProcesses(given, ports, outside, backend);
+  const faults = new Faults(processes, backend, given.seconds >= LONG_RUN_S);
   console.log(`${given.name}: ${example.invariant}${given.unsafe ? " (without protection)" : ""}`);
   const started = Date.now();
-  const { kills, found } = await runWithKills(given, outside, programs);
+  const found = await runWithFaults(given, outside, faults);
   const seconds = (Date.now() - started) / 1_000;
-  for (const each of programs) await each.end();
+  for (const each of processes) await each.end();
+  await backend.end?.();
   await outside.end();
   for (const each of found.slice(0, 10)) console.log(`VIOLATION ${each}`);
   const operations = outside.operations();
@@ -139,193 +144,118 @@ async function main(): Promise<number> {
     violations: found.length,
     operations,
     throughput: Math.round(operations / seconds),
-    faults: kills,
+    faults: faults.counts,
   });
   console.log(result);
   if (given.json !== undefined) writeFileSync(given.json, `${result}\n`);
   return found.length > 0 ? 1 : 0;
 }
 
-/** Starts the servers, if there are any, and the processes of the example. */
-async function start(
-  { name, backend, unsafe }: Settings,
+function startProcesses(
+  { name, unsafe }: Settings,
   ports: readonly number[],
   outside: Outside,
-  directory: string,
-): Promise<readonly Resource[]> {
-  const { url, servers } = await startBackend(backend, directory);
-  const processes = ports.map((port, at) => {
+  { url }: Backend,
+): readonly Program[] {
+  return ports.map((port, at) => {
     const own = { QUORATE_URL: url, PORT: String(port), PROCESS: String(at + 1) };
     const environment = { ...own, ...(unsafe ? { UNSAFE: "1" } : {}), ...outside.environment };
-    return new Program([join(import.meta.dirname, name, "process.js")], environment);
+    return new Program([join(import.meta.dirname, name, "process.js")], { environment });
   });
-  return [...processes, ...servers];
 }
 
-/** Kills programs while the load runs, then waits for the load to finish. */
-async function runWithKills(
+/** Injects faults while the load runs, waits for the load to finish, and returns the violations. */
+async function runWithFaults(
   { seconds, killEveryMs, finishSeconds, unsafe }: Settings,
   outside: Outside,
-  programs: readonly Resource[],
-): Promise<{ readonly kills: number; readonly found: readonly string[] }> {
+  faults: Faults,
+): Promise<readonly string[]> {
   const stop = new AbortController();
   const load = outside.load(stop.signal);
   for (let ms = 0; outside.operations() === 0; ms += 50) {
-    if (ms > START_MS) return { kills: 0, found: [`no operation within ${START_MS / 1_000} s`] };
+    if (ms > START_MS) return [`no operation within ${START_MS / 1_000} s`];
     await sleep(50);
   }
   const started = Date.now();
   const countViolations = (): number => outside.violations(false).length;
-  let [kills, shown, killedMs, before] = [0, 0, 0, 0];
+  let [shown, faultMs, before] = [0, 0, 0];
   for (
     let ms = 0;
     ms < seconds * 1_000 && !(unsafe && countViolations() > 0);
     ms = Date.now() - started
   ) {
     await sleep(100);
-    // Kill only if there has been progress since the last kill, so that a slow machine can recover.
-    if (ms - killedMs >= killEveryMs && outside.operations() > before) {
-      [killedMs, before] = [ms, outside.operations()];
-      // Every fourth kill picks the last program in the list. Servers come last, so even a short
-      // run kills a server.
-      const victims = programs.filter((each) => each.restart !== undefined);
-      await victims
-        .at(kills % 4 === 1 ? -1 : Math.floor(Math.random() * victims.length))
-        ?.restart?.();
-      kills++;
-    }
+    // Wait for progress after each fault, so that a slow machine can recover.
+    if (ms - faultMs >= killEveryMs && outside.operations() > before && (await faults.inject()))
+      [faultMs, before] = [ms, outside.operations()];
     if (ms < (shown + 1) * SHOW_EVERY_MS) continue;
     shown++;
     const after = `${Math.round(ms / 1_000)} s`;
-    const faults = `${kills} kills, ${countViolations()} violations`;
-    console.log(`${after}: ${outside.operations()} operations, ${faults}`);
+    const counts = {
+      operations: outside.operations(),
+      ...faults.counts,
+      violations: countViolations(),
+    };
+    const parts = Object.entries(counts).map(([what, count]) => `${count} ${what}`);
+    console.log(`${after}: ${parts.join(", ")}`);
   }
   stop.abort();
   // A run with `--unsafe` only needs to show one violation, so do not wait for the load to finish.
-  if (unsafe) return { kills, found: outside.violations(false) };
+  if (unsafe) return outside.violations(false);
+  await faults.pausing;
   const finished = await Promise.race([load.then(() => true), sleep(finishSeconds * 1_000, false)]);
-  const late = finished ? [] : [`not finished ${finishSeconds} s after the last kill`];
-  return { kills, found: [...outside.violations(finished), ...late] };
+  const late = finished ? [] : [`not finished ${finishSeconds} s after the last fault`];
+  return [...outside.violations(finished), ...late];
 }
 
-/** A process or resource that must be cleaned up at the end of the run. */
-interface Resource {
-  /** Kills and restarts the process. */
-  readonly restart?: () => Promise<void>;
-  end(): Promise<void>;
-}
+/** Chooses the faults. In a long run, two of ten are pauses, and one is an outage. */
+class Faults {
+  readonly counts = { kills: 0, pauses: 0, outages: 0 };
+  /** Resolves when the latest pause has ended. */
+  pausing: Promise<void> | undefined;
+  readonly #processes: readonly Program[];
+  readonly #backend: Backend;
+  readonly #isLong: boolean;
+  #paused: unknown;
 
-interface Backend {
-  readonly url: string;
-  readonly servers: readonly Resource[];
-}
-
-async function startBackend(backend: string | undefined, directory: string): Promise<Backend> {
-  if (backend === undefined) return { url: `file:${join(directory, "data")}`, servers: [] };
-  if (backend === "postgres") return await startTemporaryPostgres();
-  if (/^postgres(ql)?:/.test(backend)) return useTemporarySchema(backend);
-  if (backend !== "cluster") return { url: backend, servers: [] };
-  const servers = await startCluster(3, directory);
-  // Wait for the servers to listen. Otherwise the example's processes would fail to connect.
-  for (const { address } of servers) while (!(await isListening(address))) await sleep(50);
-  return { url: `quorate://${servers.map(({ address }) => address).join()}`, servers };
-}
-
-async function startTemporaryPostgres(): Promise<Backend> {
-  if (postgresMissing !== false) exitWithError(`${postgresMissing}: apt-get install postgresql`);
-  const server = await startPostgres();
-  const proxy = await PostgresProxy.start(server.url);
-  proxy.cutCommits(CUT_SHARE);
-  let crashes = 0;
-  const restart = (): Promise<void> => server.restart(() => crashes++);
-  const end = async (): Promise<void> => {
-    console.log(`PostgreSQL: ${crashes} crashes, ${proxy.cuts} connections cut during a commit`);
-    proxy.close();
-    await server.stop();
-  };
-  return { url: proxy.url, servers: [{ restart, end }] };
-}
-
-/**
- * Uses a temporary schema. Data from an earlier run would cause false violations, and other data in
- * the database must stay untouched.
- */
-function useTemporarySchema(connectionString: string): Backend {
-  const schema = `quorate_example_${Date.now()}_${process.pid}`;
-  const url = new URL(connectionString);
-  url.searchParams.set("quorate_schema", schema);
-  const end = async (): Promise<void> => {
-    const pool = new pg.Pool({ connectionString });
-    await pool.query(`drop schema if exists ${schema} cascade`);
-    await pool.end();
-  };
-  return { url: url.href, servers: [{ end }] };
-}
-
-/** A child process that can be killed and restarted. */
-class Program {
-  /** The listen address if the program is a server, otherwise empty. */
-  readonly address: string;
-  #child: ChildProcess;
-  readonly #start: () => ChildProcess;
-
-  constructor(
-    command: readonly string[],
-    environment: Readonly<Record<string, string>> = {},
-    address = "",
-  ) {
-    this.address = address;
-    const env = { ...process.env, ...environment };
-    this.#start = () => {
-      // Kills make the servers log errors, so show a server's log only if it exits unexpectedly.
-      const errors = address === "" ? "inherit" : "pipe";
-      const child = spawn(process.execPath, command, { env, stdio: ["ignore", "ignore", errors] });
-      let log = "";
-      child.stderr?.on("data", (part: Buffer) => (log = `${log}${part.toString()}`.slice(-2_000)));
-      child.once("exit", (code, signal) => {
-        if (signal === "SIGKILL") return;
-        exitWithError(`${log}${command[0]} exited unexpectedly (${signal ?? `exit code ${code}`})`);
-      });
-      return child;
-    };
-    this.#child = this.#start();
-    process.once("exit", () => this.#child.kill("SIGKILL"));
+  constructor(processes: readonly Program[], backend: Backend, isLong: boolean) {
+    this.#processes = processes;
+    this.#backend = backend;
+    this.#isLong = isLong;
   }
 
-  async restart(): Promise<void> {
-    await this.end();
-    this.#child = this.#start();
-  }
-
-  async end(): Promise<void> {
-    const { exitCode, signalCode } = this.#child;
-    if (exitCode !== null || signalCode !== null) return;
-    const gone = once(this.#child, "exit");
-    this.#child.kill("SIGKILL");
-    await gone;
+  /** Injects the next fault. Returns false if it has to wait. */
+  async inject(): Promise<boolean> {
+    const { counts } = this;
+    const { servers, takeAway } = this.#backend;
+    // `connect` fails during an outage, so no process may be starting then. Waiting before the other
+    // faults too keeps a slow machine from spending a long run on startups.
+    if (this.#isLong && !this.#processes.every(({ isReady }) => isReady)) return false;
+    const turn = this.#isLong ? (counts.kills + counts.pauses + counts.outages) % 10 : 0;
+    const victims = [...this.#processes, ...servers].filter((each) => each !== this.#paused);
+    if (turn === 4 && takeAway !== undefined) {
+      await this.pausing;
+      await takeAway(AWAY_MS, this.#processes);
+      counts.outages++;
+    } else if (turn === 1 || turn === 7) {
+      await this.pausing;
+      // The first pause of each round hits a process of the example, and the second any program.
+      const others = turn === 1 ? [] : servers.filter((each) => "pause" in each);
+      const victim = pick([...this.#processes, ...others]);
+      this.#paused = victim;
+      this.pausing = victim?.pause?.(AWAY_MS).then(() => (this.#paused = undefined));
+      counts.pauses++;
+    } else {
+      // Every fourth kill picks the last program. Servers come last, so even a short run kills one.
+      await (counts.kills % 4 === 1 ? victims.at(-1) : pick(victims))?.restart();
+      counts.kills++;
+    }
+    return true;
   }
 }
 
-function isListening(address: string): Promise<boolean> {
-  return fetch(`http://${address}/version`).then(
-    () => true,
-    () => false,
-  );
-}
-
-/** Starts a local cluster of `size` servers. */
-async function startCluster(size: number, directory: string): Promise<readonly Program[]> {
-  const cli = join(import.meta.dirname, "../package/cli/main.js");
-  const members = Array.from({ length: size }, (_, at) => `m${at + 1}`);
-  const ports = await freePorts(2 * size);
-  const peers = members.map((name, at) => `${name}=http://127.0.0.1:${ports[size + at]}`).join();
-  return members.map((name, at) => {
-    const address = `127.0.0.1:${ports[at]}`;
-    const peer = `127.0.0.1:${ports[size + at]}`;
-    const place = ["--name", name, "--data-dir", join(directory, name), "--listen", address];
-    const cluster = ["--peer-listen", peer, "--initial-cluster", peers];
-    return new Program([cli, "serve", ...place, ...cluster], {}, address);
-  });
+function pick<T>(list: readonly T[]): T | undefined {
+  return list[Math.floor(Math.random() * list.length)];
 }
 
 // Exit on a signal, so that the exit handlers remove the processes and the directory.

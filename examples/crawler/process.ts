@@ -31,6 +31,7 @@ async function discover(page: string): Promise<void> {
 }
 
 await Promise.all(SEEDS.map(discover));
+console.log("ready");
 await pages.work(
   async ({ payload: { page, visit }, signal }) => {
     // Another process may have stored this page already.

@@ -54,4 +54,4 @@ const unavailable: express.ErrorRequestHandler = (error, _request, response, nex
   else next(error);
 };
 app.use(unavailable);
-app.listen(Number(PORT), "127.0.0.1");
+app.listen(Number(PORT), "127.0.0.1", () => console.log("ready"));

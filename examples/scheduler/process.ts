@@ -28,4 +28,5 @@ await Promise.all(
   }),
 );
 await fetch(`${RECEIVER}/stored`, { method: "POST" });
+console.log("ready");
 await worker.done;

@@ -7,7 +7,13 @@ import { procedure } from "../../../../src/contract/procedure.ts";
 import type { Request, RunRequest } from "../../../../src/contract/requests.ts";
 import { guard } from "../../../../src/sdk/selection.ts";
 import type { ErrorCase } from "./fixture.ts";
-import { captureError, captureCliError, captureReplyError, captureThrown } from "./fixture.ts";
+import {
+  inClient,
+  captureError,
+  captureCliError,
+  captureReplyError,
+  captureThrown,
+} from "./fixture.ts";
 
 const MIB = 1 << 20;
 const key = utf8("a");
@@ -200,13 +206,13 @@ export const callErrors = {
     {
       title: "an optimistic transaction conflicts on every attempt",
       outcome: "definite",
-      object: /^procedure test\/disturbed@1 at memory:$/,
+      object: /^procedure test\/disturbed@1 at optimistic wrapper of memory:$/,
       remedy: /^Try again later/,
       exit: 3,
       trigger: async (fixture) => {
         const { keyspace } = (await fixture.connect()).commitment;
         const interfere = (): void => void keyspace.call(put);
-        return captureThrown(() => keyspace.run(conflictingProcedure(interfere), null));
+        return captureThrown(() => inClient(keyspace).run(conflictingProcedure(interfere), null));
       },
     },
   ],

@@ -9,12 +9,16 @@ import { join } from "node:path";
 import type { Failure } from "../../../../src/base/errors.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import { exitCodeOf } from "../../../../src/cli/exit-codes.ts";
+import type { Keyspace } from "../../../../src/contract/keyspace.ts";
+import { hostClock } from "../../../../src/host/clock.ts";
+import { hostEntropy } from "../../../../src/host/entropy.ts";
 import type { Reply } from "../../../../src/contract/requests.ts";
 import type { ConnectOptions, Backend, Quorate } from "../../../../src/sdk/index.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import type { RunningServer, ServerOptions } from "../../../../src/server/index.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { Shell } from "../../../cli/shell.ts";
+import { optimisticKeyspace } from "../../../support/optimistic-keyspace.ts";
 import { Proxy } from "./proxy.ts";
 
 /** A captured error and the CLI exit code for it. */
@@ -37,6 +41,11 @@ export interface ErrorCase {
   readonly holder?: RegExp;
   readonly exit: number;
   trigger(fixture: Fixture): Promise<CapturedError>;
+}
+
+/** Returns a keyspace that runs procedures in the client, as on etcd and PostgreSQL. */
+export function inClient(keyspace: Keyspace): Keyspace {
+  return optimisticKeyspace(keyspace, { clock: hostClock, entropy: hostEntropy, delayMs: () => 0 });
 }
 
 export class Fixture {

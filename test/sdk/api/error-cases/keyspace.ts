@@ -7,7 +7,7 @@ import type { ErrorCode } from "../../../../src/base/errors.ts";
 import type { Request } from "../../../../src/contract/requests.ts";
 import { procedure } from "../../../../src/contract/procedure.ts";
 import type { ErrorCase, Fixture } from "./fixture.ts";
-import { captureCliError, captureThrown } from "./fixture.ts";
+import { inClient, captureCliError, captureThrown } from "./fixture.ts";
 
 const key = utf8("a");
 const value = utf8("1");
@@ -149,7 +149,7 @@ export const keyspaceErrors = {
       exit: 3,
       trigger: async (fixture) => {
         const { keyspace } = (await fixture.connect()).commitment;
-        return captureThrown(() => keyspace.run(tooManyWrites, null));
+        return captureThrown(() => inClient(keyspace).run(tooManyWrites, null));
       },
     },
   ],

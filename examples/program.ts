@@ -1,0 +1,62 @@
+/** A child process that can be killed, restarted and paused. Any other exit ends the run. */
+import type { ChildProcess } from "node:child_process";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+import { exitWithError } from "../tools/command-line.ts";
+
+interface ProgramOptions {
+  readonly environment?: Readonly<Record<string, string>>;
+  /** Kills make servers log errors, so a server's log is shown only if it exits unexpectedly. */
+  readonly isServer?: boolean;
+}
+
+export class Program {
+  /** True once the process has printed something, which it does after it has started up. */
+  isReady = false;
+  #child: ChildProcess;
+  readonly #start: () => ChildProcess;
+
+  constructor(command: readonly string[], { environment, isServer = false }: ProgramOptions) {
+    const env = { ...process.env, ...environment };
+    this.#start = () => {
+      const errors = isServer ? "pipe" : "inherit";
+      const child = spawn(process.execPath, command, { env, stdio: ["ignore", "pipe", errors] });
+      let log = "";
+      this.isReady = false;
+      child.stdout?.on("data", () => (this.isReady ||= child === this.#child));
+      child.stderr?.on("data", (part: Buffer) => (log = `${log}${part.toString()}`.slice(-2_000)));
+      child.once("exit", (code, signal) => {
+        if (signal === "SIGKILL") return;
+        exitWithError(`${log}${command[0]} exited unexpectedly (${signal ?? `exit code ${code}`})`);
+      });
+      return child;
+    };
+    this.#child = this.#start();
+    process.once("exit", () => this.#child.kill("SIGKILL"));
+  }
+
+  get pid(): number | undefined {
+    return this.#child.pid;
+  }
+
+  async restart(): Promise<void> {
+    await this.end();
+    this.#child = this.#start();
+  }
+
+  async pause(ms: number): Promise<void> {
+    const child = this.#child;
+    child.kill("SIGSTOP");
+    await sleep(ms);
+    child.kill("SIGCONT");
+  }
+
+  async end(): Promise<void> {
+    const { exitCode, signalCode } = this.#child;
+    if (exitCode !== null || signalCode !== null) return;
+    const gone = once(this.#child, "exit");
+    this.#child.kill("SIGKILL");
+    await gone;
+  }
+}

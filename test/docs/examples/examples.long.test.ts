@@ -1,0 +1,23 @@
+/** Runs every example for 60 s on one backend. The examples take turns on the three backends. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
+import { examples, resultOf, run } from "./run.ts";
+
+const BACKENDS = ["cluster", "postgres", undefined];
+
+for (const [at, name] of examples.entries()) {
+  const backend = BACKENDS[at % BACKENDS.length];
+  const title = `[EXA-4] ${name} keeps its invariant through kills, pauses and outages (${backend ?? "file:"})`;
+  test(title, { skip: backend === "postgres" && postgresMissing }, () => {
+    const found = run(
+      name,
+      "--seconds",
+      "60",
+      ...(backend === undefined ? [] : ["--backend", backend]),
+    );
+    assert.equal(found.status, 0, found.output);
+    const { operations, faults } = resultOf(found);
+    assert.ok(Math.min(operations, faults.kills, faults.pauses, faults.outages) > 0, found.output);
+  });
+}

@@ -1,0 +1,30 @@
+/** Runs an example, and parses its result. */
+import { spawnSync } from "node:child_process";
+import { existsSync, readdirSync } from "node:fs";
+import { join } from "node:path";
+
+const folder = join(import.meta.dirname, "../../../examples");
+export const examples = readdirSync(folder).filter((name) =>
+  existsSync(join(folder, name, "index.js")),
+);
+
+interface Run {
+  readonly status: number | null;
+  readonly output: string;
+}
+
+export function run(...args: readonly string[]): Run {
+  // Allow extra time to finish, because other test files share the machine.
+  const command = [join(folder, "runner.js"), ...args, "--finish-seconds", "60"];
+  const { status, stdout, stderr } = spawnSync(process.execPath, command, { encoding: "utf8" });
+  return { status, output: stdout + stderr };
+}
+
+interface Result {
+  readonly violations: number;
+  readonly operations: number;
+  readonly faults: Readonly<Record<"kills" | "pauses" | "outages", number>>;
+}
+
+export const resultOf = ({ output }: Run): Result =>
+  JSON.parse(output.trimEnd().split("\n").at(-1) ?? "") as Result;
