@@ -1,0 +1,117 @@
+/** Starts the backend of a soak run, and measures it. */
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+import { RETENTION_MS } from "../../src/backends/postgres/commit-sql.ts";
+import { exitWithError } from "../../tools/command-line.ts";
+import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
+import { freePort } from "../support/free-ports.ts";
+import { Child } from "./child.ts";
+import type { Usage } from "./probe.ts";
+import type { Measure } from "./series.ts";
+import { MB } from "./series.ts";
+
+export interface Backend {
+  readonly url: string;
+  measure(): Promise<readonly Measure[]>;
+  stop(): Promise<void>;
+}
+
+/** A new process compiles code and grows its heap for about this long. */
+const WARM_UP_MS = 30_000;
+/** Autovacuum visits a table once a minute, so tables need a few visits to reach their size. */
+const VACUUM_MS = 180_000;
+const HISTORY_S = 10;
+
+export function memoryOf(name: string, { liveBytes, residentBytes }: Usage): readonly Measure[] {
+  return [
+    { name: `${name}: live memory, MB`, value: liveBytes / MB, share: 0.1, slack: 1 },
+    resident(name, residentBytes),
+  ];
+}
+
+function resident(name: string, bytes: number): Measure {
+  const limits = { share: 0.2, slack: 10, settlesMs: WARM_UP_MS };
+  return { name: `${name}: resident memory, MB`, value: bytes / MB, ...limits };
+}
+
+const count = (name: string, value: number, slack: number): Measure => ({
+  name,
+  value,
+  share: 0.2,
+  slack,
+});
+
+export async function startQuorate(): Promise<Backend> {
+  const directory = mkdtempSync(join(tmpdir(), "quorate-soak-"));
+  const address = `127.0.0.1:${await freePort()}`;
+  const place = ["--listen", address, "--data-dir", directory];
+  const limits = ["--quota-bytes", "64m", "--history-keep", `${HISTORY_S}s`];
+  const cli = join(import.meta.dirname, "../../package/cli/main.js");
+  const server = new Child(cli, ["serve", ...place, ...limits]);
+  process.once("exit", () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 }));
+  const readMetrics = async (): Promise<string> =>
+    (await fetch(`http://${address}/metrics`)).text();
+  while ((await readMetrics().catch(() => undefined)) === undefined) await sleep(50);
+  const measure = async (): Promise<readonly Measure[]> => {
+    const metrics = await readMetrics();
+    const metric = (name: string): number =>
+      Number(
+        new RegExp(`^quorate_${name} (.+)`, "m").exec(metrics)?.[1] ??
+          exitWithError(`no metric ${name}`),
+      );
+    return [
+      ...memoryOf("server", await server.usage()),
+      count("connections", metric("connections"), 0),
+      count("watches", metric("watchers"), 5),
+      count("leases", metric("leases"), 2),
+      count("keys", metric("keys"), 50),
+      { ...count("keys and history, MB", metric("bytes") / MB, 0.5), settlesMs: 2_000 * HISTORY_S },
+    ];
+  };
+  return { url: `quorate://${address}`, measure, stop: async () => server.stop() };
+}
+
+export async function startDatabase(): Promise<Backend> {
+  if (postgresMissing !== false) exitWithError(`${postgresMissing}: apt-get install postgresql`);
+  const server = await startPostgres();
+  const client = new pg.Client(server.url);
+  await client.connect();
+  const measure = async (): Promise<readonly Measure[]> => {
+    const { rows: sessions } = await client.query<{ pid: number }>(
+      "select pid from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()",
+    );
+    const { rows: tables } = await client.query<{ name: string }>(
+      "select tablename as name from pg_tables where schemaname = 'quorate' order by 1",
+    );
+    const privateBytes = sessions.reduce((sum, { pid }) => sum + privateBytesOf(pid), 0);
+    const measures = [resident("server", privateBytes), count("connections", sessions.length, 0)];
+    for (const { name } of tables) {
+      const { rows } = await client.query<{ rows: string; bytes: string }>(
+        `select count(*) as rows, pg_total_relation_size('quorate.${name}') as bytes from quorate.${name}`,
+      );
+      const keptMs = name === "history" || name === "replies" ? RETENTION_MS : 0;
+      const sizeMb = Number(rows[0]?.bytes) / MB;
+      measures.push(
+        { ...count(`table ${name}: rows`, Number(rows[0]?.rows), 50), settlesMs: keptMs },
+        { ...count(`table ${name}: MB`, sizeMb, 2), settlesMs: Math.max(keptMs, VACUUM_MS) },
+      );
+    }
+    return measures;
+  };
+  return { url: server.url, measure, stop: () => client.end().then(() => server.stop()) };
+}
+
+/** Returns the memory of a process without PostgreSQL's shared buffers, or 0 if it has ended. */
+function privateBytesOf(pid: number): number {
+  try {
+    return (
+      1_024 *
+      Number(/^RssAnon:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1] ?? 0)
+    );
+  } catch {
+    return 0;
+  }
+}

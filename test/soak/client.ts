@@ -1,0 +1,133 @@
+/**
+ * One client of a soak run. It uses the primitives at a fixed rate, and reports each finished round,
+ * handler and error to its parent. Arguments: the URL, and optionally `leak`.
+ */
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect, define } from "quorate";
+
+const ROUND_MS = 250;
+const KEEP_MS = 3_000;
+const ONCE = { keepMs: KEEP_MS, onUnknown: "rerun" } as const;
+const LIMIT = { rate: "2/s", onOutage: "closed" } as const;
+const RETRY = { attempts: 3, minMs: 50, maxMs: 200 };
+const PADDING = "x".repeat(200);
+
+const [url = "", leak] = process.argv.slice(2);
+const report = (event: string): void => void process.send?.(event);
+const reportError = (error: unknown): void => report(`FAILED ${String(error).slice(0, 300)}`);
+/** The message of the error that handlers throw on purpose. */
+const PLANNED = "planned failure";
+
+function warn(message: string): void {
+  if (!message.includes(PLANNED)) reportError(message);
+}
+
+const q = await connect(url, { logger: { warn } });
+
+interface Work {
+  /** The number of attempts that fail. */
+  readonly failures: number;
+  readonly tenant: string;
+  readonly padding: string;
+}
+
+const handler =
+  (event: string) =>
+  ({ payload, attempt }: { readonly payload: Work; readonly attempt: number }): string => {
+    if (attempt <= payload.failures) throw new Error(PLANNED);
+    report(event);
+    return PADDING;
+  };
+
+const jobs = q.queue(
+  define.queue<Work>("jobs", {
+    fairBy: ({ tenant }) => tenant,
+    key: ({ tenant }) => tenant,
+    retry: RETRY,
+    keepResultMs: KEEP_MS,
+    keepFailedMs: KEEP_MS,
+  }),
+);
+const messages = q.outbox(define.outbox<Work>("messages", { retry: { minMs: 50 } }));
+const stock = q.inventory("stock", { holdMs: 2_000, keepMs: KEEP_MS });
+await stock.stock(1_000);
+
+const workers = [
+  jobs.work(handler("jobs"), { concurrency: 4 }),
+  messages.relay(handler("messages")),
+  q.schedule("tick", { everyMs: 1_000 }).work(() => report("ticks")),
+];
+for (const { done } of workers) done.catch(reportError);
+
+/** Sells a unit and takes it back, voids its hold, or lets its hold expire. */
+async function shop(round: number, id: string): Promise<void> {
+  const hold = await stock.hold(1, { for: id });
+  if (!hold.ok) throw new Error(hold.why);
+  if (round % 3 === 0) await stock.void(hold.id);
+  else if (round % 3 === 1 && (await stock.confirm(hold.id, { key: id })).ok)
+    await stock.restock(hold.id);
+}
+
+async function useNamespace(id: string): Promise<void> {
+  const tenant = q.namespace(id);
+  await tenant.lock("lock").run(async () => {
+    await tenant.once("once", ONCE).run("key", () => PADDING);
+    await tenant.limit("limit", LIMIT).allow("key");
+    await tenant.counter("counter").add(1);
+    await tenant.counter("counter").reset();
+  });
+}
+
+async function allow(key: string): Promise<void> {
+  const result = await q.limit("requests", LIMIT).allow(key);
+  if (!result.ok && result.reason === "outage") throw new Error(result.why);
+}
+
+/** Returns the calls of one round. Every round uses new keys, tenants and names. */
+function callsOf(round: number, id: string): readonly Promise<unknown>[] {
+  const work = (failures: number): Work => ({ failures, tenant: id, padding: PADDING });
+  const pay = (): Promise<unknown> => q.once("payments", ONCE).run(id, () => PADDING);
+  return [
+    jobs.add(work([0, 0, 1, 0, RETRY.attempts][round % 5] ?? 0), { delayMs: 500 * (round % 2) }),
+    messages.publish(work(round % 5 === 0 ? 1 : 0)),
+    pay().then(pay),
+    allow(round % 2 === 0 ? id : "shared"),
+    q.lock("shared").run(() => sleep(5)),
+    q.locks([id, "other"]).run(() => {}),
+    q.lock(["leased", id]).lease({ ttlMs: 1_000 }),
+    q.counter("rounds").add(1),
+    shop(round, id),
+    ...(round % 2 === 0 ? [useNamespace(id)] : []),
+    ...(round % 4 === 0
+      ? [
+          q
+            .election("leader")
+            .campaign()
+            .then((won) => won.resign()),
+        ]
+      : []),
+    ...(round % 4 === 1
+      ? [
+          q
+            .schedule(id, { delayMs: 3_600_000 })
+            .addTo("later", null)
+            .then(() => q.schedule(id).delete()),
+        ]
+      : []),
+  ];
+}
+
+const leaked: unknown[] = [];
+for (let round = 0; ; round++) {
+  const [id, pause] = [randomUUID(), sleep(ROUND_MS)];
+  await Promise.all(callsOf(round, id).map((call) => call.catch(reportError)));
+  if (leak !== undefined)
+    leaked.push(
+      Buffer.alloc(100_000),
+      await q.kv.put(id, PADDING),
+      await q.kv.put([id, "more"], PADDING),
+    );
+  report("rounds");
+  await pause;
+}
