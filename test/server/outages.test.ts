@@ -114,6 +114,27 @@ test("[REM-18] a write that times out between two connections is not sent again"
   assert.equal(await countWrites(setup), 1);
 });
 
+test("[NAT-14] a paused server skips a write that timed out, and runs one that still waits", async () => {
+  const setup = await start(1);
+  const { world, keyspace } = setup;
+  world.servers[0]?.pause(3_000);
+  const waiting = keyspace.call(PUT, { timeoutMs: 3_100 });
+  const write = keyspace.call(PUT, { timeoutMs: 2_500 });
+  await assert.rejects(world.clock.runUntil(write), { code: "TIMEOUT" });
+  await world.clock.runUntil(waiting);
+  assert.equal(await countWrites(setup), 2);
+});
+
+test("[NAT-14] a client whose clock has fallen behind is still served", async () => {
+  const setup = await start(1);
+  const { world, keyspace } = setup;
+  world.machine.drift(0.5);
+  await world.clock.advance(60_000);
+  await world.clock.runUntil(keyspace.call(PUT));
+  assert.equal(await countWrites(setup), 2);
+  assert.equal(world.dialledMs.length, 2);
+});
+
 test("[REM-19] a call that waits for a refused login times out as definite, and names the login", async () => {
   const setup = await start(1);
   const { world, keyspace } = setup;

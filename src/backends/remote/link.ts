@@ -208,6 +208,11 @@ export class Link {
     return "sent";
   }
 
+  /** Drops the connection. The client then reconnects. */
+  drop(): void {
+    this.#stream?.destroy();
+  }
+
   close(): void {
     this.#flush();
     this.#cancelRetry();
@@ -508,7 +513,7 @@ export class Link {
   #dropIfLoginRefused(failure: Failure): boolean {
     if (!this.#hasLoggedIn || failure.code !== "UNAUTHENTICATED") return false;
     if (this.#current !== undefined) this.#lastError = loginRefusedError(this.#current, failure);
-    this.#stream?.destroy();
+    this.drop();
     return true;
   }
 

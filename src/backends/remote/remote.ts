@@ -13,7 +13,8 @@
  *   resent on the next connection.
  * - I6 After a leader change, the former leader might already have executed a request. Such a
  *   request is resent only if it is stamped or idempotent.
- * - I7 A request that timed out or was aborted is never sent again.
+ * - I7 A request that timed out or was aborted is never sent again. Each request carries its
+ *   timeout, so the server skips a copy that it reads too late.
  *
  * Cost: one round trip per call, plus one to open a caller.
  *
@@ -30,6 +31,7 @@ import type {
   RunOptions,
   WireState,
 } from "../../contract/keyspace.ts";
+import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import { encodeArgs, decodeData } from "../../contract/json-data.ts";
@@ -39,6 +41,7 @@ import type { Address, Network } from "../../base/ports/network.ts";
 import { changesState, awaitReply } from "../../contract/await-reply.ts";
 import type { CallState } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
+import type { RequestTiming } from "../../wire/native/messages.ts";
 import { REQUEST_FRAME_BYTES_MAX } from "../../wire/native/messages.ts";
 import { CallerWindow, toWireStamp } from "./caller-window.ts";
 import type { Stamp } from "./caller-window.ts";
@@ -56,6 +59,8 @@ interface PendingRequest {
   place: number;
   readonly request: Request;
   stamp: Stamp | undefined;
+  /** When the call times out, by the monotonic clock. */
+  readonly deadlineMs: number;
   readonly state: CallState;
   done: (reply: Reply) => void;
   /**
@@ -171,7 +176,7 @@ class Remote implements Keyspace {
       request,
       options,
       (state, done) => {
-        waiting = this.#send(request, state, done);
+        waiting = this.#send(request, options?.timeoutMs ?? TIMEOUT_MS, state, done);
       },
       () => {
         if (waiting !== undefined) this.#abandon(waiting);
@@ -242,11 +247,17 @@ class Remote implements Keyspace {
     }
   }
 
-  #send(request: Request, state: CallState, done: (reply: Reply) => void): PendingRequest {
+  #send(
+    request: Request,
+    timeoutMs: number,
+    state: CallState,
+    done: (reply: Reply) => void,
+  ): PendingRequest {
     const stamp = STAMPED.has(request.kind) ? this.#stamp() : undefined;
     this.#wanted++;
     this.#link.keepAlive(true);
-    return this.#enqueue({ request, stamp, state, done, wanted: true });
+    const deadlineMs = this.#options.clock.monotonicMs() + timeoutMs;
+    return this.#enqueue({ request, stamp, deadlineMs, state, done, wanted: true });
   }
 
   /**
@@ -265,13 +276,20 @@ class Remote implements Keyspace {
         this.#callers.retire(current);
       };
       const state = { sent: false };
-      this.#enqueue({ request, stamp: undefined, state, done, wanted: false });
+      this.#enqueue({
+        request,
+        stamp: undefined,
+        deadlineMs: Infinity,
+        state,
+        done,
+        wanted: false,
+      });
     }
     return current.stamp();
   }
 
   #enqueue(
-    call: Pick<PendingRequest, "request" | "stamp" | "state" | "done" | "wanted">,
+    call: Pick<PendingRequest, "request" | "stamp" | "deadlineMs" | "state" | "done" | "wanted">,
   ): PendingRequest {
     const waiting: PendingRequest = {
       id: 0,
@@ -292,7 +310,8 @@ class Remote implements Keyspace {
     let sent: SendResult;
     try {
       const forward = this.#link.needsForwarding || undefined;
-      sent = this.#link.send({ kind: "request", id, request, caller, forward });
+      const timing = timingOf(waiting, this.#options.clock.monotonicMs());
+      sent = this.#link.send({ kind: "request", id, request, caller, forward, timing });
     } catch (error) {
       return this.#failLocally(waiting, encodingError(request, this.label, error));
     }
@@ -373,6 +392,14 @@ class Remote implements Keyspace {
    */
   #retryIfSafe(waiting: PendingRequest, reason: Failure): boolean {
     const { stamp } = waiting;
+    if (isLate(reason)) {
+      if (!waiting.wanted || this.#options.clock.monotonicMs() >= waiting.deadlineMs) return false;
+      // The server misjudges this clock, which may have stopped while the machine was suspended. On
+      // a new connection, the server starts a new estimate.
+      this.#onNotExecuted(waiting.id);
+      this.#link.drop();
+      return true;
+    }
     const isDraining =
       reason.code === "SHUTDOWN" && this.#link.isServerDraining && isNeeded(waiting);
     const retriesOnReconnect =
@@ -442,13 +469,16 @@ function isRepeatable({ request, stamp }: PendingRequest): boolean {
 /**
  * Makes the error of a resent write indefinite if an earlier copy might have been executed. There
  * are two such cases:
- * - The error is SHUTDOWN or UNAUTHENTICATED, which applies only to the last copy.
+ * - The error applies only to the last copy: SHUTDOWN, UNAUTHENTICATED, or a late arrival.
  * - The write is not deduplicated, so the success of its first copy might have caused the error.
  */
 function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
   const { request, sends } = waiting;
   const coversLastCopyOnly =
-    reason.code === "SHUTDOWN" || reason.code === "UNAUTHENTICATED" || !isRepeatable(waiting);
+    reason.code === "SHUTDOWN" ||
+    reason.code === "UNAUTHENTICATED" ||
+    isLate(reason) ||
+    !isRepeatable(waiting);
   if (sends < 2 || !coversLastCopyOnly || !changesState(request)) return reason;
   return { ...reason, outcome: "indefinite" };
 }
@@ -461,6 +491,17 @@ function callerOpenError({ sends, stamp }: PendingRequest, reason: Failure): Fai
   if (reason.code !== "CALLER_UNKNOWN" || sends !== 1) return undefined;
   const refused = stamp?.caller.refused;
   return refused === undefined ? undefined : { ...refused, outcome: "definite" };
+}
+
+function timingOf({ deadlineMs }: PendingRequest, nowMs: number): RequestTiming | undefined {
+  if (deadlineMs > Number.MAX_SAFE_INTEGER) return undefined;
+  const sentMs = Math.floor(nowMs);
+  return { sentMs, leftMs: Math.max(0, Math.ceil(deadlineMs) - sentMs) };
+}
+
+/** Reports whether the server skipped a request because its timeout had passed. */
+function isLate({ code, details }: Failure): boolean {
+  return code === "TIMEOUT" && details?.["late"] === true;
 }
 
 function closedError(label: string): QuorateError {

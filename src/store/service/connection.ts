@@ -10,6 +10,7 @@
  * - I3 The replies of one event-loop turn are batched into a few writes.
  * - I4 After `drain`, new requests are refused, and requests in flight get their replies.
  * - I5 Connections share the thread (`fair-scheduler.ts`), so a burst does not delay other clients.
+ * - I6 A request is not submitted if its client is known to have given up.
  */
 import { fromArray } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";
@@ -25,6 +26,7 @@ import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import type { ClusterReply } from "../../wire/native/member-commands.ts";
 import { FrameReader, FrameWriter } from "../../wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../../wire/native/messages.ts";
+import { ClientClock } from "./client-clock.ts";
 import { asUser } from "./auth/as-user.ts";
 import { standaloneError } from "./cluster/command-checks.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
@@ -89,6 +91,7 @@ export class ServiceConnection implements StreamHandler {
   readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX);
   readonly #writer = new FrameWriter<ServerMessage>(serverCodec, REPLY_FRAME_BYTES_MAX);
   readonly #watches = new Map<number, OpenWatch>();
+  readonly #clientClock = new ClientClock();
   readonly #owner: WatchOwner;
   readonly #requests: { add(by?: number): void };
   #magicRead = 0;
@@ -317,16 +320,19 @@ export class ServiceConnection implements StreamHandler {
     });
   }
 
-  #request({ id, request, caller, forward }: ClientMessage & { readonly kind: "request" }): void {
+  #request(message: ClientMessage & { readonly kind: "request" }): void {
+    const { id, request, caller, forward, timing } = message;
     this.#requests.add();
-    if (this.#draining !== undefined) {
+    const isLate =
+      timing !== undefined && this.#clientClock.isLate(timing, this.#context.clock.monotonicMs());
+    const refused = this.#draining ?? (isLate ? lateRequest(request.kind) : undefined);
+    if (refused !== undefined)
       return this.#send({
         kind: "reply",
         id,
         of: request.kind,
-        reply: { ok: false, failure: this.#draining },
+        reply: { ok: false, failure: refused },
       });
-    }
     this.#inFlight++;
     const driver = forward === true ? this.#forwarding : this.#driver;
     driver.submit(request, caller, (reply) => {
@@ -499,4 +505,14 @@ export class ServiceConnection implements StreamHandler {
     this.end();
     this.closed();
   }
+}
+
+function lateRequest(kind: string): Failure {
+  return failure("TIMEOUT", {
+    object: kind,
+    what: "reached the server after its timeout, and did not run",
+    remedy: "Try again, or raise timeoutMs.",
+    outcome: "definite",
+    details: { late: true },
+  });
 }

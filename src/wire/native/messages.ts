@@ -44,7 +44,7 @@ import { clusterCommandCodec, clusterReplyCodec } from "./member-commands.ts";
  * peers report their versions instead of misreading bytes. The server replies to a mismatch with
  * `goAway`, so the format of that message must never change.
  */
-export const PROTOCOL = 2;
+export const PROTOCOL = 3;
 /** The offset of the version in `MAGIC`. */
 export const PROTOCOL_AT = 6;
 /** First bytes of a native connection. No HTTP request starts with a zero byte. */
@@ -56,6 +56,12 @@ export const REPLY_FRAME_BYTES_MAX: number = 256 << 20;
 /** The maximum number of unacknowledged batches per watch. */
 export const WATCH_WINDOW = 64;
 
+/** When a request was sent, by the client's monotonic clock, and how long the client then waits. */
+export interface RequestTiming {
+  readonly sentMs: number;
+  readonly leftMs: number;
+}
+
 export type ClientMessage =
   | { readonly kind: "hello"; readonly program: string; readonly version: string }
   | {
@@ -65,6 +71,8 @@ export type ClientMessage =
       readonly caller?: CallerStamp | undefined;
       /** Asks a follower to forward the request. Set when the client cannot reach the leader. */
       readonly forward?: true | undefined;
+      /** Absent if the request has no timeout. */
+      readonly timing?: RequestTiming | undefined;
     }
   | { readonly kind: "watchOpen"; readonly id: number; readonly request: WatchRequest }
   /** Tells the server how many more event batches of this watch the client has consumed. */
@@ -151,19 +159,29 @@ type RequestFrame = Omit<Extract<ClientMessage, { readonly kind: "request" }>, "
  * request instead of forwarding it.
  */
 const requestFrame: Codec<RequestFrame> = {
-  encode: (writer, { id, request, caller, forward }) => {
+  encode: (writer, { id, request, caller, forward, timing }) => {
     writer.uint(id);
     requestCodec.encode(writer, request);
-    writer.uint((caller === undefined ? 0 : 1) | (forward === undefined ? 0 : 2));
+    writer.uint(
+      (caller === undefined ? 0 : 1) |
+        (forward === undefined ? 0 : 2) |
+        (timing === undefined ? 0 : 4),
+    );
     if (caller !== undefined) callerStampCodec.encode(writer, caller);
+    if (timing === undefined) return;
+    writer.uint(timing.sentMs);
+    writer.uint(timing.leftMs);
   },
   decode: (reader) => {
     const id = reader.uint();
     const request = requestCodec.decode(reader);
     const present = reader.uint();
     const caller = (present & 1) === 0 ? undefined : callerStampCodec.decode(reader);
-    const frame = caller === undefined ? { id, request } : { id, request, caller };
-    return (present & 2) === 0 ? frame : { ...frame, forward: true };
+    const frame: { -readonly [K in keyof RequestFrame]: RequestFrame[K] } = { id, request };
+    if (caller !== undefined) frame.caller = caller;
+    if ((present & 2) !== 0) frame.forward = true;
+    if ((present & 4) !== 0) frame.timing = { sentMs: reader.uint(), leftMs: reader.uint() };
+    return frame;
   },
 };
 
