@@ -111,6 +111,7 @@ test("[REM-18] a write that times out between two connections is not sent again"
   world.stop();
   await assert.rejects(world.clock.runUntil(write), { code: "TIMEOUT" });
   world.serve(driver);
+  await world.clock.advance(5_000);
   assert.equal(await countWrites(setup), 1);
 });
 

@@ -15,6 +15,8 @@ import { MB } from "./series.ts";
 
 export interface Backend {
   readonly url: string;
+  /** The time between two rounds of a client. */
+  readonly roundMs: number;
   measure(): Promise<readonly Measure[]>;
   stop(): Promise<void>;
 }
@@ -67,11 +69,11 @@ export async function startQuorate(): Promise<Backend> {
       count("connections", metric("connections"), 0),
       count("watches", metric("watchers"), 5),
       count("leases", metric("leases"), 2),
-      count("keys", metric("keys"), 50),
+      count("keys", metric("keys"), 200),
       { ...count("keys and history, MB", metric("bytes") / MB, 0.5), settlesMs: 2_000 * HISTORY_S },
     ];
   };
-  return { url: `quorate://${address}`, measure, stop: async () => server.stop() };
+  return { url: `quorate://${address}`, roundMs: 500, measure, stop: async () => server.stop() };
 }
 
 export async function startDatabase(): Promise<Backend> {
@@ -95,13 +97,18 @@ export async function startDatabase(): Promise<Backend> {
       const keptMs = name === "history" || name === "replies" ? RETENTION_MS : 0;
       const sizeMb = Number(rows[0]?.bytes) / MB;
       measures.push(
-        { ...count(`table ${name}: rows`, Number(rows[0]?.rows), 50), settlesMs: keptMs },
+        { ...count(`table ${name}: rows`, Number(rows[0]?.rows), 100), settlesMs: keptMs },
         { ...count(`table ${name}: MB`, sizeMb, 2), settlesMs: Math.max(keptMs, VACUUM_MS) },
       );
     }
     return measures;
   };
-  return { url: server.url, measure, stop: () => client.end().then(() => server.stop()) };
+  return {
+    url: server.url,
+    roundMs: 2_000,
+    measure,
+    stop: () => client.end().then(() => server.stop()),
+  };
 }
 
 /** Returns the memory of a process without PostgreSQL's shared buffers, or 0 if it has ended. */

@@ -1,19 +1,20 @@
 /**
  * One client of a soak run. It uses the primitives at a fixed rate, and reports each finished round,
- * handler and error to its parent. Arguments: the URL, and optionally `leak`.
+ * handler and error to its parent. Arguments: the URL, the ms per round, and optionally `leak`.
  */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define } from "quorate";
 
-const ROUND_MS = 250;
 const KEEP_MS = 3_000;
 const ONCE = { keepMs: KEEP_MS, onUnknown: "rerun" } as const;
 const LIMIT = { rate: "2/s", onOutage: "closed" } as const;
+/** A limit reports an outage after 1 s by default, which a busy machine can exceed. */
+const PATIENT = { timeoutMs: 10_000 };
 const RETRY = { attempts: 3, minMs: 50, maxMs: 200 };
 const PADDING = "x".repeat(200);
 
-const [url = "", leak] = process.argv.slice(2);
+const [url = "", roundMs, leak] = process.argv.slice(2);
 const report = (event: string): void => void process.send?.(event);
 const reportError = (error: unknown): void => report(`FAILED ${String(error).slice(0, 300)}`);
 /** The message of the error that handlers throw on purpose. */
@@ -73,14 +74,14 @@ async function useNamespace(id: string): Promise<void> {
   const tenant = q.namespace(id);
   await tenant.lock("lock").run(async () => {
     await tenant.once("once", ONCE).run("key", () => PADDING);
-    await tenant.limit("limit", LIMIT).allow("key");
+    await tenant.limit("limit", LIMIT).allow("key", PATIENT);
     await tenant.counter("counter").add(1);
     await tenant.counter("counter").reset();
   });
 }
 
 async function allow(key: string): Promise<void> {
-  const result = await q.limit("requests", LIMIT).allow(key);
+  const result = await q.limit("requests", LIMIT).allow(key, PATIENT);
   if (!result.ok && result.reason === "outage") throw new Error(result.why);
 }
 
@@ -119,15 +120,14 @@ function callsOf(round: number, id: string): readonly Promise<unknown>[] {
 }
 
 const leaked: unknown[] = [];
+const beganMs = performance.now();
 for (let round = 0; ; round++) {
-  const [id, pause] = [randomUUID(), sleep(ROUND_MS)];
+  const id = randomUUID();
   await Promise.all(callsOf(round, id).map((call) => call.catch(reportError)));
-  if (leak !== undefined)
-    leaked.push(
-      Buffer.alloc(100_000),
-      await q.kv.put(id, PADDING),
-      await q.kv.put([id, "more"], PADDING),
-    );
+  if (leak !== undefined) {
+    leaked.push(Buffer.alloc(250_000));
+    await Promise.all(Array.from({ length: 30 }, (_, at) => q.kv.put([id, at], "")));
+  }
   report("rounds");
-  await pause;
+  await sleep(Math.max(0, beganMs + (round + 1) * Number(roundMs) - performance.now()));
 }

@@ -37,7 +37,7 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.e
 
 const backend = await (values.backend === "server" ? startQuorate() : startDatabase());
 const clients = Array.from({ length: CLIENTS }, (_, at) => {
-  const args = values.leak && at === 0 ? [backend.url, "leak"] : [backend.url];
+  const args = [backend.url, String(backend.roundMs), ...(values.leak && at === 0 ? ["leak"] : [])];
   return new Child(join(import.meta.dirname, "client.js"), args);
 });
 
@@ -74,6 +74,11 @@ for (const client of clients) client.stop();
 const stalled = EVENTS.filter((event) => countEvents().get(event) === beforeLastThird.get(event));
 const errors = listErrors().slice(0, 20);
 await backend.stop();
+const rateShare = (countEvents().get("rounds") ?? 0) / ((CLIENTS * durationMs) / backend.roundMs);
+if (rateShare < 0.9)
+  console.log(
+    `The clients reached only ${Math.round(100 * rateShare)} % of their rate. On a busy machine, series follow the changing rate.`,
+  );
 
 const rows = judge(samples, durationMs);
 const line = (name: string, cells: readonly string[], verdict: string): string =>

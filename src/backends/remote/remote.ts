@@ -20,9 +20,9 @@
  *
  * Source for I1: Lee et al., RIFL (SOSP 2015).
  */
-import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { fail, failure } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
-import type { Failure } from "../../base/errors.ts";
+import type { Failure, QuorateError } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
