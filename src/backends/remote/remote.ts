@@ -13,14 +13,16 @@
  *   resent on the next connection.
  * - I6 After a leader change, the former leader might already have executed a request. Such a
  *   request is resent only if it is stamped or idempotent.
+ * - I7 A request that timed out or was aborted is never sent again. Each request carries its
+ *   timeout, so the server skips a copy that it reads too late.
  *
  * Cost: one round trip per call, plus one to open a caller.
  *
  * Source for I1: Lee et al., RIFL (SOSP 2015).
  */
-import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { fail, failure } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
-import type { Failure } from "../../base/errors.ts";
+import type { Failure, QuorateError } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
@@ -29,6 +31,7 @@ import type {
   RunOptions,
   WireState,
 } from "../../contract/keyspace.ts";
+import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import { encodeArgs, decodeData } from "../../contract/json-data.ts";
@@ -38,6 +41,7 @@ import type { Address, Network } from "../../base/ports/network.ts";
 import { changesState, awaitReply } from "../../contract/await-reply.ts";
 import type { CallState } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
+import type { RequestTiming } from "../../wire/native/messages.ts";
 import { REQUEST_FRAME_BYTES_MAX } from "../../wire/native/messages.ts";
 import { CallerWindow, toWireStamp } from "./caller-window.ts";
 import type { Stamp } from "./caller-window.ts";
@@ -55,6 +59,8 @@ interface PendingRequest {
   place: number;
   readonly request: Request;
   stamp: Stamp | undefined;
+  /** When the call times out, by the monotonic clock. */
+  readonly deadlineMs: number;
   readonly state: CallState;
   done: (reply: Reply) => void;
   /**
@@ -77,15 +83,6 @@ export interface RemoteOptions {
   readonly program: string;
   /** Required if the server has authentication enabled. */
   readonly credentials?: { readonly user: string; readonly password: string } | undefined;
-  /** Runs a procedure in this process. Used for procedures that the server does not have. */
-  readonly evaluate?:
-    | (<A, R>(
-        keyspace: Keyspace,
-        procedure: Procedure<A, R>,
-        args: A,
-        options: RunOptions,
-      ) => Promise<ProcedureResult<R>>)
-    | undefined;
 }
 
 /** The guarantees of the remote backend, which are those of the server's replica. */
@@ -153,6 +150,7 @@ class Remote implements Keyspace {
       replied: (id, reply) => this.#onReply(id, reply),
       watch: (message) => this.#watches.handleMessage(message),
       interrupted: () => this.#onDisconnect(),
+      notExecuted: (id) => this.#onNotExecuted(id),
       readyToRetry: () => this.#sendParked(),
       refused: (reason) => this.#failAll(reason),
       expecting: () => this.#waiting.size > 0 || this.#watches.count > 0,
@@ -178,7 +176,7 @@ class Remote implements Keyspace {
       request,
       options,
       (state, done) => {
-        waiting = this.#send(request, state, done);
+        waiting = this.#send(request, options?.timeoutMs ?? TIMEOUT_MS, state, done);
       },
       () => {
         if (waiting !== undefined) this.#abandon(waiting);
@@ -203,24 +201,14 @@ class Remote implements Keyspace {
     args: A,
     options: RunOptions = {},
   ): Promise<ProcedureResult<R>> {
-    const { evaluate } = this.#options;
-    const known = this.#link.procedures?.has(procedure.name) !== false;
-    if (!known && evaluate !== undefined) return evaluate(this, procedure, args, options);
     const request = {
       kind: "run" as const,
       procedure: procedure.name,
       args: encodeArgs(args, procedure.name),
       prefix: options.prefix,
     };
-    try {
-      const response: RunResponse = await this.call(request, options);
-      return { result: decodeData(response.result) as R, revision: response.revision };
-    } catch (error) {
-      // After a reconnect, the request might have reached a server that runs another version and
-      // lacks the procedure.
-      if (evaluate === undefined || !QuorateError.is(error, "PROCEDURE_UNKNOWN")) throw error;
-      return evaluate(this, procedure, args, options);
-    }
+    const response: RunResponse = await this.call(request, options);
+    return { result: decodeData(response.result) as R, revision: response.revision };
   }
 
   observe(listener: (state: WireState) => void): () => void {
@@ -259,11 +247,17 @@ class Remote implements Keyspace {
     }
   }
 
-  #send(request: Request, state: CallState, done: (reply: Reply) => void): PendingRequest {
+  #send(
+    request: Request,
+    timeoutMs: number,
+    state: CallState,
+    done: (reply: Reply) => void,
+  ): PendingRequest {
     const stamp = STAMPED.has(request.kind) ? this.#stamp() : undefined;
     this.#wanted++;
     this.#link.keepAlive(true);
-    return this.#enqueue({ request, stamp, state, done, wanted: true });
+    const deadlineMs = this.#options.clock.monotonicMs() + timeoutMs;
+    return this.#enqueue({ request, stamp, deadlineMs, state, done, wanted: true });
   }
 
   /**
@@ -282,13 +276,20 @@ class Remote implements Keyspace {
         this.#callers.retire(current);
       };
       const state = { sent: false };
-      this.#enqueue({ request, stamp: undefined, state, done, wanted: false });
+      this.#enqueue({
+        request,
+        stamp: undefined,
+        deadlineMs: Infinity,
+        state,
+        done,
+        wanted: false,
+      });
     }
     return current.stamp();
   }
 
   #enqueue(
-    call: Pick<PendingRequest, "request" | "stamp" | "state" | "done" | "wanted">,
+    call: Pick<PendingRequest, "request" | "stamp" | "deadlineMs" | "state" | "done" | "wanted">,
   ): PendingRequest {
     const waiting: PendingRequest = {
       id: 0,
@@ -309,7 +310,8 @@ class Remote implements Keyspace {
     let sent: SendResult;
     try {
       const forward = this.#link.needsForwarding || undefined;
-      sent = this.#link.send({ kind: "request", id, request, caller, forward });
+      const timing = timingOf(waiting, this.#options.clock.monotonicMs());
+      sent = this.#link.send({ kind: "request", id, request, caller, forward, timing });
     } catch (error) {
       return this.#failLocally(waiting, encodingError(request, this.label, error));
     }
@@ -326,6 +328,12 @@ class Remote implements Keyspace {
     this.#options.clock.soon(() => {
       if (this.#waiting.get(id) === waiting) this.#onReply(id, { ok: false, failure: reason });
     });
+  }
+
+  /** The last copy of the request had no effect. The request is resent on the next connection. */
+  #onNotExecuted(id: number): void {
+    const waiting = this.#waiting.get(id);
+    if (waiting !== undefined && --waiting.sends === 0) waiting.state.sent = false;
   }
 
   #onDisconnect(): void {
@@ -345,14 +353,14 @@ class Remote implements Keyspace {
   }
 
   #sendParked(): void {
-    const parked = this.#waiting.all().filter(({ isParked }) => isParked);
-    this.#transmitAll(parked.filter(isNeeded));
-    // Drop requests that timed out or were aborted, instead of resending them.
-    for (const each of parked) if (!isNeeded(each)) this.#remove(each);
+    this.#transmitAll(this.#waiting.all().filter(({ isParked }) => isParked));
   }
 
   #transmitAll(all: readonly PendingRequest[]): void {
-    for (const waiting of all.toSorted((a, b) => a.place - b.place)) this.#transmit(waiting);
+    // Drop requests that timed out or were aborted, instead of resending them.
+    for (const waiting of all) if (!isNeeded(waiting)) this.#remove(waiting);
+    const needed = all.filter(isNeeded);
+    for (const waiting of needed.sort((a, b) => a.place - b.place)) this.#transmit(waiting);
   }
 
   #onReply(id: number, reply: Reply): void {
@@ -384,6 +392,14 @@ class Remote implements Keyspace {
    */
   #retryIfSafe(waiting: PendingRequest, reason: Failure): boolean {
     const { stamp } = waiting;
+    if (isLate(reason)) {
+      if (!waiting.wanted || this.#options.clock.monotonicMs() >= waiting.deadlineMs) return false;
+      // The server misjudges this clock, which may have stopped while the machine was suspended. On
+      // a new connection, the server starts a new estimate.
+      this.#onNotExecuted(waiting.id);
+      this.#link.drop();
+      return true;
+    }
     const isDraining =
       reason.code === "SHUTDOWN" && this.#link.isServerDraining && isNeeded(waiting);
     const retriesOnReconnect =
@@ -453,12 +469,16 @@ function isRepeatable({ request, stamp }: PendingRequest): boolean {
 /**
  * Makes the error of a resent write indefinite if an earlier copy might have been executed. There
  * are two such cases:
- * - The error is SHUTDOWN, which applies only to the last copy.
+ * - The error applies only to the last copy: SHUTDOWN, UNAUTHENTICATED, or a late arrival.
  * - The write is not deduplicated, so the success of its first copy might have caused the error.
  */
 function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
   const { request, sends } = waiting;
-  const coversLastCopyOnly = reason.code === "SHUTDOWN" || !isRepeatable(waiting);
+  const coversLastCopyOnly =
+    reason.code === "SHUTDOWN" ||
+    reason.code === "UNAUTHENTICATED" ||
+    isLate(reason) ||
+    !isRepeatable(waiting);
   if (sends < 2 || !coversLastCopyOnly || !changesState(request)) return reason;
   return { ...reason, outcome: "indefinite" };
 }
@@ -471,6 +491,17 @@ function callerOpenError({ sends, stamp }: PendingRequest, reason: Failure): Fai
   if (reason.code !== "CALLER_UNKNOWN" || sends !== 1) return undefined;
   const refused = stamp?.caller.refused;
   return refused === undefined ? undefined : { ...refused, outcome: "definite" };
+}
+
+function timingOf({ deadlineMs }: PendingRequest, nowMs: number): RequestTiming | undefined {
+  if (deadlineMs > Number.MAX_SAFE_INTEGER) return undefined;
+  const sentMs = Math.floor(nowMs);
+  return { sentMs, leftMs: Math.max(0, Math.ceil(deadlineMs) - sentMs) };
+}
+
+/** Reports whether the server skipped a request because its timeout had passed. */
+function isLate({ code, details }: Failure): boolean {
+  return code === "TIMEOUT" && details?.["late"] === true;
 }
 
 function closedError(label: string): QuorateError {
