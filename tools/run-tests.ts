@@ -16,6 +16,9 @@ import { parseCommandLine, exitWithError, parsePositiveInteger } from "./command
 
 const TIERS = ["short", "ci", "long"] as const;
 
+/** A file that runs longer than this, multiplied by `--effort`, hangs. It is killed and fails. */
+const FILE_MS_MAX = 360_000;
+
 const USAGE = `npm test -- [options]
 
   --tier TIER    short (default), ci or long
@@ -103,7 +106,12 @@ function runFile(path: string): Promise<Result> {
       ...(isAnyTier ? {} : { QUORATE_TESTS: tier }),
       QUORATE_EFFORT: String(effort),
     };
-    const child = spawn(process.execPath, ["--test-reporter=tap", path], { cwd: root, env });
+    const child = spawn(process.execPath, ["--test-reporter=tap", path], {
+      cwd: root,
+      env,
+      timeout: FILE_MS_MAX * effort,
+      killSignal: "SIGKILL",
+    });
     const started = performance.now();
     let report = "";
     child.stdout.on("data", (part: Buffer) => {

@@ -31,7 +31,8 @@ function policyCases(test: QueueTest): void {
         await parents.jobs.result("#2");
         assert.equal((await parents.jobs.get("#1"))?.state, "blocked");
         if (end === "cancelled") await last.jobs.cancel("#1");
-        else if (end === "expired") await last.claimAndGoSilent();
+        else if (end === "expired")
+          for (let lost = 0; lost < 3; lost++) await last.claimAndGoSilent();
         else last.work(() => assert.equal(end, "done"));
         const result = await parents.jobs.result("#1");
         const value = state !== "done" && onFailure === "remove" ? ["done"] : ["done", state];
