@@ -53,6 +53,8 @@ export interface LocalOptions {
   /** `clock` and `entropy` default to those of the host. */
   readonly clock?: Clock | undefined;
   readonly entropy?: Entropy | undefined;
+  /** See `DriverOptions`. */
+  readonly idleMsMax?: number | undefined;
 }
 
 /** Opens an in-memory store. Its data is lost when the process exits. */
@@ -77,6 +79,7 @@ export async function openReplica(
     procedures,
     label,
     onDeadlineFailed: (warning) => options.logger?.warn(`${label}: ${warning}`),
+    idleMsMax: options.idleMsMax,
     snapshotLogBytes: SNAPSHOT_LOG_BYTES,
     historyBytes: hostHeapBytes() * HISTORY_HEAP_SHARE,
     strict: options.strict ? prng(entropy.u32()) : undefined,

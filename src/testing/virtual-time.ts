@@ -24,12 +24,14 @@ export class VirtualClock {
   readonly #queue: EventQueue;
   readonly #runner: Runner;
   readonly #machine: Machine;
+  readonly #beforeJump: () => void;
   #tail: Promise<void> = Promise.resolve();
   #settling = false;
   #advancing = 0;
 
   /** @internal */
-  constructor(queue: EventQueue, runner: Runner, machine: Machine) {
+  constructor(queue: EventQueue, runner: Runner, machine: Machine, beforeJump: () => void) {
+    this.#beforeJump = beforeJump;
     this.#queue = queue;
     this.#runner = runner;
     this.#machine = machine;
@@ -96,6 +98,8 @@ export class VirtualClock {
    * leases are unaffected.
    */
   jump(byMs: number): void {
+    // An idle store must read its clock first, or it would date the jump back to its last reading.
+    this.#beforeJump();
     this.#machine.jump(byMs);
   }
 

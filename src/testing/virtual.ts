@@ -56,6 +56,8 @@ export interface Virtual extends AsyncDisposable {
 }
 
 const LABEL = "virtual:";
+/** Without rests, the store wakes 864,000 times in each virtual day. */
+const IDLE_MS_MAX = 60_000;
 
 /**
  * Starts an empty in-memory Quorate with a virtual clock. Calls that do not wait complete on their
@@ -74,7 +76,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
     throw error;
   };
   const runner = new Runner({ queue, trace, scheduler: virtualScheduler, thrown });
-  const clock = new VirtualClock(queue, runner, machine);
+  const clock = new VirtualClock(queue, runner, machine, () => void driver.status());
   const { driver, keyspace } = await openReplica(undefined, {
     label: LABEL,
     program: service,
@@ -82,6 +84,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
     evaluate: localEvaluator(machine),
     clock: machine.clock,
     entropy: machine.random,
+    idleMsMax: IDLE_MS_MAX,
   });
   const identity = { service, host: "virtual", pid: 1 };
   const time = { clock: machine.clock, entropy: machine.random };

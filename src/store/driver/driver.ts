@@ -105,6 +105,11 @@ export interface DriverOptions {
   readonly cluster?: ClusterOptions | undefined;
   /** The supported data formats. Tests set this to imitate the previous version. */
   readonly formats?: Formats | undefined;
+  /**
+   * Lets a standalone replica skip its maintenance for up to this long while nothing is due. Leases
+   * and deadlines still end on time. Alarms and the trimming of old history can be this late.
+   */
+  readonly idleMsMax?: number | undefined;
 }
 
 /**

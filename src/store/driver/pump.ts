@@ -26,7 +26,7 @@ import type {
 } from "../../contract/requests.ts";
 import type { Operation } from "../keyspace/auth/authority.ts";
 import type { TokenView } from "../keyspace/auth/users.ts";
-import type { KeyspaceTime } from "../keyspace/keyspace-time.ts";
+import { type KeyspaceTime, SLEW } from "../keyspace/keyspace-time.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -473,6 +473,7 @@ export class Pump implements Driver {
   }
 
   #applied(): void {
+    this.#ticker.resume();
     this.#deliveries.schedule();
     this.#compaction.applied();
     this.#deadlines.schedule();
@@ -492,8 +493,19 @@ export class Pump implements Driver {
     this.#deliveries.tick(nowMs);
     if (!this.#ticker.isMaintenanceDue(nowMs)) return this.#step({ kind: "tick", count: 0 });
     this.#step({ kind: "maintain" });
+    this.#restIfIdle(nowMs);
     this.#deadlines.schedule();
     this.#deadlines.measure();
+  }
+
+  /** Skips maintenance until a lease or a deadline may end, or until the next commit. */
+  #restIfIdle(nowMs: number): void {
+    const { idleMsMax } = this.#options;
+    if (idleMsMax === undefined || this.#cluster !== undefined || this.#stopped !== undefined)
+      return;
+    const leaseInMs = this.#replica.base.leases.nextExpiryMs - nowMs;
+    // Keyspace time can run faster than the monotonic clock.
+    this.#ticker.rest(Math.min(idleMsMax, leaseInMs, this.#replica.dueInMs() / (1 + SLEW)));
   }
 
   #stop(reason: Failure): void {

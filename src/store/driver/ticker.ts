@@ -16,6 +16,7 @@ export class Ticker {
   readonly #fire: () => void;
   #lastMs: number;
   #maintainedMs: number;
+  #restingSinceMs: number | undefined;
   #cancel: Cancel = () => {};
 
   constructor(clock: Clock, tickMs: number | undefined, fire: () => void) {
@@ -25,9 +26,10 @@ export class Ticker {
     this.#lastMs = this.#maintainedMs = clock.monotonicMs();
   }
 
-  start(): void {
+  start(delayMs: number = this.#tickMs ?? MAINTAIN_MS): void {
+    this.#restingSinceMs = undefined;
     this.#cancel = this.#clock.after(
-      this.#tickMs ?? MAINTAIN_MS,
+      delayMs,
       () => {
         this.start();
         this.#fire();
@@ -37,7 +39,24 @@ export class Ticker {
   }
 
   stop(): void {
+    this.#restingSinceMs = undefined;
     this.#cancel();
+  }
+
+  /** Skips the maintenance runs of the next `forMs`. Call it during a run of a standalone replica. */
+  rest(forMs: number): void {
+    if (forMs < 2 * MAINTAIN_MS) return;
+    this.stop();
+    this.start(forMs - (forMs % MAINTAIN_MS));
+    this.#restingSinceMs = this.#clock.monotonicMs();
+  }
+
+  /** Ends a rest. The next run comes when it would have come without the rest. */
+  resume(): void {
+    if (this.#restingSinceMs === undefined) return;
+    const restedMs = this.#clock.monotonicMs() - this.#restingSinceMs;
+    this.stop();
+    this.start(MAINTAIN_MS - (restedMs % MAINTAIN_MS));
   }
 
   /** Returns the number of ticks since the last call. */

@@ -17,7 +17,8 @@
 
 /** The CLOCK alarm is raised if the store's clock and the wall clock differ by more than this. */
 export const DISAGREEMENT_MS = 1_000;
-const SLEW = 0.1;
+/** How much faster or slower than the monotonic clock the store's clock may run. */
+export const SLEW = 0.1;
 /** The CLOCK alarm is raised if the store's clock jumps forward by more than this. */
 const LONG_STEP_MS = 24 * 3_600_000;
 /** How long the CLOCK alarm stays raised after the store's clock makes a large jump. */

@@ -46,6 +46,10 @@ export class Leases {
   get count(): number {
     return this.#byId.size;
   }
+  /** No lease expires before this time on the monotonic clock. */
+  get nextExpiryMs(): number {
+    return this.#heap[0]?.at ?? Infinity;
+  }
   get(id: bigint): Lease | undefined {
     return this.#byId.get(id);
   }

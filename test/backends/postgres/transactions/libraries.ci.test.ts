@@ -162,6 +162,12 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
     );
   });
 
+  test("[DOC-15] the example test of code that passes tx passes", async () => {
+    using recipe = new Recipe("tests");
+    const env = { DATABASE_URL: fixture.url, NODE_TEST_CONTEXT: "" };
+    assert.match(await recipe.run("checkout.test.mjs", env).waitForExit(), /^[#ℹ] pass 1$/m);
+  });
+
   test("[BOX-4] the programs in the outbox guide deliver a message to the inbox", async (t) => {
     using recipe = new Recipe("outbox");
     const port = `${await freePort()}`;

@@ -1,0 +1,45 @@
+/** Tests that `virtual()` skips the time in which nothing is due. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { virtual } from "../../../src/testing/index.ts";
+
+const DAY_MS = 86_400_000;
+
+test("[VIR-11] three days of a nightly schedule take less than 2 s of CPU", async () => {
+  await using world = await virtual();
+  const stop = new AbortController();
+  const runs: string[] = [];
+  const nightly = world.q.schedule("report", { cron: "0 2 * * *", timeZone: "UTC" });
+  nightly.work(() => void runs.push(world.clock.now().toISOString().slice(8, 21)), {
+    signal: stop.signal,
+  });
+  const before = process.cpuUsage();
+  await world.clock.advance(3 * DAY_MS);
+  const cpuMs = process.cpuUsage(before).user / 1_000;
+  stop.abort();
+  assert.deepEqual(runs, ["01T02:00:00.0", "02T02:00:00.0", "03T02:00:00.0"]);
+  assert.ok(cpuMs < 2_000, `${cpuMs} ms`);
+});
+
+test("[VIR-11] a session that was opened in an idle store ends on time", async () => {
+  await using world = await virtual();
+  const other = await world.another("holder");
+  await world.clock.advance(70_000);
+  await other.q.lock("a").acquire();
+  other.kill();
+  const holders = async (): Promise<number> => (await world.q.lock("a").explain()).holders.length;
+  await world.clock.advance(9_900);
+  assert.equal(await holders(), 1);
+  await world.clock.advance(200);
+  assert.equal(await holders(), 0);
+});
+
+test("[VIR-7] [VIR-11] a jump of the wall clock in an idle store does not shorten a lease at once", async () => {
+  await using world = await virtual();
+  const lock = world.q.lock("a");
+  await lock.lease({ ttlMs: 1_000_000 });
+  await world.clock.advance(59_000);
+  world.clock.jump(DAY_MS);
+  const lease = await world.q.lock("b").lease({ ttlMs: 1_000 });
+  assert.equal(lease.ok && lease.expiresAt.toISOString(), "2026-01-01T00:01:00.000Z");
+});
