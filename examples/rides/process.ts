@@ -8,6 +8,8 @@ import { readThenWrite } from "./read-then-write.ts";
 
 /** Real drivers would need 15 seconds to respond. The simulated drivers are faster. */
 const RESPOND_MS = 1_500;
+/** If a driver neither completes nor extends a ride in this time, it goes to the next driver. */
+const HOLD_MS = 1_800_000;
 
 const { PORT, UNSAFE } = process.env;
 const q = await connect();
@@ -27,7 +29,8 @@ app.use(express.json());
 app.post("/rides/:ride", async ({ params, body }, response) => {
   const { nearest } = body as { readonly nearest: readonly string[] };
   const signal = abortOnClose(response);
-  response.json(await rides.offer(params.ride, { to: nearest, respondMs: RESPOND_MS, signal }));
+  const search = { to: nearest, respondMs: RESPOND_MS, holdMs: HOLD_MS, signal };
+  response.json(await rides.offer(params.ride, search));
 });
 
 // This long poll responds with the next offer, or with the ride that the driver has already

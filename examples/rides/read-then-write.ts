@@ -4,10 +4,11 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Kv } from "quorate";
-import type { DispatchHandle, Offer } from "quorate/selection";
+import type { DispatchHandle, Offer, TakerOptions, TakerResult } from "quorate/selection";
 
 /** The part of the dispatch API that the service uses. */
-export interface Rides extends Pick<DispatchHandle, "offer" | "accept" | "decline" | "complete"> {
+export interface Rides extends Pick<DispatchHandle, "offer" | "decline" | "complete"> {
+  accept(ride: string, driver: string, options: TakerOptions): Promise<TakerResult>;
   offersFor(
     driver: string,
     options: { readonly signal: AbortSignal },

@@ -56,7 +56,7 @@ export interface CommitmentLayer {
    * even if they normally require a stronger one.
    */
   readonly accept?: Guarantee["consistency"] | undefined;
-  /** Receives errors from background work. */
+  /** Receives errors from background work. Never throws. */
   readonly logger?: { warn(message: string): void } | undefined;
   /** The namespace prefix of every key. Empty by default. */
   readonly prefix: Bytes;
@@ -74,9 +74,10 @@ export interface CommitmentLayer {
   keepProcessAlive(): () => void;
   /**
    * Registers a running user callback. Call the returned function when the callback ends. Closing
-   * the connection waits a limited time for registered callbacks.
+   * the connection waits a limited time for registered callbacks. It then logs the `description` of
+   * each that still runs, such as `lock report`.
    */
-  trackCallback(): () => void;
+  trackCallback(description?: string): () => void;
   /** Returns a signal that aborts when any of `signals` aborts. `stop` removes the listeners. */
   anySignal(signals: readonly (AbortSignal | undefined)[]): {
     readonly signal: AbortSignal;

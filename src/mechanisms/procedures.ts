@@ -42,6 +42,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   waitingRoom.advance,
   dispatch.jobSteps,
   dispatch.moveOn,
+  dispatch.wake,
   dispatch.sweep,
   barrier.arrive,
   barrier.depart,

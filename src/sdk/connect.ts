@@ -29,6 +29,7 @@ import type { LazyKeyspace } from "./lazy.ts";
 import { lazyKeyspace } from "./lazy.ts";
 import { requireOptions, requireTarget } from "./options.ts";
 import { Quorate } from "./quorate.ts";
+import { safeLogger } from "./user-code.ts";
 
 /** Options for `connect`. */
 export interface ConnectOptions {
@@ -133,11 +134,12 @@ async function connectTo(...args: ConnectArgs): Promise<Quorate> {
 }
 
 async function openChecked(backend: Backend, options: ConnectOptions): Promise<Keyspace> {
-  const keyspace = await backend.open(options.signal, options.logger);
+  const logger = safeLogger(options.logger);
+  const keyspace = await backend.open(options.signal, logger);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
     if (backend.foreign)
-      await (await import("./deadline-poller.ts")).pollDeadlines(keyspace, options.logger);
+      await (await import("./deadline-poller.ts")).pollDeadlines(keyspace, logger);
   } catch (error) {
     await keyspace.close();
     throw error;
@@ -198,6 +200,7 @@ const ASSUMED_GUARANTEE: Guarantee = {
  *
  * `connect.lazy` takes the same arguments and returns immediately. It connects on the first call,
  * and that call throws any connection error. A process has one lazy connection per URL and user.
+ * The workers of a module that is evaluated again keep running: see docs/guide/hot-reload.md.
  */
 export const connect: typeof connectTo & { readonly lazy: typeof connectLazily } = Object.assign(
   connectTo,
@@ -215,7 +218,8 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
 
 /** Installs the listeners for the options `logger` and `closeOn`. Returns `q`. */
 function installListeners<Q extends Quorate>(q: Q, options: ConnectOptions): Q {
-  const { logger, closeOn: signals = [] } = options;
+  const { closeOn: signals = [] } = options;
+  const { logger } = q.commitment;
   const warn = (reason: unknown): void =>
     logger?.warn(reason instanceof Error ? reason.message : String(reason));
   if (logger !== undefined) q.onLost(warn);
@@ -320,7 +324,7 @@ function localOptions(label: string, options: ConnectOptions): LocalOptions {
     label,
     program: options.service ?? programName(),
     strict: options.strict === true,
-    logger: options.logger,
+    logger: safeLogger(options.logger),
     evaluate: createEvaluator(),
   };
 }

@@ -17,9 +17,11 @@ import type { Cancel, Clock } from "../base/ports/clock.ts";
 import { sleep } from "../base/ports/clock.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
+import { errorText } from "../mechanisms/kit/error-text.ts";
 import { waitBounded } from "../mechanisms/kit/retry-release.ts";
 import type { OwnedSession } from "../mechanisms/membership/session/session.ts";
 import { openSession } from "../mechanisms/membership/session/session.ts";
+import { callSafely, safeLogger } from "./user-code.ts";
 
 export interface LayerOptions {
   readonly identity: Identity;
@@ -54,23 +56,31 @@ export interface OwnedLayer extends CommitmentLayer {
  * SIGTERM, which leaves 5 s to release locks and permits.
  */
 const CALLBACKS_END_MS = 25_000;
+/** How many running callbacks one log line names. */
+const NAMES_MAX = 10;
 
 /** The longest possible timer delay. The timer exists only to keep the process alive. */
 const ALIVE_MS = 0x7fff_ffff;
 
 export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): OwnedLayer {
   const { clock = hostClock, entropy = hostEntropy } = options;
+  const logger = safeLogger(options.logger);
   const closing = new AbortController();
   let opening: Promise<OwnedSession> | undefined;
   let current: OwnedSession | undefined;
-  const callbacks = countCallbacks(clock);
+  const callbacks = trackCallbacks(clock);
   const alive = createKeepAlive(clock);
   const lostListeners = new Set<(reason: unknown) => void>();
   const adoptSession = (opened: OwnedSession): OwnedSession => {
     const { signal } = opened;
     const onLost = (): void => {
       if (QuorateError.is(signal.reason, "SHUTDOWN")) return;
-      for (const listener of lostListeners) listener(signal.reason);
+      for (const listener of lostListeners)
+        callSafely(
+          () => listener(signal.reason),
+          (error) =>
+            logger?.warn(`${keyspace.label}: an onLost listener threw: ${errorText(error)}`),
+        );
     };
     signal.addEventListener("abort", onLost, { once: true });
     current = opened;
@@ -84,7 +94,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       if (current !== undefined && !current.signal.aborted) return current;
       const leftMs = until - clock.monotonicMs();
       if (leftMs <= 0) throw sessionTimeoutError(keyspace, timeoutMs);
-      opening ??= openSession(keyspace, clock, { ttlMs: options.sessionTtlMs })
+      opening ??= openSession(keyspace, clock, { ttlMs: options.sessionTtlMs, entropy })
         .then(adoptSession)
         .finally(() => {
           opening = undefined;
@@ -102,7 +112,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     sha256: hostSha256,
     identity: options.identity,
     accept: options.accept,
-    logger: options.logger,
+    logger,
     prefix: "" as Bytes,
     session,
     onLost: (listener) => {
@@ -116,7 +126,8 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     close: async (because) => {
       closing.abort(closedError(keyspace.label, because));
       // Running callbacks keep their locks and permits until they release them or the session ends.
-      await callbacks.ended();
+      const running = await callbacks.ended();
+      if (running.length > 0) logger?.warn(stillRunningMessage(keyspace.label, running));
       // A session that is still opening holds nothing, so wait for it only briefly.
       if (opening !== undefined) await waitBounded(clock, opening);
       const session = current;
@@ -128,31 +139,39 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
 }
 
 interface Callbacks {
+  readonly begin: CommitmentLayer["trackCallback"];
   /**
-   * Registers a running callback. Call the returned function exactly once, when the callback ends.
+   * Resolves when no callback is running, or after `CALLBACKS_END_MS`. Returns the descriptions of
+   * the callbacks that still run.
    */
-  readonly begin: () => () => void;
-  /** Resolves when no callback is running, or after `CALLBACKS_END_MS`. */
-  readonly ended: () => Promise<void>;
+  readonly ended: () => Promise<readonly string[]>;
 }
 
-function countCallbacks(clock: Clock): Callbacks {
-  let running = 0;
+function trackCallbacks(clock: Clock): Callbacks {
+  const running = new Set<{ readonly what: string }>();
   let onNone = (): void => {};
   return {
-    begin: () => {
-      running++;
+    begin: (what = "a callback") => {
+      const callback = { what };
+      running.add(callback);
       return () => {
-        if (--running === 0) onNone();
+        running.delete(callback);
+        if (running.size === 0) onNone();
       };
     },
     ended: async () => {
-      if (running === 0) return;
       const none = new AbortController();
       onNone = () => none.abort();
-      await sleep(clock, CALLBACKS_END_MS, none.signal);
+      if (running.size > 0) await sleep(clock, CALLBACKS_END_MS, none.signal);
+      return Array.from(running, ({ what }) => what);
     },
   };
+}
+
+function stillRunningMessage(label: string, running: readonly string[]): string {
+  const more = running.length > NAMES_MAX ? ` and ${running.length - NAMES_MAX} more` : "";
+  const names = running.slice(0, NAMES_MAX).join(", ") + more;
+  return `${label}: close() waited ${CALLBACKS_END_MS / 1_000} s and now releases everything. Still running: ${names}. Make this work stop when its signal aborts.`;
 }
 
 function closedError(object: string, because: string | undefined): Error {

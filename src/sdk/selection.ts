@@ -93,6 +93,10 @@ export type {
 export type { OfferOptions, OfferResult } from "../mechanisms/selection/dispatch/offer.ts";
 export type { DispatchState } from "../mechanisms/selection/dispatch/procedures.ts";
 export type {
+  AcceptResult,
+  ExtendJobOptions,
+  ExtendJobResult,
+  JobHold,
   Offer,
   TakerOptions,
   TakerRefused,

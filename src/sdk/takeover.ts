@@ -24,7 +24,7 @@ import { openRemote } from "../backends/remote/remote.ts";
 import { hostClock } from "../host/clock.ts";
 import { connectToHolder, readHolder } from "../host/directory-lock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import { sleep } from "../base/ports/clock.ts";
+import { Backoff } from "../base/ports/backoff.ts";
 import type { Network } from "../base/ports/network.ts";
 import { StoreIdentity } from "./data-directory.ts";
 import type { LocalOptions } from "./embedded.ts";
@@ -35,7 +35,8 @@ import { serveDirectory } from "./serve-directory.ts";
  * data.
  */
 const ATTACH_MS = 15_000;
-const RETRY_MS = 20;
+/** The serving process is on the same machine, and usually listens within milliseconds. */
+const ATTACH_BACKOFF = { minMs: 20, maxMs: 250 };
 
 /**
  * Attaches to the process that serves `directory`. If that fails, throws `inUse` with the reason
@@ -49,6 +50,7 @@ export async function attach(
 ): Promise<Keyspace> {
   const takeover = new Takeover(directory, options);
   const beganMs = hostClock.monotonicMs();
+  const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, ATTACH_BACKOFF);
   for (;;) {
     try {
       const remote = await openRemote(
@@ -75,7 +77,7 @@ export async function attach(
         await takeover.close();
         throw attachError(inUse, error, passedMs);
       }
-      await sleep(hostClock, RETRY_MS, signal);
+      await backoff.pause(signal);
     }
   }
 }

@@ -57,9 +57,14 @@ export class ProcedureStore {
   /** Advances time and fires every due deadline, including deadlines that are set meanwhile. */
   tick(byMs: number): void {
     this.now += byMs;
+    this.fire(() => true);
+  }
+
+  /** Fires the due deadlines whose keys `matches` selects. The others stay overdue. */
+  fire(matches: (key: Bytes) => boolean): void {
     for (;;) {
       const due = [...this.kvs.values()].find(
-        ({ key }) => key.startsWith(DUE_PREFIX) && dueTime(key) <= this.now,
+        ({ key }) => key.startsWith(DUE_PREFIX) && dueTime(key) <= this.now && matches(key),
       );
       if (due === undefined) return;
       this.run(fire, { key: due.key, modRevision: due.modRevision });

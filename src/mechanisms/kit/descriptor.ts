@@ -103,6 +103,11 @@ export function listInput(...states: readonly string[]): Fields["fields"] {
 
 export interface Descriptor extends Kind {
   readonly mechanism: Mechanism;
+  /**
+   * The methods that can create an object. For a name that does not exist, the CLI refuses all other
+   * methods, except those that wait or watch.
+   */
+  readonly createdBy?: readonly string[] | undefined;
   readonly layer: "commitment" | "intent";
   /**
    * True if the primitive needs a session. The keys of its holders and waiters then end with the

@@ -7,18 +7,19 @@
  *   read.
  */
 import { after, type Bytes } from "../../base/bytes.ts";
-import { fail, QuorateError } from "../../base/errors.ts";
+import { QuorateError } from "../../base/errors.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
 import type { CallOptions, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { KeyValue } from "../../contract/requests.ts";
-import { Backoff } from "../../base/ports/backoff.ts";
+import { Backoff, retry } from "../../base/ports/backoff.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import { CallTime } from "./call-time.ts";
 import { prefixEnd } from "./name.ts";
 import { attachObjectName, type PrimitiveObject } from "./object.ts";
 import { readPages } from "./pages.ts";
+import { interruptionError, isTemporary, retryWhileWaiting } from "./retry-waiting.ts";
 
 export interface Change {
   /** Undefined if the key does not exist. */
@@ -35,8 +36,15 @@ export interface FollowOptions extends CallOptions {
 }
 
 /** What `followRange` yields: all keys of the range, or the events of one or more commits. */
-export type RangeUpdate =
-  | { readonly kind: "current"; readonly revision: number; readonly kvs: readonly KeyValue[] }
+export type RangeUpdate = Update<Current>;
+
+interface Current {
+  readonly revision: number;
+  readonly kvs: readonly KeyValue[];
+}
+
+type Update<S> =
+  | ({ readonly kind: "current" } & S)
   | { readonly kind: "changes"; readonly revision: number; readonly events: readonly WatchEvent[] };
 
 /**
@@ -82,14 +90,16 @@ export function followRange(
   return readAndWatch(on, read, { key: after(prefix), end: prefixEnd(prefix), prevKv }, { signal });
 }
 
-type Current = Omit<RangeUpdate & { readonly kind: "current" }, "kind">;
-
-async function* readAndWatch(
+/**
+ * Like `followRange`, for a state that `read` builds. `range` includes the namespace. `read` returns
+ * the revision of its state, and the watch continues from there.
+ */
+export async function* readAndWatch<S extends { readonly revision: number }>(
   on: PrimitiveObject,
-  read: () => Promise<Current>,
+  read: () => Promise<S>,
   range: WatchRequest,
   { signal, after: known }: FollowOptions,
-): AsyncGenerator<RangeUpdate, void> {
+): AsyncGenerator<Update<S>, void> {
   const { keyspace, closing } = on.layer;
   const isStopped = (): boolean => signal?.aborted === true;
   const backoff = new Backoff(on.layer);
@@ -113,7 +123,7 @@ async function* readAndWatch(
       if (isStopped()) return;
       if (closing.aborted || !QuorateError.is(error)) throw error;
       if (hasMissedEvents(error.failure)) continue;
-      if (isFirst || error.retry === "never") throw attachObjectName(on, error);
+      if (isFirst || !isTemporary(error)) throw attachObjectName(on, error);
       await backoff.pause(signal);
     }
   }
@@ -149,6 +159,8 @@ export async function* keepingAlive<T>(
 }
 
 const POLL_MS = 1_000;
+/** A failed poll is not repeated sooner than a successful one. */
+const POLL_BACKOFF = { minMs: 2 * POLL_MS, maxMs: 4 * POLL_MS };
 
 /**
  * Polls `read` once a second until `signal` aborts. Yields the first value, and then each value
@@ -163,12 +175,12 @@ export async function* pollChanges<T>(
 ): AsyncGenerator<T, void> {
   const isAborted = (): boolean => signal?.aborted === true;
   for (let last: string | undefined; !isAborted(); await sleep(on.layer.clock, POLL_MS, signal)) {
-    const isFirst = last === undefined;
-    const found = await read().catch((error: unknown) => {
-      const isRetryable = QuorateError.is(error) && error.retry !== "never";
-      if (isAborted() || (isRetryable && !isFirst)) return undefined;
-      throw error;
-    });
+    const canRetry = (error: unknown): boolean => last !== undefined && isTemporary(error);
+    const found = await retry(on.layer, read, { canRetry, signal, ...POLL_BACKOFF }).catch(
+      (error: unknown) => {
+        if (!isAborted()) throw error;
+      },
+    );
     if (isAborted()) return;
     if (found === undefined || fingerprint(found) === last) continue;
     last = fingerprint(found);
@@ -189,8 +201,8 @@ export interface WaitOptions extends CallOptions {
  * Follows `key` until `check` returns a value, and returns that value. Returns undefined when
  * `waitMs` elapses. For `afterRevision`, see `after` in `FollowOptions`.
  *
- * Throws ABORTED (definite) when `signal` aborts, TIMEOUT (definite) when `timeoutMs` elapses, and
- * any error of the first read.
+ * Throws ABORTED (definite) when `signal` aborts, and TIMEOUT (definite) when `timeoutMs` elapses.
+ * If no read has succeeded when `waitMs` elapses, throws the error of the last read.
  */
 export async function waitForKey<T>(
   on: PrimitiveObject,
@@ -201,7 +213,7 @@ export async function waitForKey<T>(
 ): Promise<T | undefined> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { layer } = on;
-  const { signal, timeoutMs } = options ?? {};
+  const { signal } = options ?? {};
   const time = new CallTime(layer.clock, options ?? {}, Infinity);
   const waitElapsed = new AbortController();
   const following = layer.anySignal([signal, layer.closing, waitElapsed.signal]);
@@ -211,19 +223,21 @@ export async function waitForKey<T>(
     const leftMs = Math.max(0, time.waitMs);
     if (leftMs < Infinity) cancel = layer.clock.after(leftMs, () => waitElapsed.abort());
   };
+  const attempt = async (): Promise<T | undefined> => {
+    const timeoutMs = options?.timeoutMs === undefined ? undefined : time.requestTimeoutMs;
+    const call = { signal: following.signal, timeoutMs, after: afterRevision };
+    for await (const { kv } of follow(on, key, call)) {
+      const result = check(kv);
+      if (result !== undefined || time.waitMs <= 0) return result;
+      restartTimer();
+    }
+    return undefined;
+  };
   const done = layer.keepProcessAlive();
   try {
     if (afterRevision !== undefined) restartTimer();
-    for await (const { kv } of follow(on, key, {
-      signal: following.signal,
-      timeoutMs,
-      after: afterRevision,
-    })) {
-      const result = check(kv);
-      if (result !== undefined) return result;
-      if (time.waitMs <= 0) break;
-      restartTimer();
-    }
+    const result = await retryWhileWaiting(on, time, signal, attempt);
+    if (result !== undefined) return result;
   } finally {
     done();
     cancel();
@@ -233,15 +247,4 @@ export async function waitForKey<T>(
   if (time.hasTimedOut)
     throw time.timeoutError(on.object, "the awaited change has not happened", layer.keyspace);
   return undefined;
-}
-
-/**
- * Returns the error for an interrupted wait: CLOSED if the connection was closed, otherwise ABORTED
- * (definite).
- */
-export function interruptionError(on: PrimitiveObject, signal: AbortSignal | undefined): unknown {
-  if (on.layer.closing.aborted) return on.layer.closing.reason;
-  const what = "was aborted while it waited";
-  const given = { object: on.object, what, remedy: "Nothing is held." } as const;
-  return fail("ABORTED", { ...given, outcome: "definite" }, signal?.reason);
 }

@@ -2,12 +2,12 @@
  * Retries a release until the backend confirms it. Otherwise the session's heartbeat would keep the
  * key alive.
  */
+import { Backoff } from "../../base/ports/backoff.ts";
 import { type Clock, idle, sleep } from "../../base/ports/clock.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
 import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 
 const WAIT_MS_MAX = 1_000;
-/** The delay before the first retry. It doubles after each failure. */
-const RETRY_MS = 50;
 /**
  * The longest time after which a backend might still apply an unanswered request. etcd drops a
  * request after 5 s plus two election timeouts, which is 7 s by default.
@@ -16,14 +16,18 @@ const IN_FLIGHT_MS_MAX = 10_000;
 
 export interface RetryPolicy {
   readonly clock: Clock;
+  readonly entropy: Entropy;
   /** Stops the retries. Abort it when the key no longer needs to be released. */
   readonly signal: AbortSignal;
   /** The longest time between two attempts, in ms. */
-  readonly delayMsMax: number;
+  readonly maxMs?: number | undefined;
 }
 
-function sessionPolicy({ clock }: CommitmentLayer, { signal, ttlMs }: Session): RetryPolicy {
-  return { clock, signal, delayMsMax: ttlMs / 3 };
+function sessionPolicy(
+  { clock, entropy }: CommitmentLayer,
+  { signal, ttlMs }: Session,
+): RetryPolicy {
+  return { clock, entropy, signal, maxMs: ttlMs / 3 };
 }
 
 /**
@@ -93,14 +97,12 @@ async function repeatUntilConfirmed(
 }
 
 async function retryWithBackoff(
-  { clock, signal, delayMsMax }: RetryPolicy,
+  policy: RetryPolicy,
   attempt: () => Promise<unknown>,
 ): Promise<void> {
-  let delayMs = RETRY_MS;
-  do {
-    await sleep(clock, delayMs, signal);
-    delayMs = Math.min(2 * delayMs, delayMsMax);
-  } while (!signal.aborted && !(await succeeds(attempt)));
+  const backoff = new Backoff(policy, policy);
+  do await backoff.pause(policy.signal);
+  while (!policy.signal.aborted && !(await succeeds(attempt)));
 }
 
 async function succeeds(attempt: () => Promise<unknown>): Promise<boolean> {

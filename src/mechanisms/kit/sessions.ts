@@ -2,9 +2,10 @@
  * Lets a waiting call outlast its session. A waiter holds nothing yet, so a lost session costs only
  * its place in the queue. The call opens a new session and joins again.
  */
-import type { CommitmentLayer, Session } from "../../contract/layer.ts";
+import type { Session } from "../../contract/layer.ts";
 import { CallTime } from "./call-time.ts";
 import { type PrimitiveObject, withObjectName } from "./object.ts";
+import { retryWhileWaiting } from "./retry-waiting.ts";
 
 /** Options of a call that waits in a queue. */
 export interface QueueingOptions {
@@ -30,24 +31,10 @@ export interface QueueingOptions {
 }
 
 /**
- * Reports whether a failed call should join the wait queue again. Returns true if the call lost its
- * session and has wait time left.
+ * Calls `attempt` with the connection's session. While the call has wait time left, repeats it after
+ * a lost session or a temporary error. A failed attempt must leave the queue by itself.
  */
-export function shouldRejoin(
-  layer: CommitmentLayer,
-  session: Session,
-  time: CallTime,
-  signal: AbortSignal | undefined,
-): boolean {
-  const mayWait = time.waitMs > 0 && signal?.aborted !== true && !layer.closing.aborted;
-  return mayWait && session.signal.aborted;
-}
-
-/**
- * Calls `attempt` with the connection's session. Repeats it with a new session while `shouldRejoin`
- * is true.
- */
-export async function retryAcrossSessions<T>(
+export function retryAcrossSessions<T>(
   on: Pick<PrimitiveObject, "layer" | "object">,
   options: QueueingOptions,
   attempt: (session: Session, time: CallTime) => Promise<T>,
@@ -56,12 +43,15 @@ export async function retryAcrossSessions<T>(
   const { layer } = on;
   const { signal } = options;
   const time = new CallTime(layer.clock, options, defaultWaitMs);
-  for (;;) {
-    const session = await withObjectName(on, layer.session(signal, time.requestTimeoutMs));
-    try {
-      return await attempt(session, time);
-    } catch (error) {
-      if (!shouldRejoin(layer, session, time, signal)) throw error;
+  return retryWhileWaiting(on, time, signal, async () => {
+    for (;;) {
+      const session = await withObjectName(on, layer.session(signal, time.requestTimeoutMs));
+      try {
+        return await attempt(session, time);
+      } catch (error) {
+        const mayWait = time.waitMs > 0 && signal?.aborted !== true && !layer.closing.aborted;
+        if (!mayWait || !session.signal.aborted) throw error;
+      }
     }
-  }
+  });
 }

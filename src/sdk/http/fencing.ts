@@ -6,7 +6,7 @@ import { QuorateError } from "../../base/errors.ts";
 import type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
 import { ownerOf } from "../../mechanisms/selection/guard/guard.ts";
 import type { HttpResponse } from "./idempotency.ts";
-import { problem } from "./idempotency.ts";
+import { isOutage, problem } from "./idempotency.ts";
 
 export const FENCING_TOKEN = "fencing-token";
 
@@ -45,8 +45,7 @@ export async function checkFence(guard: Guard, header: unknown): Promise<Guarded
     // The response omits the newer token, because a client could copy it.
     if (QuorateError.is(error, "STALE_TOKEN"))
       return problem(412, "token-stale", "There is a newer holder", "Acquire the lock again.");
-    if (!QuorateError.is(error) || (error.retry === "never" && error.code !== "CLOSED"))
-      throw error;
+    if (!isOutage(error)) throw error;
     const title = "The fencing token cannot be checked";
     return problem(503, "unavailable", title, "Try again.", [["retry-after", "1"]]);
   }

@@ -16,6 +16,7 @@ import { fromArray, toArray } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { formatSeconds } from "../../mechanisms/aggregation/limit/result.ts";
 import { nameText } from "../../mechanisms/kit/name.ts";
+import { isTemporary } from "../../mechanisms/kit/retry-waiting.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
 
@@ -133,7 +134,9 @@ export async function handleIdempotent(
       payload: payloadOf(request),
       waitMs: DUPLICATE_WAIT_MS,
     });
-    if (!result.ok) return refusalResponse(result.reason, result.retryAfterMs);
+    // A refusal tells the client that this request did nothing, so it must not follow the handler.
+    if (!result.ok)
+      return own.hasBegun ? undefined : refusalResponse(result.reason, result.retryAfterMs);
     if (!result.duplicate) return undefined;
     const response = replayResponse(result.value);
     // If the handler has already run, sending the stored response discards all headers set so far.
@@ -148,8 +151,9 @@ export async function handleIdempotent(
   }
 }
 
-function isOutage(error: unknown): boolean {
-  return QuorateError.is(error) && (error.retry !== "never" || error.code === "CLOSED");
+/** Reports whether a request that failed with `error` may succeed later, or in another process. */
+export function isOutage(error: unknown): boolean {
+  return isTemporary(error) || QuorateError.is(error, "CLOSED");
 }
 
 /**

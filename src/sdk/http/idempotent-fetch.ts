@@ -2,8 +2,12 @@
  * A client for servers that honour `Idempotency-Key`. It retries a request until the outcome is
  * known.
  */
+import { Backoff } from "../../base/ports/backoff.ts";
+import { sleep } from "../../base/ports/clock.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { parseRetry, type RetryOptions } from "../../contract/retry-options.ts";
+import { hostClock } from "../../host/clock.ts";
+import { hostEntropy } from "../../host/entropy.ts";
 
 export interface IdempotentFetchOptions {
   /**
@@ -16,8 +20,6 @@ export interface IdempotentFetchOptions {
 }
 
 const RETRY = { attempts: 10, minMs: 250, maxMs: 10_000 };
-// Captured at import, so that fake timers in a user's tests do not affect this module.
-const { setTimeout, clearTimeout } = globalThis;
 /** A response with a longer `Retry-After` is returned to the caller instead of being retried. */
 const RETRY_AFTER_MS_MAX = 300_000;
 
@@ -44,9 +46,10 @@ export async function idempotentFetch(
   else if (!request.headers.has("idempotency-key"))
     request.headers.set("idempotency-key", crypto.randomUUID());
   const { signal } = request;
+  const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, { minMs, maxMs });
   for (let attempt = 1; ; attempt++) {
     const isLast = attempt >= attempts;
-    let pauseMs = Math.min(minMs * 2 ** (attempt - 1), maxMs) * (0.5 + Math.random() / 2);
+    let pauseMs = backoff.nextMs();
     try {
       const response = await fetch(isLast ? request : request.clone());
       const after = response.headers.get("retry-after");
@@ -59,7 +62,8 @@ export async function idempotentFetch(
     } catch (error) {
       if (isLast || signal.aborted) throw error;
     }
-    await pause(pauseMs, signal);
+    await sleep(hostClock, pauseMs, signal);
+    signal.throwIfAborted();
   }
 }
 
@@ -69,19 +73,4 @@ function parseRetryAfter(field: string | null): number {
   const seconds = Number(field);
   const ms = Number.isFinite(seconds) ? seconds * 1_000 : Date.parse(field) - Date.now();
   return ms > 0 ? ms : 0;
-}
-
-function pause(ms: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => {
-      clearTimeout(timer);
-      reject(signal.reason as Error);
-    };
-    const timer = setTimeout(() => {
-      signal.removeEventListener("abort", onAbort);
-      resolve();
-    }, ms);
-    if (signal.aborted) onAbort();
-    else signal.addEventListener("abort", onAbort, { once: true });
-  });
 }

@@ -5,7 +5,7 @@ import type {
   WaitingRoomHandle,
 } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { HttpResponse } from "./idempotency.ts";
-import { problem } from "./idempotency.ts";
+import { isOutage, problem } from "./idempotency.ts";
 
 type Visitor = string | number | undefined;
 
@@ -37,7 +37,7 @@ export async function waitingResponse<R>(
   const place = await room
     .enter(Number.isFinite(id) ? String(id) : (id as string))
     .catch((error: unknown) => {
-      if (QuorateError.is(error) && (error.retry !== "never" || error.outcome === "indefinite"))
+      if (isOutage(error) || (QuorateError.is(error) && error.outcome === "indefinite"))
         return undefined;
       throw error;
     });

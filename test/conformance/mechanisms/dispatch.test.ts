@@ -105,7 +105,26 @@ for (const variant of variants)
       assert.equal((await a.dispatch("orphan").explain()).taken, 0);
     });
 
-    test("[DIS-3] an expired offer moves past 62 busy candidates in a single commit", async ({
+    test("[DIS-12] [DIS-13] an extended hold ends at its deadline, and a waiting job gets its taker", async ({
+      a,
+      b,
+    }) => {
+      const [here, there] = [a.dispatch("vanished"), b.dispatch("vanished")];
+      await here.offer("other", { ...START, to: ["bob"] });
+      await here.offer("first", { ...START, to: ["ann"], holdMs: 500 });
+      const hold = await there.accept("first", "ann");
+      await here.offer("second", { ...START, to: ["ann", "bob"] });
+      const extended = await there.extend("first", "ann");
+      // On a slow machine, the hold may have expired already.
+      assert.ok(
+        hold.ok &&
+          (extended.ok ? extended.expiresAt >= hold.expiresAt : extended.reason === "expired"),
+      );
+      for await (const { taker } of there.follow("second")) if (taker === "ann") break;
+      assert.equal((await here.get("first"))?.state, "nobody");
+    });
+
+    test("[DIS-3] [DIS-12] an expired offer and a waiting job each move past 62 busy candidates in a single commit", async ({
       a,
     }) => {
       const rides = a.dispatch("long");
@@ -119,5 +138,8 @@ for (const variant of variants)
         () => "the offer reaches the last candidate",
       );
       await rides.cancel("ride");
+      await rides.offer("late", { ...START, to: to.slice(1, -1) });
+      await rides.cancel("driver 62");
+      for await (const { taker } of rides.follow("late")) if (taker === "driver 62") break;
     });
   });

@@ -95,10 +95,12 @@ export function lockMethodConformance(variant: Variant): void {
       };
       const ran = await c.lock("lost").tryRun(work);
       assert.ok(!ran.ok && ran.reason === "lost", JSON.stringify(ran));
-      assert.match(ran.why, /^(LOST|EXPIRED) \(definite\) lock lost: .*; its token was \d+\./);
-      await assert.rejects(c.lock("lost").run(work), (error: unknown) =>
-        isDefinite(QuorateError.is(error, "LOST") ? "LOST" : "EXPIRED", "lock lost")(error),
-      );
+      assert.match(ran.why, /^(LOST|EXPIRED) \(indefinite\) lock lost: .*; its token was \d+\./);
+      await assert.rejects(c.lock("lost").run(work), {
+        code: /^(LOST|EXPIRED)$/,
+        outcome: "indefinite",
+        object: "lock lost",
+      });
       // An unrelated error from the callback is rethrown, even after the lock was lost.
       await assert.rejects(
         c.lock("lost").tryRun(async ({ signal }) => {

@@ -38,7 +38,7 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q, "waitingRoom:a dispatch:a"],
     [q.waitingRoom("r", { admit: "1/s", inside: 1 }), "enter:v leave:v explain watch"],
     [q.dispatch("d"), "offer:j cancel:j offersFor:t current:t get:j explain watch follow:j"],
-    [q.dispatch("d"), "accept:j:t decline:j:t complete:j:t release:j:t"],
+    [q.dispatch("d"), "accept:j:t decline:j:t extend:j:t complete:j:t release:j:t"],
     [q.inventory("i"), "stock:1 withdraw:1 hold:1 extend:a confirm:a void:a restock:a get:a"],
     [q.inventory("i"), "list units watchUnits explain explain:a watch delete"],
     [q.counter("c"), "add:1 get reset watch explain"],

@@ -52,7 +52,8 @@ export class SimMachine {
       sha256: hostSha256,
       identity: { service, host: "simulated", pid: 1 },
       prefix: "" as Bytes,
-      session: () => (session ??= openSession(keyspace, this.clock, { ttlMs })),
+      session: () =>
+        (session ??= openSession(keyspace, this.clock, { ttlMs, entropy: { u32: () => 0 } })),
       closing: closing.signal,
       keepProcessAlive: () => () => {},
       trackCallback: () => () => {},

@@ -12,6 +12,7 @@ const counted = shape({
 export const counterDescriptor: Descriptor = {
   ...COUNTER,
   mechanism: "aggregation",
+  createdBy: ["add"],
   layer: "commitment",
   summary: "An exact integer shared by all processes, with optional bounds",
   answers: {

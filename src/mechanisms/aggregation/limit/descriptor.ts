@@ -26,6 +26,7 @@ const call = { positional: ["key"], needs: ["rate"] };
 export const limitDescriptor: Descriptor = {
   ...LIMIT,
   mechanism: "aggregation",
+  createdBy: ["allow", "reserve", "wait"],
   layer: "commitment",
   summary: "A rate limit shared by all processes",
   answers: {
@@ -45,7 +46,7 @@ export const limitDescriptor: Descriptor = {
   ],
   layout: [
     "l/<name>/<last letter of the algorithm><period in seconds>/<key>; a capital letter for `within`",
-    "value: the expiry time, the time of the last call, and the algorithm's data",
+    "value: the expiry time, the time of the last call, the algorithm's data, and the end of a block",
     "l/<name>/: marks that a sweep of expired entries is scheduled",
   ],
   options: shape({
@@ -64,6 +65,7 @@ export const limitDescriptor: Descriptor = {
       optional(shape({ rate: text, burst: optional(integer) })),
     ),
     share: withHelp("admit most calls without a round trip", optional(flag)),
+    blockMs: withHelp("how long to refuse a key that has exceeded its rate", optional(integer)),
   }),
   methods: {
     allow: writeMethod("admit a call now if the rate allows it", admitted, input, call),

@@ -14,12 +14,13 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
-import { pollChanges, interruptionError } from "../../kit/follow.ts";
+import { pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { keyPart, nameText } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
+import { interruptionError } from "../../kit/retry-waiting.ts";
 import { decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { shareOf } from "./local.ts";
 import type { LimitOptions, RatedPolicy } from "./policy.ts";
@@ -85,7 +86,7 @@ export interface LimitHandle {
    * immediately if the wait would exceed `waitMs` (default: no limit).
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
-  /** Clears the usage of `key`. The `within` limit and rates of other periods are unchanged. */
+  /** Clears the usage and the block of `key`. The `within` limit and rates of other periods are unchanged. */
   reset(key: Name, options?: CallOptions): Promise<Deleted>;
   /** Returns the remaining capacity of `key`. Without a key, returns the number of keys in use. */
   explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
@@ -247,7 +248,15 @@ class Limit implements LimitHandle {
       return object.key(`${letter}${periodMs / 1_000}/${path}`);
     });
     const { prefix } = object;
-    return { prefix, keys, policies, cost, waitMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER) };
+    const { blockMs } = this.#options;
+    return {
+      prefix,
+      keys,
+      policies,
+      cost,
+      blockMs,
+      waitMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER),
+    };
   }
 
   #decide(step: TakeStep, call: CallOptions | undefined): Promise<Decision> {

@@ -13,8 +13,9 @@
  * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
  */
 import { QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
-import { idle, sleep } from "../../../base/ports/clock.ts";
+import { idle } from "../../../base/ports/clock.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { Reply, TakeStep } from "./procedures.ts";
 import { take } from "./procedures.ts";
@@ -28,7 +29,8 @@ const BLOCKS_EXCUSED = 10;
 /** How much longer than its `timeoutMs` a call may be delayed in this process. */
 const DELAY_MS_MAX = 10_000;
 const PROBE_TIMEOUT_MS = 5_000;
-const PROBE_PAUSE_MS = 250;
+/** Calls are answered without the backend until a probe succeeds, so the pauses stay short. */
+const PROBE_BACKOFF = { minMs: 250, maxMs: 1_000 };
 
 /** "overload" means that the call ran out of time, although the backend was not silent. */
 type Outcome =
@@ -141,6 +143,8 @@ export class OutageDetector {
   async #probe(on: PrimitiveObject, { prefix, keys, policies }: TakeStep): Promise<void> {
     const read = { prefix, keys, policies, cost: 0, waitMs: 0 };
     const call = { signal: on.layer.closing, timeoutMs: PROBE_TIMEOUT_MS };
+    const ports = { clock: idle(this.#clock), entropy: on.layer.entropy };
+    const backoff = new Backoff(ports, PROBE_BACKOFF);
     this.#isProbing = true;
     while (this.#wantsProbe) {
       this.#wantsProbe = false;
@@ -149,7 +153,7 @@ export class OutageDetector {
         this.#endSilence();
         break;
       }
-      await sleep(idle(this.#clock), PROBE_PAUSE_MS, call.signal);
+      await backoff.pause(call.signal);
     }
     this.#isProbing = false;
     this.#stopIfIdle();

@@ -1,6 +1,7 @@
 /** The options of a rate limit. They are validated before any request is sent. */
 import type { OptionNames } from "../../../contract/call-options.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
+import { requireDuration } from "../../kit/arguments.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
 import { parseRate, RATE_REMEDY } from "../../kit/rate.ts";
@@ -42,6 +43,11 @@ export interface LimitOptions {
    * rate by up to 5 %. Only for `token-bucket`.
    */
   readonly share?: boolean | undefined;
+  /**
+   * Once a key exceeds its rate, refuses all its calls for this long, in ms. Calls during the block
+   * do not extend it, and `reset` ends it. Default: no block.
+   */
+  readonly blockMs?: number | undefined;
 }
 
 /** A policy with its original rate string and the first letter of its stored keys. */
@@ -56,6 +62,7 @@ const NAMES: OptionNames<LimitOptions> = {
   algorithm: true,
   within: true,
   share: true,
+  blockMs: true,
 };
 
 /**
@@ -65,6 +72,7 @@ const NAMES: OptionNames<LimitOptions> = {
 export function policiesOf(on: PrimitiveObject, options: LimitOptions): readonly RatedPolicy[] {
   const { algorithm = "token-bucket", onOutage, within, share = false } = { ...options };
   requireKnownOptions(on.object, options, NAMES);
+  if (options.blockMs !== undefined) requireDuration(on, "blockMs", options.blockMs);
   const algorithms = Object.keys(RULES);
   if (!algorithms.includes(algorithm))
     throw on.invalid(`algorithm is ${formatValue(algorithm)}`, `Use ${algorithms.join(", ")}.`);

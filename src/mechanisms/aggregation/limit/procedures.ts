@@ -2,7 +2,8 @@
  * The procedures of rate limits. Each key is stored as one entry that holds a few numbers.
  *
  * Invariants:
- * - I1 A step counts against all of its keys or against none. A refusal writes nothing.
+ * - I1 A step counts against all of its keys or against none. A refusal writes nothing, unless
+ *   it starts a block.
  * - I2 The time of a key never goes backwards, even if its calls use different clocks.
  */
 import type { Bytes } from "../../../base/bytes.ts";
@@ -99,6 +100,8 @@ export interface TakeStep extends TakeRequest {
   readonly prefix: string;
   /** One key per policy. */
   readonly keys: readonly string[];
+  /** How long to block the first key if its policy refuses the call. */
+  readonly blockMs?: number | undefined;
 }
 
 /** A call has the policy of its key, and may have one for its group. */
@@ -118,6 +121,7 @@ const takeStep = is.where(
     policies: is.list(policySchema, POLICIES_MAX),
     cost: is.count,
     waitMs: is.durationMs,
+    blockMs: is.optional(is.positive),
     ahead: is.optional(amount),
     back: is.optional(is.shape({ taken: amount, left: is.list(leftSchema, POLICIES_MAX) })),
   }),
@@ -130,22 +134,70 @@ const takeStep = is.where(
 
 /** Takes capacity for a batch of calls. Cost: each call reads and writes one key per policy. */
 export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
-  "aggregation/limit/take@1",
+  "aggregation/limit/take@2",
   takeStep,
-  (tx, { prefix, keys, ...request }) => {
+  (tx, { prefix, keys, blockMs, ...request }) => {
+    const { now } = tx;
     const kvs = keys.map((key) => tx.get(key as Bytes));
-    const found = kvs.map((kv) => stateOf(kv, tx.now));
-    const { reply, states = [] } = decide(found, request, tx.now);
-    for (const [i, state] of states.entries()) {
-      const [key, [end = 0]] = [keys[i] as Bytes, state];
-      if (end > tx.now) {
-        tx.put(key, state.map((each) => Number(each.toFixed(6))).join(" ") as Bytes);
+    const found = kvs.map((kv) => entryOf(kv, now));
+    const write = (i: number, entry: Entry): void => {
+      const [key, end] = [keys[i] as Bytes, expiryOf(entry)];
+      if (end > now) {
+        tx.put(key, encodeEntry(entry, now));
         if (kvs[i] === undefined) sweepLater(tx, sweep, prefix, end);
       } else if (kvs[i] !== undefined) tx.delete(key);
-    }
-    return reply;
+    };
+    const before = found.map(({ state }) => state);
+    const blockedMs = (found[0]?.blockedUntil ?? 0) - now;
+    // No delay is short enough for a blocked key, so its call takes nothing.
+    const { reply, states } = decide(
+      before,
+      blockedMs > 0 ? { ...request, waitMs: -1 } : request,
+      now,
+    );
+    for (const [i, state] of (states ?? []).entries())
+      write(i, { state, blockedUntil: found[i]?.blockedUntil ?? 0 });
+    if (blockedMs > 0) return blocked(reply, blockedMs);
+    if (reply.ok || reply.refusedBy !== 0 || blockMs === undefined || request.cost === 0)
+      return reply;
+    write(0, { state: (states ?? before)[0] ?? [], blockedUntil: Math.ceil(now) + blockMs });
+    return blocked(reply, Math.ceil(now) + blockMs - now);
   },
 );
+
+/** Turns a refusal by the rate into a refusal by the block of the first key. */
+function blocked(reply: Reply, forMs: number): Reply {
+  const delayMs = Math.max(reply.delayMs, Math.ceil(forMs));
+  const left = reply.left.map((each, i) =>
+    i > 0 ? each : { ...each, free: 0, resetMs: Math.max(each.resetMs, delayMs) },
+  );
+  return { ...reply, refusedBy: 0, delayMs, left };
+}
+
+/** Stored as the numbers of `state`. While the key is blocked, `;` and `blockedUntil` follow. */
+interface Entry {
+  readonly state: State;
+  readonly blockedUntil: number;
+}
+
+function encodeEntry({ state, blockedUntil }: Entry, now: number): Bytes {
+  const numbers = state.map((each) => Number(each.toFixed(6))).join(" ");
+  return (blockedUntil > now ? `${numbers};${blockedUntil}` : numbers) as Bytes;
+}
+
+/** Returns undefined for a malformed value. */
+function parseEntry({ value }: KeyValue): Entry | undefined {
+  const [numbers = "", block = "0"] = value.split(";", 2);
+  const state = numbers.split(" ").map((each) => (each === "" ? NaN : Number(each)));
+  const blockedUntil = Number(block);
+  const isValid =
+    state.length % 2 === 0 && state.every(Number.isFinite) && Number.isFinite(blockedUntil);
+  return isValid ? { state, blockedUntil } : undefined;
+}
+
+function expiryOf({ state: [end = 0], blockedUntil }: Entry): number {
+  return Math.max(end, blockedUntil);
+}
 
 /**
  * An entry is ignored if its timestamp is more than this far in the future. Such a timestamp comes
@@ -154,20 +206,18 @@ export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
 const CLOCK_SKEW_MS_MAX = 60_000;
 
 /** Parses an entry. Any client can write under the prefix, so a malformed entry counts as empty. */
-function stateOf(kv: KeyValue | undefined, now: number): State {
-  const state = kv?.value.split(" ").map(Number) ?? [];
-  const [, time = Infinity] = state;
-  return state.every(Number.isFinite) && time <= now + CLOCK_SKEW_MS_MAX ? state : [];
-}
-
-function isEntry({ value }: KeyValue): boolean {
-  const parts = value.split(" ");
-  return (
-    parts.length % 2 === 0 && parts.every((each) => each !== "" && Number.isFinite(Number(each)))
-  );
+function entryOf(kv: KeyValue | undefined, now: number): Entry {
+  const entry = kv && parseEntry(kv);
+  const [, time = Infinity] = entry?.state ?? [];
+  return entry !== undefined && time <= now + CLOCK_SKEW_MS_MAX
+    ? entry
+    : { state: [], blockedUntil: 0 };
 }
 
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
-  "aggregation/limit/sweep@1",
-  (kv) => (isEntry(kv) ? Number(kv.value.split(" ", 1)[0]) : undefined),
+  "aggregation/limit/sweep@2",
+  (kv) => {
+    const entry = parseEntry(kv);
+    return entry && expiryOf(entry);
+  },
 );

@@ -31,6 +31,7 @@ const cancelling = { id: text, reason: means("why the job is cancelled", optiona
 export const queueDescriptor: Descriptor = {
   ...QUEUE,
   mechanism: "assignment",
+  createdBy: ["add"],
   layer: "commitment",
   summary: "A job queue whose workers run each job at least once",
   answers: {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail, QuorateError } from "../../../base/errors.ts";
+import { prng } from "../../../base/prng.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import { procedureSet } from "../../../contract/procedure.ts";
 import { openDriver } from "../../../store/driver/driver.ts";
@@ -9,6 +10,8 @@ import { embeddedKeyspace, MEMORY_GUARANTEE } from "../../../backends/embedded/e
 import { hostEntropy } from "../../../host/entropy.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { openSession } from "./session.ts";
+
+const OPTIONS = { ttlMs: 3_000, entropy: prng(1) };
 
 /** A clock that only the test advances. */
 class ManualClock implements Clock {
@@ -77,7 +80,7 @@ async function countLeases(keyspace: Keyspace): Promise<number> {
 describe("session", { timeout: 120_000 }, () => {
   test("[SES-1] renewals keep a session alive far beyond its TTL", async () => {
     const { clock, keyspace } = await setUp();
-    const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
+    const session = await openSession(keyspace, clock, OPTIONS);
     await clock.run(60_000);
     assert.equal(session.signal.aborted, false);
     assert.ok(session.remainingMs() > 0 && session.remainingMs() <= 2_700);
@@ -99,13 +102,13 @@ describe("session", { timeout: 120_000 }, () => {
         throw fail("TIMEOUT", { object: "leaseKeepAlive", what: "got no reply", remedy: "" });
       },
     };
-    const session = await openSession(silent, clock, { ttlMs: 3_000 });
+    const session = await openSession(silent, clock, OPTIONS);
     await clock.run(6_000);
     assert.equal(session.signal.aborted, false);
-    assert.deepEqual(
-      renewalTimes.slice(0, 3).map((each) => each - 1_000),
-      [1_000, 2_100, 3_100],
-    );
+    const [first = 0, second = 0, third = 0] = renewalTimes;
+    const pauseMs = second - first - 1_000;
+    assert.ok(pauseMs >= 50 && pauseMs <= 100, `paused for ${pauseMs} ms`);
+    assert.deepEqual([first, third - second], [2_000, 1_000]);
     await session.end();
     await keyspace.close();
   });
@@ -120,7 +123,7 @@ describe("session", { timeout: 120_000 }, () => {
         return response;
       },
     };
-    const session = await openSession(slow, clock, { ttlMs: 3_000 });
+    const session = await openSession(slow, clock, OPTIONS);
     assert.equal(session.remainingMs(), 2_700 - 500);
     await session.end();
     await keyspace.close();
@@ -136,7 +139,7 @@ describe("session", { timeout: 120_000 }, () => {
           ? new Promise<never>(() => {})
           : keyspace.call(request, options),
     };
-    const session = await openSession(partitionable, clock, { ttlMs: 3_000 });
+    const session = await openSession(partitionable, clock, OPTIONS);
     isPartitioned = true;
     await clock.run(2_699);
     assert.equal(session.signal.aborted, false);
@@ -153,7 +156,7 @@ describe("session", { timeout: 120_000 }, () => {
 
   test("[SES-4] a process paused beyond the TTL sees its session as lost before any timer fires", async () => {
     const { clock, keyspace } = await setUp();
-    const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
+    const session = await openSession(keyspace, clock, OPTIONS);
     await clock.run(1_500);
     clock.pauseFor(11_200);
     assert.equal(session.remainingMs(), 0);
@@ -167,7 +170,7 @@ describe("session", { timeout: 120_000 }, () => {
 
   test("[SES-5] a session whose lease was revoked aborts with EXPIRED at the next renewal", async () => {
     const { clock, keyspace } = await setUp();
-    const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
+    const session = await openSession(keyspace, clock, OPTIONS);
     await keyspace.call({ kind: "leaseRevoke", id: session.lease });
     await clock.run(1_001);
     assert.ok(session.signal.aborted);
@@ -177,7 +180,7 @@ describe("session", { timeout: 120_000 }, () => {
 
   test("[SES-6] ending a session revokes its lease and aborts its signal with SHUTDOWN", async () => {
     const { clock, keyspace } = await setUp();
-    const session = await openSession(keyspace, clock, { ttlMs: 3_000 });
+    const session = await openSession(keyspace, clock, OPTIONS);
     const ending = session.end();
     await settle();
     await ending;

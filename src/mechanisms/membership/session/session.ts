@@ -17,20 +17,24 @@ import type { QuorateError } from "../../../base/errors.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
+import type { Entropy } from "../../../base/ports/entropy.ts";
 import { liveSignal } from "../../kit/live-signal.ts";
 
 /** Fractions of the TTL: the interval between renewals, and the safety margin for clock drift. */
 const RENEW_SHARE = 1 / 3;
 const MARGIN_SHARE = 1 / 10;
 /**
- * The delay before a failed renewal is retried, as a fraction of the TTL. It is short because
- * waiting for the next regular renewal could let the session expire.
+ * The limits of the first and of every pause after a failed renewal, as fractions of the TTL. They
+ * are short because waiting for the next regular renewal could let the session expire.
  */
-const RETRY_SHARE = 1 / 30;
+const RETRY_SHARE_MIN = 1 / 30;
+const RETRY_SHARE_MAX = 1 / 15;
 
 export interface SessionOptions {
   readonly ttlMs: number;
+  readonly entropy: Entropy;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -56,7 +60,14 @@ export async function openSession(
     { kind: "leaseGrant", id: 0n, ttlMs: options.ttlMs },
     { signal: options.signal },
   );
-  const session = new Heartbeat(keyspace, clock, granted.id, granted.ttlMs, sentAt);
+  const session = new Heartbeat(
+    keyspace,
+    clock,
+    options.entropy,
+    granted.id,
+    granted.ttlMs,
+    sentAt,
+  );
   const stopObserving = keyspace.observe((state) => {
     if (state === "closed") session.onBackendStopped();
   });
@@ -69,6 +80,7 @@ class Heartbeat implements OwnedSession {
   readonly ttlMs: number;
   readonly #keyspace: Keyspace;
   readonly #clock: Clock;
+  readonly #backoff: Backoff;
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = liveSignal(this.#controller.signal, () => void this.#check());
   #hasEnded = false;
@@ -79,13 +91,22 @@ class Heartbeat implements OwnedSession {
   readonly #cancelTurns: Cancel | undefined;
   #renewing = false;
 
-  constructor(keyspace: Keyspace, clock: Clock, lease: bigint, ttlMs: number, sentAt: number) {
+  constructor(
+    keyspace: Keyspace,
+    clock: Clock,
+    entropy: Entropy,
+    lease: bigint,
+    ttlMs: number,
+    sentAt: number,
+  ) {
     this.#keyspace = keyspace;
     this.#clock = clock;
+    const pauses = { minMs: ttlMs * RETRY_SHARE_MIN, maxMs: ttlMs * RETRY_SHARE_MAX };
+    this.#backoff = new Backoff({ clock, entropy }, pauses);
     this.lease = lease;
     this.ttlMs = ttlMs;
     this.#endsAt = sentAt + ttlMs * (1 - MARGIN_SHARE);
-    this.#scheduleRenewal(RENEW_SHARE);
+    this.#scheduleRenewal(ttlMs * RENEW_SHARE);
     this.#startExpiryTimer();
     // After a process pause, other timers may fire before the expiry timer. So check the deadline
     // on every event-loop turn. Signals derived from the session's signal then abort before those
@@ -136,8 +157,8 @@ class Heartbeat implements OwnedSession {
       .catch(() => {});
   }
 
-  #scheduleRenewal(share: number): void {
-    this.#cancelRenew = this.#clock.after(this.ttlMs * share, () => void this.#renew(), {
+  #scheduleRenewal(delayMs: number): void {
+    this.#cancelRenew = this.#clock.after(delayMs, () => void this.#renew(), {
       idle: true,
     });
   }
@@ -169,7 +190,7 @@ class Heartbeat implements OwnedSession {
     if (this.#check() || this.#renewing) return;
     this.#renewing = true;
     const sentAt = this.#clock.monotonicMs();
-    let share = RETRY_SHARE;
+    let delayMs = this.ttlMs * RENEW_SHARE;
     try {
       const timeoutMs = Math.max(1, this.ttlMs * RENEW_SHARE);
       const renewed = await this.#keyspace.call(
@@ -177,14 +198,15 @@ class Heartbeat implements OwnedSession {
         { timeoutMs },
       );
       if (this.#check()) return;
-      share = RENEW_SHARE;
+      this.#backoff.reset();
       if (renewed.ttlMs > 0) this.#endsAt = sentAt + this.ttlMs * (1 - MARGIN_SHARE);
       else this.#lose(this.#expiredError());
     } catch {
-      // The renewal is retried soon. If no retry succeeds, the expiry timer ends the session.
+      // If no retry succeeds, the expiry timer ends the session.
+      delayMs = this.#backoff.nextMs();
     } finally {
       this.#renewing = false;
-      if (!this.#hasEnded) this.#scheduleRenewal(share);
+      if (!this.#hasEnded) this.#scheduleRenewal(delayMs);
     }
   }
 

@@ -10,7 +10,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { OnCommitment, Session } from "../../../contract/layer.ts";
-import { keepingAlive, waitForKey, interruptionError } from "../../kit/follow.ts";
+import { keepingAlive, readAndWatch, waitForKey } from "../../kit/follow.ts";
 import { type Name, prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { attachObjectName, runProcedure, objectOf, withObjectName } from "../../kit/object.ts";
@@ -22,6 +22,7 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
 import { retryAcrossSessions } from "../../kit/sessions.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
+import { interruptionError } from "../../kit/retry-waiting.ts";
 import type { ArriveReply, DepartArgs, DepartReply, StoredArrival } from "./procedures.ts";
 import {
   arrive,
@@ -82,14 +83,14 @@ export interface BarrierExplanation {
 }
 
 export interface BarrierChange {
-  /** The first event is always `current`. */
+  /** The first event is `current`. If changes were missed, another `current` replaces them. */
   readonly kind: "current" | "arrived" | "gone" | "complete";
   readonly revision: number;
   /** The number of the round in which all parties have just arrived. Set only for `complete`. */
   readonly generation: number | undefined;
   /** For `arrived` and `gone`: the name of the party. */
   readonly who: string | undefined;
-  /** For `current`: the state of the barrier when the watch began. */
+  /** For `current`: the state of the barrier at `revision`. */
   readonly state?: BarrierExplanation | undefined;
 }
 
@@ -315,8 +316,7 @@ async function readBarrier(
 }
 
 /**
- * Yields the current state, then each arrival, departure and completed round in commit order. The
- * limits of `Keyspace.watch` apply.
+ * Yields the current state, then each arrival, departure and completed round in commit order.
  */
 export function watchBarrier(
   on: BarrierObject,
@@ -330,16 +330,16 @@ async function* follow(
   on: BarrierObject,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<BarrierChange, void> {
-  const { keyspace, prefix } = on.layer;
-  const from = (prefix + on.prefix) as Bytes;
-  const first = await readBarrier(on, { signal }).catch((error: unknown) => {
-    if (signal?.aborted !== true) throw error;
-  });
-  if (first === undefined) return;
-  yield { kind: "current", ...first, generation: undefined, who: undefined };
-  const request = { key: from, end: prefixEnd(from), startRevision: first.revision + 1 };
-  const watch = keyspace.watch({ ...request, prevKv: true }, { signal });
-  for await (const { events } of watch) {
+  const { prefix } = on.layer;
+  const key = on.withNamespace(on.prefix);
+  const range = { key, end: prefixEnd(key), prevKv: true };
+  const read = (): ReturnType<typeof readBarrier> => readBarrier(on, { signal });
+  for await (const update of readAndWatch(on, read, range, { signal })) {
+    if (update.kind === "current") {
+      yield { ...update, generation: undefined, who: undefined };
+      continue;
+    }
+    const { events } = update;
     const isState = ({ kv }: WatchEvent): boolean =>
       kv.key.slice(prefix.length) === stateKey(on.prefix);
     const completed = new Set(events.filter(isState).map(({ kv }) => kv.modRevision));

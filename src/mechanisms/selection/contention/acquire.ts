@@ -11,16 +11,19 @@
  * Cost: one round trip and one flush if the lock is free, plus one round trip per wake-up.
  */
 import { fail, QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import {
   type OptionNames,
   requireCallOptions,
   requireCallback,
 } from "../../../contract/call-options.ts";
-import { CallTime } from "../../kit/call-time.ts";
-import { attachObjectName, withObjectName } from "../../kit/object.ts";
+import type { Session } from "../../../contract/layer.ts";
+import type { CallTime } from "../../kit/call-time.ts";
+import { attachObjectName } from "../../kit/object.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
+import { asIndefinite, retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
-import { shouldRejoin } from "../../kit/sessions.ts";
+import { retryAcrossSessions } from "../../kit/sessions.ts";
 import { fencingToken } from "../../kit/token.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
 import {
@@ -66,12 +69,15 @@ async function run<H extends Held, C, T>(
   requireCallback(recipe.on.object, work);
   const held = await acquire(recipe, options);
   // Makes close() wait for the work and the release.
-  const done = recipe.on.layer.trackCallback();
+  const done = recipe.on.layer.trackCallback(recipe.on.object);
   try {
     held.signal.throwIfAborted();
-    return await work(held);
-  } catch (error) {
-    throw isCausedByAbort(error, held.signal) ? held.signal.reason : error;
+    try {
+      return await work(held);
+    } catch (error) {
+      // The work has begun, so a part of it may have happened.
+      throw isCausedByAbort(error, held.signal) ? asIndefinite(held.signal.reason) : error;
+    }
   } finally {
     await held.release();
     done();
@@ -87,16 +93,15 @@ async function tryRun<H extends Held, C, T>(
   const held = await tryAcquire(recipe, options);
   if (!held.ok) return held;
   const { signal, token } = held;
-  const done = recipe.on.layer.trackCallback();
+  const done = recipe.on.layer.trackCallback(recipe.on.object);
+  const lost = (reason: unknown): RunResult<T> =>
+    notHeld("lost", reason instanceof Error ? reason.message : String(reason));
   try {
-    signal.throwIfAborted();
+    if (signal.aborted) return lost(signal.reason);
     return { ok: true, value: await work(held), token };
   } catch (error) {
     if (!isCausedByAbort(error, signal)) throw error;
-    return notHeld(
-      "lost",
-      signal.reason instanceof Error ? signal.reason.message : String(signal.reason),
-    );
+    return lost(asIndefinite(signal.reason));
   } finally {
     await held.release();
     done();
@@ -124,8 +129,8 @@ async function tryAcquire<H extends Held, C>(
 }
 
 /**
- * Tries to acquire the lock. If the session is lost during the wait, joins the queue again with a
- * new session.
+ * Tries to acquire the lock. A call that may wait joins the queue again after a lost session or a
+ * failed join.
  */
 async function contend<H extends Held, C>(
   recipe: Recipe<H, C>,
@@ -135,18 +140,13 @@ async function contend<H extends Held, C>(
   const { on } = recipe;
   const { signal, waitMs = 0 } = options;
   const mayWait = waitMs > 0;
-  const time = new CallTime(on.layer.clock, options, 0);
+  const attempt = (session: Session, time: CallTime): Promise<H | NotHeld> => {
+    const held = heldKeys(on, options.within);
+    return joinAndWait(recipe, { on, session, claim, held, mayWait, time, signal });
+  };
   const done = on.layer.keepProcessAlive();
   try {
-    for (;;) {
-      const session = await withObjectName(on, on.layer.session(signal, time.requestTimeoutMs));
-      try {
-        const held = heldKeys(on, options.within);
-        return await joinAndWait(recipe, { on, session, claim, held, mayWait, time, signal });
-      } catch (error) {
-        if (!shouldRejoin(on.layer, session, time, signal)) throw error;
-      }
-    }
+    return await retryAcrossSessions(on, options, attempt, 0);
   } finally {
     done();
   }
@@ -218,16 +218,19 @@ async function waitForTurn(
   if (joined.result.state !== "waits") return joined;
   const { on, session, time } = attempt;
   const { signal, stop } = on.layer.anySignal([attempt.signal, session.signal, on.layer.closing]);
+  const backoff = new Backoff(on.layer);
   let last = joined;
+  const waitAndCheck = async (): Promise<PositionReply> => {
+    const { result, revision } = last;
+    if (result.promote === true) await ticket.promote?.(signal);
+    else await waitForEvent(on.layer, ticket.triggers(result), revision, time, [signal], backoff);
+    throwIfStopped(attempt);
+    return time.hasTimedOut ? last : await ticket.check(Number(joined.result.created), signal);
+  };
   try {
-    while (last.result.state === "waits" && time.waitMs > 0) {
-      if (last.result.promote === true) await ticket.promote?.(signal);
-      else
-        await waitForEvent(on.layer, ticket.triggers(last.result), last.revision, time, [signal]);
-      throwIfStopped(attempt);
-      if (time.hasTimedOut) break;
-      last = await ticket.check(Number(joined.result.created), signal);
-    }
+    // Retry a failed request here, so that the caller keeps its place in the queue.
+    while (last.result.state === "waits" && time.waitMs > 0)
+      last = await retryWhileWaiting(on, time, signal, waitAndCheck);
     return last;
   } catch (error) {
     // If an abort or the timeout interrupted a request, report that cause instead of the request's

@@ -28,7 +28,8 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
   tryRun<T>(work: (held: H) => T | Promise<T>, options?: AcquireOptions & C): Promise<RunResult<T>>;
   /**
    * Acquires like `acquire`, calls `work`, and releases. Returns the result of `work` or rethrows
-   * its error. If `work` failed because `held.signal` aborted, throws the signal's reason.
+   * its error. If `work` failed because `held.signal` aborted, throws the signal's reason as an
+   * indefinite error, because a part of the work may have happened.
    */
   run<T>(work: (held: H) => T | Promise<T>, options?: WaitOptions & C): Promise<T>;
 }
@@ -61,7 +62,7 @@ export interface NotHeld {
 
 /**
  * The result of `tryRun`. The reason `lost` means that the work stopped because the lock was lost
- * or revoked.
+ * or revoked. A part of the work may have happened.
  */
 export type RunResult<T> =
   | { readonly ok: true; readonly value: T; readonly token: FencingToken }

@@ -1,6 +1,7 @@
 /** Extends `Held` with hand-over and revocation, for locks and elections. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import { CallTime } from "../../kit/call-time.ts";
@@ -60,6 +61,7 @@ export class HeldExclusive extends Held {
     refuseIfShared(this.#on, "handover");
     requireCallOptions(object, options, { to: true, waitMs: true });
     const time = new CallTime(layer.clock, options, 0);
+    const backoff = new Backoff(layer);
     const newWaiter: Trigger = { key: prefix, isPrefix: true, without: "delete" };
     for (;;) {
       this.assertHeld();
@@ -79,7 +81,7 @@ export class HeldExclusive extends Held {
         return { ok: false, reason: "nobody", why: `${object}: ${why}` };
       }
       const signals = [this.ending, this.session.signal, signal];
-      await waitForEvent(layer, [newWaiter], revision, time, signals);
+      await waitForEvent(layer, [newWaiter], revision, time, signals, backoff);
     }
   }
 

@@ -3,8 +3,9 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import type { Backoff } from "../../../base/ports/backoff.ts";
 import { sleep } from "../../../base/ports/clock.ts";
-import type { WatchEvent } from "../../../contract/keyspace.ts";
+import { hasMissedEvents, type WatchEvent } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import { prefixEnd } from "../../kit/name.ts";
@@ -23,7 +24,7 @@ export interface Trigger {
 
 /**
  * Resolves at the first matching event after `revision`, when the wait time ends, or when one of
- * `signals` aborts.
+ * `signals` aborts. If the watch fails, resolves after a pause of `backoff`.
  */
 export async function waitForEvent(
   layer: CommitmentLayer,
@@ -31,6 +32,7 @@ export async function waitForEvent(
   revision: number,
   { waitMs }: CallTime,
   signals: readonly (AbortSignal | undefined)[],
+  backoff: Backoff,
 ): Promise<void> {
   if (triggers.length === 0 || waitMs <= 0) return;
   const finished = new AbortController();
@@ -46,9 +48,13 @@ export async function waitForEvent(
     });
     const timers = waitMs === Infinity ? [] : [sleep(layer.clock, waitMs, signal)];
     await Promise.race([...watches, ...timers]);
+    backoff.reset();
   } catch (error) {
     // A watch can fail, for example after a compaction. That counts as a wake-up.
-    if (!signal.aborted && !QuorateError.is(error)) throw error;
+    if (signal.aborted) return;
+    if (!QuorateError.is(error)) throw error;
+    if (!hasMissedEvents(error.failure))
+      await sleep(layer.clock, Math.min(backoff.nextMs(), waitMs), signal);
   } finally {
     finished.abort();
   }

@@ -2,9 +2,7 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { keepingAlive } from "../../kit/follow.ts";
-import { prefixEnd } from "../../kit/name.ts";
-import { attachObjectName } from "../../kit/object.ts";
+import { followRange, keepingAlive } from "../../kit/follow.ts";
 import { type ContenderInfo, contenderInfo } from "./explain.ts";
 import { decodeRecord, isContender } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
@@ -13,7 +11,10 @@ export interface QueueEntry extends ContenderInfo {
   readonly key: string;
 }
 
-/** An event of `watch()`. The first event is always `current`. */
+/**
+ * An event of `watch()`. The first event is always `current`. If changes were missed, for example
+ * in a fail-over, another `current` replaces them.
+ */
 export type LockEvent =
   | {
       readonly kind: "current";
@@ -27,10 +28,7 @@ export type LockEvent =
       readonly contender: QueueEntry;
     };
 
-/**
- * Yields events until `signal` aborts. Throws COMPACTED or SLOW_CONSUMER instead of skipping
- * events. Cost: one read and one watch.
- */
+/** Yields events until `signal` aborts. Cost: one read and one watch. */
 export function watch(
   on: LockObject,
   options: { readonly signal?: AbortSignal | undefined } = {},
@@ -43,22 +41,18 @@ async function* readEvents(
   on: LockObject,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<LockEvent, void> {
-  const { keyspace } = on.layer;
   const prefix = on.withNamespace(on.prefix);
-  const range = { key: prefix, end: prefixEnd(prefix) };
-  try {
-    const { kvs, revision } = await keyspace.call({ kind: "range", ...range }, { signal });
-    const contenders = kvs
+  for await (const update of followRange(on, "", { signal, prevKv: true })) {
+    if (update.kind === "changes") {
+      for (const event of update.events)
+        if (isContender(prefix, event.kv.key)) yield eventOf(on, event);
+      continue;
+    }
+    const contenders = update.kvs
       .filter((kv) => isContender(prefix, kv.key))
       .toSorted((a, b) => a.createRevision - b.createRevision)
       .map((kv) => entryOf(on, kv));
-    yield { kind: "current", revision, contenders };
-
-    const request = { ...range, startRevision: revision + 1, prevKv: true };
-    for await (const { events } of keyspace.watch(request, { signal }))
-      for (const event of events) if (isContender(prefix, event.kv.key)) yield eventOf(on, event);
-  } catch (error) {
-    if (signal?.aborted !== true) throw attachObjectName(on, error);
+    yield { kind: "current", revision: update.revision, contenders };
   }
 }
 

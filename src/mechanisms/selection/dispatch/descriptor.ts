@@ -19,6 +19,9 @@ const result = shape({
   ok: flag,
   duplicate: optional(flag),
   taker: optional(text),
+  id: optional(text),
+  expiresAt: optional(json),
+  token: optional(integer),
   reason: optional(text),
   why: optional(text),
 });
@@ -27,6 +30,7 @@ const offer = shape({
   id: text,
   accepted: flag,
   expiresAt: json,
+  token: optional(integer),
   payload: optional(json),
 });
 const job = shape({
@@ -42,15 +46,16 @@ const search = {
   job: text,
   to: withHelp("the candidates, best first", candidates),
   respondMs: withHelp("how long each candidate has to respond", integer),
+  holdMs: withHelp("how long the taker holds the job (default: 1 hour)", optional(integer)),
   payload: withHelp("job data that candidates can read", optional(json)),
 };
 
-function response(summary: string): Method {
+function response(summary: string, more: Readonly<Record<string, Schema<unknown>>> = {}): Method {
   const offerId = withHelp("respond only to the offer with this id", optional(text));
   return writeMethod(
     summary,
     result,
-    { job: text, taker: text, offerId },
+    { job: text, taker: text, offerId, ...more },
     { positional: ["job", "taker"] },
   );
 }
@@ -58,6 +63,7 @@ function response(summary: string): Method {
 export const dispatchDescriptor: Descriptor = {
   ...DISPATCH,
   mechanism: "selection",
+  createdBy: ["offer"],
   layer: "commitment",
   summary: "Offers a job to one candidate at a time until one accepts",
   answers: {
@@ -66,19 +72,21 @@ export const dispatchDescriptor: Descriptor = {
     what: "which candidate takes a job, when candidates may decline or not respond",
     how: "an offer reserves one candidate until a deadline, and accepting assigns the job in one atomic step",
     failure:
-      "the search continues in the backend, and a taker keeps its job and finds it after the restart",
+      "the search continues in the backend, and a taker keeps its job until the hold expires",
     speed: "one round trip for each response; a silent candidate costs respondMs",
   },
   guarantee: "no job has two takers, no taker has two jobs, and only an open offer can be accepted",
   failureModes: [
-    "a taker that accepts and never returns keeps the job until somebody calls release or cancel",
+    "a taker that accepts and never returns keeps the job for holdMs",
+    "a taker that works past holdMs without extend loses the job to the next candidate: check the token",
     "an offline candidate delays the job by respondMs: offer only to candidates that are online",
-    "jobs that wait for the same candidate are offered in no particular order",
+    "a new job can get a free candidate before the jobs that wait for that candidate",
     "a job that is offered again more than keepMs after its end may be done again",
   ],
   layout: [
     "dispatch/<name>/j/<job>: state, candidates, taker, deadline, payload",
     "dispatch/<name>/t/<taker>: the taker's offered or accepted job",
+    "dispatch/<name>/w/<length>/<taker>/<time>/<job>: a job that waits for this candidate",
     "dispatch/<name>/j/: marks that a cleanup of ended jobs is scheduled",
   ],
   options: shape({
@@ -104,6 +112,9 @@ export const dispatchDescriptor: Descriptor = {
       { positional: ["taker"], cost: "1 or 2 round trips" },
     ),
     accept: response("take an offered job"),
+    extend: response("move the deadline of an accepted job", {
+      holdMs: withHelp("how long the hold lasts from now (default: as offered)", optional(integer)),
+    }),
     decline: response("pass an offer on to the next candidate"),
     complete: response("end an accepted job and free its taker"),
     release: response("give an accepted job to the remaining candidates"),

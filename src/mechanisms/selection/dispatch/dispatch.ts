@@ -21,10 +21,17 @@ import type { Accepted } from "../../kit/results.ts";
 import type { OfferOptions, OfferResult } from "./offer.ts";
 import { offer } from "./offer.ts";
 import type { DispatchState } from "./procedures.ts";
-import { jobKey, jobRecord, takerKey, takerRecord } from "./procedures.ts";
+import { jobKey, jobRecord, remainingOf, takerKey, takerRecord } from "./procedures.ts";
 import { send } from "./steps.ts";
-import type { Offer, TakerOptions, TakerResult } from "./taker.ts";
-import { offerFor, offersFor, respond } from "./taker.ts";
+import type {
+  AcceptResult,
+  ExtendJobOptions,
+  ExtendJobResult,
+  Offer,
+  TakerOptions,
+  TakerResult,
+} from "./taker.ts";
+import { accept, extend, offerFor, offersFor, respond } from "./taker.ts";
 import { isReadable } from "../../kit/list.ts";
 
 export const DISPATCH: Kind = { name: "dispatch", requires: { consistency: "linearizable" } };
@@ -44,7 +51,7 @@ export interface DispatchedJob<T = unknown> {
   readonly changedAt: Date;
   /** The candidate that has the open offer, or that accepted the job. */
   readonly taker: string | undefined;
-  /** While `offered`: the deadline to respond. */
+  /** While `offered`: the deadline to respond. While `taken`: the end of the hold. */
   readonly expiresAt: Date | undefined;
   /** The candidates that have received the offer, in order. */
   readonly asked: readonly string[];
@@ -84,7 +91,7 @@ export interface DispatchHandle<T = unknown> {
    * The search outlives the call and the process, so ABORTED, TIMEOUT and CLOSED are indefinite.
    * Use `cancel` to end the search.
    *
-   * Cost: 2 round trips, 1 flush and 1 watch. The round trips repeat every 10 s.
+   * Cost: 2 round trips, 1 flush and 1 watch.
    */
   offer(job: string, options: OfferOptions<T>): Promise<OfferResult>;
   /**
@@ -108,10 +115,12 @@ export interface DispatchHandle<T = unknown> {
    */
   current(taker: string, options?: CallOptions): Promise<Offer<T> | undefined>;
   /**
-   * Takes the job, if its offer to `taker` is still open. The taker is busy until `complete`,
-   * `release` or `cancel`.
+   * Takes the job, if its offer to `taker` is still open. The taker holds it until `complete`,
+   * `release`, `cancel` or `expiresAt`. An expired hold ends like a released one.
    */
-  accept(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
+  accept(job: string, taker: string, options?: TakerOptions): Promise<AcceptResult>;
+  /** Moves the deadline of an accepted job to `holdMs` from now. Never shortens a hold. */
+  extend(job: string, taker: string, options?: ExtendJobOptions): Promise<ExtendJobResult>;
   /** Passes an open offer on to the next candidate. */
   decline(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
   /** Ends an accepted job and frees its taker. */
@@ -168,7 +177,8 @@ export function dispatch<T = unknown>(
     },
     offersFor: (taker, call) => keepingAlive(layer, offersFor<T>(object, taker, call)),
     current: (taker, call) => offerFor(object, taker, call),
-    accept: (job, taker, call) => respond(object, "accept", job, taker, call),
+    accept: (job, taker, call) => accept(object, job, taker, call),
+    extend: (job, taker, call) => extend(object, job, taker, call),
     decline: (job, taker, call) => respond(object, "decline", job, taker, call),
     complete: (job, taker, call) => respond(object, "complete", job, taker, call),
     release: (job, taker, call) => respond(object, "release", job, taker, call),
@@ -197,8 +207,7 @@ async function* followJob<T>(
   for await (const { kv } of follow(on, jobKey({ prefix: on.prefix, job }), call)) {
     if (kv === undefined) continue;
     const found = decodeJob<T>(job, kv);
-    // Skip duplicates. A waiting job is rewritten each time it looks for a free candidate, even if
-    // nothing visible changes.
+    // After an outage, `follow` yields the current state even if it has not changed.
     const text = JSON.stringify(found);
     if (text !== last) yield found;
     last = text;
@@ -207,15 +216,16 @@ async function* followJob<T>(
 }
 
 function decodeJob<T>(job: string, kv: KeyValue): DispatchedJob<T> {
-  const { state, since, taker, until, asked, search } = jobRecord.decode(kv);
+  const stored = jobRecord.decode(kv);
+  const { state, since, taker, until, asked, search } = stored;
   return {
     job,
     state,
     changedAt: dateOf(since),
     taker,
-    expiresAt: state === "offered" ? dateOf(until) : undefined,
+    expiresAt: state === "offered" || state === "taken" ? dateOf(until) : undefined,
     asked,
-    remaining: search.to.filter((each) => !asked.includes(each)),
+    remaining: remainingOf(stored),
     payload: search.payload as T | undefined,
   };
 }

@@ -1,27 +1,31 @@
 /** Implements `offer()`: starts the search for a taker and waits for the result. */
 import { must } from "../../../base/assert.ts";
-import { fail } from "../../../base/errors.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
 import { encodeArgs, DATA_DEPTH_MAX, decodeData, isTooDeep } from "../../../contract/json-data.ts";
-import type { KeyValue } from "../../../contract/requests.ts";
-import { sleep } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
-import { waitForKey, interruptionError } from "../../kit/follow.ts";
+import { waitForKey } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type { Accepted } from "../../kit/results.ts";
-import type { Job, JobStep, Search } from "./procedures.ts";
+import { asIndefinite, interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
+import type { Job, JobReply, Search } from "./procedures.ts";
 import { CANDIDATES_MAX, isPending, jobKey, jobRecord, jobSteps } from "./procedures.ts";
-import { BACKOFF_MS, send } from "./steps.ts";
+import { send } from "./steps.ts";
 
 export interface OfferOptions<T = unknown> extends WaitOptions {
   /** The ids of up to 64 candidates, best first. */
   readonly to: readonly string[];
   /** How long each candidate has to respond. */
   readonly respondMs: number;
+  /**
+   * How long the taker holds the job after `accept`, unless it calls `extend`. Then the job goes to
+   * the remaining candidates, and the taker is free. Default: 1 hour.
+   */
+  readonly holdMs?: number | undefined;
   /** Job data that candidates can read. It must be JSON of at most 16 KiB. */
   readonly payload?: T | undefined;
 }
@@ -36,8 +40,7 @@ export type OfferResult =
 
 /** The limit is low because every change of a job rewrites its payload. */
 const PAYLOAD_BYTES_MAX = 16_384;
-/** How often a waiting call checks that its job still exists. */
-const CHECK_MS = 10_000;
+const HOLD_MS = 3_600_000;
 
 export async function offer(
   on: PrimitiveObject,
@@ -47,45 +50,37 @@ export async function offer(
 ): Promise<OfferResult> {
   const { prefix, layer } = on;
   const search = parseSearch(on, options);
-  let step: JobStep = { do: "offer", prefix, job, search, keepMs };
   const { signal } = options;
-  const isStopped = (): boolean => signal?.aborted === true || layer.closing.aborted;
-  if (isStopped()) throw interruptionError(on, signal);
+  if (signal?.aborted === true || layer.closing.aborted) throw interruptionError(on, signal);
   const time = new CallTime(layer.clock, options, Infinity);
-  for (;;) {
-    let cause: unknown;
-    try {
-      const { job: found } = await send(on, step, { signal, timeoutMs: time.requestTimeoutMs });
-      if (found === undefined) throw jobDeletedError(on, job);
-      if (!isPending(found) || (time.waitMs <= 0 && !time.hasTimedOut))
-        return resultOf(job, found, search);
-      // Only poll from now on, because sending `offer` again could restart the search for a
-      // candidate.
-      step = { do: "poll", prefix, job };
-      const waitMs = Math.max(0, Math.min(time.waitMs, CHECK_MS));
-      const ended = await waitForKey(
-        on,
-        jobKey(step),
-        { signal, waitMs, timeoutMs: time.requestTimeoutMs },
-        endOfSearch,
-      );
-      if (ended !== undefined) return resultOf(job, ended, search);
-    } catch (error) {
-      if (!isStopped() && !isTransient(error)) throw error;
-      cause = error;
-      if (!isStopped() && time.waitMs > 0)
-        await sleep(layer.clock, Math.min(BACKOFF_MS, time.waitMs), signal);
+  const step = { do: "offer", prefix, job, search, keepMs } as const;
+  const start = (): Promise<JobReply> =>
+    send(on, step, { signal, timeoutMs: time.requestTimeoutMs });
+  let latest: Job | undefined;
+  try {
+    latest = (await retryWhileWaiting(on, time, signal, start)).job;
+    while (latest !== undefined && isPending(latest) && time.waitMs > 0) {
+      const waiting = {
+        signal,
+        waitMs: Math.max(0, time.waitMs),
+        timeoutMs: time.requestTimeoutMs,
+      };
+      await waitForKey(on, jobKey(step), waiting, (kv) => {
+        latest = kv && jobRecord.decode(kv);
+        return latest === undefined || !isPending(latest) ? true : undefined;
+      });
     }
+  } catch (error) {
     if (layer.closing.aborted) throw stoppedWaitingError(on, job, "CLOSED", layer.closing.reason);
-    if (isStopped()) throw stoppedWaitingError(on, job, "ABORTED", signal?.reason);
-    if (time.hasTimedOut || (cause !== undefined && time.waitMs <= 0))
-      throw stoppedWaitingError(on, job, "TIMEOUT", cause);
+    if (QuorateError.is(error, "ABORTED"))
+      throw stoppedWaitingError(on, job, "ABORTED", signal?.reason);
+    if (isTransient(error)) throw stoppedWaitingError(on, job, "TIMEOUT", error);
+    throw latest === undefined ? error : asIndefinite(error);
   }
-}
-
-function endOfSearch(kv: KeyValue | undefined): Job | undefined {
-  const job = kv === undefined ? undefined : jobRecord.decode(kv);
-  return job === undefined || isPending(job) ? undefined : job;
+  if (latest === undefined) throw jobDeletedError(on, job);
+  if (isPending(latest) && time.hasTimedOut)
+    throw stoppedWaitingError(on, job, "TIMEOUT", undefined);
+  return resultOf(job, latest, search);
 }
 
 function resultOf(name: string, { state, taker, asked, search }: Job, own: Search): OfferResult {
@@ -122,12 +117,13 @@ function parseSearch(on: PrimitiveObject, options: OfferOptions): Search {
   requireKnownOptions(on.object, options, {
     to: true,
     respondMs: true,
+    holdMs: true,
     payload: true,
     waitMs: true,
     timeoutMs: true,
     signal: true,
   });
-  const { to, respondMs } = options;
+  const { to, respondMs, holdMs = HOLD_MS } = options;
   if (!Array.isArray(to))
     throw on.invalid(`to is ${formatValue(to)}`, 'Give a list of ids, such as ["ann", "bob"].');
   if (to.length > CANDIDATES_MAX)
@@ -137,6 +133,7 @@ function parseSearch(on: PrimitiveObject, options: OfferOptions): Search {
     );
   for (const each of to) requireId(on, "a candidate", each);
   requireDuration(on, "respondMs", respondMs);
+  requireDuration(on, "holdMs", holdMs);
   const payload = encodeArgs(options.payload, jobSteps.name);
   if (payload.length > PAYLOAD_BYTES_MAX)
     throw on.invalid(
@@ -153,6 +150,7 @@ function parseSearch(on: PrimitiveObject, options: OfferOptions): Search {
     id: id63(on.layer.entropy).toString(36),
     to: [...new Set<string>(to)],
     respondMs,
+    holdMs,
     payload: data,
   };
 }

@@ -7,15 +7,17 @@
  *
  * Invariants:
  * - I1 A taker's record names a job if and only if that job is offered to or taken by the taker.
- * - I2 An offer cannot be accepted after its deadline, even if the deadline has not fired yet.
- * - I3 A pending job has exactly one deadline. Other jobs have none.
+ * - I2 An offer or a hold is over at its deadline, even if the deadline has not fired yet.
+ * - I3 A pending or taken job has exactly one deadline. Other jobs have none.
  * - I4 A search asks each candidate at most once, so the search id and the taker identify an offer.
+ * - I5 A waiting job is on the wait list of each remaining candidate. Other jobs are on none.
  *
  * Cost: a step reads the job, then reads candidates in groups until it finds a free candidate.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { utf8 } from "../../../base/bytes.ts";
+import { after as keyAfter, utf8 } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
@@ -24,6 +26,7 @@ import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import * as is from "../../kit/schema.ts";
 import { deadlineProcedure } from "../../kit/procedure.ts";
 import { fieldsOf, stringIn } from "../../kit/fields.ts";
+import { prefixEnd } from "../../kit/name.ts";
 
 /**
  * The maximum number of candidates per job. One transaction must be able to read all their records.
@@ -33,15 +36,13 @@ export const CANDIDATES_MAX = 64;
  * The number of candidates to read per round trip, on backends where the client runs procedures.
  */
 const CANDIDATES_PER_READ = 8;
-/** How often a waiting job checks for a free candidate. */
-const RETRY_MS = 250;
 
 /**
  * The state of a job.
  *
  * - `offered`: a candidate has an open offer.
  * - `waiting`: the remaining candidates are considering other offers.
- * - `taken`: a candidate has accepted the job and is working on it.
+ * - `taken`: a candidate has accepted the job and holds it until a deadline.
  * - `nobody`: the search ended without a taker.
  */
 export type DispatchState = "offered" | "waiting" | "taken" | "completed" | "cancelled" | "nobody";
@@ -51,6 +52,7 @@ export interface Search {
   /** The candidates, best first. */
   readonly to: readonly string[];
   readonly respondMs: number;
+  readonly holdMs: number;
   readonly payload?: unknown;
 }
 
@@ -58,6 +60,7 @@ const searchSchema = is.struct<Search>({
   id: is.text,
   to: is.list(is.text, CANDIDATES_MAX),
   respondMs: is.count,
+  holdMs: is.count,
   payload: is.optional(is.json),
 });
 
@@ -70,8 +73,10 @@ export interface Job {
   readonly taker?: string | undefined;
   /** When the job entered this state. */
   readonly since: number;
-  /** When the open offer expires, or when a waiting job next looks for a free candidate. */
+  /** When the open offer, the wait for a candidate, or the taker's hold ends. */
   readonly until: number;
+  /** The fencing token of the latest acceptance, or 0 if there was none. */
+  readonly token: number;
 }
 
 export const jobRecord: StoredRecord<Job> = record(
@@ -84,11 +89,14 @@ export const jobRecord: StoredRecord<Job> = record(
     taker: is.optional(is.text),
     since: is.integer,
     until: is.integer,
+    token: is.count,
   }),
 );
 
 export const takerRecord: StoredRecord<{ readonly job: string; readonly accepted: boolean }> =
   record("dispatch", is.shape({ job: is.text, accepted: is.flag }));
+
+const waiterRecord = record<{ readonly job: string }>("dispatch", is.shape({ job: is.text }));
 
 export interface JobName {
   /** The key prefix of the dispatch. */
@@ -97,9 +105,11 @@ export interface JobName {
 }
 
 export interface TakerStep {
-  readonly do: "accept" | "decline" | "complete" | "release";
+  readonly do: "accept" | "decline" | "extend" | "complete" | "release";
   readonly taker: string;
   readonly offerId?: string | undefined;
+  /** Only for `extend`. */
+  readonly holdMs?: number | undefined;
 }
 
 export type JobStep = JobName &
@@ -112,13 +122,18 @@ export type JobStep = JobName &
   );
 
 const nameFields = { prefix: is.prefix, job: is.text };
-const takerFields = { taker: is.text, offerId: is.optional(is.text) };
+const takerFields = {
+  taker: is.text,
+  offerId: is.optional(is.text),
+  holdMs: is.optional(is.count),
+};
 const jobStep = is.variants<JobStep, "do", keyof JobName>("do", nameFields, {
   offer: { search: searchSchema, keepMs: is.count },
   cancel: { keepMs: is.count },
   poll: {},
   accept: takerFields,
   decline: takerFields,
+  extend: takerFields,
   complete: takerFields,
   release: takerFields,
 });
@@ -137,7 +152,7 @@ const PICKING: ReadonlySet<JobStep["do"]> = new Set(["offer", "decline", "releas
 
 /** Runs a batch of dispatch operations from the callers in one process. */
 export const jobSteps: BatchProcedure<JobStep, JobReply> = {
-  ...batchProcedure("selection/dispatch/steps@2", jobStep, (tx, step) => {
+  ...batchProcedure("selection/dispatch/steps@3", jobStep, (tx, step) => {
     if (step.do === "cancel") deleteIfUnreadable(tx, step);
     const before = readJob(tx, step);
     const decided = decide(tx, step, before);
@@ -155,16 +170,40 @@ export const jobSteps: BatchProcedure<JobStep, JobReply> = {
     steps.some((step) => PICKING.has(step.do)) ? "dispatch picks" : "dispatch responses",
 };
 
-/**
- * Looks for the next candidate when an offer expires, or when it is time for a waiting job to try
- * again.
- */
+/** Looks for the next candidate when an offer, a wait or a hold reaches its deadline. */
 export const moveOn: Procedure<JobName, void> = deadlineProcedure(
-  "selection/dispatch/move-on@1",
+  "selection/dispatch/move-on@2",
   is.struct<JobName>(nameFields),
   (tx, name) => {
     const job = readJob(tx, name);
     if (job !== undefined && isOverdue(tx, job)) store(tx, name, job, nextOffer(tx, name, job));
+  },
+  ({ prefix }) => prefix,
+);
+
+interface WakeUp {
+  readonly prefix: string;
+  readonly taker: string;
+  /** The part of a key in the taker's wait list that follows the list's prefix. */
+  readonly from: string;
+}
+
+/**
+ * Lets the jobs that wait for a candidate look again, oldest first. A candidate that became free
+ * gets an offer. A candidate that accepted may have been a job's last chance, which ends its
+ * search. One job can use most of a transaction's keys, so each job has its own transaction.
+ */
+export const wake: Procedure<WakeUp, void> = deadlineProcedure(
+  "selection/dispatch/wake@1",
+  is.struct<WakeUp>({ prefix: is.prefix, taker: is.text, from: is.bytes }),
+  (tx, wakeUp) => {
+    const { prefix, taker } = wakeUp;
+    // The end of the candidate's new offer wakes the list again.
+    if (isConsidering(tx.get(takerKey(prefix, taker)))) return;
+    const waiter = firstWaiter(tx, wakeUp);
+    if (waiter === undefined) return;
+    lookAgain(tx, prefix, waiter);
+    wakeSoon(tx, { ...wakeUp, from: keyAfter(waiter.key).slice(waitList(prefix, taker).length) });
   },
   ({ prefix }) => prefix,
 );
@@ -186,6 +225,23 @@ export function takerKey(prefix: string, taker: string): Bytes {
   return `${prefix}t/${utf8(taker)}` as Bytes;
 }
 
+/** The prefix of a candidate's wait list. The length separates the ids `a` and `a/b`. */
+function waitList(prefix: string, taker: string): Bytes {
+  return `${prefix}w/${utf8(taker).length}/${utf8(taker)}/` as Bytes;
+}
+
+/** Returns the entries of a job in the wait lists (I5). They sort by the start of the wait. */
+function waiterKeys({ prefix, job: name }: JobName, job: Job | undefined): readonly Bytes[] {
+  if (job?.state !== "waiting") return [];
+  const entry = `${String(job.since).padStart(16, "0")}/${utf8(name)}`;
+  return remainingOf(job).map((taker) => (waitList(prefix, taker) + entry) as Bytes);
+}
+
+/** Returns the candidates that have not received the offer, best first. */
+export function remainingOf({ search, asked }: Job): string[] {
+  return search.to.filter((each) => !asked.includes(each));
+}
+
 /** Reports whether the search for a taker is still running. */
 export function isPending({ state }: Job): boolean {
   return state === "offered" || state === "waiting";
@@ -202,7 +258,8 @@ function decide(tx: Tx, step: JobStep, job: Job | undefined): Job | undefined {
     case "offer": {
       const isNew =
         job === undefined || (job.state === "nobody" && job.search.id !== step.search.id);
-      return isNew ? nextOffer(tx, step, newJob(tx, step.search, step.keepMs)) : job;
+      if (!isNew) return job;
+      return nextOffer(tx, step, newJob(tx, step.search, step.keepMs, job?.token));
     }
     case "poll":
       return job;
@@ -210,7 +267,7 @@ function decide(tx: Tx, step: JobStep, job: Job | undefined): Job | undefined {
       if (job?.state === "completed") return undefined;
       if (job?.state === "cancelled") return job;
       // Store an unknown job as cancelled, because its `offer` request may still be in flight.
-      const known = job ?? newJob(tx, { id: "", to: [], respondMs: 0 }, step.keepMs);
+      const known = job ?? newJob(tx, { id: "", to: [], respondMs: 0, holdMs: 0 }, step.keepMs);
       return withState(tx, known, "cancelled", known.state === "taken" ? known.taker : undefined);
     }
     default:
@@ -224,7 +281,12 @@ function respond(tx: Tx, step: JobName & TakerStep, job: Job): Job | undefined {
   switch (step.do) {
     case "accept":
       if (job.state === "taken") return job;
-      return job.state === "offered" ? withState(tx, job, "taken", taker) : undefined;
+      return job.state === "offered" ? accepted(tx, job) : undefined;
+    case "extend": {
+      if (job.state !== "taken") return undefined;
+      const until = Math.floor(tx.now) + (step.holdMs ?? job.search.holdMs);
+      return until > job.until ? { ...job, until } : job;
+    }
     case "complete":
       if (job.state === "completed") return job;
       return job.state === "taken" ? withState(tx, job, "completed", taker) : undefined;
@@ -236,14 +298,24 @@ function respond(tx: Tx, step: JobName & TakerStep, job: Job): Job | undefined {
 }
 
 /**
+ * Starts the taker's hold. The token is the backend's time in microseconds, so it also grows after
+ * the job's record was deleted.
+ */
+function accepted(tx: Tx, job: Job): Job {
+  const now = Math.floor(tx.now);
+  const token = Math.max(job.token + 1, 1_000 * now);
+  return { ...withState(tx, job, "taken", job.taker), until: now + job.search.holdMs, token };
+}
+
+/**
  * Returns the job with an offer to the first free candidate. If no candidate is free, the state is
  * `waiting` or `nobody`.
  */
 function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
   const now = Math.floor(tx.now);
-  const { to, respondMs } = job.search;
+  const { respondMs } = job.search;
   let mayBecomeFree = false;
-  const remaining = to.filter((each) => !job.asked.includes(each));
+  const remaining = remainingOf(job);
   while (remaining.length > 0) {
     const group = remaining.splice(0, CANDIDATES_PER_READ);
     const kvs = group.map((each) => tx.get(takerKey(prefix, each)));
@@ -254,21 +326,51 @@ function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
         asked: [...job.asked, taker],
         until: now + respondMs,
       };
-    mayBecomeFree ||= kvs.some(
-      (kv) => kv !== undefined && takerRecord.read(kv)?.accepted === false,
-    );
+    mayBecomeFree ||= kvs.some(isConsidering);
   }
   const waiting = job.state === "waiting" ? job : withState(tx, job, "waiting");
   // Wait only a limited time for a busy candidate, because other jobs might get that candidate
   // first every time.
-  if (mayBecomeFree && now < waiting.since + 2 * respondMs)
-    return { ...waiting, until: now + RETRY_MS };
-  return withState(tx, job, "nobody");
+  const until = waiting.since + 2 * respondMs;
+  return mayBecomeFree && now < until ? { ...waiting, until } : withState(tx, job, "nobody");
+}
+
+/** Reports whether a taker's record says that the taker has an open offer. */
+function isConsidering(taker: KeyValue | undefined): boolean {
+  return taker !== undefined && takerRecord.read(taker)?.accepted === false;
+}
+
+function firstWaiter(tx: Tx, { prefix, taker, from }: WakeUp): KeyValue | undefined {
+  const list = waitList(prefix, taker);
+  return tx.range((list + from) as Bytes, prefixEnd(list), { limit: 1 })[0];
+}
+
+/** Schedules `wake` for the next job that waits for the candidate, if there is one. */
+function wakeSoon(tx: Tx, wakeUp: WakeUp): void {
+  const waiter = firstWaiter(tx, wakeUp);
+  if (waiter === undefined) return;
+  const from = waiter.key.slice(waitList(wakeUp.prefix, wakeUp.taker).length);
+  tx.due(Math.floor(tx.now), waiter.key, wake, { ...wakeUp, from });
+}
+
+/** Continues the search of a job in a wait list. Passes over records that it cannot read. */
+function lookAgain(tx: Tx, prefix: string, waiter: KeyValue): void {
+  const entry = waiterRecord.read(waiter);
+  if (entry === undefined) return;
+  const name = { prefix, job: entry.job };
+  const kv = tx.get(jobKey(name));
+  const job = kv && jobRecord.read(kv);
+  if (kv !== undefined && job === undefined) return;
+  // Cancelling an unreadable job leaves its entries behind.
+  if (job === undefined || !waiterKeys(name, job).includes(waiter.key))
+    return tx.delete(waiter.key);
+  const next = nextOffer(tx, name, job);
+  if (next.state !== "waiting") store(tx, name, job, next);
 }
 
 /**
- * Writes a job, and updates its deadline and the taker's record to match (I1, I3). No other
- * function writes a job.
+ * Writes a job, and updates its deadline, the taker's record and the wait lists to match (I1, I3,
+ * I5). No other function writes a job.
  */
 function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after: Job): void {
   const key = jobKey({ prefix, job });
@@ -280,9 +382,13 @@ function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after:
       takerKey(prefix, occupied),
       takerRecord.encode({ job, accepted: after.state === "taken" }),
     );
-  if (before !== undefined && isPending(before)) tx.cancelDue(before.until, key);
-  if (isPending(after)) tx.due(after.until, key, moveOn, { prefix, job });
-  else if (after.state !== "taken") sweepLater(tx, sweep, `${prefix}j/`, keptUntil(after));
+  for (const each of waiterKeys({ prefix, job }, before)) tx.delete(each);
+  for (const each of waiterKeys({ prefix, job }, after)) tx.put(each, waiterRecord.encode({ job }));
+  const isExtension = before?.state === "taken" && after.state === "taken";
+  if (freed !== undefined && !isExtension) wakeSoon(tx, { prefix, taker: freed, from: "" });
+  if (before !== undefined && hasDeadline(before)) tx.cancelDue(before.until, key);
+  if (hasDeadline(after)) tx.due(after.until, key, moveOn, { prefix, job });
+  else sweepLater(tx, sweep, `${prefix}j/`, keptUntil(after));
 }
 
 function readJob(tx: Tx, name: JobName): Job | undefined {
@@ -299,18 +405,23 @@ function deleteIfUnreadable(tx: Tx, name: JobName): void {
   if (taker !== undefined && takerRecord.read(taker)?.job === name.job) tx.delete(taker.key);
 }
 
-function newJob(tx: Tx, search: Search, keepMs: number): Job {
-  return { state: "waiting", search, keepMs, asked: [], since: Math.floor(tx.now), until: 0 };
+function newJob(tx: Tx, search: Search, keepMs: number, token = 0): Job {
+  const since = Math.floor(tx.now);
+  return { state: "waiting", search, keepMs, asked: [], since, until: 0, token };
 }
 
 function withState(tx: Tx, job: Job, state: DispatchState, taker?: string): Job {
   return { ...job, state, taker, since: Math.floor(tx.now) };
 }
 
+function hasDeadline(job: Job): boolean {
+  return isPending(job) || job.state === "taken";
+}
+
 function isOverdue(tx: Tx, job: Job): boolean {
-  return isPending(job) && job.until <= tx.now;
+  return hasDeadline(job) && job.until <= tx.now;
 }
 
 function keptUntil(job: Job): number {
-  return isPending(job) || job.state === "taken" ? Infinity : job.since + job.keepMs;
+  return hasDeadline(job) ? Infinity : job.since + job.keepMs;
 }

@@ -5,9 +5,6 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import type { JobReply, JobStep } from "./procedures.ts";
 import { jobSteps } from "./procedures.ts";
 
-/** The delay before a failed request is retried. */
-export const BACKOFF_MS = 200;
-
 export async function send(
   on: PrimitiveObject,
   step: JobStep,

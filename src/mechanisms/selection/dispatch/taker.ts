@@ -1,16 +1,18 @@
 /** The taker's side of a dispatch: receives offers and responds to them. */
-import { requireCallOptions } from "../../../contract/call-options.ts";
+import { type OptionNames, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { sleep } from "../../../base/ports/clock.ts";
-import { requireId } from "../../kit/arguments.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { retry } from "../../../base/ports/backoff.ts";
+import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { follow } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
-import { isTransient } from "../../kit/transient.ts";
+import { isTemporary } from "../../kit/retry-waiting.ts";
+import type { FencingToken } from "../../kit/token.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import type { Job, JobName, JobReply, TakerStep } from "./procedures.ts";
 import { occupiedBy, takerKey, takerRecord } from "./procedures.ts";
-import { BACKOFF_MS, send } from "./steps.ts";
+import { send } from "./steps.ts";
 
 export interface TakerOptions extends CallOptions {
   /**
@@ -23,7 +25,7 @@ export interface TakerOptions extends CallOptions {
 /**
  * A refused response. The reasons include:
  *
- * - `expired`: the offer timed out, or was declined or released.
+ * - `expired`: the offer or the hold timed out, or was declined or released.
  * - `taken`: `taker` has accepted the job.
  * - `not-offered`: the job has not been offered to this taker.
  * - `not-accepted`: the offer is still open.
@@ -37,6 +39,26 @@ export interface TakerRefused extends Refused<
 
 export type TakerResult = Accepted | TakerRefused;
 
+/** A taker's hold on a job. It lasts until a deadline, even if the process that accepted exits. */
+export interface JobHold {
+  readonly ok: true;
+  /** The id of the accepted offer. Pass it as `offerId`. */
+  readonly id: string;
+  /** When the hold ends, by the backend's clock. */
+  readonly expiresAt: Date;
+  /** Grows with each new taker of the job. */
+  readonly token: FencingToken;
+}
+
+export type AcceptResult = (JobHold & Accepted) | TakerRefused;
+
+export interface ExtendJobOptions extends TakerOptions {
+  /** How long the hold lasts from now, in ms. Default: the `holdMs` of the job. */
+  readonly holdMs?: number | undefined;
+}
+
+export type ExtendJobResult = JobHold | TakerRefused;
+
 /**
  * An offer of one job to one taker. The methods work as on `DispatchHandle`, but apply only to this
  * offer.
@@ -47,36 +69,75 @@ export interface Offer<T = unknown> {
   readonly job: string;
   readonly taker: string;
   readonly payload: T | undefined;
-  /**
-   * The deadline to accept, by the backend's clock. It no longer matters once the offer is
-   * accepted.
-   */
+  /** The deadline to accept, by the backend's clock. If `accepted`, the end of the hold. */
   readonly expiresAt: Date;
+  /** If `accepted`, the token of the hold. */
+  readonly token: FencingToken | undefined;
   /**
    * True if the taker has already accepted, for example before a restart, in another process, or in
    * a call whose reply was lost.
    */
   readonly accepted: boolean;
-  accept(options?: CallOptions): Promise<TakerResult>;
+  accept(options?: CallOptions): Promise<AcceptResult>;
+  extend(options?: Omit<ExtendJobOptions, "offerId">): Promise<ExtendJobResult>;
   decline(options?: CallOptions): Promise<TakerResult>;
   complete(options?: CallOptions): Promise<TakerResult>;
   release(options?: CallOptions): Promise<TakerResult>;
 }
 
+/** Declines an offer, or ends a hold. */
 export async function respond(
   on: PrimitiveObject,
-  action: TakerStep["do"],
+  action: "decline" | "complete" | "release",
   job: string,
   taker: string,
   options?: TakerOptions,
 ): Promise<TakerResult> {
   requireCallOptions(on.object, options, { offerId: true });
-  const { offerId, ...call } = options ?? {};
+  const result = await sendResponse(on, action, job, taker, options);
+  return result.ok ? { ok: true, duplicate: result.duplicate } : result;
+}
+
+export async function accept(
+  on: PrimitiveObject,
+  job: string,
+  taker: string,
+  options?: TakerOptions,
+): Promise<AcceptResult> {
+  requireCallOptions(on.object, options, { offerId: true });
+  const result = await sendResponse(on, "accept", job, taker, options);
+  return result.ok ? { ...holdOf(result.job), duplicate: result.duplicate } : result;
+}
+
+export async function extend(
+  on: PrimitiveObject,
+  job: string,
+  taker: string,
+  options?: ExtendJobOptions,
+): Promise<ExtendJobResult> {
+  requireCallOptions(on.object, options, { offerId: true, holdMs: true });
+  if (options?.holdMs !== undefined) requireDuration(on, "holdMs", options.holdMs);
+  const result = await sendResponse(on, "extend", job, taker, options);
+  return result.ok ? holdOf(result.job) : result;
+}
+
+async function sendResponse(
+  on: PrimitiveObject,
+  action: TakerStep["do"],
+  job: string,
+  taker: string,
+  { offerId, holdMs, ...call }: ExtendJobOptions = {},
+): Promise<(Accepted & { readonly job: Job }) | TakerRefused> {
   requireId(on, "the taker", taker);
   if (offerId !== undefined) requireId(on, "offerId", offerId);
-  const step = { do: action, prefix: on.prefix, job, taker, offerId };
+  const step = { do: action, prefix: on.prefix, job, taker, offerId, holdMs };
   const reply = await send(on, step, call);
-  return reply.ok ? { ok: true, duplicate: reply.duplicate } : refusalOf(step, reply);
+  if (!reply.ok || reply.job === undefined) return refusalOf(step, reply);
+  return { ok: true, duplicate: reply.duplicate, job: reply.job };
+}
+
+function holdOf({ search, until, token }: Job): JobHold {
+  return { ok: true, id: search.id, expiresAt: dateOf(until), token: token as FencingToken };
 }
 
 /** Returns the open or accepted offer of `taker`. */
@@ -114,7 +175,7 @@ export async function* offersFor<T>(
       if (offer.id === last?.id && (!offer.accepted || (await last.knowsAccepted))) continue;
       const seen = { id: offer.id, knowsAccepted: Promise.resolve(offer.accepted) };
       last = seen;
-      const accept: Offer["accept"] = (call) => {
+      const acceptOnce: Offer["accept"] = (call) => {
         const [knew, result] = [seen.knowsAccepted, offer.accept(call)];
         seen.knowsAccepted = result.then(
           ({ ok }) => ok || knew,
@@ -122,7 +183,7 @@ export async function* offersFor<T>(
         );
         return result;
       };
-      yield { ...offer, accept };
+      yield { ...offer, accept: acceptOnce };
     }
   } finally {
     stop();
@@ -138,19 +199,26 @@ async function* watchOffers<T>(
   taker: string,
   call: CallOptions & { readonly signal: AbortSignal },
 ): AsyncGenerator<Offer<T>, void> {
-  while (!call.signal.aborted) {
-    try {
-      for await (const { kv } of follow(on, takerKey(on.prefix, taker), call)) {
-        if (kv === undefined) continue;
-        // The event may be stale if the consumer was busy, so read the job again.
-        const offer = await currentOffer<T>(on, takerRecord.decode(kv).job, taker, call);
-        if (offer !== undefined) yield offer;
-      }
-    } catch (error) {
-      if (call.signal.aborted) return;
-      if (!isTransient(error)) throw error;
-      await sleep(on.layer.clock, BACKOFF_MS, call.signal);
+  const { signal } = call;
+  const key = takerKey(on.prefix, taker);
+  // Unlike other watches, this one also waits for a backend that is away at the start.
+  const patiently = <R>(attempt: () => Promise<R>): Promise<R> =>
+    retry(on.layer, attempt, { canRetry: isTemporary, signal });
+  const offerIn = async (kv: KeyValue | undefined): Promise<Offer<T> | undefined> => {
+    if (kv === undefined) return undefined;
+    // The event may be stale if the consumer was busy, so read the job again.
+    return await patiently(() => currentOffer<T>(on, takerRecord.decode(kv).job, taker, call));
+  };
+  try {
+    const { kv, revision } = await patiently(() => on.read(key, call));
+    const first = await offerIn(kv);
+    if (first !== undefined) yield first;
+    for await (const change of follow(on, key, { ...call, after: revision })) {
+      const offer = await offerIn(change.kv);
+      if (offer !== undefined) yield offer;
     }
+  } catch (error) {
+    if (!signal.aborted) throw error;
   }
 }
 
@@ -161,8 +229,7 @@ async function currentOffer<T>(
   call: CallOptions | undefined,
 ): Promise<Offer<T> | undefined> {
   const { job: found, now } = await send(on, { do: "poll", prefix: on.prefix, job }, call);
-  if (found?.state === "offered" && found.until <= now) return undefined;
-  return found !== undefined && occupiedBy(found) === taker
+  return found !== undefined && occupiedBy(found) === taker && now < found.until
     ? offerOf(on, job, taker, found)
     : undefined;
 }
@@ -171,14 +238,15 @@ function offerOf<T>(
   on: PrimitiveObject,
   job: string,
   taker: string,
-  { search, state, until }: Job,
+  { search, state, until, token }: Job,
 ): Offer<T> {
-  const method =
-    (action: TakerStep["do"]) =>
-    async (call?: CallOptions): Promise<TakerResult> => {
-      requireCallOptions(on.object, call, {});
-      return await respond(on, action, job, taker, { ...call, offerId: search.id });
-    };
+  const pinned = <O extends CallOptions>(
+    call: O | undefined,
+    names: OptionNames<Omit<O, keyof CallOptions>>,
+  ): TakerOptions => {
+    requireCallOptions(on.object, call, names);
+    return { ...call, offerId: search.id };
+  };
   return {
     id: search.id,
     job,
@@ -186,10 +254,12 @@ function offerOf<T>(
     payload: search.payload as T | undefined,
     expiresAt: dateOf(until),
     accepted: state === "taken",
-    accept: method("accept"),
-    decline: method("decline"),
-    complete: method("complete"),
-    release: method("release"),
+    token: state === "taken" ? (token as FencingToken) : undefined,
+    accept: async (call) => await accept(on, job, taker, pinned(call, {})),
+    extend: async (call) => await extend(on, job, taker, pinned(call, { holdMs: true })),
+    decline: async (call) => await respond(on, "decline", job, taker, pinned(call, {})),
+    complete: async (call) => await respond(on, "complete", job, taker, pinned(call, {})),
+    release: async (call) => await respond(on, "release", job, taker, pinned(call, {})),
   };
 }
 
@@ -200,7 +270,7 @@ function refusalOf(
   if (job === undefined) return notFound(`job ${name}`);
   if (job.state === "cancelled")
     return { ok: false, reason: "cancelled", why: `${name} was cancelled` };
-  if (job.state === "taken" || job.state === "completed")
+  if ((job.state === "taken" && now < job.until) || job.state === "completed")
     return {
       ok: false,
       reason: job.state,
@@ -212,5 +282,9 @@ function refusalOf(
     return { ok: false, reason: "not-offered", why: `${name} is not offered to ${taker}` };
   if (!isOlderOffer && job.taker === taker && now < job.until)
     return { ok: false, reason: "not-accepted", why: `${taker} has not accepted ${name}` };
-  return { ok: false, reason: "expired", why: `the offer of ${name} to ${taker} has ended` };
+  return {
+    ok: false,
+    reason: "expired",
+    why: `${name} is no longer offered to or held by ${taker}`,
+  };
 }

@@ -12,7 +12,9 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { waitForKey, interruptionError } from "../../kit/follow.ts";
+import { CallTime } from "../../kit/call-time.ts";
+import { waitForKey } from "../../kit/follow.ts";
+import { interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import type { Name } from "../../kit/name.ts";
 import { attachObjectName, type Kind } from "../../kit/object.ts";
 import type {
@@ -136,14 +138,16 @@ async function leave(
   { waitMs = Infinity, signal }: Omit<QueueingOptions, "timeoutMs">,
 ): Promise<AllLeft> {
   const { layer } = on;
-  const endsAt = layer.clock.monotonicMs() + waitMs;
+  const time = new CallTime(layer.clock, { waitMs }, Infinity);
   try {
     for (;;) {
-      const { result, revision } = await sendLeave(on, arrival);
+      const { result, revision } = await retryWhileWaiting(on, time, signal, () =>
+        sendLeave(on, arrival),
+      );
       const { inside, oldest } = result;
       if (oldest === undefined) return { ok: true };
       if (signal?.aborted === true || layer.closing.aborted) throw interruptionError(on, signal);
-      const leftMs = endsAt - layer.clock.monotonicMs();
+      const leftMs = time.waitMs;
       if (leftMs <= 0)
         return { ok: false, reason: "timeout", why: `${inside} still inside`, inside };
       const waiting = { waitMs: leftMs, signal };

@@ -7,19 +7,21 @@
  *
  * Source: the etcd concurrency recipe.
  */
-import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { utf8 } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
-import { sleep } from "../../../base/ports/clock.ts";
+import { retry } from "../../../base/ports/backoff.ts";
 import {
   requireCallOptions,
   requireKnownOptions,
   requireCallback,
 } from "../../../contract/call-options.ts";
-import { type CallOptions, hasMissedEvents } from "../../../contract/keyspace.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { keepingAlive } from "../../kit/follow.ts";
-import { type Name, prefixEnd } from "../../kit/name.ts";
+import { errorText } from "../../kit/error-text.ts";
+import { followRange, keepingAlive } from "../../kit/follow.ts";
+import type { Name } from "../../kit/name.ts";
 import { type Kind, runProcedure } from "../../kit/object.ts";
+import { asIndefinite, isTemporary } from "../../kit/retry-waiting.ts";
 import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { FencingToken } from "../../kit/token.ts";
@@ -39,10 +41,6 @@ export const ELECTION: Kind = {
   name: "election",
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
-
-/** The delay after a failed campaign. It doubles up to `RETRY_MS_MAX`. */
-const RETRY_MS = 50;
-const RETRY_MS_MAX = 5_000;
 
 export interface ElectionOptions {
   /** Identifies this candidate in messages and in `explain`. */
@@ -108,7 +106,7 @@ export interface ElectionHandle {
    * leader's work can overlap only if this session is lost.
    *
    * Rethrows errors of `work`, unless an abort or the loss of leadership caused them. Also throws
-   * backend errors that a retry cannot fix.
+   * backend errors that a retry cannot fix. They are indefinite once `work` has run.
    *
    * Cost: one round trip and one flush to campaign, and the same to resign.
    */
@@ -117,8 +115,8 @@ export interface ElectionHandle {
   leader(options?: CallOptions): Promise<Party | undefined>;
   /**
    * Yields the current leader, then each change of leader or value, until `signal` aborts.
-   * Short-lived states may be skipped. Continues after a compaction, and throws the same errors as
-   * `leader`. Cost: one watch, and one round trip per change.
+   * Short-lived states may be skipped. Continues after an outage or a compaction. Only the first read
+   * throws temporary errors. Cost: one watch, and one round trip per change.
    */
   observe(options?: {
     readonly signal?: AbortSignal | undefined;
@@ -206,23 +204,22 @@ async function lead(
   given: LeadOptions,
 ): Promise<void> {
   requireLead(on.object, work, given);
-  const { closing, clock } = on.layer;
+  const { closing } = on.layer;
   if (closing.aborted) throw closing.reason;
   // Aborting and closing the connection both end the loop without an error.
   const { signal: stopping, stop } = on.layer.anySignal([given.signal, closing]);
-  let delayMs = RETRY_MS;
+  const campaign = (): Promise<HeldExclusive> => acquire(recipe, given);
+  let hasLed = false;
   try {
     while (!stopping.aborted) {
-      const held = await acquire(recipe, given).catch((error: unknown) => {
-        if (stopping.aborted || (QuorateError.is(error) && isRetryable(error))) return undefined;
-        throw error;
-      });
-      if (held === undefined) {
-        await sleep(clock, delayMs, stopping);
-        delayMs = Math.min(2 * delayMs, RETRY_MS_MAX);
-        continue;
+      let held: HeldExclusive;
+      try {
+        held = await retry(on.layer, campaign, { canRetry: hasLostPlace, signal: stopping });
+      } catch (error) {
+        if (stopping.aborted) return;
+        throw hasLed ? asIndefinite(error) : error;
       }
-      delayMs = RETRY_MS;
+      hasLed = true;
       if (await leadOnce(on, held, work, given.signal)) return;
     }
   } finally {
@@ -253,20 +250,18 @@ async function leadOnce(
   signal.addEventListener("abort", onAbort, { once: true });
   // The signal may have aborted before the listener was added.
   if (signal.aborted) onAbort();
-  const done = on.layer.trackCallback();
+  const done = on.layer.trackCallback(on.object);
   try {
     if (held.signal.aborted) return false;
     await work(leadership(on, held));
     return !held.signal.aborted;
   } catch (error) {
-    // Ignore errors that follow a loss of leadership or a request to stop.
-    if (
-      held.remainingMs() === 0 ||
-      isCausedByAbort(error, held.signal) ||
-      isCausedByAbort(error, signal)
-    )
-      return false;
-    throw error;
+    if (isCausedByAbort(error, held.signal) || isCausedByAbort(error, signal)) return false;
+    if (held.remainingMs() > 0) throw error;
+    on.layer.logger?.warn(
+      `${on.object}: the work failed after leadership had ended: ${errorText(error)}`,
+    );
+    return false;
   } finally {
     signal.removeEventListener("abort", onAbort);
     await held.release();
@@ -280,12 +275,9 @@ function stopError(object: string, reason: unknown): QuorateError {
   return fail("CANCELLED", { object, what, remedy }, reason);
 }
 
-/**
- * Reports whether a new campaign can succeed after this error. Examples are a lost session and an
- * outage.
- */
-function isRetryable({ code, retry }: QuorateError): boolean {
-  return code === "LOST" || code === "EXPIRED" || retry !== "never";
+/** Reports whether a waiting candidate lost its place. `acquire` retries all temporary errors. */
+function hasLostPlace(error: unknown): boolean {
+  return QuorateError.is(error, "LOST") || QuorateError.is(error, "EXPIRED");
 }
 
 async function leader(on: LockObject, options?: CallOptions): Promise<Party | undefined> {
@@ -297,53 +289,18 @@ async function* observe(
   on: LockObject,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Party | undefined, void> {
+  const read = (): Promise<Party | undefined> => leader(on, { signal });
   let previous: { readonly leader: Party | undefined } | undefined;
-  for (;;) {
-    try {
-      for await (const now of readOnChange(on, signal)) {
-        const last = previous?.leader;
-        if (previous !== undefined && now?.token === last?.token && now?.value === last?.value)
-          continue;
-        previous = { leader: now };
-        yield now;
-      }
-      return;
-    } catch (error) {
-      if (signal?.aborted === true) return;
-      // Missed events do not matter, because the next iteration reads the leader again.
-      if (!QuorateError.is(error) || !hasMissedEvents(error.failure)) throw error;
-    }
-  }
-}
-
-/** Reads the leader at the start, and again after each change in the queue. */
-async function* readOnChange(
-  on: LockObject,
-  signal: AbortSignal | undefined,
-): AsyncGenerator<Party | undefined, void> {
-  const { keyspace, prefix } = on.layer;
-  const from = (prefix + on.prefix) as Bytes;
-  const over = new AbortController();
-  const following = on.layer.anySignal([signal, over.signal]);
   try {
-    const range = { key: from, end: prefixEnd(from) };
-    const changes = keyspace.watch(range, { signal: following.signal });
-    if (!(await waitUntilReady(changes.ready, following.signal))) return;
-    yield await leader(on, { signal });
-    for await (const { events } of changes)
-      if (events.length > 0) yield await leader(on, { signal });
-  } finally {
-    // Close the watch even if the consumer stopped before the loop above began.
-    over.abort();
-    following.stop();
+    for await (const _ of followRange(on, "", { signal })) {
+      const now = await retry(on.layer, read, { canRetry: isTemporary, signal });
+      const last = previous?.leader;
+      if (previous !== undefined && now?.token === last?.token && now?.value === last?.value)
+        continue;
+      previous = { leader: now };
+      yield now;
+    }
+  } catch (error) {
+    if (signal?.aborted !== true) throw error;
   }
-}
-
-/** Waits until a watch is established. Returns false if `signal` aborts first. */
-function waitUntilReady(ready: Promise<number>, signal: AbortSignal): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    if (signal.aborted) return resolve(false);
-    signal.addEventListener("abort", () => resolve(false), { once: true });
-    ready.then(() => resolve(true), reject);
-  });
 }

@@ -17,6 +17,7 @@ const owner = {
 export const guardDescriptor: Descriptor = {
   ...GUARD,
   mechanism: "selection",
+  createdBy: ["admit"],
   layer: "commitment",
   summary: "Refuses a holder that has been replaced, in any process",
   answers: {

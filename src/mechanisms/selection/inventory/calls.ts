@@ -5,12 +5,10 @@
  * Invariant: after an attempt with an unknown outcome, the call's errors are indefinite until the
  * backend replies again.
  */
-import { QuorateError } from "../../../base/errors.ts";
 import type { DeferredCall } from "../../../contract/sql.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { sleep } from "../../../base/ports/clock.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { unwrapStep } from "../../kit/batch.ts";
 import { CallTime } from "../../kit/call-time.ts";
@@ -20,7 +18,7 @@ import type { TxOptions } from "../../kit/sql-transaction.ts";
 import { joinTransaction } from "../../kit/sql-transaction.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { withObjectName } from "../../kit/object.ts";
-import { isTransient } from "../../kit/transient.ts";
+import { retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import type { Portion } from "./layout.ts";
 import { freeOf, holdRecord, stateOf, totalsRecord, unitRecord } from "./layout.ts";
 import type { ConfirmStep, HoldStep, Reply, Shortage, Step } from "./procedures.ts";
@@ -31,7 +29,6 @@ import { inventorySteps } from "./procedures.ts";
  * twice this time.
  */
 const RENEW_MS = 10_000;
-const RETRY_MS = 250;
 
 /**
  * Sends an inventory operation, and repeats it while the backend asks for a retry. `attempt` sends
@@ -105,28 +102,22 @@ export async function holdOrWait(
   if (waitMs === 0) return await send(on, step, options);
   const { clock, keyspace } = on.layer;
   const time = new CallTime(clock, options, 0);
-  let [hasWaited, isInDoubt] = [false, false];
+  // Use a new hold id for each attempt. If a reply was lost, the previous id may belong to a hold
+  // that has already ended.
+  const attempt = (): Promise<Reply> =>
+    send(
+      on,
+      { ...step, id: randomId(on.layer.entropy) },
+      { signal, timeoutMs: time.requestTimeoutMs },
+    );
+  let hasWaited = false;
   try {
     for (;;) {
-      try {
-        // Use a new hold id for each attempt. If a reply was lost, the previous id may belong to a
-        // hold that has already ended.
-        const attempt = { ...step, id: randomId(on.layer.entropy) };
-        const reply = await send(on, attempt, { signal, timeoutMs: time.requestTimeoutMs });
-        isInDoubt = false;
-        if (reply.is !== "short" || !reply.canSucceedLater || time.waitMs <= 0) return reply;
-        hasWaited = true;
-        await waitForStock(on, step, reply, time, signal);
-        if (time.hasTimedOut) throw time.timeoutError(on.object, reply.why, keyspace);
-      } catch (error) {
-        if (!QuorateError.is(error)) throw error;
-        isInDoubt ||= error.outcome === "indefinite";
-        if (!isTransient(error) || signal?.aborted === true || time.waitMs <= RETRY_MS)
-          throw isInDoubt
-            ? new QuorateError({ ...error.failure, outcome: "indefinite" }, error.cause)
-            : error;
-        await sleep(clock, RETRY_MS, signal);
-      }
+      const reply = await retryWhileWaiting(on, time, signal, attempt);
+      if (reply.is !== "short" || !reply.canSucceedLater || time.waitMs <= 0) return reply;
+      hasWaited = true;
+      await retryWhileWaiting(on, time, signal, () => waitForStock(on, step, reply, time, signal));
+      if (time.hasTimedOut) throw time.timeoutError(on.object, reply.why, keyspace);
     }
   } finally {
     // If the delete fails, the waiter's entry expires by itself.

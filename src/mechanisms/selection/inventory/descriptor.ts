@@ -47,6 +47,7 @@ const paged = { cost: "1 round trip for each 1,000" } as const;
 export const inventoryDescriptor: Descriptor = {
   ...INVENTORY,
   mechanism: "selection",
+  createdBy: ["stock"],
   layer: "commitment",
   summary: "Seats or tickets that are held until a deadline and sold once",
   answers: {

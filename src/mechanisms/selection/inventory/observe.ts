@@ -1,12 +1,9 @@
 /** The read-only operations of an inventory: `explain` and `watchUnits`. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { hasMissedEvents } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { sleep } from "../../../base/ports/clock.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { send } from "./calls.ts";
@@ -15,8 +12,6 @@ import type { StoredHold, Waiter } from "./layout.ts";
 import { freeOf, stateOf, unitRecord, waiterRecord } from "./layout.ts";
 import { expectReply, holdOf } from "./results.ts";
 import { isReadable } from "../../kit/list.ts";
-
-const RETRY_MS = 250;
 
 export function unitStateOf(on: PrimitiveObject, kv: KeyValue, exists = true): UnitState {
   const unit = text(kv.key.slice(on.withNamespace(on.key("u")).length) as Bytes);
@@ -35,10 +30,6 @@ export async function* followUnits(
   on: PrimitiveObject,
   options: CallOptions,
 ): AsyncGenerator<readonly UnitState[], void> {
-  const { keyspace, clock, closing } = on.layer;
-  const { signal } = options;
-  const isStopped = (): boolean => signal?.aborted === true;
-  const key = on.withNamespace(on.key("u"));
   const known = new Map<string, UnitState["state"]>();
   const learn = ({ unit, state }: UnitState): boolean => {
     const before = known.get(unit) ?? "not-found";
@@ -46,29 +37,19 @@ export async function* followUnits(
     else known.set(unit, state);
     return state !== before;
   };
-  for (let isFirst = true; !isStopped(); await sleep(clock, RETRY_MS, signal)) {
-    try {
+  let isFirst = true;
+  for await (const update of followRange(on, "u", options)) {
+    const states: UnitState[] = [];
+    if (update.kind === "current") {
       const all = new Map<string, UnitState>();
       for (const unit of known.keys()) all.set(unit, { unit, state: "not-found" });
-      let startRevision = 0;
-      for await (const { kvs, revision } of readPages(on, "u", options)) {
-        for (const each of kvs.map((kv) => unitStateOf(on, kv))) all.set(each.unit, each);
-        startRevision = revision + 1;
-      }
-      const difference = [...all.values()].filter(learn);
-      if (isFirst || difference.length > 0) yield difference;
-      isFirst = false;
-      const request = { key, end: prefixEnd(key), startRevision };
-      for await (const { events } of keyspace.watch(request, { signal })) {
-        const states = events.map(({ kind, kv }) => unitStateOf(on, kv, kind === "put"));
-        const changed = states.filter(learn);
-        if (changed.length > 0) yield changed;
-      }
-    } catch (error) {
-      if (isStopped()) return;
-      if (closing.aborted || !QuorateError.is(error)) throw error;
-      if (!hasMissedEvents(error.failure) && (isFirst || error.retry === "never")) throw error;
-    }
+      for (const each of update.kvs.map((kv) => unitStateOf(on, kv))) all.set(each.unit, each);
+      for (const each of all.values()) states.push(each);
+    } else
+      for (const { kind, kv } of update.events) states.push(unitStateOf(on, kv, kind === "put"));
+    const changed = states.filter(learn);
+    if (isFirst || changed.length > 0) yield changed;
+    isFirst = false;
   }
 }
 

@@ -12,6 +12,7 @@ import { latch, LATCH } from "./latch.ts";
 export const latchDescriptor: Descriptor = {
   ...LATCH,
   mechanism: "selection",
+  createdBy: ["countDown"],
   layer: "commitment",
   summary: "Opens for everybody after a number of countdowns",
   answers: {

@@ -18,7 +18,6 @@ import { utf8 } from "../../../base/bytes.ts";
 
 /** The longest TTL that the backends accept. */
 const TTL_MS_MAX = 9_000_000_000_000;
-const RETRY_MS_MAX = 5_000;
 
 export interface LeaseOptions extends CallOptions {
   /**
@@ -103,7 +102,7 @@ async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise
   const expired = new AbortController();
   const { signal, stop } = on.layer.anySignal([on.layer.closing, expired.signal]);
   const cancel = clock.after(ttlMs, () => expired.abort());
-  await undoLateRequest({ clock, signal, delayMsMax: RETRY_MS_MAX }, () => releaseLease(on, id));
+  await undoLateRequest({ clock, entropy: on.layer.entropy, signal }, () => releaseLease(on, id));
   cancel();
   stop();
 }

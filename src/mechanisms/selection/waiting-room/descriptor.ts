@@ -16,6 +16,7 @@ const place = shape({
 export const waitingRoomDescriptor: Descriptor = {
   ...WAITING_ROOM,
   mechanism: "selection",
+  createdBy: ["enter"],
   layer: "commitment",
   summary: "Admits visitors in order, with a rate limit and a capacity",
   answers: {

@@ -1,14 +1,14 @@
 /** Tests the dispatch under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { OfferResult, TakerResult } from "../../../../src/sdk/selection.ts";
+import type { ExtendJobResult, OfferResult, TakerResult } from "../../../../src/sdk/selection.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const BOTH = { to: ["ann", "bob"], respondMs: 1_000 };
 const START = { ...BOTH, waitMs: 0 };
 
 async function outcome(
-  call: Promise<TakerResult | OfferResult> | undefined,
+  call: Promise<TakerResult | OfferResult | ExtendJobResult> | undefined,
 ): Promise<string | undefined> {
   const result = await call;
   return result?.ok === true ? "ok" : result?.reason;
@@ -147,6 +147,7 @@ test("[API-13] a dispatch refuses invalid candidates, times and payloads, and st
     { to: [7] },
     { to: many },
     { respondMs: 0 },
+    { holdMs: 0 },
     { payload: 1n },
     { payload: "x".repeat(20_000) },
   ])
@@ -154,4 +155,75 @@ test("[API-13] a dispatch refuses invalid candidates, times and payloads, and st
   await assert.rejects(rides.offer("", BOTH), { code: "INVALID" });
   await assert.rejects(rides.offer("ride", undefined as never), { code: "INVALID" });
   assert.deepEqual(await world.q.explain("rides"), []);
+});
+
+test("[DIS-12] a waiting job writes nothing, and the oldest waiting job gets a candidate that becomes free", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  const search = { to: ["ann"], respondMs: 60_000, waitMs: 0 };
+  for (const job of ["first", "z-older", "a-younger"]) {
+    await rides.offer(job, search);
+    await world.clock.advance(1);
+  }
+  const revision = async (): Promise<number> => (await world.q.kv.range("none")).revision;
+  const before = await revision();
+  await world.clock.advance(30_000);
+  assert.equal(await revision(), before);
+  await rides.decline("first", "ann");
+  await world.clock.advance(5);
+  assert.equal((await rides.current("ann"))?.job, "z-older");
+  await rides.accept("z-older", "ann");
+  await world.clock.advance(5);
+  assert.equal((await rides.get("a-younger"))?.state, "nobody");
+});
+
+test("[DIS-12] a job can wait for 63 candidates, and leaves their wait lists when it ends", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  const to = Array.from({ length: 64 }, (_, i) => `driver/${i}`);
+  for (const taker of to.slice(1))
+    await rides.offer(taker, { to: [taker], respondMs: 60_000, waitMs: 0 });
+  await rides.offer("ride", { ...START, to });
+  await world.clock.advance(1_500);
+  assert.equal((await rides.get("ride"))?.state, "waiting");
+  await rides.cancel("driver/63");
+  await world.clock.advance(5);
+  assert.equal((await rides.get("ride"))?.taker, "driver/63");
+  assert.deepEqual((await world.q.kv.range({ prefix: "dispatch/rides/w/" })).entries, []);
+});
+
+test("[DIS-13] the job of a taker that vanishes goes to the next candidate, with a higher token", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  const gone = await world.another("ann's phone");
+  await gone.q.dispatch("rides").offer("ride", { ...START, holdMs: 60_000 });
+  const first = await gone.q.dispatch("rides").accept("ride", "ann");
+  gone.kill();
+  assert.ok(first.ok);
+  assert.equal(first.expiresAt.getTime() - world.clock.now().getTime(), 60_000);
+  await world.clock.advance(60_001);
+  assert.equal(await rides.current("ann"), undefined);
+  assert.equal(await outcome(rides.extend("ride", "ann", { offerId: first.id })), "expired");
+  assert.equal(await outcome(rides.complete("ride", "ann")), "expired");
+  const second = await rides.accept("ride", "bob");
+  assert.ok(second.ok && second.token > first.token);
+  assert.equal((await rides.current("bob"))?.token, second.token);
+});
+
+test("[DIS-13] extend() moves the deadline of a hold, keeps its token, and never shortens it", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  await rides.offer("ride", { ...START, holdMs: 60_000 });
+  const offer = await rides.current("ann");
+  assert.equal(await outcome(offer?.extend()), "not-accepted");
+  const accepted = await offer?.accept();
+  assert.ok(accepted?.ok);
+  await world.clock.advance(50_000);
+  const expiresAt = new Date(accepted.expiresAt.getTime() + 50_000);
+  const hold = { ok: true, id: accepted.id, token: accepted.token, expiresAt };
+  assert.deepEqual(await offer?.extend(), hold);
+  assert.deepEqual(await offer?.extend({ holdMs: 1 }), hold);
+  await world.clock.advance(50_000);
+  assert.deepEqual((await rides.get("ride"))?.expiresAt, expiresAt);
+  assert.equal(await outcome(offer?.complete()), "ok");
 });

@@ -1,0 +1,96 @@
+/** Tests what happens around a user's callback, listener or logger when something fails. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Acquirable } from "../../../src/mechanisms/selection/contention/api.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { virtual } from "../../../src/testing/index.ts";
+import { faultyConnection } from "../faulty-connection.ts";
+
+const HANDLES: Readonly<Record<string, (q: Quorate) => Pick<Acquirable, "run" | "tryRun">>> = {
+  lock: (q) => q.lock("a"),
+  locks: (q) => q.locks(["a", "b"]),
+  rwlock: (q) => q.rwlock("a"),
+  semaphore: (q) => q.semaphore("a", { permits: 1 }),
+};
+
+for (const [kind, handleOf] of Object.entries(HANDLES)) {
+  test(`[SEL-27] if a ${kind} is lost during the work, run throws an indefinite error and does not repeat the work`, async () => {
+    await using world = await virtual();
+    await using faulty = faultyConnection(world.q);
+    let runs = 0;
+    const running = handleOf(faulty.q).run(async ({ signal }) => {
+      runs++;
+      faulty.refuse("UNAVAILABLE");
+      await world.clock.sleep(15_000);
+      faulty.heal();
+      signal.throwIfAborted();
+    });
+    await assert.rejects(world.clock.runUntil(running), { code: "LOST", outcome: "indefinite" });
+    assert.equal(runs, 1);
+  });
+
+  test(`[SEL-36] the result of the work is returned although the ${kind} was lost and its release fails`, async () => {
+    await using world = await virtual();
+    await using faulty = faultyConnection(world.q);
+    const running = handleOf(faulty.q).tryRun(async () => {
+      faulty.refuse("UNAVAILABLE");
+      await world.clock.sleep(15_000);
+      return "charged";
+    });
+    const result = await world.clock.runUntil(running);
+    assert.equal(result.ok && result.value, "charged");
+  });
+}
+
+test("[SEL-36] after its work has run, lead throws only indefinite errors, and logs an error of a former leader's work", async () => {
+  await using world = await virtual();
+  const lines: string[] = [];
+  await using faulty = faultyConnection(world.q, { warn: (line) => lines.push(line) });
+  const work = async (): Promise<void> => {
+    faulty.refuse("PERMISSION_DENIED");
+    await world.clock.sleep(15_000);
+    throw new Error("the disk is full");
+  };
+  const leading = faulty.q.election("a").lead(work, { signal: new AbortController().signal });
+  await assert.rejects(world.clock.runUntil(leading), {
+    code: "PERMISSION_DENIED",
+    outcome: "indefinite",
+  });
+  assert.match(lines.join(), /^election a: the work failed after .*the disk is full/);
+});
+
+test("[OUT-3] a listener or a logger that throws stops neither the other listeners nor close()", async () => {
+  await using world = await virtual();
+  const lines: string[] = [];
+  const warn = (line: string): never => {
+    lines.push(line);
+    throw new Error("the log is closed");
+  };
+  await using faulty = faultyConnection(world.q, { warn });
+  let calls = 0;
+  faulty.q.onLost(() => assert.fail("thrown"));
+  faulty.q.onLost(() => Promise.reject(new Error("rejected")));
+  faulty.q.onLost(() => calls++);
+  void faulty.q.lock("a").run(() => new Promise(() => {}));
+  await world.clock.settle();
+  faulty.refuse("UNAVAILABLE");
+  await world.clock.advance(15_000);
+  assert.equal(calls, 1);
+  assert.match(lines.join(), /onLost listener threw: .*thrown.*onLost listener threw: .*rejected/);
+  await world.clock.runUntil(faulty.q.close());
+  assert.equal(lines.length, 3);
+});
+
+test("[OUT-4] when close() stops waiting, the log names the callbacks that still run", async () => {
+  await using world = await virtual();
+  const lines: string[] = [];
+  const { q } = faultyConnection(world.q, { warn: (line) => lines.push(line) });
+  const hang = (): Promise<void> => new Promise(() => {});
+  void q.lock("report").run(hang);
+  void q.semaphore("quick", { permits: 1 }).tryRun(() => world.clock.sleep(5_000));
+  void q.election("poller").lead(hang, { signal: new AbortController().signal });
+  await world.clock.settle();
+  await world.clock.runUntil(q.close());
+  assert.equal(lines.length, 1);
+  assert.match(lines.join(), /waited 25 s .* Still running: lock report, election poller\. /);
+});
