@@ -60,13 +60,31 @@ export async function explainAll(
   return found;
 }
 
-/** Returns the locations of all objects, sorted by the age of each object's oldest key. */
-async function findObjects(
+/** Returns the names that have keys, outside all namespaces. `only` restricts the primitive. */
+export async function namesInUse(
   layer: CommitmentLayer,
   options: CallOptions,
-): Promise<readonly ObjectLocation[]> {
+  only?: string,
+): Promise<readonly string[]> {
+  const kinds = EXPLAINABLE.filter(({ name }) => only === undefined || name === only);
+  const found = await scanKeys(layer, options, kinds.map(rootOf));
+  return [...new Set(found.flatMap(({ key }) => parseKey(layer.prefix, key)?.name ?? []))].map(
+    nameOf,
+  );
+}
+
+function rootOf({ name, keyPrefix = name }: Descriptor): string {
+  return keyPrefix;
+}
+
+/** Returns at least one key of each object whose first key segment is in `roots`. */
+async function scanKeys(
+  layer: CommitmentLayer,
+  options: CallOptions,
+  roots: readonly string[],
+): Promise<readonly KeyValue[]> {
   const found: KeyValue[] = [];
-  for (const root of [...EXPLAINABLE.map(({ name, keyPrefix = name }) => keyPrefix), NAMESPACE]) {
+  for (const root of roots) {
     const first = `${layer.prefix}${utf8(`${root}/`)}` as Bytes;
     const end = prefixEnd(first);
     for (let key = first, more = true; more;) {
@@ -78,6 +96,15 @@ async function findObjects(
       if (last !== undefined) key = nextScanKey(layer.prefix, last.key);
     }
   }
+  return found;
+}
+
+/** Returns the locations of all objects, sorted by the age of each object's oldest key. */
+async function findObjects(
+  layer: CommitmentLayer,
+  options: CallOptions,
+): Promise<readonly ObjectLocation[]> {
+  const found = await scanKeys(layer, options, [...EXPLAINABLE.map(rootOf), NAMESPACE]);
   const locations = new Map<string, ObjectLocation>();
   for (const { key } of found.toSorted((a, b) => a.createRevision - b.createRevision)) {
     const location = locateKey(layer.prefix, key);

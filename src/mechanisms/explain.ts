@@ -2,6 +2,7 @@
  * Explains all objects with a given name: their holders, waiters and stored state. It writes
  * nothing. A claim made with `q.locks` appears under the lock of each name.
  */
+import { must } from "../base/assert.ts";
 import { fail } from "../base/errors.ts";
 import { requireCallOptions } from "../contract/call-options.ts";
 import type { CallOptions } from "../contract/keyspace.ts";
@@ -78,6 +79,24 @@ export async function explain(
   return found.filter((each) => each !== undefined);
 }
 
+/** Reports whether anything is stored for an object. */
+export async function exists(
+  on: OnCommitment,
+  primitive: Primitive,
+  name: Name,
+  options: CallOptions,
+): Promise<boolean> {
+  const descriptor = must(
+    EXPLAINABLE.find((each) => each.name === primitive),
+    "every primitive has a descriptor",
+  );
+  const object = objectOf(on, descriptor, name);
+  return (
+    (await descriptor.exists?.(on, name, options)) ??
+    (await object.count(object.prefix, prefixEnd(object.prefix), options)) > 0
+  );
+}
+
 interface Explainable {
   explain(options: CallOptions): Promise<object>;
 }
@@ -90,10 +109,7 @@ async function explainOne(
   options: CallOptions,
 ): Promise<Explained | undefined> {
   const object = objectOf(on, descriptor, name);
-  const exists =
-    (await descriptor.exists?.(on, name, options)) ??
-    (await object.count(object.prefix, prefixEnd(object.prefix), options)) > 0;
-  if (!exists) return undefined;
+  if (!(await exists(on, descriptor.name as Primitive, name, options))) return undefined;
   const handle = descriptor.handle(
     on,
     name as never,

@@ -12,7 +12,8 @@ import { Shell } from "./shell.ts";
 /** Matches the output of commands that run until interrupted. */
 const UNTIL_INTERRUPTED = /; \^C \w+s\n|Try next|ready to serve/;
 /** Commands whose examples are allowed to exit with 1. */
-const MAY_EXIT_WITH_1 = /^quorate (doctor|schedule|\S+ jobs explain|cluster (promote|status))\b/;
+const MAY_EXIT_WITH_1 =
+  /^quorate (doctor|schedule|once|outbox|\S+ jobs explain|cluster (promote|status))\b/;
 /** The default URL in the examples. It is replaced with the test server's URL. */
 const DEFAULT_URL = "quorate://127.0.0.1:2379";
 

@@ -2,9 +2,9 @@
  * `quorate explain [[KIND/]NAME]` shows an object's holders and waiters, or its stored state.
  * Without a name, it lists all objects. The command is read-only.
  */
-import { explainAll } from "../../mechanisms/explain-all.ts";
+import { explainAll, namesInUse } from "../../mechanisms/explain-all.ts";
 import type { Explained, Primitive } from "../../mechanisms/explain.ts";
-import { PRIMITIVES } from "../../mechanisms/explain.ts";
+import { exists, PRIMITIVES } from "../../mechanisms/explain.ts";
 import type { Quorate } from "../../sdk/index.ts";
 import { callOptions, withConnection, type Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -18,6 +18,7 @@ import {
   summarize,
 } from "../explain-format.ts";
 import { table } from "../output.ts";
+import { suggest } from "../suggest.ts";
 
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const [subject] = operands;
@@ -33,6 +34,32 @@ export async function run(context: Context, operands: readonly string[]): Promis
 export function explainObject(context: Context, kind: string, name: string): Promise<ExitCode> {
   const primitive = (kind === "locks" ? "lock" : kind) as Primitive;
   return withConnection(context, (q) => printByName(context, q, { primitive, name }));
+}
+
+/** Returns `EXIT.ok` if the object exists. Otherwise says so, and suggests the nearest name. */
+export function requireObject(context: Context, kind: string, name: string): Promise<ExitCode> {
+  const subject = { primitive: kind as Primitive, name };
+  return withConnection(context, async (q) => {
+    if (await exists(q, subject.primitive, name, callOptions(context))) return EXIT.ok;
+    const why = await missingText(context, q, subject);
+    if (context.terminal.format === "json")
+      context.terminal.json({ ok: false, reason: "not-found", why });
+    else context.terminal.note(why);
+    return EXIT.no;
+  });
+}
+
+async function missingText(
+  context: Context,
+  q: Quorate,
+  { primitive, name }: ReturnType<typeof parseSubject>,
+): Promise<string> {
+  // A user who may read only some keys cannot list the names, and gets no suggestion.
+  const names = await namesInUse(q.commitment, callOptions(context), primitive).catch(() => []);
+  const nearest = suggest(name, names);
+  const hint = nearest === undefined ? "" : `; did you mean ${escapeText(nearest)}?`;
+  const kind = primitive === undefined ? "" : `${primitive} `;
+  return `${kind}${escapeText(name)}: there is nothing of that name${hint}`;
 }
 
 /** Lists all objects of one primitive. */
@@ -66,10 +93,7 @@ async function printByName(
   const { primitive, name } = subject;
   const found = await q.explain(name, { primitive, ...callOptions(context) });
   if (terminal.format === "json") terminal.json({ name, found: found.map(toJson) });
-  else if (found.length === 0)
-    terminal.note(
-      `${primitive === undefined ? "" : `${primitive} `}${escapeText(name)}: there is nothing of that name`,
-    );
+  else if (found.length === 0) terminal.note(await missingText(context, q, subject));
   else {
     const now = await backendTime(context, q);
     for (const explained of found) {

@@ -77,6 +77,8 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.deepEqual(await run("limit api allow 42", { rate: "9/h" }), [0, "remaining 8"]);
     assert.deepEqual(await run("guard report admit", { token: "7", holder: "k" }), [0, "done"]);
     assert.deepEqual(await run("guard report last"), [0, "token 7, holder k"]);
+    await using q = await connect(`file:${directory}`);
+    await q.once("pay", { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1);
     assert.deepEqual(await run("once pay list", { state: "unknown" }, "json"), [0, '{"found":[]}']);
     assert.equal((await run("once pay resolve key rerun"))[0], 1);
   });
@@ -105,15 +107,34 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     };
     for (const { name: kind } of descriptors) {
       const line = `${kind} my-${kind} explain`;
-      assert.deepEqual(await run(line), [
-        1,
-        `${kind === "locks" ? "lock" : kind} my-${kind}: there is nothing of that name`,
-      ]);
+      const [missing, why] = await run(line);
+      assert.equal(missing, 1);
+      assert.match(
+        why,
+        new RegExp(
+          `^${kind === "locks" ? "lock" : kind} my-${kind}: there is nothing of that name`,
+        ),
+      );
       await create[kind]?.(`my-${kind}`);
       const [code, printed] = await run(line);
       assert.equal(code, 0, line);
       assert.match(printed, new RegExp(` my-${kind}`));
     }
+  });
+
+  test("[CLI-37] a command on a misspelt name exits 1, suggests the nearest name and stores nothing", async () => {
+    await using q = await connect(`file:${directory}`);
+    await q.queue("emails").add(1);
+    const why = "queue email: there is nothing of that name; did you mean emails?";
+    for (const method of ["pause", "resume", "list", "explain", "retry-all", "get job"])
+      assert.deepEqual(await run(`queue email ${method}`), [1, why], method);
+    const [, document] = await run("queue email pause", {}, "json");
+    assert.deepEqual(JSON.parse(document), { ok: false, reason: "not-found", why });
+    assert.deepEqual(await run("dispatch email cancel job"), [
+      1,
+      "dispatch email: there is nothing of that name",
+    ]);
+    assert.deepEqual(await q.explain("email"), []);
   });
 
   test("[API-20] a listing that fills a page prints the --after cursor for the next page", async () => {
@@ -139,15 +160,15 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.deepEqual(await run("once odd list", { after: cursor }), [0, "there are none"]);
     for (const wrong of ["job-1", "", cursor?.slice(0, -2)])
       for (const kind of ["once", "queue", "outbox", "inventory"])
-        await assert.rejects(run(`${kind} odd list`, { after: wrong }), /INVALID/);
+        await assert.rejects(run(`${kind} my-${kind} list`, { after: wrong }), /INVALID/);
   });
 
   test("[CLI-35] every get of a missing item exits 1 and names the item and the object", async () => {
     for (const { name, methods } of descriptors) {
       if (methods["get"]?.positional === undefined) continue;
-      const [code, printed] = await run(`${name} a get no`);
+      const [code, printed] = await run(`${name} my-${name} get no`);
       assert.equal(code, 1, name);
-      assert.match(printed, new RegExp(`^${name} a: .*"no"`));
+      assert.match(printed, new RegExp(`^${name} my-${name}: .*"no"`));
     }
   });
 

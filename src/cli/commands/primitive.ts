@@ -6,6 +6,7 @@
  *   error lists the accepted values.
  * - I2 An irreversible method shows a preview and asks for confirmation, unless `--yes` is given.
  * - I3 With `--dry-run`, the method is never called.
+ * - I4 A misspelt name stores nothing, unless the method creates objects.
  */
 import { createInterface } from "node:readline/promises";
 import { fail } from "../../base/errors.ts";
@@ -28,22 +29,8 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
     const explainsObject = word === "explain" && values.length === 0;
     const [methodName, method] = explainsObject ? [word, EXPLAIN] : methodOf(descriptor, word);
     const object = `${descriptor.name} ${name} ${word}`;
-    const { positional = [], needs = [], preview } = method;
-    if (values.length !== positional.length) {
-      const wanted = positional.map((each) => `<${kebabCase(each)}>`).join(" ");
-      const what = `was given ${values.length} values`;
-      throw invalid(object, what, wanted === "" ? "Give none." : `Give ${wanted}.`);
-    }
-    const first = positional.map((each, at) =>
-      parseValue(`<${kebabCase(each)}>`, method.input.fields[each] ?? json, values[at] ?? ""),
-    );
-    const given = parseFlags(object, descriptor, method, flags);
-    const required = Object.entries(method.input.fields)
-      .filter(([each, schema]) => schema.optional !== true && !positional.includes(each))
-      .map(([each]) => each);
-    for (const each of [...needs, ...required])
-      if (given[each] === undefined)
-        throw invalid(object, `needs --${flagOf(each)}`, `See quorate help ${descriptor.name}.`);
+    const { positional = [], preview } = method;
+    const { first, given } = parseArguments(object, descriptor, method, values, flags);
     const subject = `${descriptor.name} ${escapeText(name)}`;
     const missing =
       values[0] === undefined
@@ -54,6 +41,12 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
       throw invalid(object, "takes no --dry-run", "Only methods that ask first have a dry run.");
     if (explainsObject)
       return await (await import("./explain.ts")).explainObject(context, descriptor.name, name);
+    if (needsObject(descriptor, methodName, method)) {
+      const code = await (
+        await import("./explain.ts")
+      ).requireObject(context, descriptor.name, name);
+      if (code !== EXIT.ok) return code;
+    }
     const mustConfirm = needsConfirmation(method) && !isDryRun && !flags.on("yes");
     if (mustConfirm && !process.stdin.isTTY) {
       const what = "cannot be undone, and there is no terminal to ask for confirmation";
@@ -104,12 +97,49 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
   };
 }
 
+/** Locks and barriers exist only while they are in use, so any name is valid for them. */
+function needsObject(
+  { session, createdBy = [] }: Descriptor,
+  name: string,
+  method: Method,
+): boolean {
+  const awaitsObject = method.waits === true || method.streams === true;
+  return session !== true && !awaitsObject && !createdBy.includes(name);
+}
+
 function methodOf({ name, methods: own }: Descriptor, word: string): readonly [string, Method] {
   const methods = { ...own, explain: own["explain"] ?? EXPLAIN };
   const found = Object.entries(methods).find(([each]) => kebabCase(each) === word);
   if (found !== undefined) return found;
   const known = Object.keys(methods).map(kebabCase).join(", ");
   throw invalid(name, `has no method ${JSON.stringify(word)}`, `Use ${known}.`);
+}
+
+/** Returns the positional arguments and the options of a call. Throws INVALID (I1). */
+function parseArguments(
+  object: string,
+  descriptor: Descriptor,
+  method: Method,
+  values: readonly string[],
+  flags: Flags,
+): { readonly first: readonly unknown[]; readonly given: Fields } {
+  const { positional = [], needs = [] } = method;
+  if (values.length !== positional.length) {
+    const wanted = positional.map((each) => `<${kebabCase(each)}>`).join(" ");
+    const what = `was given ${values.length} values`;
+    throw invalid(object, what, wanted === "" ? "Give none." : `Give ${wanted}.`);
+  }
+  const first = positional.map((each, at) =>
+    parseValue(`<${kebabCase(each)}>`, method.input.fields[each] ?? json, values[at] ?? ""),
+  );
+  const given = parseFlags(object, descriptor, method, flags);
+  const required = Object.entries(method.input.fields)
+    .filter(([each, schema]) => schema.optional !== true && !positional.includes(each))
+    .map(([each]) => each);
+  for (const each of [...needs, ...required])
+    if (given[each] === undefined)
+      throw invalid(object, `needs --${flagOf(each)}`, `See quorate help ${descriptor.name}.`);
+  return { first, given };
 }
 
 function parseFlags(object: string, descriptor: Descriptor, method: Method, flags: Flags): Fields {
