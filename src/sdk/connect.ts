@@ -213,6 +213,7 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
     sessionTtlMs: options.sessionTtlMs ?? SESSION_TTL_MS,
     accept: options.accept,
     logger: options.logger,
+    standardError: console,
   };
 }
 
@@ -277,7 +278,7 @@ function backendOf(url: string | Backend, options: ConnectOptions): Backend {
       return {
         label: redactUrl(url),
         foreign: true,
-        open: async (signal) => (await import("./etcd.ts")).etcdFromUrl(url).open(signal),
+        open: async (...args) => (await import("./etcd.ts")).etcdFromUrl(url).open(...args),
       };
     case "postgres://":
     case "postgresql://":

@@ -30,7 +30,12 @@ export class VirtualClock {
   #advancing = 0;
 
   /** @internal */
-  constructor(queue: EventQueue, runner: Runner, machine: Machine, beforeJump: () => void) {
+  constructor(
+    queue: EventQueue,
+    runner: Runner,
+    machine: Machine,
+    beforeJump: () => void = () => {},
+  ) {
     this.#beforeJump = beforeJump;
     this.#queue = queue;
     this.#runner = runner;

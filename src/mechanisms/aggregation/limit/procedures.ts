@@ -139,6 +139,7 @@ export const take: BatchProcedure<TakeStep, Reply> = batchProcedure(
   (tx, { prefix, keys, blockMs, ...request }) => {
     const { now } = tx;
     const kvs = keys.map((key) => tx.get(key as Bytes));
+    if (!kvs.includes(undefined)) tx.useReserve("work");
     const found = kvs.map((kv) => entryOf(kv, now));
     const write = (i: number, entry: Entry): void => {
       const [key, end] = [keys[i] as Bytes, expiryOf(entry)];
