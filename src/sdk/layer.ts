@@ -21,6 +21,7 @@ import { errorText } from "../mechanisms/kit/error-text.ts";
 import { waitBounded } from "../mechanisms/kit/retry-release.ts";
 import type { OwnedSession } from "../mechanisms/membership/session/session.ts";
 import { openSession } from "../mechanisms/membership/session/session.ts";
+import { endWhenUnused } from "./unused-session.ts";
 import { callSafely, safeLogger } from "./user-code.ts";
 
 export interface LayerOptions {
@@ -67,6 +68,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
   const { clock = hostClock, entropy = hostEntropy } = options;
   const logger = safeLogger(options.logger);
   const closing = new AbortController();
+  let sessionUsedAt = 0;
   let opening: Promise<OwnedSession> | undefined;
   let current: OwnedSession | undefined;
   const callbacks = trackCallbacks(clock);
@@ -85,11 +87,14 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     };
     signal.addEventListener("abort", onLost, { once: true });
     current = opened;
+    const lastUsedAt = (): number => (alive.isBusy() ? clock.monotonicMs() : sessionUsedAt);
+    void endWhenUnused(opened, keyspace, clock, lastUsedAt);
     return opened;
   };
 
   const session = async (signal?: AbortSignal, timeoutMs = TIMEOUT_MS): Promise<Session> => {
-    const until = clock.monotonicMs() + timeoutMs;
+    sessionUsedAt = clock.monotonicMs();
+    const until = sessionUsedAt + timeoutMs;
     for (;;) {
       if (closing.signal.aborted) throw closing.signal.reason;
       if (current !== undefined && !current.signal.aborted) return current;
@@ -187,6 +192,7 @@ function closedError(object: string, because: string | undefined): Error {
  */
 function createKeepAlive(clock: Clock): {
   readonly retain: () => () => void;
+  readonly isBusy: () => boolean;
   readonly release: () => void;
 } {
   let busyCount = 0;
@@ -209,6 +215,7 @@ function createKeepAlive(clock: Clock): {
         if (--busyCount === 0) disarm();
       };
     },
+    isBusy: () => busyCount > 0,
     release: () => {
       isReleased = true;
       disarm();

@@ -44,7 +44,7 @@ export async function retryWhileWaiting<T>(
         stopping.stop();
         if (isStopped()) throw interruptionError(on, signal);
         if (time.hasTimedOut)
-          throw time.timeoutError(on.object, error.failure.what, layer.keyspace);
+          throw time.timeoutError(on.object, error.failure.what, layer.keyspace, error);
         if (time.waitMs <= 0) throw error;
       }
     }
