@@ -20,6 +20,7 @@
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { FILE_GUARANTEE } from "../backends/embedded/embedded.ts";
+import { DIAL_BACKOFF } from "../backends/remote/link.ts";
 import { openRemote } from "../backends/remote/remote.ts";
 import { hostClock } from "../host/clock.ts";
 import { connectToHolder, readHolder } from "../host/directory-lock.ts";
@@ -35,8 +36,6 @@ import { serveDirectory } from "./serve-directory.ts";
  * data.
  */
 const ATTACH_MS = 15_000;
-/** The serving process is on the same machine, and usually listens within milliseconds. */
-const ATTACH_BACKOFF = { minMs: 20, maxMs: 250 };
 
 /**
  * Attaches to the process that serves `directory`. If that fails, throws `inUse` with the reason
@@ -50,7 +49,7 @@ export async function attach(
 ): Promise<Keyspace> {
   const takeover = new Takeover(directory, options);
   const beganMs = hostClock.monotonicMs();
-  const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, ATTACH_BACKOFF);
+  const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, DIAL_BACKOFF);
   for (;;) {
     try {
       const remote = await openRemote(
@@ -62,7 +61,6 @@ export async function attach(
           label: options.label,
           guarantee: FILE_GUARANTEE,
           program: options.program,
-          evaluate: options.evaluate,
         },
         signal,
       );
