@@ -28,6 +28,7 @@ import { lazyKeyspace } from "./lazy.ts";
 import { logOutages } from "./log-outages.ts";
 import { requireOptions, requireTarget } from "./options.ts";
 import { Quorate } from "./quorate.ts";
+import { safeLogger } from "./user-code.ts";
 
 /** Options for `connect`. */
 export interface ConnectOptions {
@@ -132,12 +133,13 @@ async function connectTo(...args: ConnectArgs): Promise<Quorate> {
 }
 
 async function openChecked(backend: Backend, options: ConnectOptions): Promise<Keyspace> {
-  const keyspace = await backend.open(options.signal, options.logger);
+  const logger = safeLogger(options.logger);
+  const keyspace = await backend.open(options.signal, logger);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
-    logOutages(keyspace, options.logger);
+    logOutages(keyspace, logger);
     if (!backend.foreign) return keyspace;
-    return await (await import("./background.ts")).withBackgroundWork(keyspace, options.logger);
+    return await (await import("./background.ts")).withBackgroundWork(keyspace, logger);
   } catch (error) {
     await keyspace.close();
     throw error;
@@ -197,6 +199,7 @@ const ASSUMED_GUARANTEE: Guarantee = {
  *
  * `connect.lazy` takes the same arguments and returns immediately. It connects on the first call,
  * and that call throws any connection error. A process has one lazy connection per URL and user.
+ * The workers of a module that is evaluated again keep running: see docs/guide/hot-reload.md.
  */
 export const connect: typeof connectTo & { readonly lazy: typeof connectLazily } = Object.assign(
   connectTo,
@@ -215,7 +218,8 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
 
 /** Installs the listeners for the options `logger` and `closeOn`. Returns `q`. */
 function installListeners<Q extends Quorate>(q: Q, options: ConnectOptions): Q {
-  const { logger, closeOn: signals = [] } = options;
+  const { closeOn: signals = [] } = options;
+  const { logger } = q.commitment;
   const warn = (reason: unknown): void =>
     logger?.warn(reason instanceof Error ? reason.message : String(reason));
   if (logger !== undefined) q.onLost(warn);
@@ -303,7 +307,7 @@ function localOptions(label: string, options: ConnectOptions): LocalOptions {
     label,
     program: options.service ?? programName(),
     strict: options.strict === true,
-    logger: options.logger,
+    logger: safeLogger(options.logger),
   };
 }
 

@@ -457,7 +457,9 @@ export class Link {
         if (message.reply.ok) this.#onSuccess(message.of);
         else if (this.#dropIfLoginRefused(message.reply.failure))
           return this.#events.notExecuted(message.id);
-        return this.#events.replied(message.id, message.reply);
+        this.#events.replied(message.id, message.reply);
+        if (!message.reply.ok) this.#logInAgainLater(message.reply.failure);
+        return;
       case "watchStarted":
         this.#hasLoggedIn = this.#options.credentials !== undefined;
         return this.#events.watch(message);
@@ -515,6 +517,12 @@ export class Link {
     if (this.#current !== undefined) this.#lastError = loginRefusedError(this.#current, failure);
     this.drop();
     return true;
+  }
+
+  /** A connection logs in once. If its first login was refused, later calls need a new one. */
+  #logInAgainLater({ code }: Failure): void {
+    if (code !== "UNAUTHENTICATED" || this.#options.credentials === undefined) return;
+    if (!this.#events.expecting()) this.drop();
   }
 
   /**

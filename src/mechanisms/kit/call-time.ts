@@ -50,11 +50,16 @@ export class CallTime {
   }
 
   /** Returns the TIMEOUT error for a call that is still waiting. `why` explains the wait. */
-  timeoutError(object: string, why: string, keyspace: Keyspace): QuorateError {
+  timeoutError(
+    object: string,
+    why: string,
+    keyspace: Keyspace,
+    lastError?: QuorateError,
+  ): QuorateError {
     const error = keyspace.connectionError?.();
     const cause = error === undefined ? "" : `; ${error.object} ${error.failure.what}`;
     const what = `was still waiting after ${this.#timeoutMs} ms: ${why}${cause}`;
     const remedy = "Try again, or raise timeoutMs.";
-    return fail("TIMEOUT", { object, what, remedy, outcome: "definite" }, error);
+    return fail("TIMEOUT", { object, what, remedy, outcome: "definite" }, error ?? lastError);
   }
 }

@@ -165,7 +165,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
       this.#stop();
       this.#shutDown("the connection is closing");
     });
-    const ends = [layer.trackCallback(), layer.keepProcessAlive()];
+    const ends = [layer.trackCallback(`a worker of ${this.#on.object}`), layer.keepProcessAlive()];
     const gaveUp = new Promise<void>((resolve) => {
       onAbort(this.#stopping.signal, () => {
         ends.push(this.#clock.after(drainMs, () => this.#endDrain(drainMs)));

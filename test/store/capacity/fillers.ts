@@ -27,9 +27,24 @@ export function idOf(item: number): string {
   return String(item).padStart(36, "0");
 }
 
-/** Resolves once a call that waits for others has been stored. */
-function started(q: Quorate, clock: VirtualClock, call: Promise<unknown>): Promise<unknown> {
-  return Promise.race([call, clock.sleep(1).then(() => q.kv.delete("none"))]);
+/**
+ * Resolves once a call that waits for others has stored `key`. Such a call waits for room instead of
+ * throwing QUOTA, so this function stops it and throws.
+ */
+async function started(
+  q: Quorate,
+  clock: VirtualClock,
+  key: string,
+  call: (options: { readonly signal: AbortSignal }) => Promise<unknown>,
+): Promise<void> {
+  const stop = new AbortController();
+  await Promise.race([
+    call({ signal: stop.signal }),
+    clock.sleep(1).then(() => q.kv.delete("none")),
+  ]);
+  if ((await q.kv.get(key)) !== undefined) return;
+  stop.abort();
+  throw fail("QUOTA", { object: key, what: "was not stored", remedy: "" });
 }
 
 /** Runs a worker until it has handled `count` different jobs. */
@@ -54,22 +69,36 @@ const ROOM = { admit: "1/s", inside: 1, stayMs: KEEP_MS, awayMs: KEEP_MS } as co
 const HOURLY = { everyMs: HOUR_MS };
 
 export const FILLERS: Readonly<Record<string, Filler>> = {
-  lock: { isLock: true, add: (q, id) => q.lock(id).acquire() },
-  locks: { isLock: true, add: (q, id) => q.locks([`${id}a`, `${id}b`]).acquire() },
-  rwlock: { isLock: true, add: (q, id) => q.rwlock(id).acquire({ mode: "read" }) },
+  lock: { isLock: true, add: (q, id) => q.lock(id).tryAcquire() },
+  locks: { isLock: true, add: (q, id) => q.locks([`${id}a`, `${id}b`]).tryAcquire() },
+  rwlock: { isLock: true, add: (q, id) => q.rwlock(id).tryAcquire({ mode: "read" }) },
   semaphore: {
     isLock: true,
-    add: (q, id) => q.semaphore(id, { permits: 2 }).acquire(),
+    add: (q, id) => q.semaphore(id, { permits: 2 }).tryAcquire(),
     reuse: (q, id) => q.semaphore(id, { permits: 2 }).run(() => {}),
   },
-  election: { isLock: true, add: (q, id) => q.election(id).campaign() },
+  election: {
+    isLock: true,
+    // A campaign waits for room. Its TIMEOUT has the refusal as its cause.
+    add: (q, id) =>
+      q
+        .election(id)
+        .campaign({ timeoutMs: 1_000 })
+        .catch(({ cause }: Error) => Promise.reject(cause as Error)),
+  },
   barrier: {
-    add: (q, id, clock) => started(q, clock, q.barrier(id, { parties: 2 }).arrive()),
+    add: (q, id, clock) =>
+      started(q, clock, `barrier/${id}/state`, (options) =>
+        q.barrier(id, { parties: 2 }).arrive(options),
+      ),
     finish: async (q) => assert.ok((await q.barrier(idOf(0), { parties: 2 }).arrive()).ok),
     remove: async (q, id) => (await q.kv.delete(`barrier/${id}/state`)).ok,
   },
   "double-barrier": {
-    add: (q, id, clock) => started(q, clock, q.doubleBarrier(id, { parties: 2 }).enter()),
+    add: (q, id, clock) =>
+      started(q, clock, `double-barrier/${id}/state`, (options) =>
+        q.doubleBarrier(id, { parties: 2 }).enter(options),
+      ),
     remove: async (q, id) => (await q.kv.delete(`double-barrier/${id}/state`)).ok,
   },
   guard: {

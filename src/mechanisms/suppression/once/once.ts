@@ -187,7 +187,7 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
     ) => {
       const { layer } = object;
       if (layer.closing.aborted) throw layer.closing.reason;
-      const ended = layer.trackCallback();
+      const ended = layer.trackCallback(object.object);
       const runner = given?.tx === undefined ? run : runInTransaction;
       return await runner<JsonOf<T>>(object, options, key, work, given).finally(ended);
     },

@@ -152,7 +152,7 @@ async function report(
   step: Step,
 ): Promise<boolean> {
   const { layer } = on;
-  const ends = [layer.trackCallback(), layer.keepProcessAlive()];
+  const ends = [layer.trackCallback(`an outcome of ${on.object}`), layer.keepProcessAlive()];
   let hasWarned = false;
   const canRetry = (error: unknown): boolean => {
     if (!QuorateError.is(error) || ["CLOSED", "TOO_LARGE", "LAYOUT"].includes(error.code))
