@@ -20,7 +20,7 @@ import type { Row } from "./rows.ts";
 import { startQuorate, startRedis } from "./servers.ts";
 import { settingOf } from "./conditions.ts";
 
-/** One queue on one server. */
+/** A queue product to measure, connected to its server. */
 export interface QueueSide {
   readonly name: string;
   readonly product: ProductName;

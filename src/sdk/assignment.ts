@@ -24,7 +24,7 @@ export type { ChildJob } from "../mechanisms/assignment/queue/producer.ts";
 export type { ChildPolicy, JobState } from "../mechanisms/assignment/queue/layout.ts";
 export type { ChildInfo, JobInfo } from "../mechanisms/assignment/queue/job-info.ts";
 export { JobError } from "../mechanisms/kit/outcome.ts";
-export type { AttemptInfo } from "../mechanisms/kit/attempts.ts";
+export type { AttemptInfo } from "../mechanisms/kit/attempt-history.ts";
 export type { Work, WorkOptions } from "../mechanisms/kit/worker.ts";
 export type { OnSuccess } from "../mechanisms/assignment/queue/on-success.ts";
 export type { BatchHandler, BatchOptions } from "../mechanisms/assignment/queue/batches.ts";

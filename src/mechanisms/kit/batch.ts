@@ -97,6 +97,8 @@ class Batcher<S, R> {
    */
   #timerAt = Infinity;
   #cancelTimer = (): void => {};
+  /** Aborts the request in flight when nobody waits for it, so that it is not sent later. */
+  #request: AbortController | undefined;
   #isBusy = false;
   #batchSize = STEPS_MAX;
 
@@ -163,6 +165,7 @@ class Batcher<S, R> {
       : "Try again.";
     const description = { object: this.#procedure.name, what, remedy, outcome } as const;
     this.#settle(waiting, { error: fail(code, description, reason) });
+    if (waiting.sent && this.#sent.every((each) => each.isSettled)) this.#request?.abort();
   }
 
   #setTimer(instant: number): void {
@@ -209,7 +212,10 @@ class Batcher<S, R> {
     const timeoutMs = Math.max(1, ...steps.map((each) => each.endsAt - clock.monotonicMs()));
     try {
       const args = steps.map(({ step }) => step);
-      const { result } = await keyspace.run(this.#procedure, args, { timeoutMs, prefix });
+      const canAbort = steps.some((each) => each.stopListening !== undefined);
+      this.#request = canAbort ? new AbortController() : undefined;
+      const call = { signal: this.#request?.signal, timeoutMs, prefix };
+      const { result } = await keyspace.run(this.#procedure, args, call);
       this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
       for (const [i, each] of steps.entries()) {
         const outcome = result[i];

@@ -1,7 +1,7 @@
 /** The outcomes of a handler. */
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { isDuration } from "../../contract/retry-options.ts";
-import type { Failure } from "./attempts.ts";
+import type { Failure } from "./attempt-history.ts";
 import { errorText, shortStack } from "./error-text.ts";
 import { parseWhen, type When } from "./when.ts";
 

@@ -19,11 +19,12 @@ import {
   requireKnownOptions,
 } from "../../contract/call-options.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
-import { outageGraceMs } from "./attempts.ts";
+import { outageGraceMs } from "./attempt-history.ts";
 import { Claim, RENEW_SHARE } from "./claim.ts";
 import { warn } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
-import { type Outcome, unstorableResult } from "./outcome.ts";
+import type { Outcome } from "./outcome.ts";
+import { PendingOutcomes } from "./pending-outcomes.ts";
 import { isTransient } from "./transient.ts";
 import type { Task, TurnReply, WorkerEvents, WorkSource } from "./work-source.ts";
 
@@ -65,10 +66,8 @@ const DRAIN_MS = 25_000;
 /** How long aborted handlers may take to end before `done` resolves without them. */
 const ABORT_MS = 2_000;
 const TIMER_MS_MAX = 0x7fff_ffff;
-/** One turn claims at most this many tasks, and carries at most this many outcomes. */
-const TURN_MAX = 64;
-/** Each successful turn raises a lowered limit by this factor. */
-const GROWTH = 1.02;
+/** A short claim does not make each request time out on a slow backend. */
+const REQUEST_MS_MIN = 1_000;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
 const SLICE_MS = 10;
@@ -83,14 +82,14 @@ export function startWorker<T extends Task, J, D>(
   options: WorkOptions<J>,
 ): Work {
   requireKnownOptions(on.object, options, WORK_OPTIONS);
-  const { concurrency = 1, drainMs = DRAIN_MS, onError = handler } = options;
+  const { concurrency = 1, drainMs = DRAIN_MS, onError } = options;
   on.requireCount("concurrency", concurrency);
   if (!(typeof drainMs === "number" && drainMs >= 0 && drainMs <= TIMER_MS_MAX))
     throw on.invalid(`drainMs is ${formatValue(drainMs)}`, "Give milliseconds, up to 24 days.");
   requireCallback(on.object, handler);
-  if (typeof onError !== "function")
+  if (onError !== undefined && typeof onError !== "function")
     throw on.invalid(`onError is ${formatValue(onError)}`, "Give a function.");
-  const worker = new Worker(on, createSource, handler, concurrency, options.onError);
+  const worker = new Worker(on, createSource, handler, concurrency, onError);
   return { done: worker.run(options.signal, drainMs) };
 }
 
@@ -103,9 +102,9 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
   readonly #stopping = new AbortController();
   /** All attempts whose outcomes are not stored yet, by the key of their task. */
   readonly #attempts = new Map<string, Attempt<T, J, D>>();
-  /** The attempts that have not started, and those that have an outcome. Both are oldest first. */
+  /** The attempts that have not started, oldest first. */
   readonly #waiting = new Set<Attempt<T, J, D>>();
-  readonly #ended = new Set<Attempt<T, J, D>>();
+  readonly #ended: PendingOutcomes<Attempt<T, J, D>>;
   /** The attempt that must run alone. */
   #alone: Attempt<T, J, D> | undefined;
   /** Covers all attempts that the worker holds. */
@@ -113,8 +112,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
   /** When to ask for work, and when to take a turn even without capacity. */
   #pollAt = 0;
   #renewAt = Infinity;
-  /** Estimates of how many items fit into a request, and of how many tasks can start in time. */
-  #turnLimit = TURN_MAX;
+  /** An estimate of how many tasks can start within `START_MS`. */
   #startLimit = Infinity;
   #hasWorked = false;
   #wake = (): void => {};
@@ -129,6 +127,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
     this.#on = on;
     this.#clock = idle(on.layer.clock);
     this.#concurrency = concurrency;
+    this.#ended = new PendingOutcomes(this.#clock);
     const onEnd = (attempt: Attempt<T, J, D>): void => {
       this.#waiting.delete(attempt);
       this.#ended.add(attempt);
@@ -198,13 +197,13 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
         backoff.reset();
-        warnedOf = undefined;
+        if (this.#ended.size === 0) warnedOf = undefined;
       } catch (error) {
         if (!QuorateError.is(error)) throw error;
         // A stopped worker that holds nothing does not wait for the backend.
         if (error.code === "CLOSED" || (stopping.aborted && this.#attempts.size === 0)) return;
         this.flush();
-        if (this.#shrinkTurn(error)) continue;
+        if (this.#ended.refused(error)) continue;
         const isOutage = isTransient(error) && error.code !== "QUOTA";
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
         // The connection logs an outage once for all of its workers.
@@ -221,15 +220,15 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
 
   /** The number of tasks that the worker can claim now. */
   get #capacity(): number {
-    if (this.#stopping.signal.aborted || this.#waiting.size > 0) return 0;
+    if (this.#stopping.signal.aborted || this.#waiting.size > 0 || this.#ended.isFull) return 0;
     if (this.#alone !== undefined && this.#alone.outcome === undefined) return 0;
     return this.#concurrency - (this.#attempts.size - this.#ended.size);
   }
 
   #msUntilTurn(): number {
-    if (this.#ended.size > 0 || (this.#stopping.signal.aborted && this.#attempts.size === 0))
-      return 0;
-    const turnAt = Math.min(this.#renewAt, this.#capacity > 0 ? this.#pollAt : Infinity);
+    if (this.#stopping.signal.aborted && this.#attempts.size === 0) return 0;
+    const pollAt = this.#capacity > 0 ? this.#pollAt : Infinity;
+    const turnAt = Math.min(this.#ended.dueAt, this.#renewAt, pollAt);
     return turnAt - this.#clock.monotonicMs();
   }
 
@@ -243,27 +242,24 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
 
   async #turn(leaves: boolean): Promise<void> {
     const { source } = this.#context;
-    const limit = Math.floor(this.#turnLimit);
-    const sent = [...this.#ended].slice(0, limit);
+    const [sent, { limit }] = [this.#ended.take(), this.#ended];
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
     const want = Math.min(this.#capacity, limit, this.#startLimit);
     const sentAt = this.#clock.monotonicMs();
-    const timeoutMs = source.claimMs * RENEW_SHARE;
+    const renewMs = source.claimMs * RENEW_SHARE;
+    const timeoutMs = Math.max(REQUEST_MS_MIN, renewMs);
     this.#pollAt = this.#renewAt = Infinity;
     const reply = await source.turn({ reports, held, want, limit, leaves, timeoutMs });
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
-    this.#turnLimit = Math.min(TURN_MAX, this.#turnLimit * GROWTH);
-    for (const attempt of sent) {
-      this.#ended.delete(attempt);
-      this.#attempts.delete(attempt.task.key);
-    }
+    this.#ended.stored();
+    for (const attempt of sent) this.#attempts.delete(attempt.task.key);
     this.#accept(reply, sentAt);
     // Without capacity the worker did not ask for work, so it asks as soon as it has some.
     const pollAt = want === 0 ? 0 : this.#clock.monotonicMs() + reply.pollInMs;
     this.#pollAt = Math.min(this.#pollAt, pollAt);
-    if (this.#attempts.size > 0) this.#renewAt = Math.min(this.#renewAt, sentAt + timeoutMs);
+    if (this.#attempts.size > 0) this.#renewAt = Math.min(this.#renewAt, sentAt + renewMs);
   }
 
   #accept({ tasks, isFinished }: TurnReply<T> & { readonly is: "ok" }, sentAt: number): void {
@@ -296,9 +292,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
   }
 
   #nextToStart(): Attempt<T, J, D> | undefined {
-    const [next] = this.#waiting;
-    if (next === undefined || this.#claim?.isHeld() !== true) return undefined;
-    return next === this.#alone && this.#attempts.size > 1 ? undefined : next;
+    if (this.#waiting.size === 0 || this.#claim?.isHeld() !== true) return undefined;
+    for (const next of this.#waiting) if (next.task.runsAlone !== true) return next;
+    const [alone] = this.#waiting;
+    return this.#attempts.size === this.#waiting.size ? alone : undefined;
   }
 
   /** Starts handlers for one slice of time. Releases the tasks that would have to wait too long. */
@@ -320,21 +317,6 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
     for (const attempt of [...this.#waiting].slice(keep)) attempt.end({ is: "release" });
   }
 
-  /** Makes the next turn smaller if `error` may come from its size. True if it can follow at once. */
-  #shrinkTurn({ code, failure }: QuorateError): boolean {
-    const withData = [...this.#ended].filter(
-      ({ outcome }) => outcome && "data" in outcome && outcome.data !== undefined,
-    );
-    const isLarge = code === "TOO_LARGE" || code === "TOO_MANY_OPERATIONS";
-    const isRefused = isLarge || (code === "PERMISSION_DENIED" && withData.length > 0);
-    // On backends where each read is a round trip, a turn with many items may always time out.
-    if (this.#turnLimit >= 2 && (isRefused || code === "TIMEOUT")) this.#turnLimit /= 2;
-    else if (isRefused && withData[0] !== undefined && withData[0] === [...this.#ended][0])
-      withData[0].fail(unstorableResult(isLarge ? "it is too large" : failure.what));
-    else return false;
-    return isRefused;
-  }
-
   #stop(): void {
     this.#stopping.abort();
     this.#releaseWaiting();
@@ -344,7 +326,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
   #endDrain(drainMs: number): void {
     const labels = (isEnded: boolean): string[] =>
       [...this.#attempts.values()].flatMap((each) =>
-        this.#ended.has(each) === isEnded ? each.task.label : [],
+        (each.outcome !== undefined) === isEnded ? each.task.label : [],
       );
     const after = `${drainMs} ms after the worker was stopped`;
     const [running, ended] = [labels(false), labels(true)];

@@ -39,7 +39,7 @@ const REFUSED: Readonly<Record<Purpose, string>> = {
 const ALARM_SHARE = 0.84;
 /** History is trimmed when it brings the store above this share. */
 const TRIM_SHARE = 0.98;
-/** Caller ids may always take this share, because a client needs one to delete anything. */
+/** This share is always available for caller ids. Without an id, a client cannot even delete. */
 const CALLERS_SHARE = 0.02;
 /** The history that readers may hold back beyond its usual quarter of the quota. */
 const HELD_BYTES_MAX: number = 16 << 20;
@@ -50,7 +50,7 @@ export interface QuotaOptions {
   readonly keepsHistory?: boolean | undefined;
 }
 
-/** Returns the committed bytes that count against the shares of the quota. */
+/** Returns the committed bytes that count against the quota. History counts only if it is kept. */
 export function usedBytes(base: Base, { keepsHistory }: QuotaOptions): number {
   return keepsHistory === true ? base.bytes : base.bytes - base.versions.historyBytes;
 }

@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { fail } from "../../../src/base/errors.ts";
+import { type ErrorCode, fail } from "../../../src/base/errors.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../src/contract/layer.ts";
+import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { queue, schedule } from "../../../src/sdk/assignment.ts";
 import { connect, define, type Quorate, type QuorateError } from "../../../src/sdk/index.ts";
@@ -19,10 +20,16 @@ const never = new Promise<never>(() => {});
 
 /** Returns a view of `q` that records log lines, and whose procedures fail while `isAway` is set. */
 function observed({ commitment }: Quorate, logTo: "logger" | "standardError" = "logger") {
-  const state = { isAway: false, lines: [] as string[] };
+  const state = {
+    isAway: false,
+    lines: [] as string[],
+    /** Runs around each procedure call, given its arguments as JSON. */
+    around: (_args: string, call: () => Promise<unknown>): Promise<unknown> => call(),
+  };
   const run: Keyspace["run"] = async (...given) => {
     if (state.isAway) throw fail("UNAVAILABLE", { object: "test", what: "is away", remedy: "" });
-    return await commitment.keyspace.run(...given);
+    const call = (): Promise<unknown> => commitment.keyspace.run(...given);
+    return (await state.around(JSON.stringify(given[1]), call)) as never;
   };
   const keyspace = new Proxy(commitment.keyspace, {
     get: (target, name): unknown => {
@@ -337,7 +344,7 @@ test("[ONC-16] once.run returns its result after an outage that outlasts the cla
   }
 });
 
-test("[ONC-16] a timeout after the work is indefinite, and the result is stored later", async () => {
+test("[ONC-16] if run times out after its work, the error is indefinite and the result is stored later", async () => {
   await using world = await virtual();
   const { on, state } = observed(world.q);
   const payments = once(on, "pay", { keepMs: HOUR_MS, onUnknown: "hold" });
@@ -363,4 +370,114 @@ test("[ONC-6] work whose result is not JSON data runs once, and each error names
     await world.clock.advance(1_000);
   }
   assert.equal(shipped, 1);
+});
+
+const refusal = (code: ErrorCode): Error => fail(code, { object: "test", what: "no", remedy: "" });
+
+test("[WRK-5] a job that must run alone does not block the jobs that a lost reply brought with it", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const Jobs = define.queue<string>("j", { claimMs: 1_000 });
+  await q.queue(Jobs).add("suspect");
+  for (let lost = 0; lost < 2; lost++) {
+    const dying = await world.another("dying");
+    dying.q.queue(Jobs).work(() => dying.kill());
+    await clock.advance(1_500);
+  }
+  await q.queue(Jobs).add("urgent", { priority: 1 });
+  const { on, state } = observed(q);
+  state.around = async (args, call) => {
+    const reply = await call();
+    return args.includes('"turn":1,') ? Promise.reject(refusal("TIMEOUT")) : reply;
+  };
+  const runs: string[] = [];
+  queue(on, Jobs).work(({ payload }) => runs.push(payload), { concurrency: 4 });
+  await clock.advance(1_000);
+  assert.deepEqual(runs, ["urgent", "suspect"]);
+});
+
+test("[WRK-3] a result outlasts a passing refusal, and fails only if it alone is forbidden", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  const jobs = queue<string>(on, "j", { keepResultMs: HOUR_MS });
+  let deniedUntil = 0;
+  state.around = (args, call) =>
+    world.clock.elapsedMs < deniedUntil || args.includes('"key":"foreign"')
+      ? Promise.reject(refusal("PERMISSION_DENIED"))
+      : call();
+  for (const key of ["own", "foreign"]) await jobs.add(key, { id: key });
+  jobs.work(({ payload, onSuccess }) => {
+    if (payload === "own") deniedUntil = world.clock.elapsedMs + 5_000;
+    onSuccess.put(payload, "1");
+  });
+  await world.clock.advance(30_000);
+  const states = [(await jobs.get("own"))?.state, (await jobs.get("foreign"))?.state];
+  assert.deepEqual(states, ["done", "failed"]);
+});
+
+test("[WRK-1] an outcome that has no room blocks no other job, and is stored later", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  const jobs = queue<string>(on, "j", { keepResultMs: HOUR_MS, claimMs: 1_000 });
+  state.around = (args, call) =>
+    world.clock.elapsedMs < 20_000 && args.includes('"value":"large"')
+      ? Promise.reject(refusal("QUOTA"))
+      : call();
+  for (const size of ["large", "small"]) await jobs.add(size, { id: size });
+  jobs.work(({ payload }) => payload);
+  await world.clock.advance(10_000);
+  assert.equal((await jobs.get("small"))?.state, "done");
+  await world.clock.advance(15_000);
+  const { result, attempts } = (await jobs.get("large")) ?? {};
+  assert.deepEqual([result, attempts, state.lines.length], ["large", 1, 1]);
+});
+
+test("[ONC-16] a key stays claimed while its result waits for room", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  state.around = (args, call) =>
+    world.clock.elapsedMs < 60_000 && args.includes('"finish"')
+      ? Promise.reject(refusal("QUOTA"))
+      : call();
+  const options = { keepMs: HOUR_MS, onUnknown: "rerun" } as const;
+  const first = once(on, "pay", options).run("k", () => "first");
+  await world.clock.advance(100);
+  const second = (await world.another("b")).q.once("pay", options).run("k", () => "second");
+  const results = await world.clock.runUntil(Promise.all([first, second]));
+  assert.deepEqual(
+    results.map((each) => each.ok && each.value),
+    ["first", "first"],
+  );
+});
+
+test("[QUE-48] a job that commits together with a worker's turn wakes that worker", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue<number>("j");
+  const { on, state } = observed(world.q);
+  const add = { do: "add", prefix: "q/j/", job: { retry: [1], keep: [] }, delayMs: 0 };
+  await jobs.add(1);
+  state.around = async (args, call) => {
+    if (!args.includes('"turn":2,')) return await call();
+    const steps = [...(JSON.parse(args) as never[]), add as never];
+    return await world.q.commitment.keyspace.run(queueSteps, steps);
+  };
+  let runs = 0;
+  queue(on, "j").work(() => world.clock.sleep(100).then(() => runs++));
+  await world.clock.advance(1_000);
+  assert.equal(runs, 2);
+});
+
+test("[SCH-8] a run whose claim met an outage is decided anew afterwards", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  const endsAt = 80 * 60_000;
+  state.around = (args, call) =>
+    world.clock.elapsedMs < endsAt &&
+    (args.includes('"do":"claim"') || world.clock.elapsedMs > HOUR_MS)
+      ? Promise.reject(refusal("UNAVAILABLE"))
+      : call();
+  let runs = 0;
+  schedule(on, "s", { everyMs: HOUR_MS, misfire: "skip" }).work(() => runs++);
+  await world.clock.advance(endsAt + 60_000);
+  assert.deepEqual([runs, (await world.q.schedule("s").explain()).skipped?.why], [0, "missed"]);
 });

@@ -7,7 +7,7 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { childSchema, type Outcome } from "./flows.ts";
 import { type JobState, queueOf, formatJobId, formatJobNumber } from "./layout.ts";
 import type { FoundJob } from "./jobs.ts";
-import { type AttemptInfo, attemptInfoOf } from "../../kit/attempts.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { readJson } from "../../kit/record.ts";

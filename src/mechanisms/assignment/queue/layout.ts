@@ -30,7 +30,7 @@
  * - `a`: the rate-limit state of the whole queue.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
-import { type AttemptRecord, historySchema } from "../../kit/attempts.ts";
+import { type AttemptRecord, historySchema } from "../../kit/attempt-history.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import { readJson, record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";

@@ -19,9 +19,10 @@ import {
   hasLostTooMany,
   LOST_BEFORE_ALONE,
   LOST_ERROR,
+  OUTAGE_MS,
   outageGraceMs,
   withAttempt,
-} from "../../kit/attempts.ts";
+} from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
 import { chargeRate, type Jobs, type JobToAdd, type QueueArgs } from "./jobs.ts";
 import type { Job, Tries, WorkerRecord } from "./layout.ts";
@@ -156,8 +157,6 @@ export const IDLE_MS = 90_000;
 /** A job whose payload workers refuse waits this long for one that accepts it. Then it fails. */
 const REFUSED_MS = 3_600_000;
 const REFUSED_RETRY_MS = 5_000;
-/** A deadline that fires later than this indicates an outage of the backend. */
-const OUTAGE_MS = 1_000;
 /** A turn stops claiming jobs once their payloads total this many bytes. */
 const PAYLOAD_BYTES = 1_048_576;
 /** The maximum number of worker records that one operation reads. */
@@ -417,17 +416,17 @@ function claimJobs(
   }
   let [bytes, pauseMs, left] = [0, 0, limit + SKIPPED_MAX];
   // A job that must run alone is the last of its turn.
-  const isFull = (): boolean =>
+  const isTurnFull = (): boolean =>
     bytes >= PAYLOAD_BYTES || (taken.at(-1)?.lost ?? 0) >= LOST_BEFORE_ALONE;
   let started: readonly number[] = (rate && jobs.numbers("a")) ?? [];
-  while (taken.length < limit && !isFull() && pauseMs === 0 && left > 0) {
+  while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0) {
     const next = jobs.nextTenant();
     if (next === undefined) break;
     const { tenant } = next;
     const room = Math.min(limit - taken.length, next.turns, left);
     let served = 0;
     for (const { rest, value } of jobs.scan(`r${tenant}/`, room)) {
-      if (isFull()) break;
+      if (isTurnFull()) break;
       const name = rest.slice(2);
       const kv = jobs.get(`j${name}`);
       const job = kv === undefined ? undefined : readJob(kv);
@@ -464,6 +463,6 @@ function claimJobs(
     if (served === 0) break;
   }
   if (rate !== undefined && taken.length > 0) jobs.put("a", started.join(" "));
-  const isCutShort = isFull() || (limit > 0 && left === 0);
+  const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort };
 }

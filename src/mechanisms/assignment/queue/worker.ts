@@ -11,9 +11,11 @@
  */
 import { text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
+import { type Cancel, idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { LOST_BEFORE_ALONE, processName } from "../../kit/attempts.ts";
+import { LOST_BEFORE_ALONE, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
@@ -79,6 +81,8 @@ type Request = kit.TurnRequest<JobTask, JobData>;
 const PROGRESS_BYTES_MAX = 65_536;
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
+/** How long an idle worker waits at first for the watch to show it on the idle list. */
+const RECHECK_MS = 200;
 
 export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, JobData> {
   readonly claimMs: number;
@@ -97,8 +101,10 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   #turn = 0;
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
-  /** True if the last turn was refused because the store is full. */
-  #isFull = false;
+  /** True if the watch has shown this worker on the idle list. */
+  #isListed = false;
+  #cancelRecheck: Cancel = () => {};
+  readonly #rechecks: Backoff;
 
   constructor(
     on: PrimitiveObject,
@@ -107,20 +113,19 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   ) {
     [this.#on, this.#definition, this.#events] = [on, definition, events];
     this.claimMs = policyOf(definition).claimMs;
+    this.#rechecks = new Backoff(on.layer, { minMs: RECHECK_MS, maxMs: IDLE_MS });
     this.#rename();
   }
 
   async turn(request: Request): Promise<kit.TurnReply<JobTask>> {
     const [{ itemName }, worker] = [this.#on, this.#name];
-    const reply = await this.#send(request).catch((error: unknown) => {
-      this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
-      this.#isFull = QuorateError.is(error, "QUOTA");
-      // The backend registers a worker only in turn 1.
-      if (this.#turn === 1 && !this.#isReplyLost) this.#turn = 0;
-      throw error;
+    let isFull = false;
+    this.#cancelRecheck();
+    const reply = await this.#send(request, isFull).catch((error: unknown) => {
+      if (!QuorateError.is(error, "QUOTA")) throw error;
+      return this.#send(request, (isFull = true));
     });
-    const wasFull = this.#isFull;
-    [this.#isReplyLost, this.#isFull] = [false, false];
+    this.#isReplyLost = false;
     if (reply.is !== "claimed") {
       this.#rename();
       return { is: "lost" };
@@ -141,14 +146,19 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
         cancelled: this.#cancelled.get(name),
       };
     });
+    // If the commit that listed this worker also woke it, the watch sees no change at all.
+    if (isIdle === true && !this.#isListed)
+      this.#cancelRecheck = idle(this.#on.layer.clock).after(this.#rechecks.nextMs(), () =>
+        this.#events.poll(),
+      );
     const pollInMs = isIdle === true ? Math.min(pauseMs, IDLE_MS * RENEW_SHARE) : 0;
-    return { is: "ok", tasks, pollInMs: wasFull ? FULL_PAUSE_MS : pollInMs };
+    return { is: "ok", tasks, pollInMs: isFull ? FULL_PAUSE_MS : pollInMs };
   }
 
-  async #send(request: Request): Promise<QueueReply> {
+  async #send(request: Request, isFull: boolean): Promise<QueueReply> {
     const [on, worker, { limit, leaves, timeoutMs }] = [this.#on, this.#name, request];
     const { prefix } = on;
-    if (this.#isFull) this.#progress.clear();
+    if (isFull) this.#progress.clear();
     // The progress of a job must arrive before its outcome, which ends the claim.
     const urgent = request.reports.flatMap(
       ({ task }) => this.#progress.get(task.claim + task.name) ?? [],
@@ -159,14 +169,21 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
       const old = task.worker === worker ? undefined : task.worker;
       if (outcome.is === "done") return { ...claim, worker: old, is: "done", ...outcome.data };
       const isFinal = outcome.is === "failed" && (outcome.final === true || task.lastAttempt === 1);
-      return { ...claim, worker: old, ...(this.#isFull && !isFinal ? { is: "release" } : outcome) };
+      return { ...claim, worker: old, ...(isFull && !isFinal ? { is: "release" } : outcome) };
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
-    const want = this.#isReplyLost || this.#isFull ? 0 : request.want;
+    const want = this.#isReplyLost || isFull ? 0 : request.want;
     const { claimMs, concurrency, rate } = policyOf(this.#definition);
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
     const step = { prefix, worker, by, turn, claimMs, reports, want, leaves, concurrency, rate };
-    const reply = await on.step(queueSteps, { do: "turn", ...step }, { timeoutMs });
+    const reply = await on
+      .step(queueSteps, { do: "turn", ...step }, { timeoutMs })
+      .catch((error: unknown) => {
+        this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
+        // The backend registers a worker only in turn 1.
+        if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
+        throw error;
+      });
     if (reply.is !== "claimed") return reply;
     for (const sent of progress)
       if (this.#progress.get(sent.claim + sent.job) === sent)
@@ -224,11 +241,13 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
 
   /** The backend wakes a worker by removing it from the list of idle workers. */
   async #watchIdleList(signal: AbortSignal): Promise<void> {
-    let wasIdle = false;
     for await (const { kv, isRead } of follow(this.#on, this.#on.key("b"), { signal })) {
       const isIdle = kv?.value.split(" ").includes(this.#name) === true;
-      if (!isIdle && (wasIdle || isRead === true)) this.#events.poll();
-      wasIdle = isIdle;
+      if (isIdle) {
+        this.#cancelRecheck();
+        this.#rechecks.reset();
+      } else if (this.#isListed || isRead === true) this.#events.poll();
+      this.#isListed = isIdle;
     }
   }
 

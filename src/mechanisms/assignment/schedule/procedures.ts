@@ -24,7 +24,7 @@ import {
   hasLostTooMany,
   LOST_ERROR,
   withAttempt,
-} from "../../kit/attempts.ts";
+} from "../../kit/attempt-history.ts";
 import type { CurrentRun, Plan, ScheduleState, Skipped } from "./state.ts";
 import { planSchema, RETRY, scheduleState, skippedSchema } from "./state.ts";
 import { oneShotTime, markStarted } from "./times.ts";

@@ -1,5 +1,5 @@
 /** The stored record of a schedule. */
-import { type AttemptRecord, historySchema } from "../../kit/attempts.ts";
+import { type AttemptRecord, historySchema } from "../../kit/attempt-history.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import type { NewJob } from "../queue/jobs.ts";

@@ -1,5 +1,5 @@
 /** The public view of a schedule, as returned by `explain` and `watch`. */
-import { type AttemptInfo, attemptInfoOf } from "../../kit/attempts.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { ScheduleTimes } from "./plan.ts";

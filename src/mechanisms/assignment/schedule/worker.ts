@@ -4,7 +4,7 @@
  */
 import { fail } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
-import { outageGraceMs, processName } from "../../kit/attempts.ts";
+import { OUTAGE_MS, outageGraceMs, processName } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { follow } from "../../kit/follow.ts";
@@ -60,6 +60,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #claim: string | undefined;
   /** The record on which the next turn acts, so that a lost reply repeats only the write. */
   #seen: ScheduleReply | undefined;
+  /** The monotonic time of the latest reply. */
+  #seenAt = 0;
   #hasFailed = false;
   /** Until this monotonic time, the worker takes over no run, because an outage has just ended. */
   #graceUntil = 0;
@@ -100,6 +102,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   async #claimNext(): Promise<Reply> {
     const plan = this.#plan;
     if (plan !== undefined) await requireCron(this.#on, plan.times);
+    if (this.#on.layer.clock.monotonicMs() - this.#seenAt > OUTAGE_MS) this.#seen = undefined;
     const isFresh = this.#seen === undefined;
     const seen = this.#seen ?? (await this.#step(plan ? { do: "define", plan } : { do: "look" }));
     [this.#plan, this.#seen] = [undefined, undefined];
@@ -169,12 +172,14 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
 
   async #step(step: Step, timeoutMs?: number): Promise<ScheduleReply> {
     const given = { key: this.#on.key("state"), ...step } as ScheduleStep;
-    const hadFailed = this.#hasFailed;
+    const { clock } = this.#on.layer;
+    const [hadFailed, sentAt] = [this.#hasFailed, clock.monotonicMs()];
     this.#hasFailed = true;
     const reply = await this.#on.step(scheduleSteps, given, { timeoutMs });
-    this.#hasFailed = false;
-    if (hadFailed)
-      this.#graceUntil = this.#on.layer.clock.monotonicMs() + outageGraceMs(this.claimMs);
+    [this.#hasFailed, this.#seenAt] = [false, clock.monotonicMs()];
+    // A backend that is away may hold a request back instead of failing it.
+    if (hadFailed || this.#seenAt - sentAt > OUTAGE_MS)
+      this.#graceUntil = this.#seenAt + outageGraceMs(this.claimMs);
     return reply;
   }
 

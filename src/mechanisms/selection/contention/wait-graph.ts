@@ -20,8 +20,8 @@ export interface Place {
 }
 
 /**
- * An edge of the wait graph: the owner of the key `held` keeps that lock until it has acquired all
- * locks in `places`.
+ * An edge of the wait graph. A caller holds one lock, whose key is `held`. It does not release that
+ * lock before it has acquired all locks in `places`.
  */
 export interface Wait {
   readonly layout: 1;

@@ -63,7 +63,7 @@ export async function offer(
       const waiting = {
         signal,
         waitMs: Math.max(0, time.waitMs),
-        timeoutMs: time.requestTimeoutMs,
+        timeoutMs: options.timeoutMs === undefined ? undefined : time.requestTimeoutMs,
       };
       await waitForKey(on, jobKey(step), waiting, (kv) => {
         latest = kv && jobRecord.decode(kv);

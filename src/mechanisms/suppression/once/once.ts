@@ -165,6 +165,7 @@ const RUN_OPTIONS = { payload: true, waitMs: true, tx: true };
 const CLAIM_MS = 10_000;
 /** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
+const LATE_REPLIES_MAX = 10;
 const LIST_PAGE_SIZE = 1_000;
 
 /**
@@ -225,11 +226,11 @@ async function run<T>(
       return { signal, timeoutMs: leftMs };
     },
   };
-  for (let isClaimed = false; ;) {
+  for (let lateReplies = 0; ;) {
     const sentAt = clock.monotonicMs();
     const reply = await on.step(onceSteps, begin, wait.call()).catch((error: unknown) => {
       // The claim may have succeeded despite the error. Release it, since the work never started.
-      if (isClaimed || !QuorateError.is(error) || error.outcome === "indefinite")
+      if (lateReplies > 0 || !QuorateError.is(error) || error.outcome === "indefinite")
         releaseClaim(on, begin);
       throw error;
     });
@@ -244,8 +245,15 @@ async function run<T>(
         const performed = await perform(on, { key, claim, claimMs, sentAt, ...reply }, work);
         if (performed !== undefined) return await afterWork(on, name, key, performed, wait);
         // The reply came too late to rely on the claim, so renew it.
-        isClaimed = true;
-        break;
+        if (++lateReplies < LATE_REPLIES_MAX) break;
+        releaseClaim(on, begin);
+        const what = `the backend takes longer to reply than claimMs (${claimMs} ms)`;
+        throw fail("TIMEOUT", {
+          object: on.object,
+          what,
+          remedy: "Raise claimMs.",
+          outcome: "definite",
+        });
       }
       case "running":
         if (!(await waitForOther(on, key, reply.leftMs, wait)))

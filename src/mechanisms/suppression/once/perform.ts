@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 The work begins only while its claim is certain to be held.
- * - I2 The claim is renewed until the work ends, even while the connection closes.
+ * - I2 The claim is renewed until the result is stored, even while the connection closes.
  * - I3 The outcome is sent until the backend answers, even if the caller has stopped waiting.
  */
 import type { Bytes } from "../../../base/bytes.ts";
@@ -13,7 +13,7 @@ import { idle } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { Claim, HandlerSignal, RENEW_SHARE } from "../../kit/claim.ts";
-import { warn } from "../../kit/error-text.ts";
+import { errorText, warn } from "../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 import { isTransient } from "../../kit/transient.ts";
@@ -77,24 +77,7 @@ export async function perform(
   const signal: HandlerSignal = new HandlerSignal(() => claim.isHeld());
   const claim = new Claim(on, claimMs, sentAt, (reason) => signal.abort(reason));
   if (!claim.isHeld()) return undefined;
-  let cancelRenewal = (): void => {};
-  let isRunning = true;
-  // Renewals go on after the claim counts as lost here, because the backend may still accept them.
-  const renew = async (): Promise<void> => {
-    const renewedAt = clock.monotonicMs();
-    const timeoutMs = Math.max(1_000, claimMs * RENEW_SHARE);
-    const isMine = await send(on, claimed, { do: "extend", claimMs }, timeoutMs).catch(
-      () => undefined,
-    );
-    if (isMine === false) return claim.lose("its claim was taken over");
-    if (isMine === true) claim.renewed(renewedAt);
-    if (isRunning) renewLater(renewedAt);
-  };
-  const renewLater = (since: number): void => {
-    const waitMs = since + claimMs * RENEW_SHARE - clock.monotonicMs();
-    cancelRenewal = clock.after(waitMs, () => void renew());
-  };
-  renewLater(sentAt);
+  const stopRenewing = keepRenewing(on, claimed, claim);
   const stopListening = onAbort(closing, () => signal.abort(closing.reason as QuorateError));
   let isForgotten = false;
   let value: unknown;
@@ -108,19 +91,47 @@ export async function perform(
       },
     });
   } catch (error) {
+    stopRenewing();
     await waitBounded(clock, report(on, claimed, { do: isForgotten ? "forget" : "fail" }));
     throw error;
   } finally {
-    isRunning = false;
-    cancelRenewal();
     if (claim.isHeld()) claim.end();
     stopListening();
   }
   const copy = toJsonData(value, "result");
-  const own = "problem" in copy ? copy : { result: copy.value };
-  if (!isForgotten) return { own, stored: finish(on, claimed, own) };
+  const own = "problem" in copy ? { problem: errorText(copy.problem) } : { result: copy.value };
+  if (!isForgotten) return { own, stored: finish(on, claimed, own).finally(stopRenewing) };
+  stopRenewing();
   // Nothing is stored for this caller, so it need not wait out an outage.
   return { own, stored: waitBounded(clock, report(on, claimed, { do: "forget" })).then(() => own) };
+}
+
+/**
+ * Renews a claim until the returned function is called. Goes on after the claim counts as lost
+ * here, because the backend may still accept a renewal.
+ */
+function keepRenewing(on: PrimitiveObject, claimed: Claimed, claim: Claim): () => void {
+  const [{ clock }, { claimMs }] = [on.layer, claimed];
+  const timeoutMs = Math.max(1_000, claimMs * RENEW_SHARE);
+  let cancel = (): void => {};
+  let isStopped = false;
+  const renew = async (): Promise<void> => {
+    const sentAt = clock.monotonicMs();
+    const isMine = await send(on, claimed, { do: "extend", claimMs }, timeoutMs).catch(
+      () => undefined,
+    );
+    if (isMine === false) return claim.lose("its claim was taken over");
+    if (isMine === true) claim.renewed(sentAt);
+    if (!isStopped) renewAfter(sentAt);
+  };
+  const renewAfter = (sentAt: number): void => {
+    cancel = clock.after(sentAt + claimMs * RENEW_SHARE - clock.monotonicMs(), () => void renew());
+  };
+  renewAfter(claimed.sentAt);
+  return () => {
+    isStopped = true;
+    cancel();
+  };
 }
 
 async function finish(

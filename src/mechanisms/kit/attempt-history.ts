@@ -13,6 +13,8 @@ import * as is from "./schema.ts";
 export const LOST_BEFORE_ALONE = 2;
 export const LOST_ERROR = "the worker stopped reporting";
 const HISTORY_MAX = 10;
+/** A deadline or a reply that is late by more than this indicates an outage of the backend. */
+export const OUTAGE_MS = 1_000;
 const OUTAGE_GRACE_MS_MAX = 5_000;
 
 /** An attempt that has ended. Times are in ms on the backend's clock. */
