@@ -2,6 +2,7 @@
  * Formats the output of `quorate explain`: a summary of each object, and a row for each holder and
  * waiter.
  */
+import type { AttemptInfo } from "../mechanisms/kit/attempt-history.ts";
 import { utf8 } from "../base/bytes.ts";
 import type { Explained } from "../mechanisms/explain.ts";
 import { escapeBytes } from "./output.ts";
@@ -200,7 +201,24 @@ function formatTimeLeft({ expiresAt }: Party, now: number): string {
 /** Formats a string as plain text, a date as ISO 8601, and any other value as JSON. */
 export function formatValue(value: unknown): string {
   if (value instanceof Date) return value.toISOString();
-  return escapeText(typeof value === "string" ? value : (JSON.stringify(value) ?? ""));
+  if (typeof value === "string") return escapeText(value);
+  // In JSON, a backslash already starts an escape.
+  return escapeText(JSON.stringify(value) ?? "").replaceAll("\\x5c", "\\");
+}
+
+/** Formats an attempt as one line, followed by the frames of its stack. */
+export function formatAttempt({
+  attempt,
+  by,
+  startedAt,
+  endedAt,
+  error,
+  stack,
+}: AttemptInfo): string {
+  const took = formatDuration(endedAt.getTime() - startedAt.getTime());
+  const line = `  attempt ${attempt}, ${startedAt.toISOString()}, ${took} on ${by}: ${error ?? "done"}`;
+  const frames = stack?.split("\n").map((frame) => `      ${frame}`) ?? [];
+  return [line, ...frames].map(escapeText).join("\n");
 }
 
 /** Escapes control characters, because names from other programs are untrusted input. */

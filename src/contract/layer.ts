@@ -80,6 +80,8 @@ export interface CommitmentLayer {
    * each that still runs, such as `lock report`.
    */
   trackCallback(description?: string): () => void;
+  /** Each function stops one worker of the connection, and resolves when that worker is done. */
+  readonly workers: Set<() => Promise<void>>;
   /** Returns a signal that aborts when any of `signals` aborts. `stop` removes the listeners. */
   anySignal(signals: readonly (AbortSignal | undefined)[]): {
     readonly signal: AbortSignal;

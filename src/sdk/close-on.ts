@@ -17,7 +17,7 @@ import type { Quorate } from "./quorate.ts";
  */
 const LISTENER_TAG = Symbol.for("quorate.closeOn");
 
-/** Closes `q` when any of `signals` arrives. Calls `warn` with the error if closing fails. */
+/** Drains the workers of `q` and closes it when any of `signals` arrives. Calls `warn` with the error if closing fails. */
 export function closeOn(
   q: Quorate,
   signals: readonly NodeJS.Signals[],
@@ -34,6 +34,8 @@ export function closeOn(
     }
     isClosing = true;
     const handled = process.listeners(signal).some((each) => !(LISTENER_TAG in each));
+    // Closing aborts the signals of handlers, so let them finish first.
+    await Promise.allSettled(Array.from(q.commitment.workers, (stop) => stop()));
     await q.close({ because: `at ${signal}` }).catch(warn);
     stop();
     if (!handled) endProcess(signal);

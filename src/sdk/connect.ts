@@ -74,8 +74,8 @@ export interface ConnectOptions {
    */
   readonly tls?: TlsConnectOptions | undefined;
   /**
-   * Process signals that close the connection, such as `["SIGTERM"]`. Closing waits up to 25 s for
-   * running callbacks (see `close`). The signal then ends the process as usual, unless your program
+   * Process signals that close the connection, such as `["SIGTERM"]`. Workers first finish their
+   * running handlers, within `drainMs`. Closing then waits for other callbacks (see `close`). The signal then ends the process as usual, unless your program
    * has its own listener. A second signal skips the wait.
    */
   readonly closeOn?: readonly NodeJS.Signals[] | undefined;

@@ -129,6 +129,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     closing: closing.signal,
     keepProcessAlive: alive.retain,
     trackCallback: callbacks.begin,
+    workers: new Set(),
     anySignal,
     close: async (because) => {
       closing.abort(closedError(keyspace.label, because));

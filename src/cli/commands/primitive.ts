@@ -10,6 +10,7 @@
  */
 import { createInterface } from "node:readline/promises";
 import { fail } from "../../base/errors.ts";
+import type { AttemptInfo } from "../../mechanisms/kit/attempt-history.ts";
 import type { Descriptor, Method } from "../../mechanisms/kit/descriptor.ts";
 import type { Schema } from "../../mechanisms/kit/schema.ts";
 import { flag, json } from "../../mechanisms/kit/schema.ts";
@@ -17,7 +18,7 @@ import type { Quorate } from "../../sdk/index.ts";
 import { needsConfirmation, EXPLAIN, flagOf, flagsOf, kebabCase } from "../catalogue/primitives.ts";
 import { callOptions, withConnection, type CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { escapeText, formatValue } from "../explain-format.ts";
+import { escapeText, formatAttempt, formatValue } from "../explain-format.ts";
 import type { Flags } from "../flags.ts";
 import { table, type Terminal } from "../output.ts";
 import { showProgress } from "../progress.ts";
@@ -228,7 +229,7 @@ async function print(
     else if (found.length === 0) terminal.note("there are none");
     else {
       const heading = [...new Set(found.flatMap((each) => Object.keys(each)))].filter(
-        (name) => name !== "cursor",
+        (name) => name !== "cursor" && name !== "history",
       );
       terminal.line(
         await table(
@@ -273,6 +274,7 @@ function formatResult(method: ResultSpec, result: unknown): string {
   const facts = Object.entries(result).filter(
     ([name, value]) =>
       name !== "ok" &&
+      name !== "history" &&
       (name !== "duplicate" || value === true) &&
       value !== undefined &&
       (named.length === 0 || named.includes(name)),
@@ -281,7 +283,9 @@ function formatResult(method: ResultSpec, result: unknown): string {
   if (only === undefined) return "done";
   if (more.length === 0 && only[0] === "duplicate") return "already done";
   if (more.length === 0 && ["value", "summary"].includes(only[0])) return formatValue(only[1]);
-  return facts.map(([name, value]) => `${name} ${formatValue(value)}`).join(", ");
+  const { history = [] } = result as { readonly history?: readonly AttemptInfo[] };
+  const line = facts.map(([name, value]) => `${name} ${formatValue(value)}`).join(", ");
+  return [line, ...history.map(formatAttempt)].join("\n");
 }
 
 function fieldsOf(result: Schema<unknown>): Fields {

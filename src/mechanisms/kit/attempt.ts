@@ -8,6 +8,7 @@
  */
 import { fail, type QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
+import { LOST_ERROR } from "./attempt-history.ts";
 import { type Claim, HandlerSignal } from "./claim.ts";
 import { errorText, warn } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
@@ -59,6 +60,7 @@ export class Attempt<T extends Task, J, D> {
     const { source, handler } = this.#context;
     this.#claim = claim;
     this.#setTimeout();
+    this.#logLostClaims();
     const prepared = await source
       .prepare(this.task, () => this.#signal.get())
       .catch((error: unknown) => ({ problem: errorText(error) }));
@@ -113,6 +115,16 @@ export class Attempt<T extends Task, J, D> {
     const what = `${label}, attempt ${attempt}${of}${isFinal ? ", failed for good" : ""}`;
     const logger = on.layer.logger ?? (isFinal ? on.layer.standardError : undefined);
     warn(on, what, thrown, logger);
+  }
+
+  /** A process that dies cannot report that, so the worker that follows it does. */
+  #logLostClaims(): void {
+    const [{ on }, { label, lost = 0, isLastClaim }] = [this.#context, this.task];
+    if (lost === 0) return;
+    const what = `${label} runs again after ${lost} lost ${lost === 1 ? "claim" : "claims"}`;
+    const last = isLastClaim ? ". It fails for good if this process stops too" : "";
+    const logger = on.layer.logger ?? (isLastClaim ? on.layer.standardError : undefined);
+    warn(on, what, LOST_ERROR + last, logger);
   }
 
   #refuse(problem: string): void {

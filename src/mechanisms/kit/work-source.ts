@@ -14,6 +14,10 @@ export interface Task {
   readonly attempt: number;
   /** The number of the last attempt. A failure of that attempt is final. */
   readonly lastAttempt: number;
+  /** The number of earlier claims that were lost. */
+  readonly lost?: number | undefined;
+  /** True if the work fails for good when this claim is lost too. */
+  readonly isLastClaim: boolean;
   readonly timeoutMs?: number | undefined;
   /** True if no other handler may run in this worker at the same time. */
   readonly runsAlone?: boolean | undefined;

@@ -70,7 +70,8 @@ const TIMER_MS_MAX = 0x7fff_ffff;
 const REQUEST_MS_MIN = 1_000;
 /** Even with short claims, the pause between failed turns grows to this. */
 const PAUSE_MS_MIN = 500;
-const SLICE_MS = 10;
+/** A turn follows at most this many ms of starting handlers. */
+const SLICE_MS = 50;
 /** A worker claims only as many tasks as it can start within this time. */
 const START_MS = 250;
 
@@ -179,9 +180,16 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
       forgetSignal();
       forgetClosing();
     });
-    await Promise.race([loop, gaveUp]).finally(() => {
+    const done = Promise.race([loop, gaveUp]).finally(() => {
       for (const end of ends) end();
+      layer.workers.delete(stop);
     });
+    const stop = (): Promise<void> => {
+      this.#stop();
+      return done;
+    };
+    layer.workers.add(stop);
+    await done;
   }
 
   async #loop(): Promise<void> {
@@ -286,6 +294,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
 
   #loseAll(): void {
     this.#claim?.lose("its claim has expired");
+    const labels = [...this.#attempts.values()].flatMap((each) =>
+      each.isHeld ? each.task.label : [],
+    );
+    if (labels.length > 0) warn(this.#on, "this worker's claims have expired", labels.join(", "));
     for (const attempt of this.#attempts.values()) attempt.isHeld = false;
     this.#releaseWaiting();
     this.flush();

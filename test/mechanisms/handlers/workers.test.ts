@@ -1,5 +1,6 @@
 /** Tests the worker loop's rules for busy processes, crashes, deployments and shutdowns. */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 import { z } from "zod";
 import { type ErrorCode, fail } from "../../../src/base/errors.ts";
@@ -232,6 +233,9 @@ test("[WRK-9] every attempt is recorded with its time, its worker, its error and
     assert.equal(Number(endedAt) - Number(startedAt), 20);
     assert.match(stack, /^at work .*workers\.test/);
   }
+  await jobs.pause();
+  await jobs.retry("#1");
+  assert.equal((await jobs.get("#1"))?.history?.length, 10);
 });
 
 test("[WRK-9] get and explain say who runs a job since when, and what a parked job waits for", async () => {
@@ -394,6 +398,7 @@ test("[WRK-5] a job that must run alone does not block the jobs that a lost repl
   queue(on, Jobs).work(({ payload }) => runs.push(payload), { concurrency: 4 });
   await clock.advance(1_000);
   assert.deepEqual(runs, ["urgent", "suspect"]);
+  assert.match(state.lines.join(), /job #1 runs again after 2 lost claims/);
 });
 
 test("[WRK-3] a result outlasts a passing refusal, and fails only if it alone is forbidden", async () => {
@@ -480,4 +485,27 @@ test("[SCH-8] a run whose claim met an outage is decided anew afterwards", async
   schedule(on, "s", { everyMs: HOUR_MS, misfire: "skip" }).work(() => runs++);
   await world.clock.advance(endsAt + 60_000);
   assert.deepEqual([runs, (await world.q.schedule("s").explain()).skipped?.why], [0, "missed"]);
+});
+
+test("[ONC-4] a held key shows what its work threw", async () => {
+  await using world = await virtual();
+  const payments = world.q.once("pay", { keepMs: HOUR_MS, onUnknown: "hold" });
+  await assert.rejects(payments.run("k", () => Promise.reject(new Error("no reply"))));
+  const again = await payments.run("k", () => 1);
+  assert.equal(again.ok || again.why, "k may have happened: it threw Error: no reply");
+  assert.equal((await payments.get("k"))?.error, "Error: no reply");
+});
+
+test("[WRK-7] closeOn lets a running job finish", () => {
+  const program = `
+    import { setTimeout } from "node:timers/promises";
+    import { connect } from ${JSON.stringify(import.meta.resolve("../../../src/sdk/index.js"))};
+    const q = await connect("memory:", { closeOn: ["SIGTERM"] });
+    await q.queue("j").add(1);
+    q.queue("j").work(async ({ signal }) => {
+      process.kill(process.pid, "SIGTERM");
+      console.log(await setTimeout(300, "finished", { signal }));
+    });`;
+  const { stdout, signal } = spawnSync(process.execPath, ["--input-type=module", "-e", program]);
+  assert.deepEqual([String(stdout), signal], ["finished\n", "SIGTERM"]);
 });

@@ -57,6 +57,7 @@ export class SimMachine {
       closing: closing.signal,
       keepProcessAlive: () => () => {},
       trackCallback: () => () => {},
+      workers: new Set(),
       anySignal: (signals) => {
         const all = signals.filter((each) => each !== undefined);
         return { signal: AbortSignal.any(all), stop: () => {} };

@@ -48,7 +48,7 @@ export interface JobInfo {
    */
   readonly attempts: number;
   readonly lostClaims: number;
-  /** The most recent error. */
+  /** The most recent error, unless the job is done. */
   readonly error?: string | undefined;
   /** The attempts that have ended: the first, and up to nine of the latest. */
   readonly history?: readonly AttemptInfo[] | undefined;
@@ -82,7 +82,7 @@ export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: Fou
     waitsFor: ahead === undefined ? undefined : formatJobNumber(ahead),
     attempts: tries.count,
     lostClaims: tries.lost ?? 0,
-    error: tries.error,
+    error: state === "done" ? undefined : tries.error,
     history: tries.history?.map(attemptInfoOf),
     progress: notes?.progress,
     logs: notes && [...notes.earlier, ...notes.lines],

@@ -197,7 +197,7 @@ export interface Tries {
 }
 
 export function triesText(tries: Tries): Bytes {
-  const isNew = tries.count === 0 && (tries.error ?? tries.slot) === undefined;
+  const isNew = tries.count === 0 && (tries.error ?? tries.slot ?? tries.history) === undefined;
   return utf8(isNew ? "0" : JSON.stringify(tries));
 }
 

@@ -2,7 +2,7 @@
  * The procedures of a queue. They handle the requests of producers and workers, and deadlines.
  * `jobs.ts` and `turn.ts` list the invariants.
  */
-import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, EMPTY, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
@@ -321,13 +321,14 @@ function retry(jobs: Jobs, name: string): QueueReply {
     const why = `${family.failing} of its children failed or were cancelled: ${remedy}`;
     return { is: "children", why };
   }
-  jobs.delete(
-    isSetAside || end === undefined ? SET_ASIDE + name : `f${encodeInstant(end.until)}${name}`,
-  );
+  const entry =
+    isSetAside || end === undefined ? SET_ASIDE + name : `f${encodeInstant(end.until)}${name}`;
+  const { history } = triesOf(jobs.get(entry)?.value ?? EMPTY);
+  jobs.delete(entry);
   jobs.put(`j${name}`, jobRecord.encode(fresh));
   if (id !== undefined) jobs.put(`u${id}`, name);
   notifyParent(jobs, name, job, { state: "pending" });
-  if (family === undefined) jobs.admit(name, fresh, { count: 0 });
+  if (family === undefined) jobs.admit(name, fresh, { count: 0, history });
   else block(jobs, name, jobs.tx.now, family);
   return { is: "ok" };
 }

@@ -164,7 +164,7 @@ export interface QueueHandle<In = unknown, Out = In> {
    * aborted, and ends as cancelled even if its handler returns. A failed job is deleted.
    */
   cancel(id: string, options?: CancelOptions): Promise<Cancelled>;
-  /** Requeues a failed job and resets its attempt count. */
+  /** Requeues a failed job and resets its attempt count. Its history is kept. */
   retry(id: string, options?: CallOptions): Promise<Retried>;
   /** Requeues all failed jobs and returns their count. Works page by page, so it is not atomic. */
   retryAll(options?: BulkOptions): Promise<number>;

@@ -15,7 +15,7 @@ import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Cancel, idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { LOST_BEFORE_ALONE, processName } from "../../kit/attempt-history.ts";
+import { hasLostTooMany, LOST_BEFORE_ALONE, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
@@ -141,6 +141,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
         key: name,
         label: `${itemName} ${formatJobId(name, job)}`,
         lastAttempt: (job.retry[0] ?? 1) + lost,
+        isLastClaim: hasLostTooMany(lost + 1, job.retry[0] ?? 1),
         timeoutMs: job.timeoutMs,
         runsAlone: lost >= LOST_BEFORE_ALONE,
         cancelled: this.#cancelled.get(name),

@@ -4,7 +4,12 @@
  */
 import { fail } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
-import { OUTAGE_MS, outageGraceMs, processName } from "../../kit/attempt-history.ts";
+import {
+  hasLostTooMany,
+  OUTAGE_MS,
+  outageGraceMs,
+  processName,
+} from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { follow } from "../../kit/follow.ts";
@@ -162,6 +167,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       label: `run of ${dateOf(at).toISOString()}`,
       attempt,
       lastAttempt: state.plan.attempts + lost,
+      lost,
+      isLastClaim: hasLostTooMany(lost + 1, state.plan.attempts),
       timeoutMs: this.#timeoutMs,
       claim,
       at,

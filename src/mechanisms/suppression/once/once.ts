@@ -114,6 +114,8 @@ export interface OnceRecord {
   /** The deadline of the claim. */
   readonly claimExpiresAt: Date;
   readonly result?: unknown;
+  /** What the work threw, or why its result was not stored. */
+  readonly error?: string | undefined;
 }
 
 export interface OnceExplanation {
@@ -239,8 +241,11 @@ async function run<T>(
         return resultOf(on, name, reply, true);
       case "mismatch":
         return refusal("mismatch", `${name} was used with another payload`);
-      case "unknown":
-        return refusal("unknown", `${name} may have happened: its process ended during the work`);
+      case "unknown": {
+        const cause =
+          reply.error === undefined ? "its process stopped responding" : `it threw ${reply.error}`;
+        return refusal("unknown", `${name} may have happened: ${cause}`);
+      }
       case "yours": {
         const performed = await perform(on, { key, claim, claimMs, sentAt, ...reply }, work);
         if (performed !== undefined) return await afterWork(on, name, key, performed, wait);
@@ -442,10 +447,26 @@ async function backendTime(on: PrimitiveObject, options: CallOptions = {}): Prom
 }
 
 function toOnceRecord(on: PrimitiveObject, kv: KeyValue, time: number): OnceRecord {
-  const { attempt, effect, until: end, done, result } = onceState.decode(kv);
+  const {
+    attempt,
+    effect,
+    until: end,
+    done,
+    result,
+    problem,
+    error = problem,
+  } = onceState.decode(kv);
   const state = done === true ? "done" : end > time ? "running" : "unknown";
   const key = text(kv.key.slice(on.withNamespace(on.prefix).length) as Bytes);
-  return { key, state, attempt, effectKey: effect, claimExpiresAt: dateOf(end), result };
+  return {
+    key,
+    state,
+    attempt,
+    effectKey: effect,
+    claimExpiresAt: dateOf(end),
+    result,
+    ...(error !== undefined && { error }),
+  };
 }
 
 function recordKey(on: PrimitiveObject, name: string): Bytes {

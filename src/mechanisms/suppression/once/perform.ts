@@ -66,6 +66,8 @@ type Step = OnceStep extends infer S
     : never
   : never;
 
+const TOO_LARGE = "result is too large";
+
 /** Returns when the work has ended, or undefined if it could not begin. Rethrows its error. */
 export async function perform(
   on: PrimitiveObject,
@@ -92,7 +94,10 @@ export async function perform(
     });
   } catch (error) {
     stopRenewing();
-    await waitBounded(clock, report(on, claimed, { do: isForgotten ? "forget" : "fail" }));
+    await waitBounded(
+      clock,
+      report(on, claimed, isForgotten ? { do: "forget" } : { do: "fail", error: errorText(error) }),
+    );
     throw error;
   } finally {
     if (claim.isHeld()) claim.end();
@@ -143,7 +148,7 @@ async function finish(
     return (await report(on, claimed, { do: "finish", ...finished })) ? finished : undefined;
   } catch (error) {
     if (!QuorateError.is(error, "TOO_LARGE") || finished.problem !== undefined) throw error;
-    return await finish(on, claimed, { problem: "result is too large" });
+    return await finish(on, claimed, { problem: TOO_LARGE });
   }
 }
 
@@ -197,7 +202,7 @@ export function unstorableError(on: PrimitiveObject, name: string, problem: stri
   return fail("INVALID", {
     object: on.object,
     what: `the work for ${name} is done and does not run again, but its ${problem}`,
-    remedy: `Return a small result. ${JSON_REMEDY}`,
+    remedy: problem === TOO_LARGE ? "Return less than 4 MiB." : JSON_REMEDY,
     outcome: "indefinite",
   });
 }

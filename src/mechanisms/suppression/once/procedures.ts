@@ -41,6 +41,8 @@ export interface OnceState {
   readonly result?: unknown;
   /** Why the result of a finished record could not be stored. */
   readonly problem?: string | undefined;
+  /** What the work threw, if that is why the outcome is unknown. */
+  readonly error?: string | undefined;
 }
 
 export const onceState: StoredRecord<OnceState> = record(
@@ -57,6 +59,7 @@ export const onceState: StoredRecord<OnceState> = record(
     done: is.optional(is.flag),
     result: is.optional(is.json),
     problem: is.optional(is.shortText),
+    error: is.optional(is.shortText),
   }),
 );
 
@@ -72,7 +75,7 @@ export type OnceStep = { readonly key: string; readonly claim: string } & (
   | { readonly do: "extend"; readonly claimMs: number }
   | { readonly do: "finish"; readonly result?: unknown; readonly problem?: string | undefined }
   /** The work threw, so its outcome becomes unknown. */
-  | { readonly do: "fail" }
+  | { readonly do: "fail"; readonly error?: string | undefined }
   /** This attempt had no effect. The key returns to its previous state, free or unknown. */
   | { readonly do: "forget" }
   /** Resolves an unknown outcome. Without a result, the next call runs the work again. */
@@ -86,7 +89,7 @@ const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
     begin: { print: is.text, claimMs: is.durationMs, keepMs: is.durationMs, hold: is.flag },
     extend: { claimMs: is.durationMs },
     finish: { result: is.optional(is.json), problem: is.optional(is.shortText) },
-    fail: {},
+    fail: { error: is.optional(is.shortText) },
     forget: {},
     decide: { result: is.optional(is.json) },
   },
@@ -97,7 +100,7 @@ export type OnceReply =
   | { readonly is: "done"; readonly result?: unknown; readonly problem?: string | undefined }
   /** Another caller holds the claim, which expires in `leftMs`. */
   | { readonly is: "running"; readonly leftMs: number }
-  | { readonly is: "unknown" }
+  | { readonly is: "unknown"; readonly error?: string | undefined }
   /** The key was used with another payload. */
   | { readonly is: "mismatch" }
   /** The caller's claim is no longer valid. */
@@ -136,7 +139,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         put({ done: true, result: step.result, problem: step.problem });
         break;
       case "fail":
-        put({ until: tx.now });
+        put({ until: tx.now, error: step.error });
         break;
       case "forget":
         // An earlier attempt may have had an effect. Keep the record, so that the next attempt gets
@@ -169,7 +172,7 @@ function begin(
       return { is: "yours", attempt: state.attempt, effect: state.effect };
     }
     if (state.until > tx.now) return { is: "running", leftMs: state.until - tx.now };
-    if (hold && state.rerun !== true) return { is: "unknown" };
+    if (hold && state.rerun !== true) return { is: "unknown", error: state.error };
   }
   if (state === undefined) requireNoTxMarker(tx, prefixOf(key));
   const { effect = claim, attempt = 0 } = state ?? {};
