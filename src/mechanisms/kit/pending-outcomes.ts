@@ -9,6 +9,7 @@
 import type { QuorateError } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { type Outcome, unstorableResult } from "./outcome.ts";
+import { isTransient } from "./transient.ts";
 
 interface Ended {
   readonly outcome: Outcome<unknown> | undefined;
@@ -74,9 +75,10 @@ export class PendingOutcomes<A extends Ended> {
   }
 
   /** Returns true if the next turn is smaller, so that it can follow at once. */
-  refused({ code, failure }: QuorateError): boolean {
+  refused(error: QuorateError): boolean {
+    const { code, failure } = error;
     const isLarge = code === "TOO_LARGE" || code === "TOO_MANY_OPERATIONS";
-    const isRefused = isLarge || code === "QUOTA" || code === "PERMISSION_DENIED";
+    const isRefused = code === "QUOTA" || !isTransient(error);
     const [first, second] = this.#sent;
     // On backends where each read is a round trip, a turn with many items may always time out.
     if (

@@ -8,6 +8,7 @@
  * - I2 After the last entry is deleted, neither the marker nor a deadline remains.
  * - I3 A sweep deletes only entries that it can read. It passes over the others.
  * - I4 While a large entry exists, the marker says so, and the sweep limits its pages by bytes.
+ * - I5 An entry that expires much earlier than the others brings the next sweep forward.
  *
  * Cost: each sweep reads every entry. The next sweep starts after the entries' average remaining
  * lifetime.
@@ -36,7 +37,10 @@ const sweepState = is.where(
 const PAGE = 64;
 /** A full page of entries up to this size is half of what a transaction may read. */
 const SMALL_BYTES = 131_072;
-const HAS_LARGE = "large" as Bytes;
+/** A sweep is brought forward only this long after the previous one, per entry that it kept. */
+const PAUSE_MS_PER_ENTRY = 1;
+/** A sweep is brought forward only if that divides its delay by more than this. */
+const EARLIER_FACTOR = 4;
 const PAUSE_MS_MIN = 1_000;
 /**
  * A sweep misses entries that are added to keys it has already passed. If only such entries remain,
@@ -59,7 +63,12 @@ export function sweepProcedure(
     (tx, { prefix, from, ...totals }) => {
       const end = `${prefix.slice(0, -1)}0` as Bytes;
       let { kept, leftMs } = totals;
-      const hasLarge = tx.get(prefix as Bytes)?.value === HAS_LARGE;
+      const hasLarge = markerOf(tx, prefix)?.hasLarge === true;
+      const next = (atMs: number): void =>
+        scheduleSweep(tx, sweep, prefix, atMs, {
+          hasLarge,
+          earliestAt: tx.now + kept * PAUSE_MS_PER_ENTRY,
+        });
       const { kvs, more } = readPage(tx, `${from}\0` as Bytes, end, hasLarge);
       for (const kv of kvs) {
         const endsInMs = (endsAt(kv) ?? Infinity) - tx.now;
@@ -70,12 +79,12 @@ export function sweepProcedure(
       const last = kvs.at(-1);
       if (last !== undefined && more)
         tx.due(tx.now, prefix, sweep, { prefix, from: last.key, kept, leftMs });
-      else if (kept > 0) scheduleSweep(tx, sweep, prefix, tx.now + leftMs / kept);
+      else if (kept > 0) next(tx.now + leftMs / kept);
       // Keep the marker of large entries until a sweep finds the range empty.
-      else if (hasLarge && kvs.length > 0) scheduleSweep(tx, sweep, prefix, tx.now + PAUSE_MS);
+      else if (hasLarge && kvs.length > 0) next(tx.now + PAUSE_MS);
       else if (from === prefix || tx.range(`${prefix}\0` as Bytes, end, { limit: 1 }).length === 0)
         tx.delete(prefix as Bytes);
-      else scheduleSweep(tx, sweep, prefix, tx.now + PAUSE_MS);
+      else next(tx.now + PAUSE_MS);
     },
     ({ prefix }) => prefix,
   );
@@ -84,7 +93,7 @@ export function sweepProcedure(
 
 /**
  * Schedules a sweep of `prefix` for an entry that expires at `atMs`, unless a sweep is already
- * scheduled.
+ * scheduled soon enough.
  */
 export function sweepLater(
   tx: Tx,
@@ -92,9 +101,13 @@ export function sweepLater(
   prefix: string,
   atMs: number,
 ): void {
-  if (tx.get(prefix as Bytes) !== undefined) return;
-  tx.put(prefix as Bytes, "1" as Bytes);
-  scheduleSweep(tx, sweep, prefix, atMs);
+  const marker = markerOf(tx, prefix);
+  if (marker === undefined)
+    return scheduleSweep(tx, sweep, prefix, atMs, { hasLarge: false, earliestAt: 0 });
+  const wantedAt = Math.max(atMs, marker.earliestAt, tx.now + PAUSE_MS_MIN);
+  if (!(marker.dueAt - tx.now > EARLIER_FACTOR * (wantedAt - tx.now))) return;
+  tx.cancelDue(marker.dueAt, prefix);
+  scheduleSweep(tx, sweep, prefix, wantedAt, marker);
 }
 
 /**
@@ -108,9 +121,10 @@ export function putSwept(
   { key, value }: Pick<KeyValue, "key" | "value">,
 ): void {
   tx.put(key, value);
-  if (value.length <= SMALL_BYTES || tx.get(prefix as Bytes)?.value === HAS_LARGE) return;
-  sweepLater(tx, sweep, prefix, tx.now);
-  tx.put(prefix as Bytes, HAS_LARGE);
+  if (value.length <= SMALL_BYTES || markerOf(tx, prefix)?.hasLarge === true) return;
+  const marker = markerOf(tx, prefix);
+  if (marker !== undefined) putMarker(tx, prefix, { ...marker, hasLarge: true });
+  else scheduleSweep(tx, sweep, prefix, tx.now, { hasLarge: true, earliestAt: 0 });
 }
 
 function readPage(
@@ -129,8 +143,32 @@ function scheduleSweep(
   sweep: Procedure<SweepState, void>,
   prefix: string,
   atMs: number,
+  marker: Omit<Marker, "dueAt">,
 ): void {
   // Without a minimum delay, each short-lived entry would cause its own sweep.
-  const dueAt = Math.max(atMs, tx.now + PAUSE_MS_MIN);
+  const dueAt = Math.ceil(Math.max(atMs, tx.now + PAUSE_MS_MIN));
+  putMarker(tx, prefix, { ...marker, dueAt });
   tx.due(dueAt, prefix, sweep, { prefix, from: prefix, kept: 0, leftMs: 0 });
+}
+
+/** The value of the marker key, stored as three numbers. */
+interface Marker {
+  /** When the next sweep starts, and the earliest time to which it may be brought forward. */
+  readonly dueAt: number;
+  readonly earliestAt: number;
+  readonly hasLarge: boolean;
+}
+
+function markerOf(tx: Tx, prefix: string): Marker | undefined {
+  const numbers = tx
+    .get(prefix as Bytes)
+    ?.value.split(" ", 3)
+    .map(Number);
+  if (numbers === undefined) return undefined;
+  const [dueAt = 0, earliestAt = 0, large] = numbers.every(Number.isFinite) ? numbers : [];
+  return { dueAt, earliestAt, hasLarge: large === 1 };
+}
+
+function putMarker(tx: Tx, prefix: string, { dueAt, earliestAt, hasLarge }: Marker): void {
+  tx.put(prefix as Bytes, `${dueAt} ${Math.ceil(earliestAt)} ${Number(hasLarge)}` as Bytes);
 }

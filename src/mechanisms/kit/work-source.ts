@@ -7,7 +7,7 @@ import type { Outcome } from "./outcome.ts";
 
 /** One claim on a piece of work. */
 export interface Task {
-  /** Identifies the work. It is the same for all claims on that work. */
+  /** Identifies the work. It is the same for all claims on that work, and for no other work. */
   readonly key: string;
   /** Names the work in messages, such as `job #17`. */
   readonly label: string;
@@ -54,13 +54,13 @@ export type TurnReply<T> =
   | { readonly is: "lost" };
 
 /** What a source can tell its worker at any time. */
-export interface WorkerEvents {
+export interface WorkerEvents<T = Task> {
   /** Asks for a turn, because there may be work. */
   poll(): void;
   /** Asks for a turn, because the source has something to send. */
   flush(): void;
-  /** Aborts the handler of the work with this key, if this worker runs it. */
-  cancel(key: string, reason: string): void;
+  /** Aborts the handlers of the matching tasks. */
+  cancel(matches: (task: T) => boolean, reason: string): void;
 }
 
 /** The handler's argument, and a function that converts the handler's result. */

@@ -78,7 +78,7 @@ const START_MS = 250;
 /** Checks the arguments and starts a worker. Throws INVALID, or CLOSED. */
 export function startWorker<T extends Task, J, D>(
   on: PrimitiveObject,
-  createSource: (events: WorkerEvents) => WorkSource<T, J, D>,
+  createSource: (events: WorkerEvents<T>) => WorkSource<T, J, D>,
   handler: (work: J) => unknown,
   options: WorkOptions<J>,
 ): Work {
@@ -94,7 +94,7 @@ export function startWorker<T extends Task, J, D>(
   return { done: worker.run(options.signal, drainMs) };
 }
 
-class Worker<T extends Task, J, D> implements WorkerEvents {
+class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   readonly #on: PrimitiveObject;
   /** The loop's timers do not keep the process alive. `run` does, until `done` settles. */
   readonly #clock: Clock;
@@ -120,7 +120,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
 
   constructor(
     on: PrimitiveObject,
-    createSource: (events: WorkerEvents) => WorkSource<T, J, D>,
+    createSource: (events: WorkerEvents<T>) => WorkSource<T, J, D>,
     handler: (work: J) => unknown,
     concurrency: number,
     onError: ErrorListener<J> | undefined,
@@ -147,9 +147,12 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
     this.#wake();
   }
 
-  cancel(key: string, reason: string): void {
-    const attempt = this.#attempts.get(key);
-    if (attempt === undefined) return;
+  cancel(matches: (task: T) => boolean, reason: string): void {
+    for (const attempt of this.#attempts.values())
+      if (matches(attempt.task)) this.#cancel(attempt, reason);
+  }
+
+  #cancel(attempt: Attempt<T, J, D>, reason: string): void {
     const object = `${attempt.task.label} of ${this.#on.object}`;
     const what = `was cancelled: ${reason}`;
     this.#interrupt([attempt], fail("CANCELLED", { object, what, remedy: "Stop the work." }));
@@ -281,7 +284,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents {
         this.#waiting.add(attempt);
       }
       if (task.runsAlone === true) this.#alone = attempt;
-      if (task.cancelled !== undefined) this.cancel(task.key, task.cancelled);
+      if (task.cancelled !== undefined) this.#cancel(attempt, task.cancelled);
     }
     if (this.#attempts.size === 0) this.#claim?.end();
     else if (this.#claim?.isHeld() !== true)

@@ -19,6 +19,15 @@ import { SUBJECTS } from "./subjects.ts";
 const HOUR_MS = 3_600_000;
 const never = new Promise<never>(() => {});
 
+function withMethods(keyspace: Keyspace, methods: Partial<Keyspace>): Keyspace {
+  return new Proxy(keyspace, {
+    get: (target, name): unknown => {
+      const found: unknown = Reflect.get(name in methods ? methods : target, name);
+      return typeof found === "function" ? found.bind(target) : found;
+    },
+  });
+}
+
 /** Returns a view of `q` that records log lines, and whose procedures fail while `isAway` is set. */
 function observed({ commitment }: Quorate, logTo: "logger" | "standardError" = "logger") {
   const state = {
@@ -32,12 +41,7 @@ function observed({ commitment }: Quorate, logTo: "logger" | "standardError" = "
     const call = (): Promise<unknown> => commitment.keyspace.run(...given);
     return (await state.around(JSON.stringify(given[1]), call)) as never;
   };
-  const keyspace = new Proxy(commitment.keyspace, {
-    get: (target, name): unknown => {
-      const found: unknown = name === "run" ? run : Reflect.get(target, name);
-      return typeof found === "function" ? found.bind(target) : found;
-    },
-  });
+  const keyspace = withMethods(commitment.keyspace, { run });
   const log = { warn: (line: string) => void state.lines.push(line) };
   const on: OnCommitment = { commitment: { ...commitment, keyspace, [logTo]: log } };
   return { on, state };
@@ -508,4 +512,59 @@ test("[WRK-7] closeOn lets a running job finish", () => {
     });`;
   const { stdout, signal } = spawnSync(process.execPath, ["--input-type=module", "-e", program]);
   assert.deepEqual([String(stdout), signal], ["finished\n", "SIGTERM"]);
+});
+
+test("[WRK-1] a new job with the number of a deleted one is not taken for the job that still runs", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const mail = q.queue<string>("mail", { keepResultMs: HOUR_MS, claimMs: 1_000 });
+  await mail.add("ann");
+  mail.work(({ payload }) => clock.sleep(5_000).then(() => payload), { concurrency: 2 });
+  await clock.advance(100);
+  for (const { key } of (await q.kv.range({ prefix: "q/mail/" })).entries) await q.kv.delete(key);
+  const { id } = await mail.add("bob");
+  assert.deepEqual([id, await clock.runUntil(mail.result(id))], ["#1", { ok: true, value: "bob" }]);
+});
+
+test("[ONC-9] keepMs counts from the end of the work, so long work runs once", async () => {
+  await using world = await virtual();
+  const payments = world.q.once("pay", { keepMs: 2_000, claimMs: 1_000, onUnknown: "hold" });
+  let runs = 0;
+  const call = () => payments.run("k", () => world.clock.sleep(2_500).then(() => ++runs));
+  await world.clock.runUntil(Promise.all([call(), call(), call()]));
+  assert.equal(runs, 1);
+});
+
+test("[ONC-9] a shorter keepMs frees its keys soon, although an older key is kept for a day", async () => {
+  await using world = await virtual();
+  const keptFor = (keepMs: number) => world.q.once("pay", { keepMs, onUnknown: "rerun" });
+  await keptFor(24 * HOUR_MS).run("old", () => 1);
+  for (let key = 0; key < 100; key++) await keptFor(1_000).run(`new ${key}`, () => 1);
+  await world.clock.advance(5_000);
+  assert.equal((await keptFor(1_000).explain()).keys, 1);
+});
+
+test("[ONC-16] a duplicate that waited through an outage leaves the owner time to store its result", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [owner, { commitment }] = [observed(q), (await world.another("rival")).q];
+  // The rival's reads are held back until 15 s, and the owner returns a second later.
+  const call: Keyspace["call"] = async (...given) => {
+    if (clock.elapsedMs > 1_000) await clock.sleep(Math.max(0, 15_000 - clock.elapsedMs));
+    return await commitment.keyspace.call(...given);
+  };
+  const rival = {
+    commitment: { ...commitment, keyspace: withMethods(commitment.keyspace, { call }) },
+  };
+  const options = { keepMs: HOUR_MS, onUnknown: "rerun" } as const;
+  const first = once(owner.on, "pay", options).run("k", () => (owner.state.isAway = true));
+  await clock.advance(100);
+  const second = once(rival, "pay", options).run("k", () => assert.fail("ran twice"));
+  await clock.advance(16_000);
+  owner.state.isAway = false;
+  const results = await clock.runUntil(Promise.all([first, second]));
+  assert.deepEqual(
+    results.map((each) => each.ok && each.duplicate),
+    [false, true],
+  );
 });

@@ -58,7 +58,8 @@ import {
 import type { FoundJob } from "./jobs.ts";
 import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
-import { type Handler, QueueSource, type RunningJob } from "./worker.ts";
+import { type Handler, type JobTask, QueueSource, type RunningJob } from "./worker.ts";
+import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -268,7 +269,12 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
 
   work(handler: Handler<Out>, options: WorkOptions<RunningJob<Out>> = {}): Work {
     const [on, definition] = [this.#on, this.#definition];
-    return startWorker(on, (events) => new QueueSource(on, definition, events), handler, options);
+    return startWorker(
+      on,
+      (events: WorkerEvents<JobTask>) => new QueueSource(on, definition, events),
+      handler,
+      options,
+    );
   }
 
   workBatches(handler: BatchHandler<Out>, options: BatchOptions<Out>): Work {

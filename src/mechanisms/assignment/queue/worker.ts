@@ -6,8 +6,8 @@
  * - I1 A worker whose claims have expired continues under a new name, so that a delayed turn of the
  *   old name has no effect.
  * - I2 After a lost reply, the worker fetches the jobs that the turn may have claimed.
- * - I3 Failed attempts cannot keep a full store from draining. If there is no room to record one,
- *   its job is released instead.
+ * - I3 Failed attempts cannot keep a full store from draining. If there is no room to record one
+ *   that is not the last, its job is released instead.
  */
 import { text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -69,7 +69,7 @@ export interface RunningJob<T> {
 
 export type Handler<T> = (job: RunningJob<T>) => unknown;
 
-interface JobTask extends kit.Task, ClaimedJob {
+export interface JobTask extends kit.Task, ClaimedJob {
   readonly worker: string;
   readonly tokenBase: number;
 }
@@ -92,7 +92,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   ];
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition<unknown, T>;
-  readonly #events: kit.WorkerEvents;
+  readonly #events: kit.WorkerEvents<JobTask>;
   /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
   /** The latest progress of each attempt, by claim and job name, until the backend has stored it. */
@@ -109,7 +109,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   constructor(
     on: PrimitiveObject,
     definition: QueueDefinition<unknown, T>,
-    events: kit.WorkerEvents,
+    events: kit.WorkerEvents<JobTask>,
   ) {
     [this.#on, this.#definition, this.#events] = [on, definition, events];
     this.claimMs = policyOf(definition).claimMs;
@@ -138,7 +138,8 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
         ...claimed,
         worker,
         tokenBase,
-        key: name,
+        // Job numbers start again if the queue is deleted or a backup is restored.
+        key: `${name} ${job.addedAt}`,
         label: `${itemName} ${formatJobId(name, job)}`,
         lastAttempt: (job.retry[0] ?? 1) + lost,
         isLastClaim: hasLostTooMany(lost + 1, job.retry[0] ?? 1),
@@ -169,7 +170,8 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
       const claim = { job: task.name, claim: task.claim };
       const old = task.worker === worker ? undefined : task.worker;
       if (outcome.is === "done") return { ...claim, worker: old, is: "done", ...outcome.data };
-      const isFinal = outcome.is === "failed" && (outcome.final === true || task.lastAttempt === 1);
+      const isFinal =
+        outcome.is === "failed" && (outcome.final === true || task.attempt >= task.lastAttempt);
       return { ...claim, worker: old, ...(isFull && !isFinal ? { is: "release" } : outcome) };
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
@@ -263,7 +265,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
         if (kind === "delete") this.#cancelled.delete(name);
         else {
           this.#cancelled.set(name, reason);
-          this.#events.cancel(name, reason);
+          this.#events.cancel((task) => task.name === name, reason);
         }
       }
     }

@@ -33,6 +33,7 @@ import { objectOf, withObjectName } from "../../kit/object.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
+import { OUTAGE_MS, outageGraceMs } from "../../kit/attempt-history.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
 import { onceInTransaction } from "./in-transaction.ts";
@@ -56,7 +57,7 @@ export const ONCE: Kind = {
 };
 
 export interface OnceOptions {
-  /** How long a result is kept. After that, a duplicate counts as a new call. */
+  /** How long a result is kept once the work has ended. After that, a duplicate counts as a new call. */
   readonly keepMs: number;
   /**
    * The policy for a key whose work threw, or whose process died during the work.
@@ -223,6 +224,7 @@ async function run<T>(
   const beganAt = clock.monotonicMs();
   const wait: Wait = {
     until: inFlight === "reject" ? 0 : beganAt + waitMs,
+    graceMs: outageGraceMs(claimMs),
     call: () => {
       const leftMs = timeoutMs && Math.max(1, Math.ceil(beganAt + timeoutMs - clock.monotonicMs()));
       return { signal, timeoutMs: leftMs };
@@ -273,6 +275,7 @@ async function run<T>(
 /** How long a call may wait for another call's work, and its remaining call options. */
 interface Wait {
   readonly until: number;
+  readonly graceMs: number;
   readonly call: () => CallOptions;
 }
 
@@ -281,14 +284,28 @@ async function waitForOther(
   on: PrimitiveObject,
   key: Bytes,
   claimLeftMs: number,
-  { until, call }: Wait,
+  { until, graceMs, call }: Wait,
 ): Promise<boolean> {
-  const waitMs = Math.min(until - on.layer.clock.monotonicMs(), claimLeftMs);
-  if (waitMs <= 0) return false;
-  await waitForKey(on, key, { ...call(), waitMs }, (kv) =>
-    kv === undefined || onceState.decode(kv).done === true ? true : undefined,
-  );
-  return true;
+  const { clock, keyspace } = on.layer;
+  const waitForEnd = (forMs: number): Promise<true | undefined> => {
+    const waitMs = Math.max(0, Math.min(until - clock.monotonicMs(), forMs));
+    return waitForKey(on, key, { ...call(), waitMs }, (kv) =>
+      kv === undefined || onceState.decode(kv).done === true ? true : undefined,
+    );
+  };
+  if (until <= clock.monotonicMs()) return false;
+  let wasAway = false;
+  const stopObserving = keyspace.observe((state) => (wasAway ||= state !== "connected"));
+  try {
+    if ((await waitForEnd(claimLeftMs)) === true) return true;
+    const readAt = clock.monotonicMs();
+    await on.read(key, call());
+    // The claim may have expired only because of an outage. Give its owner time to report.
+    if (wasAway || clock.monotonicMs() - readAt > OUTAGE_MS) await waitForEnd(graceMs);
+    return true;
+  } finally {
+    stopObserving();
+  }
 }
 
 /**

@@ -33,6 +33,8 @@ export interface OnceState {
   readonly until: number;
   /** When the record may be deleted, in ms. */
   readonly keep: number;
+  /** How long the record is kept after each change. */
+  readonly keepMs?: number | undefined;
   /** If true, an unknown outcome blocks the key until `resolve` is called. */
   readonly hold?: boolean | undefined;
   /** If true, the next call may run the work again despite `hold`. */
@@ -54,6 +56,7 @@ export const onceState: StoredRecord<OnceState> = record(
     attempt: is.integer,
     until: is.number,
     keep: is.number,
+    keepMs: is.optional(is.durationMs),
     hold: is.optional(is.flag),
     rerun: is.optional(is.flag),
     done: is.optional(is.flag),
@@ -123,13 +126,13 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     if (found.done === true)
       return step.do === "finish" ? { is: "yours", attempt, effect } : { is: "lost" };
     const put = (changed: Partial<OnceState>): void => {
-      putSwept(tx, sweep, prefixOf(key), {
-        key,
-        value: onceState.encode({ ...found, ...changed }),
-      });
+      // Work can outlast `keepMs`, so the time counts from the latest change.
+      const keep = (changed.until ?? tx.now) + (found.keepMs ?? 0);
+      const value = onceState.encode({ ...found, ...changed, keep });
+      putSwept(tx, sweep, prefixOf(key), { key, value });
       // With `onUnknown: "hold"`, an unfinished record never expires, so its cleanup may not be
       // scheduled yet.
-      if (found.hold === true) sweepLater(tx, sweep, prefixOf(key), found.keep);
+      if (found.hold === true) sweepLater(tx, sweep, prefixOf(key), keep);
     };
     switch (step.do) {
       case "extend":
@@ -177,9 +180,12 @@ function begin(
   if (state === undefined) requireNoTxMarker(tx, prefixOf(key));
   const { effect = claim, attempt = 0 } = state ?? {};
   const until = tx.now + claimMs;
-  const keep = Math.max(until, tx.now + keepMs);
-  tx.put(key, onceState.encode({ print, claim, effect, attempt: attempt + 1, until, keep, hold }));
-  sweepLater(tx, sweep, prefixOf(key), keep);
+  const keep = until + keepMs;
+  tx.put(
+    key,
+    onceState.encode({ print, claim, effect, attempt: attempt + 1, until, keep, keepMs, hold }),
+  );
+  sweepLater(tx, sweep, prefixOf(key), tx.now + keepMs);
   return { is: "yours", attempt: attempt + 1, effect };
 }
 

@@ -63,7 +63,7 @@ test("[ONC-10] only the caller that currently owns a key can store its result, w
             assert.deepEqual(reply, { is: "running", leftMs: known.until - store.now });
           else {
             assert.equal(reply.is, "yours");
-            const [until, keep] = [store.now + CLAIM_MS, store.now + KEEP_MS];
+            const [until, keep] = [store.now + CLAIM_MS, store.now + CLAIM_MS + KEEP_MS];
             const attempt = (known?.attempt ?? 0) + 1;
             model.set(name, { claim, until, keep, attempt });
           }
@@ -77,12 +77,14 @@ test("[ONC-10] only the caller that currently owns a key can store its result, w
               : what === "extend"
                 ? step({ do: what, ...given, claimMs: CLAIM_MS })
                 : step({ do: what, ...given });
-          assert.equal(reply.is, isMine ? "yours" : "lost", what);
+          const isRepeat = what === "finish" && known?.result === claim;
+          assert.equal(reply.is, isMine || isRepeat ? "yours" : "lost", what);
           if (!isMine || known === undefined) continue;
           if (what === "finish") known.result = claim;
           else if (what === "extend") known.until = store.now + CLAIM_MS;
           else if (what === "fail" || known.attempt > 1) known.until = store.now;
           else model.delete(name);
+          known.keep = (what === "extend" ? known.until : store.now) + KEEP_MS;
         }
       }
       // Advance the clock several times, because one cleanup of expired records may schedule

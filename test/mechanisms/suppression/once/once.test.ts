@@ -144,6 +144,8 @@ describe("once in virtual time", () => {
     await clock.advance(30_000);
     assert.equal((await held.get("k"))?.state, "unknown");
     await held.resolve("k", { result: "charged" });
+    await clock.advance(50_000);
+    assert.equal((await held.get("k"))?.result, "charged");
     await clock.advance(30_000);
     assert.equal(await keys(), before);
   });
