@@ -13,6 +13,7 @@ test(
     const server = await startEtcd();
     t.after(() => server.stop());
     const sockets: Socket[] = [];
+    t.after(() => sockets.forEach((socket) => socket.destroy()));
     let [isDown, attempts] = [false, 0];
     const proxies = [1, 2, 3].map(async () => {
       const proxy = createServer((client) => {
