@@ -6,6 +6,7 @@
  * deadlines. If the tenant sees any difference, something has leaked.
  */
 import assert from "node:assert/strict";
+import { inspect } from "node:util";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { dueKey } from "../../../src/contract/due.ts";
 import type { KeyValue, Reply } from "../../../src/contract/requests.ts";
@@ -32,7 +33,11 @@ export function check(sample: Sample, attack: Attack): boolean {
     "a snapshot differs",
   );
   assert.equal(others(), before, "a key outside the namespace changed");
-  assert.doesNotMatch(replies, /\.js:\d+/, "a reply contains a stack trace");
+  // The history of a job has the stacks of its handler. Those come from the tenant's own data.
+  const given = (): string =>
+    inspect([sample, attack], { depth: null, maxArrayLength: null, maxStringLength: null });
+  for (const [frame] of replies.matchAll(/\.js:\d+:\d+/g))
+    assert.ok(given().includes(frame), "a reply contains the server's stack");
 
   const alone = prepare(sample, attack, []);
   assert.equal(replies, JSON.stringify(execute(alone, sample, attack)), "a reply leaks");

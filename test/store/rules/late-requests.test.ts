@@ -39,11 +39,11 @@ function delayFirstRun(keyspace: Keyspace, machine: SimMachine): Keyspace {
 /** For each primitive, how to join it and how to count its participants. */
 const PRIMITIVES = {
   lock: {
-    join: (on: OnCommitment) => lock(on, "x").acquire(),
+    join: (on: OnCommitment) => lock(on, "x").tryAcquire(),
     present: async (on: OnCommitment) => (await lock(on, "x").explain()).holders.length,
   },
   locks: {
-    join: (on: OnCommitment) => locks(on, ["x", "y"]).acquire(),
+    join: (on: OnCommitment) => locks(on, ["x", "y"]).tryAcquire(),
     present: async (on: OnCommitment) => (await lock(on, "y").explain()).holders.length,
   },
   barrier: {
@@ -65,6 +65,19 @@ for (const [primitive, { join, present }] of Object.entries(PRIMITIVES))
     await machine.pass(30_000);
     assert.equal(await machine.until(present(ann)), 0);
   });
+
+test("[SEL-34] a waiting call joins again, and its late first request neither ends nor outlasts its hold", async () => {
+  const machine = new SimMachine();
+  const { keyspace } = await machine.start();
+  const ann = machine.client(keyspace, "ann");
+  const bob = machine.client(delayFirstRun(keyspace, machine), "bob", 600_000);
+  const held = await machine.until(lock(bob, "x").acquire());
+  await machine.pass(30_000);
+  const { holders, waiters } = await machine.until(lock(ann, "x").explain());
+  assert.deepEqual([holders.length, waiters.length, held.signal.aborted], [1, 0, false]);
+  await machine.until(held.release());
+  assert.equal(await machine.until(PRIMITIVES.lock.present(ann)), 0);
+});
 
 test("[SEL-34] a lease granted 7 s after its request timed out is released", async () => {
   const machine = new SimMachine();

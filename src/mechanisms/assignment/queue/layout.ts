@@ -215,8 +215,19 @@ const triesSchema = is.either(
   }),
 );
 
+/** Returns the value of a claim. Most claims are a job's first, and store only `@<startedAt>`. */
+export function claimText(before: Tries, startedAt: number): Bytes {
+  if (before === NO_TRIES) return `@${Math.floor(startedAt)}` as Bytes;
+  return triesText({ ...before, count: before.count + 1, startedAt, lostClaim: undefined });
+}
+
+const NO_TRIES: Tries = { count: 0 };
+
 /** An unreadable history counts as empty, so that the job can still run. */
 export function triesOf(value: Bytes): Tries {
+  if (value === "0") return NO_TRIES;
+  if (value.startsWith("@"))
+    return { count: 1, startedAt: is.instantMs.read(Number(value.slice(1))) };
   const read = readJson(value, triesSchema) ?? 0;
   return typeof read === "number" ? { count: read } : read;
 }

@@ -28,6 +28,7 @@ import { chargeRate, type Jobs, type JobToAdd, type QueueArgs } from "./jobs.ts"
 import type { Job, Tries, WorkerRecord } from "./layout.ts";
 import {
   addFields,
+  claimText,
   jobRecord,
   linesSchema,
   LOG_LINES_MAX,
@@ -36,7 +37,6 @@ import {
   readJob,
   retryDelay,
   triesOf,
-  triesText,
   workerOf,
 } from "./layout.ts";
 
@@ -301,9 +301,12 @@ function applyLateReport(jobs: Jobs, report: Report): void {
 function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
   const { job: name, is: outcome, error, stack } = report;
   const { now } = jobs.tx;
+  const isCancelled = jobs.get(`x${name}`) !== undefined;
+  // Most jobs succeed and are not kept, so they need no history.
+  if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0)
+    return succeed(jobs, job, tries, report, true);
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
-  if (outcome === "release" || jobs.get(`x${name}`) !== undefined)
-    return endAttempt(jobs, name, job, uncounted, false);
+  if (outcome === "release" || isCancelled) return endAttempt(jobs, name, job, uncounted, false);
   if (outcome === "lost") {
     const lost = asLost(jobs, tries, by);
     return endAttempt(jobs, name, job, lost, isCulprit(job, lost));
@@ -452,10 +455,9 @@ function claimJobs(
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
-      const attempt = tries.count + 1;
-      const running = { ...tries, count: attempt, startedAt: tx.now, lostClaim: undefined };
-      jobs.put(`c${worker}/${name}`, triesText(running));
-      taken.push({ name, claim: tx.commitRevision, attempt, lost: tries.lost, job });
+      jobs.put(`c${worker}/${name}`, claimText(tries, tx.now));
+      const [attempt, { lost }] = [tries.count + 1, tries];
+      taken.push({ name, claim: tx.commitRevision, attempt, lost, job });
       bytes += kv.value.length;
     }
     jobs.requeueTenant(tenant, served);

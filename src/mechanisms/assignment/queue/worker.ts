@@ -133,9 +133,13 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
     if (this.#progress.size > 0) this.#events.flush();
     const { tokenBase, isIdle, pauseMs = Infinity } = reply;
     const tasks = reply.jobs.map((claimed): JobTask => {
-      const { name, job, lost = 0 } = claimed;
+      const { name, claim, attempt, job, lost = 0 } = claimed;
       return {
-        ...claimed,
+        name,
+        claim,
+        attempt,
+        job,
+        lost,
         worker,
         tokenBase,
         // Job numbers start again if the queue is deleted or a backup is restored.
@@ -162,17 +166,20 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
     const { prefix } = on;
     if (isFull) this.#progress.clear();
     // The progress of a job must arrive before its outcome, which ends the claim.
-    const urgent = request.reports.flatMap(
+    const urgent = (this.#progress.size === 0 ? [] : request.reports).flatMap(
       ({ task }) => this.#progress.get(task.claim + task.name) ?? [],
     );
     const progress = [...new Set([...urgent, ...this.#progress.values()])].slice(0, limit);
     const outcomes = request.reports.map(({ task, outcome }): Report => {
-      const claim = { job: task.name, claim: task.claim };
+      const { name: job, claim } = task;
       const old = task.worker === worker ? undefined : task.worker;
-      if (outcome.is === "done") return { ...claim, worker: old, is: "done", ...outcome.data };
+      if (outcome.is === "done") {
+        const { value, changes } = outcome.data ?? {};
+        return { job, claim, worker: old, is: "done", value, changes };
+      }
       const isFinal =
         outcome.is === "failed" && (outcome.final === true || task.attempt >= task.lastAttempt);
-      return { ...claim, worker: old, ...(isFull && !isFinal ? { is: "release" } : outcome) };
+      return { job, claim, worker: old, ...(isFull && !isFinal ? { is: "release" } : outcome) };
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
     const want = this.#isReplyLost || isFull ? 0 : request.want;
