@@ -45,6 +45,9 @@ function check(
   const want = expected(model, from, end);
   assert.deepEqual(ascending(map, from, end), want);
   assert.deepEqual(readWithCursor(map, from, end), want);
+  const descending: [string, number][] = [];
+  map.scanBack(from, end ?? "~", (at, value) => descending.push([at, value]) > 0);
+  assert.deepEqual(descending.reverse(), want);
   assert.equal(map.size, model.size);
   assert.deepEqual(map.first(from), expected(model, from, undefined)[0]);
 }

@@ -160,6 +160,20 @@ export class OrderedMap<V> {
     return true;
   }
 
+  /** Visits entries with from ≤ key < end in descending order, until `visit` returns false. */
+  scanBack(from: string, end: string, visit: (key: string, value: V) => boolean): void {
+    let leaf: Leaf<V> | undefined = this.#leafOf(end);
+    let at = lowerBound(leaf.keys, end);
+    while (leaf !== undefined) {
+      while (at-- > 0) {
+        const key = leaf.keys[at] as string;
+        if (key < from || !visit(key, leaf.values[at] as V)) return;
+      }
+      leaf = leaf.previous;
+      at = leaf?.keys.length ?? 0;
+    }
+  }
+
   /** Returns a cursor at the first key ≥ `from`. The cursor is valid until the map changes. */
   cursor(from: string): Cursor<V> {
     const leaf = this.#leafOf(from);

@@ -53,7 +53,7 @@ export async function withConnection(
   const signal = AbortSignal.any([context.interrupt, timeout]);
   const { credentials, tls } = context;
   const given = { service: "quorate-cli", signal, credentials, tls, sessionTtlMs };
-  const target = creates ? context.url : await existingStore(context.url);
+  const target = await targetOf(context.url, creates);
   const q = await connect(target, given).catch((error: unknown) => {
     const timedOut = timeout.aborted && !context.interrupt.aborted;
     throw timedOut && QuorateError.is(error, "ABORTED")
@@ -67,11 +67,15 @@ export async function withConnection(
   }
 }
 
-/** Returns a target for `connect` that fails with CONFIG instead of creating a store. */
-async function existingStore(url: string): Promise<string | Backend> {
-  if (/^postgres(ql)?:\/\//.test(url))
-    return (await import("../sdk/postgres-backend.ts")).postgresBackend({ url }, false);
-  if (!url.startsWith("file:")) return url;
+/** Returns a target for `connect`. Unless `creates` is set, a missing store fails with CONFIG. */
+async function targetOf(url: string, creates: boolean): Promise<string | Backend> {
+  if (/^postgres(ql)?:\/\//.test(url)) {
+    const { postgresBackend } = await import("../sdk/postgres-backend.ts");
+    // A command may be suspended or end at any time, so other processes must not depend on it.
+    const { NEVER } = await import("../backends/executor/role.ts");
+    return postgresBackend({ url }, creates, NEVER);
+  }
+  if (creates || !url.startsWith("file:")) return url;
   const directory = (await import("../sdk/connect.ts")).filePath(url);
   if (existsSync(directory)) return url;
   const remedy = "Check the path. Only a command that adds data creates the directory.";

@@ -23,6 +23,12 @@ export function encodeArgs(args: unknown, name: string): Bytes {
   }
 }
 
+/** Serializes `value` as ASCII-only JSON, which a database with any encoding can store. */
+export function asciiJson(value: unknown): string {
+  const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return JSON.stringify(value).replaceAll(/[\u0080-\uffff]/g, escape);
+}
+
 /** Parses encoded arguments or an encoded result. Throws SyntaxError if the text is not JSON. */
 export function decodeData(json: Bytes): unknown {
   return json === EMPTY ? undefined : JSON.parse(text(json));

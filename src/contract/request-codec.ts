@@ -271,7 +271,7 @@ export const responseCodecs: { readonly [K in keyof ResponseOf]: Codec<ResponseO
   compact: revisionOnly,
   alarm: struct({ revision: uintCodec, alarms: listOf(alarmCodec) }),
   hash: struct({ revision: uintCodec, hash: uintCodec, compactRevision: uintCodec }),
-  status: struct<StatusResponse>({
+  status: struct<Omit<StatusResponse, "executor">>({
     revision: uintCodec,
     compactRevision: uintCodec,
     clusterId: int64Codec,

@@ -251,6 +251,8 @@ export interface StatusResponse {
    * offset.
    */
   readonly tokenBase: number;
+  /** On PostgreSQL: the client that commits the procedure calls of all clients, if there is one. */
+  readonly executor?: string | undefined;
 }
 
 /**

@@ -7,7 +7,7 @@
 import type { Bytes } from "../base/bytes.ts";
 import { isBytes, printable } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
-import { failure, QuorateError } from "../base/errors.ts";
+import { fail, failure, QuorateError } from "../base/errors.ts";
 import type { AuthCommand, KeyRange } from "./auth.ts";
 import type { Command, PutRequest, RangeRequest, TxnOperation, TxnRequest } from "./requests.ts";
 import { scanEnd } from "./range.ts";
@@ -270,5 +270,13 @@ export function keyNotFound(key: Bytes): Failure {
     object: `key ${printable(key)}`,
     what: "does not exist, so there is no value or lease to keep",
     remedy: "Create it with a value and a lease first.",
+  });
+}
+
+export function keyTooLong(key: Bytes, bytesMax: number): Error {
+  return fail("TOO_LARGE", {
+    object: `key ${printable(key.slice(0, 60) as Bytes)}…`,
+    what: `has ${key.length} bytes, and on this backend a key has at most ${bytesMax}`,
+    remedy: "Use a shorter name, or a hash of it.",
   });
 }

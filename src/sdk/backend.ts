@@ -13,8 +13,12 @@ export interface Backend {
    */
   readonly foreign: boolean;
   /**
-   * Connects to the backend. `logger` receives errors from background work. Rejects with
-   * UNAVAILABLE, BACKEND_MISSING or CONFIG.
+   * Connects to the backend. `logger` receives errors from background work, and `identity` names
+   * this client to others. Rejects with UNAVAILABLE, BACKEND_MISSING or CONFIG.
    */
-  open(signal?: AbortSignal | undefined, logger?: CommitmentLayer["logger"]): Promise<Keyspace>;
+  open(
+    signal?: AbortSignal | undefined,
+    logger?: CommitmentLayer["logger"],
+    identity?: CommitmentLayer["identity"],
+  ): Promise<Keyspace>;
 }

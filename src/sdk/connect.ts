@@ -134,7 +134,7 @@ async function connectTo(...args: ConnectArgs): Promise<Quorate> {
 
 async function openChecked(backend: Backend, options: ConnectOptions): Promise<Keyspace> {
   const logger = safeLogger(options.logger);
-  const keyspace = await backend.open(options.signal, logger);
+  const keyspace = await backend.open(options.signal, logger, quorateOptions(options).identity);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
     logOutages(keyspace, logger);

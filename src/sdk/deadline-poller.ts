@@ -24,6 +24,7 @@ import type { FireArgs } from "../contract/due.ts";
 import { DUE_END, DUE_PREFIX, dueTime, fireDue, parseDue } from "../contract/due.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
+import type { Procedure } from "../contract/procedure.ts";
 import { procedure, procedureSet } from "../contract/procedure.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { idleClock } from "../host/clock.ts";
@@ -76,6 +77,9 @@ const readEarliest = procedure(
  * same `contention` key batches them into shared commits.
  */
 const fire = { ...fireDue(procedures), contention: () => "due" };
+
+/** An executor runs these for the pollers of other clients, so that they do not conflict with it. */
+export const pollerProcedures: readonly Procedure<never, unknown>[] = [readEarliest, fire];
 
 export interface DeadlinePoller {
   /** Switches regular polling off or on. After switching it on, resolves when a poll has ended. */

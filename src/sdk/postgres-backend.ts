@@ -1,4 +1,5 @@
 /** Creates the PostgreSQL backend, for `quorate/postgres` and the CLI. */
+import type { RolePolicy } from "../backends/executor/role.ts";
 import { procedureSet } from "../contract/procedure.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -6,22 +7,34 @@ import type { Backend } from "./backend.ts";
 import type { PostgresOptions } from "./postgres-options.ts";
 import { postgresTarget } from "./postgres-options.ts";
 
-/** Unless `createsSchema` is true, opening the backend throws CONFIG if the schema is missing. */
-export function postgresBackend(options: PostgresOptions, createsSchema: boolean): Backend {
+/**
+ * Unless `createsSchema` is true, opening the backend throws CONFIG if the schema is missing.
+ * `policy` says when this client becomes the executor.
+ */
+export function postgresBackend(
+  options: PostgresOptions,
+  createsSchema: boolean,
+  policy: RolePolicy,
+): Backend {
   const { label, id, schema, driver } = postgresTarget(options);
   return {
     label,
     id,
     foreign: true,
-    open: async (signal, logger) => {
-      const [connect, { openPostgres }, { allProcedures }] = await Promise.all([
-        driver(),
-        import("../backends/postgres/postgres.ts"),
-        import("../mechanisms/procedures.ts"),
-      ]);
-      const given = { connect, schema, createsSchema, label, logger };
+    open: async (signal, logger, identity) => {
+      const [connect, { openPostgres }, { allProcedures }, { pollerProcedures }] =
+        await Promise.all([
+          driver(),
+          import("../backends/postgres/postgres.ts"),
+          import("../mechanisms/procedures.ts"),
+          import("./deadline-poller.ts"),
+        ]);
+      const clientName = identity
+        ? `${identity.service}@${identity.host} (pid ${identity.pid})`
+        : "unnamed";
+      const given = { connect, schema, createsSchema, label, logger, policy, clientName };
       const ports = { clock: hostClock, entropy: hostEntropy };
-      const procedures = procedureSet(allProcedures);
+      const procedures = procedureSet([...allProcedures, ...pollerProcedures]);
       return await openPostgres({ ...given, ...ports, procedures }, signal);
     },
   };

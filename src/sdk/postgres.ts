@@ -1,4 +1,5 @@
 /** The entry point `quorate/postgres`, which uses your PostgreSQL database as the backend. */
+import { WHEN_CONTENDED } from "../backends/executor/role.ts";
 import type { Backend } from "./backend.ts";
 import { postgresBackend } from "./postgres-backend.ts";
 import type { PostgresOptions } from "./postgres-options.ts";
@@ -20,5 +21,5 @@ export type { PostgresOptions } from "./postgres-options.ts";
  * errors are definite.
  */
 export function postgres(options: PostgresOptions): Backend {
-  return postgresBackend(options, true);
+  return postgresBackend(options, true, WHEN_CONTENDED);
 }

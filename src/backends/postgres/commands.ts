@@ -17,21 +17,11 @@ import { fail, failure, QuorateError } from "../../base/errors.ts";
 import type { RangeSource } from "../../contract/range.ts";
 import { runToCompletion, rangeWork, checkRevision } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
-import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
+import { keyNotFound, keyTooLong, leaseNotFound } from "../../contract/validate.ts";
 import type { Page } from "./paged-range.ts";
 import { DELETED_MAX, KEY_BYTES_MAX } from "./read-sql.ts";
 import type { Row } from "./rows.ts";
 import { bounds, escapeBytes, keyValue, unescapeBytes } from "./rows.ts";
-
-const STAGED = "\0staged/";
-
-/**
- * Returns a virtual key for row `id` of the table `staged`. A procedure deletes the row by deleting
- * this key. If the row is missing, the call fails with KEY_NOT_FOUND.
- */
-export function stagedKey(id: string): Bytes {
-  return (STAGED + BigInt(id).toString()) as Bytes;
-}
 
 /**
  * The result of an executed command. `answers` has one entry per step, which is null if the step
@@ -54,16 +44,7 @@ type When = Readonly<Record<number, boolean>>;
 type Fields = Readonly<Record<string, unknown>>;
 
 /** Steps that change state. Only the SQL function `commit` can run them. */
-const WRITE_STEPS = new Set([
-  "write",
-  "clear",
-  "revoke",
-  "grant",
-  "renew",
-  "unstage",
-  "set guard",
-  "compact",
-]);
+const WRITE_STEPS = new Set(["write", "clear", "revoke", "grant", "renew", "set guard", "compact"]);
 
 export class Command {
   readonly conditions: unknown[] = [];
@@ -111,21 +92,14 @@ export type Reader<R> = (done: Executed) => R;
 /** For each operator, the signs of a three-way comparison that satisfy it. */
 const SIGNS = { equal: [0], notEqual: [-1, 1], less: [-1], greater: [1] } as const;
 
-/**
- * Adds `txn` to `command`. Throws TOO_LARGE for a key that PostgreSQL cannot index.
- *
- * `isFromPump` is true if the transaction reads or commits on behalf of procedures (see
- * `optimistic/pump.ts`). Its ranges and deletions then skip counting keys, because the counts are
- * not used. Only such a transaction can delete a row through `stagedKey`.
- */
+/** Adds `txn` to `command`. Throws TOO_LARGE for a key that PostgreSQL cannot index. */
 export function addTxn(
   command: Command,
   txn: contract.TxnRequest,
-  isFromPump: boolean,
   when: When = {},
 ): Reader<contract.TxnResponse> {
   const branch = (operations: readonly contract.TxnOperation[], counts: When): Operation[] => {
-    const adding = new Branch(command, counts, isFromPump);
+    const adding = new Branch(command, counts);
     return operations.map((operation) => adding.add(operation));
   };
   const isPlain = txn.compare.length === 0;
@@ -141,7 +115,7 @@ export function addTxn(
 
 /** Adds a read of the first page of `range`. See `paged-range.ts`. */
 export function addPage(command: Command, range: contract.RangeRequest): Reader<Page> {
-  const read = new Branch(command, {}, false).add(range);
+  const read = new Branch(command, {}).add(range);
   command.steps[0] = { ...command.steps[0], paged: true };
   return (done) => {
     const { kind: _, ...page } = read(done) as contract.RangeResponse & { readonly kind: "range" };
@@ -188,19 +162,16 @@ interface SharedStep {
 class Branch {
   readonly #command: Command;
   readonly #when: When;
-  readonly #isFromPump: boolean;
   /**
    * The lease ids and revisions that already have a precondition. Includes lease id 0, which means
    * "no lease" and needs no check.
    */
   readonly #needed = new Set<bigint | number>([0n]);
-  readonly #staged: string[] = [];
   #shared: SharedStep | undefined;
 
-  constructor(command: Command, when: When, isFromPump: boolean) {
+  constructor(command: Command, when: When) {
     this.#command = command;
     this.#when = when;
-    this.#isFromPump = isFromPump;
   }
 
   add(operation: contract.TxnOperation): Operation {
@@ -213,7 +184,7 @@ class Branch {
         return this.#delete(operation);
       case "txn": {
         this.#shared = undefined;
-        const read = addTxn(this.#command, operation, this.#isFromPump, this.#when);
+        const read = addTxn(this.#command, operation, this.#when);
         return (done) => ({ kind: "txn", ...read(done) });
       }
     }
@@ -237,8 +208,7 @@ class Branch {
     const skipsCount = request.skipCount === true && (scan.limit ?? 0) > 0;
     // One more row shows whether the limit cut the result.
     const limit = skipsCount ? (scan.limit ?? 0) + 1 : scan.limit;
-    const counts = !this.#isFromPump && !skipsCount;
-    const fields = { ...bounds(request), ...scan, limit, at, count: counts };
+    const fields = { ...bounds(request), ...scan, limit, at, count: !skipsCount };
     const index = this.#command.step("scan", fields, this.#when);
     return (done) => {
       const { rows, count } = done.answers[index] as { rows: Row[]; count: number };
@@ -251,7 +221,7 @@ class Branch {
 
   #put(put: contract.PutRequest): Operation {
     const { key, lease = 0n, ignoreValue = false, ignoreLease = false } = put;
-    if (key.length > KEY_BYTES_MAX) throw keyTooLong(key);
+    if (key.length > KEY_BYTES_MAX) throw keyTooLong(key, KEY_BYTES_MAX);
     if (ignoreValue || ignoreLease)
       this.#command.need("key", { key: escapeBytes(key) }, () => keyNotFound(key), this.#when);
     if (this.#isNew(lease))
@@ -281,11 +251,7 @@ class Branch {
 
   #addDeleteStep(request: contract.DeleteRangeRequest): Reader<contract.KeyValue[]> {
     const { key, end, prevKv } = request;
-    if (this.#isFromPump && key.startsWith(STAGED)) {
-      this.#unstage(key.slice(STAGED.length));
-      return () => [];
-    }
-    const wants = prevKv === true ? "row" : this.#isFromPump ? "" : "key";
+    const wants = prevKv === true ? "row" : "key";
     if (end === undefined)
       return this.#addToSharedStep("write", key, ["delete", escapeBytes(key), wants]);
     this.#shared = undefined;
@@ -293,13 +259,6 @@ class Branch {
     this.#command.need("few keys", fields, () => tooManyKeys(key), this.#when);
     const index = this.#command.step("clear", fields, this.#when);
     return (done) => rowsAt(done, index);
-  }
-
-  #unstage(id: string): void {
-    const ids = this.#staged;
-    if (ids.push(id) > 1) return;
-    this.#command.need("staged", { ids }, movedAlready, this.#when);
-    this.#command.step("unstage", { ids }, this.#when);
   }
 
   /**
@@ -368,23 +327,10 @@ function scanOf(request: contract.RangeRequest): {
   return { order: "key", values };
 }
 
-function keyTooLong(key: Bytes): Error {
-  return fail("TOO_LARGE", {
-    object: `key ${printable(key.slice(0, 60) as Bytes)}…`,
-    what: `has ${key.length} bytes, and on PostgreSQL a key has at most ${KEY_BYTES_MAX}`,
-    remedy: "Use a shorter name, or a hash of it.",
-  });
-}
-
 function tooManyKeys(key: Bytes): Failure {
   return failure("TOO_LARGE", {
     object: `range from key ${printable(key)}`,
     what: `holds more than ${DELETED_MAX} keys, so none was deleted`,
     remedy: "Delete it page by page.",
   });
-}
-
-function movedAlready(): Failure {
-  const what = "has been moved by another client";
-  return failure("KEY_NOT_FOUND", { object: "staged row", what, remedy: "Read the table again." });
 }

@@ -1,6 +1,6 @@
 /**
- * The SQL function `commit`, which makes every change to the keyspace, and its helpers.
- * `commands.ts` describes its arguments and results.
+ * The SQL function `commit`, which executes plain requests, and its helpers. `commands.ts` describes
+ * its arguments and results. Procedures commit through `executor-sql.ts`, which shares the helpers.
  *
  * Invariants:
  * - I1 Revisions are assigned under one lock, so they become visible in order. An SQL sequence
@@ -24,7 +24,7 @@ export const RETENTION_MS = 300_000;
  */
 const CLEANUP_ROWS_MAX = 5_000;
 /** A NOTIFY payload must be shorter than 8,000 bytes. */
-const NOTICE_BYTES_MAX = 7_900;
+export const NOTICE_BYTES_MAX = 7_900;
 const NOTICE_KEYS_MAX = 100;
 /**
  * The table `keys` is rewritten to remove dead rows only while it is within these size limits. A
@@ -34,13 +34,13 @@ const REWRITTEN_ROWS_MAX = 20_000;
 const REWRITTEN_BYTES_MAX = 8 << 20;
 const REWRITE_FROM_BYTES = 64 << 10;
 
-/** Returns the SQL expression that takes the commit lock of `schema`. */
-export function lockSql(schema: string): string {
-  return `pg_advisory_xact_lock(hashtextextended('quorate ${schema}', 0))`;
+/** Returns the SQL expression that takes the commit lock of `schema`, or tries to. */
+export function lockSql(schema: string, verb: "pg" | "pg_try" = "pg"): string {
+  return `${verb}_advisory_xact_lock(hashtextextended('quorate ${schema}', 0))`;
 }
 
 export function commitSql(schema: string): string {
-  return [writesSql, applySql, recoverSql, tidySql, noticeSql, entrySql]
+  return [writesSql, applySql, recoverSql, tidySql, noticeSql, beginSql, entrySql]
     .map((part) => part(schema))
     .join("");
 }
@@ -118,8 +118,6 @@ begin
           insert into leases values ((step->>'id')::bigint, (step->'ttlMs')::bigint, now_ms + 1 + (step->'ttlMs')::bigint);
         when 'renew' then
           update leases set expires = now_ms + 1 + ttl where id = (step->>'id')::bigint returning to_json(ttl) into said;
-        when 'unstage' then
-          delete from staged where id = any (array(select jsonb_array_elements_text(step->'ids')::bigint));
         when 'set guard' then said := to_json(set_guard(step->>'name', (step->>'token')::bigint, step->>'holder'));
         when 'compact' then perform compact((step->>'at')::bigint);
         else said := answer(step, head, now_ms);
@@ -220,8 +218,8 @@ const noticeSql = (schema: string): string => `
 -- Notifies listeners of new revisions. Includes the changed keys if they fit, but never values.
 create or replace function ${schema}.announce(since bigint, head bigint) returns json language plpgsql as $$
 declare
-  changed json[] := array(select json_build_array(revision, encode(key, 'escape'), (after).key is null)
-    from history where revision > since order by revision, ordinal limit ${NOTICE_KEYS_MAX + 1});
+  changed json[] := array(select json_build_array(revision - since, encode(key, 'escape'), (after).key is null)
+    from history where revision > since and revision <= head order by revision, ordinal limit ${NOTICE_KEYS_MAX + 1});
   notice json := json_build_array(since + 1, head, changed);
 begin
   if cardinality(changed) > ${NOTICE_KEYS_MAX} or octet_length(notice::text) > ${NOTICE_BYTES_MAX} then
@@ -233,21 +231,26 @@ begin
 end $$;
 `;
 
-const entrySql = (schema: string): string => `
--- Executes the commands of a message in order. The transaction must be "read committed".
-create or replace function ${schema}.commit(message jsonb) returns text language plpgsql
-${settingsSql(schema)} as $$
+const beginSql = (schema: string): string => `
+-- Takes the commit lock. Returns true if another transaction held it.
+create or replace function ${schema}.take_lock() returns boolean language plpgsql as $$
+begin
+  if ${lockSql(schema, "pg_try")} then return false; end if;
+  perform ${lockSql(schema)};
+  return true;
+end $$;
+
+-- Takes the commit lock and revokes the expired leases. That moves the revision from "since" to "head".
+create or replace function ${schema}.begin_commit(earliest bigint,
+  out since bigint, out head bigint, out now_ms bigint, out expiry bigint, out has_waited boolean)
+language plpgsql as $$
 declare
-  commands jsonb := message->'commands';
-  sender bigint := message->>'caller';
-  number bigint := message->>'sequence';
-  since bigint; head bigint; now_ms bigint; expiry bigint; due bigint;
-  applied record; done json[] := '{}'; reply json; notice json;
+  due bigint;
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
-  perform ${lockSql(schema)};
+  has_waited := take_lock();
   if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;
-  perform keep_time((message->>'earliest')::bigint);
+  perform keep_time(earliest);
   perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
   if not found then perform recover(); end if;
   select * into head, now_ms, expiry from present;
@@ -258,6 +261,21 @@ begin
       if end_lease(due, head + 1, now_ms) is not null then head := head + 1; end if;
     end if;
   end loop;
+end $$;
+`;
+
+const entrySql = (schema: string): string => `
+-- Executes the commands of a message in order. The transaction must be "read committed".
+create or replace function ${schema}.commit(message jsonb) returns text language plpgsql
+${settingsSql(schema)} as $$
+declare
+  commands jsonb := message->'commands';
+  sender bigint := message->>'caller';
+  number bigint := message->>'sequence';
+  since bigint; head bigint; now_ms bigint; expiry bigint;
+  applied record; done json[] := '{}'; reply json; notice json;
+begin
+  select * into since, head, now_ms, expiry from begin_commit((message->>'earliest')::bigint);
   -- Skip duplicates. Also skip this message if the caller has moved on to a later one.
   select results into reply from replies where caller = sender and sequence >= number order by sequence limit 1;
   if not found then

@@ -38,6 +38,10 @@ export class Connection {
     this.#events = events;
   }
 
+  get isOpen(): boolean {
+    return this.#session !== undefined;
+  }
+
   /** Returns the current session, and connects first if there is none. */
   async open(): Promise<SqlSession> {
     if (this.#isClosed) throw new Error("the connection has been closed");

@@ -33,14 +33,12 @@ export interface Entry {
   readonly bytes: number;
   readonly state: CallState;
   isWanted: boolean;
-  /** Returns the monotonic time after which the command must not be executed. */
-  readonly deadline: () => number;
+  /** The monotonic time after which the command must not be executed. */
+  readonly deadline: number;
   /** Set if a batch with this command was too slow. The command is then sent alone. */
   isSuspect?: boolean;
   readonly onResult: (result: Result) => void;
   readonly onError: (failure: Failure) => void;
-  /** Called if the deadline has passed and the command certainly had no effect. */
-  readonly onLate?: (() => void) | undefined;
 }
 
 /** The result of each command, or null if PostgreSQL skipped it. */
@@ -73,6 +71,7 @@ export class Lane {
   #limitMs: number;
   /** When the first of the current series of failed attempts began. */
   #failingSince: number | undefined;
+  #failedAt = -Infinity;
 
   constructor(options: LaneOptions) {
     this.#options = options;
@@ -83,22 +82,34 @@ export class Lane {
     return this.#running !== undefined;
   }
 
-  add(entry: Entry, place: "first" | "last" = "last"): void {
-    if (place === "first") this.#waiting.unshift(entry);
-    else this.#waiting.push(entry);
+  add(entry: Entry): void {
+    this.#waiting.push(entry);
     this.#running ??= this.#run();
   }
 
   /**
-   * Lends the connection to the caller between two batches. The caller has sole use of the
-   * connection until it calls the returned function. The next batch ends any transaction that the
-   * caller left open.
+   * Gives `work` sole use of the connection between two batches. Afterwards the lane rolls back any
+   * transaction that `work` left open.
    */
-  borrow(): Promise<() => void> {
-    return new Promise((resolve) => {
+  async lend<R>(work: () => Promise<R>): Promise<R> {
+    const resume = await new Promise<() => void>((resolve) => {
       this.#borrowers.push(resolve);
       this.#running ??= this.#run();
     });
+    return await work().finally(resume);
+  }
+
+  /** Makes one attempt for a borrower, with the lane's time limit. Its outcome updates `fault`. */
+  async attempt<R>(send: (limitMs: number) => Promise<R>): Promise<R> {
+    const beganAt = this.#options.clock.monotonicMs();
+    try {
+      const result = await send(this.#limitMs);
+      this.#noteReply();
+      return result;
+    } catch (error) {
+      if (isTransient(error)) this.#noteFailure(error, beganAt);
+      throw error;
+    }
   }
 
   /** Resolves when no command is queued or in flight. */
@@ -125,13 +136,12 @@ export class Lane {
       await new Promise<void>((resolve) => clock.soon(resolve));
       const borrower = this.#borrowers.shift();
       if (borrower !== undefined) await new Promise<void>(borrower);
-      await this.#sendNext();
-      this.#sent = [];
       if (connection.inTransaction) await connection.query("rollback").catch(() => {});
       connection.inTransaction = false;
+      await this.#sendNext();
+      this.#sent = [];
     } while (this.#waiting.length > 0 || this.#borrowers.length > 0);
     this.#running = undefined;
-    if (this.fault === undefined) this.#failingSince = undefined;
   }
 
   async #sendNext(): Promise<void> {
@@ -165,11 +175,7 @@ export class Lane {
   /** Removes the queued commands that must not run. Returns true if others remain. */
   #prune(): boolean {
     const now = this.#options.clock.monotonicMs();
-    this.#waiting = this.#waiting.filter((entry) => {
-      if (entry.isWanted && entry.deadline() > now) return true;
-      entry.onLate?.();
-      return false;
-    });
+    this.#waiting = this.#waiting.filter((entry) => entry.isWanted && entry.deadline > now);
     return this.#waiting.length > 0;
   }
 
@@ -194,7 +200,7 @@ export class Lane {
   }
 
   #nextLimitMs(): number {
-    const deadline = Math.max(...this.#sent.map((entry) => entry.deadline()));
+    const deadline = Math.max(...this.#sent.map((entry) => entry.deadline));
     const leftMs = deadline - this.#options.clock.monotonicMs();
     return Math.max(LIMIT_MIN_MS, Math.min(this.#limitMs, leftMs));
   }
@@ -237,7 +243,11 @@ export class Lane {
     const now = clock.monotonicMs();
     if (isCancelled(error) || now - beganAt >= SILENCE_MS)
       this.#limitMs = Math.min(2 * this.#limitMs, LIMIT_GROWTH_MAX * limitMs);
+    // A failure long after the last one begins a new series.
+    if (this.fault === undefined && beganAt - this.#failedAt > LIMIT_MIN_MS)
+      this.#failingSince = undefined;
     this.#failingSince ??= beganAt;
+    this.#failedAt = now;
     // A short wait for a lock is no outage.
     if (isCancelled(error) && now - this.#failingSince < SILENCE_MS) return;
     this.fault = error;

@@ -8,6 +8,8 @@
  * - I2 An unresponsive connection is replaced.
  * - I3 The listener never subscribes to the store's channel through a transaction pooler, where
  *   other clients would get the notifications.
+ * - I4 The listener subscribes to the store's channel only while the client has watches, and for
+ *   `LINGER_MS` afterwards. Every commit would otherwise wake this process.
  */
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -18,6 +20,7 @@ import { Connection } from "./connection.ts";
 import { isTransient } from "./errors.ts";
 
 const CHECK_MS = 1_000;
+const LINGER_MS = 2_000;
 const PROBE_MS = 1_000;
 const AFTER_ERROR = { minMs: 250, maxMs: 4_000 };
 /** The pauses between probes that show that LISTEN is not supported. */
@@ -27,23 +30,31 @@ export interface ListenerOptions {
   readonly connect: SqlConnect;
   readonly clock: Clock;
   readonly entropy: Entropy;
+  /** The store's channel, on which every commit sends a notice. */
   readonly channel: string;
-  /** A channel that only this client uses. */
-  readonly probeChannel: string;
+  /** A channel that only this client listens to. */
+  readonly ownChannel: string;
   /** A second connection, which sends the test notification that shows whether LISTEN works. */
   readonly sender: Connection;
-  readonly notified: (payload: string) => void;
-  /** Called when LISTEN starts or stops working. Notifications may have been missed. */
+  readonly onNotice: (payload: string) => void;
+  readonly onOwn: (payload: string) => void;
+  readonly needsNotices: () => boolean;
+  /** Called when LISTEN starts or stops working, or notices begin. Some may have been missed. */
   readonly changed: () => void;
 }
 
 export class Listener {
   works = false;
+  /** True while notices arrive. */
+  isSubscribed = false;
   readonly connection: Connection;
   readonly #options: ListenerOptions;
   readonly #afterError: Backoff;
   readonly #whenUnsupported: Backoff;
   #nextCheckAt = 0;
+  #neededAt = -Infinity;
+  /** True from the request to subscribe until the request to unsubscribe. */
+  #wantsNotices = false;
   #probed = new AbortController();
 
   constructor(options: ListenerOptions) {
@@ -52,8 +63,10 @@ export class Listener {
     this.#whenUnsupported = new Backoff(options, WHEN_UNSUPPORTED);
     this.connection = new Connection(options.connect, options.clock, {
       notified: (channel, payload) => {
-        if (channel === options.channel) options.notified(payload);
-        else if (channel === options.probeChannel) this.#probed.abort();
+        if (channel === options.channel) options.onNotice(payload);
+        else if (channel !== options.ownChannel) return;
+        else if (payload === "") this.#probed.abort();
+        else options.onOwn(payload);
       },
       broken: () => this.#set(false),
     });
@@ -68,13 +81,27 @@ export class Listener {
     }
   }
 
+  /** Subscribes to the store's channel now, or as soon as LISTEN works. */
+  subscribe(): void {
+    this.#neededAt = this.#options.clock.monotonicMs();
+    if (!this.works || this.#wantsNotices) return;
+    this.#wantsNotices = true;
+    this.connection.query(`listen "${this.#options.channel}"`).then(
+      () => {
+        this.isSubscribed = this.#wantsNotices;
+        this.#options.changed();
+      },
+      () => this.connection.drop(),
+    );
+  }
+
   /** Returns the time until the next check, in ms. */
   async #check(clock: Clock): Promise<number> {
     try {
-      if (this.works) await this.connection.query("select 1");
+      if (this.works) await this.connection.query(this.#checkStatement());
       else if (await this.probe(clock)) {
-        await this.connection.query(`listen "${this.#options.channel}"`);
         this.#set(true);
+        if (this.#options.needsNotices()) this.subscribe();
       } else {
         this.connection.drop();
         return this.#whenUnsupported.nextMs();
@@ -89,21 +116,31 @@ export class Listener {
     return CHECK_MS;
   }
 
-  /** Sends a probe notification and returns true if it reaches this connection. */
+  /** Returns a statement that tests the connection, and ends a subscription that nobody needs. */
+  #checkStatement(): string {
+    const { clock, channel, needsNotices } = this.#options;
+    if (needsNotices()) this.#neededAt = clock.monotonicMs();
+    if (!this.#wantsNotices || clock.monotonicMs() - this.#neededAt < LINGER_MS) return "select 1";
+    this.#wantsNotices = this.isSubscribed = false;
+    return `unlisten "${channel}"`;
+  }
+
+  /** Listens to the own channel. Returns true if a probe notification reaches this connection. */
   async probe(clock: Clock): Promise<boolean> {
-    const { probeChannel, sender } = this.#options;
+    const { ownChannel, sender } = this.#options;
     const { signal } = (this.#probed = new AbortController());
-    await this.connection.query(`listen "${probeChannel}"`);
-    await sender.query(`notify "${probeChannel}"`);
+    await this.connection.query(`listen "${ownChannel}"`);
+    await sender.query(`notify "${ownChannel}"`);
     await sleep(clock, PROBE_MS, signal);
-    const hasArrived = signal.aborted;
-    await this.connection.query(`unlisten "${probeChannel}"`);
-    return hasArrived;
+    if (signal.aborted) return true;
+    await this.connection.query(`unlisten "${ownChannel}"`);
+    return false;
   }
 
   #set(works: boolean): void {
     if (this.works === works) return;
     this.works = works;
+    this.#wantsNotices = this.isSubscribed = false;
     this.#options.changed();
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Sends messages to PostgreSQL. A message is one call of the SQL function `read` or `commit`. It
+ * Sends messages to PostgreSQL. A message is one call of an SQL function. It
  * takes one round trip and leaves no session state behind.
  *
  * Each reply includes the store's time, from which the client estimates the store's clock. Each
@@ -7,26 +7,23 @@
  * back.
  */
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Command } from "./commands.ts";
-import { RETENTION_MS, lockSql } from "./commit-sql.ts";
+import { RETENTION_MS } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";
 import type { Entry, Results, Send } from "./lane.ts";
 import { jsonLiteral } from "./rows.ts";
 import { CLOCK_STEP_MS } from "./time-sql.ts";
-import type { Notice } from "./watches.ts";
+import type { Notice } from "./notices.ts";
 
 /**
  * The minimum interval between a client's requests to delete old history. The deletion runs as part
  * of a commit.
  */
 const TIDY_MS = 100;
-/** PostgreSQL disconnects a client that is idle for this long while it holds the commit lock. */
-const LOCK_IDLE_TIMEOUT_MS = 500;
 /**
  * Overrides the database's default isolation level. A statement must see the changes that were
  * committed while its transaction waited for a lock.
  */
-const ISOLATION = "transaction isolation level read committed";
+export const ISOLATION = "transaction isolation level read committed";
 /** The store's time advances by at least this share of the local monotonic time. */
 const RATE_MIN = 0.9;
 
@@ -35,8 +32,11 @@ export interface Reply {
   readonly time: number;
   /** The earliest expiry time of any lease. */
   readonly nextExpiry: number | null;
-  readonly results: Results;
   readonly notice?: Notice | null;
+}
+
+interface Batch extends Reply {
+  readonly results: Results;
 }
 
 export class Messages {
@@ -65,45 +65,40 @@ export class Messages {
     return Math.floor(this.#clock.monotonicMs() + this.#offsetMs);
   }
 
-  read(connection: Connection, entries: readonly Entry[], limitMs: number): Promise<Results> {
+  async read(connection: Connection, entries: readonly Entry[], limitMs: number): Promise<Results> {
     const commands = entries.map(({ command }) => command);
     const begin = `set ${ISOLATION}; lock table ${this.#schema}.keys in access share mode;`;
-    return this.#send(connection, begin + this.#call("read", commands), limitMs);
-  }
-
-  /** Reads under the commit lock, and keeps the lock until the next commit on `connection`. */
-  readLocked(connection: Connection, command: Command): Promise<Results> {
-    const begin = connection.inTransaction
-      ? ""
-      : `begin ${ISOLATION}; set local idle_in_transaction_session_timeout = ${LOCK_IDLE_TIMEOUT_MS}; select ${lockSql(this.#schema)};`;
-    connection.inTransaction = true;
-    return this.#send(connection, begin + this.#call("read", [command]));
+    return (await this.send<Batch>(connection, begin + this.call("read", commands), limitMs))
+      .results;
   }
 
   commit(connection: Connection, entries: readonly Entry[]): Send {
     const commands = entries.map(({ command }) => command);
-    const at = this.#clock.monotonicMs();
-    const tidy = at - this.#tidiedAt >= TIDY_MS;
-    if (tidy) this.#tidiedAt = at;
-    const message = { caller: this.#caller, sequence: ++this.#sequence, tidy, commands };
+    const message = { caller: this.#caller, sequence: ++this.#sequence, commands };
     // After this time a retry is unsafe, because the stored reply to the first attempt may have
     // been deleted.
     const repeatUntil = this.now() + RETENTION_MS / 2;
     return async (limitMs, isRepeated) => {
       // JSON turns an infinite deadline into null, which never passes.
       const deadlines = entries.map((entry) =>
-        entry.isWanted ? Math.max(0, Math.ceil(entry.deadline() + this.#offsetMs)) : 0,
+        entry.isWanted ? Math.max(0, Math.ceil(entry.deadline + this.#offsetMs)) : 0,
       );
-      const attempt = { deadlines, earliest: this.#earliest(), ...(isRepeated && { repeatUntil }) };
-      const call = this.#call("commit", { ...message, ...attempt });
-      const text = connection.inTransaction ? `${call}; commit` : `set ${ISOLATION};${call}`;
-      const results = await this.#send(connection, text, limitMs);
-      connection.inTransaction = false;
-      return results;
+      const attempt = { deadlines, ...this.upkeep(), ...(isRepeated && { repeatUntil }) };
+      const text = `set ${ISOLATION};${this.call("commit", { ...message, ...attempt })}`;
+      return (await this.send<Batch>(connection, text, limitMs)).results;
     };
   }
 
-  #call(name: string, argument: unknown): string {
+  /** Returns the fields with which every commit keeps the time running and deletes old rows. */
+  upkeep(): { readonly earliest: number; readonly tidy: boolean } {
+    const at = this.#clock.monotonicMs();
+    const tidy = at - this.#tidiedAt >= TIDY_MS;
+    if (tidy) this.#tidiedAt = at;
+    return { earliest: this.#earliest(), tidy };
+  }
+
+  /** Returns the statement that calls the SQL function `name`. */
+  call(name: string, argument: unknown): string {
     return ` select ${this.#schema}.${name}(${jsonLiteral(argument)}) as reply`;
   }
 
@@ -112,14 +107,14 @@ export class Messages {
     return Math.floor(RATE_MIN * this.#clock.monotonicMs() + this.#earliestOffsetMs);
   }
 
-  async #send(connection: Connection, text: string, limitMs?: number): Promise<Results> {
+  async send<R extends Reply>(connection: Connection, text: string, limitMs: number): Promise<R> {
     const [sentAt, earliest] = [this.#clock.monotonicMs(), this.#earliest()];
     const [row] = await connection.query(text, undefined, limitMs);
-    const reply = JSON.parse(row?.["reply"] as string) as Reply;
+    const reply = JSON.parse(row?.["reply"] as string) as R;
     this.isClockBehind = reply.time < earliest - CLOCK_STEP_MS;
     if (!this.isClockBehind) this.#adjustClock(reply.time, sentAt);
     this.#onReply(reply);
-    return reply.results;
+    return reply;
   }
 
   /**

@@ -1,6 +1,6 @@
 /**
- * The PostgreSQL backend: implements the Keyspace contract on two SQL functions. Procedures run in
- * this process and commit optimistically.
+ * The PostgreSQL backend: implements the Keyspace contract on SQL functions. Procedures run in
+ * this process, or in the client that is the executor.
  *
  * Invariants:
  * - I1 The client keeps three connections: one each for commits, reads and LISTEN. Slow reads use
@@ -11,7 +11,7 @@
  * - I4 The client is suspended until both reads and commits work.
  *
  * Cost: one round trip per call. Concurrent calls share a round trip. For procedures, see
- * `optimistic/pump.ts`.
+ * `executor/runner.ts`.
  *
  * Not supported: users, alarms and quotas. Use PostgreSQL's own features instead.
  */
@@ -24,6 +24,7 @@ import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { connectAbortedError, awaitReply } from "../../contract/await-reply.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import { procedureSet } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { validateRequest, requestBytes } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
@@ -34,13 +35,15 @@ import type { Entropy } from "../../base/ports/entropy.ts";
 import { id63 } from "../../base/ports/entropy.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { SqlConnect, SqlRow } from "../../base/ports/sql.ts";
-import type { Evaluate, Transact } from "../optimistic/pump.ts";
-import { optimistic } from "../optimistic/pump.ts";
+import type { RolePolicy } from "../executor/role.ts";
+import { Runner } from "../executor/runner.ts";
 import type { Executed, Reader, Result } from "./commands.ts";
-import { addPage, addTxn, Command } from "./commands.ts";
+import { addPage, Command } from "./commands.ts";
 import { Connection, LIMIT_MS } from "./connection.ts";
 import { Dialer } from "./dialer.ts";
 import { failureOf, isTransient } from "./errors.ts";
+import { ExecutorLink, forwardNotification } from "./executor-link.ts";
+import { channelOf } from "./executor-sql.ts";
 import type { Store } from "./install.ts";
 import { ensureStore, requireStore } from "./install.ts";
 import type { Entry, LaneOptions } from "./lane.ts";
@@ -53,7 +56,7 @@ import { addRequest } from "./requests.ts";
 import { Guards } from "./transactions/guards.ts";
 import { join } from "./transactions/join.ts";
 import { Mover } from "./transactions/mover.ts";
-import type { Notice } from "./watches.ts";
+import type { Notice } from "./notices.ts";
 import { Watches } from "./watches.ts";
 
 const GUARANTEE: Guarantee = {
@@ -64,10 +67,6 @@ const GUARANTEE: Guarantee = {
   watch: "resumable",
 };
 
-/**
- * The maximum number of conditions, reads or writes when a batch of procedure calls is committed.
- */
-const OPERATIONS_MAX = 16_384;
 /** The maximum size of the keys and values in one commit. A Quorate server has the same limit. */
 const COMMIT_BYTES_MAX = 4 << 20;
 /** How long to retry the first connection, because PostgreSQL may still be starting. */
@@ -90,10 +89,13 @@ export interface PostgresOptions {
   readonly clock: Clock;
   readonly entropy: Entropy;
   /**
-   * The procedures that an application may call from its own SQL transaction. They run after that
-   * transaction commits.
+   * The procedures that this client runs for others: as the executor, and for calls that were made
+   * in an application's SQL transaction.
    */
   readonly procedures: ProcedureSet;
+  readonly policy: RolePolicy;
+  /** Names this client in `status` while it is the executor. */
+  readonly clientName: string;
   readonly logger?: CommitmentLayer["logger"];
 }
 
@@ -171,7 +173,7 @@ class Postgres implements keyspace.Keyspace {
   readonly #messages: Messages;
   readonly #listener: Listener;
   readonly #watches: Watches;
-  readonly #evaluate: Evaluate;
+  readonly #runner: Runner;
   readonly #closing = new AbortController();
   readonly #observers = new Set<(state: keyspace.WireState) => void>();
   /** The lanes that have a fault, and in which an empty command waits for it to end. */
@@ -186,7 +188,8 @@ class Postgres implements keyspace.Keyspace {
 
   constructor(options: PostgresOptions, store: Store, reading: Connection, dialer: Dialer) {
     const { connect, clock, entropy, label, schema } = options;
-    const caller = id63(entropy);
+    // Plain requests and procedure calls number their messages separately.
+    const [caller, postCaller] = [id63(entropy), String(id63(entropy))];
     this.label = label;
     this.schema = schema;
     this.#store = store;
@@ -202,10 +205,15 @@ class Postgres implements keyspace.Keyspace {
       clock,
       entropy,
       channel: `quorate ${store.id}`,
-      probeChannel: `quorate probe ${caller}`,
+      ownChannel: channelOf(postCaller),
       sender: reading,
-      notified: (payload) => this.#watches.handleNotice(JSON.parse(payload) as Notice),
-      changed: () => this.#pause.abort(),
+      onNotice: (payload) => this.#watches.handleNotice(JSON.parse(payload) as Notice),
+      onOwn: (payload) => forwardNotification(payload, this.#runner),
+      needsNotices: () => this.#watches.size > 0,
+      changed: () => {
+        this.#pause.abort();
+        if (!this.#listener.works) this.#runner.onMissedNotifications();
+      },
     });
     const onHealth = (lane: Lane): void => this.#onHealth(lane);
     const laneOn = (
@@ -226,14 +234,26 @@ class Postgres implements keyspace.Keyspace {
     this.#commits = laneOn(this.#commitConnection, LIMIT_MS, {
       message: (entries) => this.#messages.commit(this.#commitConnection, entries),
     });
-    this.#evaluate = optimistic(this, {
+    const link = new ExecutorLink({
+      schema,
+      label,
+      caller: postCaller,
+      name: options.clientName,
+      tokenBase: store.tokenBase,
+      connection: this.#commitConnection,
+      lane: this.#commits,
+      messages: this.#messages,
+      // A slow read holds up the notifications on its connection.
+      isNotified: () => this.#listener.works && !this.#slowReads.isBusy,
+    });
+    this.#runner = new Runner({
+      backend: link,
       clock,
       entropy,
-      now: () => this.#messages.now(),
-      tokenBase: () => store.tokenBase,
-      operationsMax: OPERATIONS_MAX,
-      transact: (...given) => this.#transact(...given),
-      exclusively: (work) => this.#exclusively(work),
+      label,
+      procedures: procedureSet([...options.procedures.values(), this.#mover.move]),
+      policy: options.policy,
+      connectionError: () => this.#connectionError,
     });
   }
 
@@ -289,7 +309,7 @@ class Postgres implements keyspace.Keyspace {
     options?: keyspace.RunOptions,
   ): Promise<keyspace.ProcedureResult<R>> {
     if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
-    return this.#evaluate(procedure, args, options);
+    return this.#runner.run(procedure, args, options);
   }
 
   watch(request: keyspace.WatchRequest, options?: keyspace.CallOptions): keyspace.Watch {
@@ -297,6 +317,7 @@ class Postgres implements keyspace.Keyspace {
       if (this.#state === "closed")
         this.#options.clock.soon(() => this.#watches.end(this.#closedError()));
       if (!this.#listener.works && this.#watches.size === 0) this.#pause.abort();
+      this.#listener.subscribe();
       return this.#watches.open(request, sink);
     }, options?.signal);
   }
@@ -343,9 +364,12 @@ class Postgres implements keyspace.Keyspace {
     this.#watches.end(this.#closedError());
     const drained = new AbortController();
     const lanes = [this.#commits, this.#reads, this.#slowReads];
-    void Promise.all(lanes.map((lane) => lane.drained())).then(() => drained.abort());
+    void this.#runner
+      .drain()
+      .then(() => Promise.all(lanes.map((lane) => lane.drained())))
+      .then(() => drained.abort());
     await sleep(this.#options.clock, CLOSE_MS, drained.signal);
-    for (const lane of lanes) lane.end(this.#closedError());
+    for (const each of [this.#runner, ...lanes]) each.end(this.#closedError());
     for (const each of [this.#commitConnection, this.#readConnection, this.#listener.connection])
       each.close();
   }
@@ -355,7 +379,6 @@ class Postgres implements keyspace.Keyspace {
     command: Command,
     read: Reader<contract.Response>,
     options: keyspace.CallOptions | undefined,
-    { place, deadline }: { place?: "first"; deadline?: (() => number) | undefined } = {},
   ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
     const bytes = requestBytes(request as contract.Command);
@@ -374,46 +397,11 @@ class Postgres implements keyspace.Keyspace {
           onError(asFailure(error, this.label));
         }
       };
-      const timeoutAt = this.#options.clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
-      // Without a deadline of its own, a late command is reported by the call's timeout.
-      const timing =
-        deadline === undefined
-          ? { deadline: () => timeoutAt }
-          : { deadline, onLate: () => onError(lateError(this.label)) };
-      entry = { command, bytes, state, isWanted: true, onResult, onError, ...timing };
-      (command.changes ? this.#commits : this.#reads).add(entry, place);
+      const deadline = this.#options.clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
+      entry = { command, bytes, state, isWanted: true, deadline, onResult, onError };
+      (command.changes ? this.#commits : this.#reads).add(entry);
     };
     return awaitReply(this.#options.clock, this.label, request, options, send, onAbandon);
-  }
-
-  async #transact(...[request, options, deadline]: Parameters<Transact>): ReturnType<Transact> {
-    const command = new Command();
-    return await this.#submit(request, command, addTxn(command, request, true), options, {
-      deadline,
-    });
-  }
-
-  /**
-   * Holds the commit lock from the first read of `work` to its commit. Losing the lock is safe,
-   * because the commit still checks that the data it read is unchanged.
-   */
-  async #exclusively(work: (transact: Transact) => Promise<void>): Promise<void> {
-    const resume = await this.#commits.borrow();
-    let isBorrowed = true;
-    await work(async (request, options, deadline) => {
-      const command = new Command();
-      const read = addTxn(command, request, true);
-      if (isBorrowed && !command.changes) {
-        const [result] = await this.#messages
-          .readLocked(this.#commitConnection, command)
-          .catch(() => []);
-        if (result !== undefined && result !== null) return read(command.unwrap(result));
-      }
-      const response = this.#submit(request, command, read, options, { place: "first", deadline });
-      isBorrowed = false;
-      resume();
-      return await response;
-    }).finally(resume);
   }
 
   /**
@@ -425,7 +413,7 @@ class Postgres implements keyspace.Keyspace {
     const result = await new Promise<Result>((onResult, reject) => {
       const onError = (reason: Failure): void => reject(new QuorateError(reason));
       const entry = { command, bytes: 0, state: { sent: false }, isWanted: true };
-      lane.add({ ...entry, deadline: () => Infinity, onResult, onError });
+      lane.add({ ...entry, deadline: Infinity, onResult, onError });
     });
     return command.unwrap(result);
   }
@@ -458,7 +446,7 @@ class Postgres implements keyspace.Keyspace {
   #onReply({ revision, nextExpiry, notice }: Reply): void {
     this.#nextExpiry = nextExpiry ?? Infinity;
     if (notice !== undefined && notice !== null) this.#watches.handleNotice(notice);
-    else if (!this.#listener.works) this.#watches.advanceTo(revision);
+    else if (!this.#listener.isSubscribed) this.#watches.advanceTo(revision);
   }
 
   #onHealth(lane: Lane): void {
@@ -487,11 +475,6 @@ class Postgres implements keyspace.Keyspace {
     const remedy = "Connect again, or close it later.";
     return failure("CLOSED", { object: this.label, what, remedy });
   }
-}
-
-function lateError(object: string): Failure {
-  const what = "did not receive the commit before its deadline";
-  return failure("TIMEOUT", { object, what, remedy: "Try again.", outcome: "definite" });
 }
 
 function tooLarge(bytes: number): Failure {

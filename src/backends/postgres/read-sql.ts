@@ -5,6 +5,7 @@
  *
  * Cost: a read at a past revision also scans the history since that revision.
  */
+import { TERM_MS } from "../executor/port.ts";
 import { timeSql } from "./time-sql.ts";
 
 /** PostgreSQL limits a B-tree entry to 2,704 bytes. */
@@ -20,9 +21,9 @@ const CHANGES_AT_ONCE = 500;
  * A page of a range, a page of changes and the reply to a message each end once they have this
  * size.
  */
-const PAGE_BYTES = 4 << 20;
+export const PAGE_BYTES: number = 4 << 20;
 /** The size of a row without its key and value. */
-const ROW_BYTES = 64;
+export const ROW_BYTES = 64;
 /** `status` counts keys exactly up to this number. Larger counts are estimates. */
 const COUNTED_MAX = 10_000;
 
@@ -102,8 +103,6 @@ begin
       when 'revision' then met := (need->>'at')::bigint between (select compacted from meta) and head;
       when 'few keys' then met := not exists (
         select from keys where key >= bytes(need->>'key') and key < bound(need->>'end') offset ${DELETED_MAX});
-      when 'staged' then met := jsonb_array_length(need->'ids') = (
-        select count(*) from staged where id = any (array(select jsonb_array_elements_text(need->'ids')::bigint)));
     end case;
     if not met then
       return json_build_object('revision', head, 'unmet', i, 'compacted', (select compacted from meta));
@@ -206,13 +205,14 @@ begin
         from (select k from keys k where modified <= pinned
           union all select before from history where revision > pinned and (before).modified <= pinned) state);
     when 'status' then
-      return (select json_build_object('compactRevision', compacted, 'tokenBase', token_base, 'time', now_ms,
+      return (select json_strip_nulls(json_build_object('compactRevision', compacted, 'tokenBase', token_base, 'time', now_ms,
           'version', 'PostgreSQL ' || current_setting('server_version'),
+          'executor', (select name from executor where renewed > now_ms - ${TERM_MS}),
           'leases', (select count(*) from leases),
           'bytes', pg_table_size('keys') + pg_table_size('history'),
           'keys', (select case when count(*) < ${COUNTED_MAX} then count(*)
               else greatest(count(*), (select reltuples::bigint from pg_class where oid = 'keys'::regclass)) end
-            from (select from keys where key > '' limit ${COUNTED_MAX}) counted))
+            from (select from keys where key > '' limit ${COUNTED_MAX}) counted)))
         from meta);
   end case;
 end $$;

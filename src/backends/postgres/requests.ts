@@ -35,12 +35,12 @@ export function addRequest(
 ): Reader<contract.Response> {
   switch (request.kind) {
     case "txn":
-      return addTxn(command, request, false);
+      return addTxn(command, request);
     case "range":
     case "put":
     case "deleteRange": {
       const txn = { kind: "txn", compare: [], success: [request], failure: [] } as const;
-      const read = addTxn(command, txn, false);
+      const read = addTxn(command, txn);
       return (done) => {
         const { kind: _, ...response } = read(done).responses[0] as contract.TxnOperationResponse;
         return response;

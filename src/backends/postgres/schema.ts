@@ -2,13 +2,14 @@
  * The script that creates or upgrades the tables and functions of a keyspace in PostgreSQL.
  *
  * Invariants:
- * - I1 Only the function `commit` changes keys, history and leases. It holds the commit lock until
- *   its transaction ends.
+ * - I1 Only the functions `commit` and `commit_round` change keys, history and leases. They hold
+ *   the commit lock until their transaction ends.
  * - I2 The newest history row holds the current revision. That row is never deleted.
  * - I3 The history contains every change from revision `meta.compacted` onward.
  * - I4 A released migration never changes. Any change to a table or function adds a migration.
  */
 import { commitSql, lockSql } from "./commit-sql.ts";
+import { executorSql, executorTablesSql } from "./executor-sql.ts";
 import { readSql } from "./read-sql.ts";
 import { transactionsSql, transactionTablesSql } from "./transactions/sql.ts";
 
@@ -21,7 +22,10 @@ export interface Migration {
 }
 
 export const MIGRATIONS: readonly Migration[] = [
-  { sql: (schema) => tablesSql(schema) + transactionTablesSql(schema), oldestClient: 1 },
+  {
+    sql: (schema) => tablesSql(schema) + executorTablesSql(schema) + transactionTablesSql(schema),
+    oldestClient: 1,
+  },
 ];
 
 /** The version of the tables and functions that this release needs. */
@@ -59,7 +63,7 @@ if ${existsSql(schema)} then
   installed := (select layout from ${schema}.meta);
 end if;
 if installed > ${migrations.length} then return; end if;
-${steps.join("")}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}
+${steps.join("")}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}${executorSql(schema)}
 end $quorate$;
 `;
 }
@@ -108,7 +112,7 @@ create table ${schema}.leases (
 );
 create index leases_expires on ${schema}.leases (expires);
 
--- The results of recent commits, kept for clients that retry after losing the reply.
+-- The answers to recent messages, kept for clients that have lost them.
 create table ${schema}.replies (
   caller bigint,
   sequence bigint,

@@ -8,7 +8,8 @@
  * - I2 A watch whose next revision has been compacted ends with COMPACTED.
  *
  * Cost: one round trip to read the changes, shared by all watches. If the notification lists the
- * changed keys, only puts inside a watched range need that read.
+ * changed keys, only puts inside a watched range need that read. If it names ranges of keys, only
+ * the watches that overlap them do.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { EMPTY } from "../../base/bytes.ts";
@@ -20,6 +21,8 @@ import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Executed } from "./commands.ts";
 import { Command, int64 } from "./commands.ts";
+import type { Notice, Noticed } from "./notices.ts";
+import { decodeNotice } from "./notices.ts";
 import type { Row } from "./rows.ts";
 import { bounds, keyValue, unescapeBytes } from "./rows.ts";
 
@@ -29,16 +32,6 @@ import { bounds, keyValue, unescapeBytes } from "./rows.ts";
  */
 const CACHED_REVISIONS_MAX = 1_024;
 const PROGRESS_MS = 1_000;
-
-/**
- * The notification that a commit sends: its range of revisions and the changed keys. The keys are
- * omitted if they do not fit.
- */
-export type Notice = readonly [
-  first: number,
-  last: number,
-  keys?: readonly (readonly [revision: number, key: string, isDeleted: boolean])[],
-];
 
 type Change = readonly [revision: number, key: string, after: Row | null, before: Row | null];
 
@@ -57,7 +50,7 @@ export class Watches {
   readonly #clock: Clock;
   readonly #read: (command: Command) => Promise<Executed>;
   readonly #watchers = new Set<Watcher>();
-  readonly #noticed = new Map<number, { readonly key: Bytes; readonly isDeleted: boolean }[]>();
+  readonly #noticed = new Map<number, Noticed>();
   /** The newest revision that is known to exist. */
   #head = 0;
 
@@ -92,13 +85,12 @@ export class Watches {
     };
   }
 
-  handleNotice([first, last, keys = []]: Notice): void {
+  handleNotice(notice: Notice): void {
+    const [first, last] = notice;
     if (this.#noticed.has(first)) return;
-    for (const [revision, key, isDeleted] of keys) {
-      const changes = this.#noticed.get(revision) ?? [];
-      changes.push({ key: unescapeBytes(key), isDeleted });
-      this.#noticed.set(revision, changes);
-    }
+    const noticed = decodeNotice(notice);
+    if (noticed !== undefined)
+      for (let revision = first; revision <= last; revision++) this.#noticed.set(revision, noticed);
     for (const revision of this.#noticed.keys()) {
       if (this.#noticed.size <= CACHED_REVISIONS_MAX) break;
       this.#noticed.delete(revision);
@@ -130,12 +122,16 @@ export class Watches {
     const { request } = watcher;
     const events: WatchEvent[] = [];
     let next = watcher.position + 1;
-    for (; next <= this.#head; next++) {
-      const wanted = this.#noticed
-        .get(next)
-        ?.filter(({ key, isDeleted }) => wants(request, key, isDeleted));
-      if (wanted?.every(({ isDeleted }) => isDeleted && request.prevKv !== true) !== true) break;
-      for (const { key } of wanted) events.push(deletion(key, next));
+    while (next <= this.#head) {
+      const noticed = this.#noticed.get(next);
+      if (noticed === undefined || noticed.ranges.some((range) => overlaps(request, range))) break;
+      const from = next;
+      const wanted = noticed.keys.filter(
+        ({ revision, key, isDeleted }) => revision >= from && wants(request, key, isDeleted),
+      );
+      if (!wanted.every(({ isDeleted }) => isDeleted && request.prevKv !== true)) break;
+      for (const { key, revision } of wanted) events.push(deletion(key, revision));
+      next = noticed.last + 1;
     }
     this.#deliver(watcher, events, next - 1);
     if (next <= this.#head) void this.#awaitRead(watcher, this.#catchUp(watcher));
@@ -180,6 +176,11 @@ function wants(request: WatchRequest, key: Bytes, isDeleted: boolean): boolean {
   if (request.without === (isDeleted ? "delete" : "put")) return false;
   if (request.end === undefined) return key === request.key;
   return key >= request.key && (request.end === OPEN_END || key < request.end);
+}
+
+function overlaps({ key, end }: WatchRequest, [low, high]: Noticed["ranges"][number]): boolean {
+  if (end === undefined) return key >= low && key <= high;
+  return key <= high && (end === OPEN_END || low < end);
 }
 
 function deletion(key: Bytes, modRevision: number): WatchEvent {

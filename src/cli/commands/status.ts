@@ -42,11 +42,15 @@ function rows(
 ): readonly (readonly string[])[] {
   const used =
     status.quotaBytes === 0 ? "" : ` (${((100 * status.bytes) / status.quotaBytes).toFixed(1)} %)`;
+  const isPostgres = status.version.startsWith("PostgreSQL");
   return [
     ["server", `${url}, version ${status.version}`],
     ["guarantee", `${guarantee.consistency}, durability ${guarantee.durability}`],
     ["member", `${hex(status.memberId)} of cluster ${hex(status.clusterId)}`],
     ["leader", `${hex(status.leader)}, term ${status.term}, commit index ${status.commitIndex}`],
+    ...(isPostgres
+      ? [["executor", status.executor ?? "none: each process commits its own calls"]]
+      : []),
     ["revision", `${status.revision}, compacted to ${status.compactRevision}`],
     ["keys", String(status.keys)],
     ["bytes", `${formatSize(status.bytes)} of ${formatSize(status.quotaBytes)}${used}`],

@@ -150,7 +150,7 @@ async function checkSchema({ connection, schema, label }: Database): Promise<Che
     [schema],
   );
   const allowed = new Map(rows.map((row) => [row["name"], row["allowed"]]));
-  const created = /^create (?:or replace \w+|table|index) (?:\w+\.)?(\w+)/gm;
+  const created = /^create (?:or replace \w+|(?:unlogged )?table|index) (?:\w+\.)?(\w+)/gm;
   const names = [...schemaSql(schema).matchAll(created)].map(([, name]) => name);
   const missing = names.filter((name) => !allowed.has(name)).join(", ");
   if (missing !== "")
@@ -173,15 +173,17 @@ async function checkNotifications({ connect, connection }: Database): Promise<Ch
     clock: hostClock,
     entropy: hostEntropy,
     channel: "",
-    probeChannel: `quorate probe ${process.pid}`,
+    ownChannel: `quorate probe ${process.pid}`,
     sender: connection,
-    notified: () => {},
+    onNotice: () => {},
+    onOwn: () => {},
+    needsNotices: () => false,
     changed: () => {},
   });
   const arrive = await listener.probe(hostClock).catch(() => false);
   listener.connection.close();
   if (arrive) return pass("notifications", "arrive");
   const remedy =
-    "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms. Connect directly to avoid that.";
+    "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms, and processes cannot share commits. Connect directly to avoid that.";
   return { name: "notifications", verdict: "warn", found: "do not arrive", remedy };
 }

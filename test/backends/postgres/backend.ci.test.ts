@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import pg from "pg";
-import { stagedKey } from "../../../src/backends/postgres/commands.ts";
+import { STAGED } from "../../../src/backends/postgres/transactions/staged.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
@@ -142,7 +142,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     }
   });
 
-  test("[PG-9] acquiring a free lock takes 2 round trips, and releasing it takes 1", async ({
+  test("[PG-9] acquiring a free lock takes 1 round trip, and releasing it takes 1", async ({
     client,
     proxy,
   }) => {
@@ -156,7 +156,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
       await held.release();
       counted.push(trips);
     }
-    assert.deepEqual(counted, [2, 3, 5, 6]);
+    assert.deepEqual(counted, [1, 2, 3, 4]);
   });
 
   test("[OPT-16] a worker claims and completes 200 jobs in fewer than 60 round trips", async ({
@@ -247,7 +247,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
       "test/move@1",
       (tx) => {
         tx.put(key, key);
-        tx.delete(stagedKey("7"));
+        tx.delete(utf8(`${STAGED}7`));
       },
       () => "",
     );

@@ -16,6 +16,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { Connection } from "../../../src/backends/postgres/connection.ts";
 import { migrate, requireStore } from "../../../src/backends/postgres/install.ts";
+import { NEVER } from "../../../src/backends/executor/role.ts";
 import { openPostgres } from "../../../src/backends/postgres/postgres.ts";
 import {
   LAYOUT,
@@ -229,7 +230,7 @@ onPostgres(
       assert.equal(await count(`select count(error) from ${schema}.staged`), 1);
       const newer = await openPostgres({
         ...{ connect: await fromUrl(url), schema, createsSchema: false, label: "db" },
-        ...{ clock: hostClock, entropy: hostEntropy },
+        ...{ clock: hostClock, entropy: hostEntropy, policy: NEVER, clientName: "newer" },
         procedures: procedureSet([...allProcedures, added]),
       });
       await newer.setPolling?.(true).finally(() => newer.close());

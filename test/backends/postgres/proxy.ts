@@ -18,6 +18,11 @@ type Cut = (typeof CUTS)[number];
 
 const LATE_MS = 50;
 
+/** Reports whether the statement `text` commits plain requests or a round, or posts calls. */
+export function isCommit(text: string): boolean {
+  return /\.(commit|commit_round|post)\(/.test(text);
+}
+
 interface Link {
   readonly client: Socket;
   readonly server: Socket;
@@ -58,7 +63,7 @@ export class PostgresProxy {
   /** Cuts the connection during the given fraction of commits, with a random choice from `CUTS`. */
   cutCommits(share: number): void {
     this.onSent = (text) =>
-      text.includes(".commit($$") && Math.random() < share
+      isCommit(text) && Math.random() < share
         ? CUTS[Math.floor(Math.random() * CUTS.length)]
         : undefined;
   }
@@ -90,7 +95,7 @@ export class PostgresProxy {
     client.on("data", (bytes: Buffer) => {
       if (link.swallows) return;
       const text = bytes.toString("latin1");
-      link.listens ||= /listen "quorate (?!probe)/.test(text);
+      link.listens ||= /listen "quorate (?!caller)/.test(text);
       const fault = cut === undefined ? this.onSent(text) : undefined;
       if (fault === "swallow") link.swallows = true;
       else if (fault !== undefined) [cut, this.cuts] = [fault, this.cuts + 1];

@@ -12,6 +12,7 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
+import { asciiJson } from "../../../contract/json-data.ts";
 import type { GuardState, GuardTable } from "../../../contract/sql.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { Request } from "../../../contract/requests.ts";
@@ -21,7 +22,6 @@ import type { Entropy } from "../../../base/ports/entropy.ts";
 import { Command, type Executed, int64 } from "../commands.ts";
 import { KEY_BYTES_MAX } from "../read-sql.ts";
 import { parseAdmitted, keyText, tooLarge } from "./join.ts";
-import { asciiJson } from "./staged.ts";
 
 const PAUSES = { minMs: 20, maxMs: 250 };
 /** No attempt begins with less time left than this. */

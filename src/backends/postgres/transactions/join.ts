@@ -7,7 +7,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import type * as joined from "../../../contract/sql.ts";
-import { encodeArgs } from "../../../contract/json-data.ts";
+import { asciiJson, encodeArgs } from "../../../contract/json-data.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";
 import { type Entropy, randomId } from "../../../base/ports/entropy.ts";
@@ -15,7 +15,7 @@ import type { Store } from "../install.ts";
 import { type Execute, executeOn, requireTransaction, sqlStateOf } from "./libraries.ts";
 import type { Mover, SqlKeyspace } from "./mover.ts";
 import { ELSEWHERE } from "./sql.ts";
-import { parseJsonAfterWord, asciiJson, PENDING, withPendingKey } from "./staged.ts";
+import { parseJsonAfterWord, PENDING, withPendingKey } from "./staged.ts";
 
 /**
  * The maximum length of the percent-encoded namespace and name. It leaves room for an id within

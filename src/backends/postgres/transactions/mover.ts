@@ -23,6 +23,7 @@ import { crc32c } from "../../../base/crc32c.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
+import { asciiJson } from "../../../contract/json-data.ts";
 import { causeSuffix } from "../../../contract/await-reply.ts";
 import type { Procedure, ProcedureSet } from "../../../contract/procedure.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -34,7 +35,7 @@ import type { SqlRow } from "../../../base/ports/sql.ts";
 import { failureOf, isCancelled, isTransient } from "../errors.ts";
 import { jsonLiteral } from "../rows.ts";
 import { NOW_MS } from "./sql.ts";
-import { asciiJson, createMoveProcedure, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
+import { createMoveProcedure, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
 
 const BUSY_POLL_MS = 50;
 const IDLE_POLL_MS = 500;
@@ -75,9 +76,9 @@ interface MoverOptions {
 }
 
 export class Mover {
+  readonly move: Procedure<readonly StagedRow[], void>;
   readonly #keyspace: SqlKeyspace;
   readonly #options: MoverOptions;
-  readonly #move: Procedure<readonly StagedRow[], void>;
   readonly #clock: Clock;
   /** Identifies the set of procedures that this client can run. */
   readonly #release: number;
@@ -96,9 +97,9 @@ export class Mover {
     const { procedures, clock } = options;
     this.#keyspace = keyspace;
     this.#options = options;
-    this.#move = createMoveProcedure(procedures);
     this.#clock = clock;
     this.#release = crc32c(utf8([...procedures.keys()].sort().join()));
+    this.move = createMoveProcedure(procedures, this.#release);
     this.#isMovable = `(error is null or ${this.#release} <> all (refused_by))`;
   }
 
@@ -252,7 +253,7 @@ export class Mover {
    */
   async #moveAll(rows: readonly StagedRow[]): Promise<void> {
     try {
-      await this.#keyspace.run(this.#move, rows);
+      await this.#keyspace.run(this.move, rows);
     } catch (error) {
       if (!isCausedByRow(error)) throw error;
       if (rows.length > 1) {

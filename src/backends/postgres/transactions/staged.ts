@@ -12,10 +12,9 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, type Failure, QuorateError } from "../../../base/errors.ts";
 import { withKeyPrefix } from "../../../contract/due.ts";
+import { asciiJson } from "../../../contract/json-data.ts";
 import type { DeferredCall, Settlement } from "../../../contract/sql.ts";
 import type { Procedure, ProcedureSet, Tx } from "../../../contract/procedure.ts";
-import { Suspension } from "../../../contract/suspension.ts";
-import { stagedKey } from "../commands.ts";
 
 /**
  * The key prefix for changes that await the outcome of a user's SQL transaction. Each value holds
@@ -23,6 +22,12 @@ import { stagedKey } from "../commands.ts";
  */
 export const PENDING = "quorate/pending/";
 export const PENDING_END = "quorate/pending0";
+
+/**
+ * This prefix and an id form a virtual key for a row of the table `staged`. A procedure deletes the
+ * row by deleting the key. If the row is missing, the call fails with KEY_NOT_FOUND.
+ */
+export const STAGED = "\0staged/";
 
 export interface StagedRow {
   readonly id: string;
@@ -32,12 +37,6 @@ export interface StagedRow {
 }
 
 type WithPrefix<T> = T & { readonly prefix: Bytes };
-
-/** Serializes `value` as ASCII-only JSON, which a database with any encoding can store. */
-export function asciiJson(value: unknown): string {
-  const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  return JSON.stringify(value).replaceAll(/[\u0080-\uffff]/g, escape);
-}
 
 /** Parses the JSON that follows the first word of `text`. */
 export function parseJsonAfterWord(text: string): unknown {
@@ -67,23 +66,23 @@ export function withPendingKey<A, R>(
 
 /**
  * Returns a procedure that runs the calls of all rows atomically. It throws INVALID if any call
- * throws.
+ * throws. Its name includes `release`, so that only an executor with the same procedures runs it.
  */
 export function createMoveProcedure(
   procedures: ProcedureSet,
+  release: number,
 ): Procedure<readonly StagedRow[], void> {
   return {
-    name: "ordering/staged/move@1",
+    name: `ordering/staged/move@1 of ${release}`,
     isBatch: true,
     contention: () => "staged",
     run: (tx, rows) => {
       for (const row of rows) {
-        tx.delete(stagedKey(row.id));
+        tx.delete((STAGED + BigInt(row.id).toString()) as Bytes);
         try {
           const call = takeCall(tx, row);
           if (call !== undefined) runCall(tx, procedures, call);
         } catch (error) {
-          if (error instanceof Suspension) throw error;
           const what = `cannot run: ${String(error)}`;
           const remedy = "Fix the cause, then set the row's error column to null.";
           throw fail("INVALID", { object: `staged row ${row.id}`, what, remedy });

@@ -1,0 +1,64 @@
+/** A procedure call, and its form as text in a post and in an answer. */
+import type { Bytes } from "../../base/bytes.ts";
+import type { Failure } from "../../base/errors.ts";
+import type { CallState } from "../../contract/await-reply.ts";
+import { asciiJson } from "../../contract/json-data.ts";
+import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import type { Reply, RunResponse } from "../../contract/requests.ts";
+
+export interface Call {
+  readonly name: string;
+  /** Undefined if another release posted the call, and this one lacks the procedure. */
+  readonly procedure: Procedure<never, unknown> | undefined;
+  readonly prefix: Bytes;
+  readonly args: Bytes;
+  /** Set once the backend has refused the call's writes. The call then fails without running. */
+  refusal?: Failure;
+}
+
+/** A call of this process. */
+export interface OwnCall extends Call {
+  /** The monotonic time at which the call times out. */
+  readonly deadline: number;
+  readonly state: CallState;
+  /** False if only this process can run the call. */
+  isPostable: boolean;
+  /** True once the call has its reply, has timed out or was aborted. */
+  isOver: boolean;
+  readonly finish: (reply: Reply) => void;
+}
+
+export function encodeCalls(calls: readonly Call[]): string {
+  return asciiJson(calls.map(({ name, prefix, args }) => [name, prefix, args]));
+}
+
+/** Returns no calls for text that this release cannot read. Their caller then runs them itself. */
+export function decodeCalls(text: string, procedures: ProcedureSet): readonly Call[] {
+  try {
+    return (JSON.parse(text) as [string, Bytes, Bytes][]).map(([name, prefix, args]) => ({
+      name,
+      procedure: procedures.get(name),
+      prefix,
+      args,
+    }));
+  } catch {
+    return [];
+  }
+}
+
+/** An answer has replies for the first calls of a post. The remaining calls have not run. */
+export function encodeAnswer(replies: readonly Reply[]): string {
+  return asciiJson(
+    replies.map((reply) =>
+      reply.ok ? [reply.response.revision, (reply.response as RunResponse).result] : reply.failure,
+    ),
+  );
+}
+
+export function decodeAnswer(text: string): readonly Reply[] {
+  return (JSON.parse(text) as ([number, Bytes] | Failure)[]).map((each) =>
+    Array.isArray(each)
+      ? { ok: true, response: { revision: each[0], result: each[1] } }
+      : { ok: false, failure: each },
+  );
+}

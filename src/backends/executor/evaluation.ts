@@ -1,0 +1,237 @@
+/**
+ * Runs calls one after another on the mirror, and collects what a round needs.
+ *
+ * Invariants:
+ * - I1 A call sees the mirror plus the writes of the calls before it.
+ * - I2 Each call that changes a key gets the next revision. A call that fails changes nothing.
+ * - I3 A read outside the known ranges is a miss. It returns the mirror's guess, and the call goes
+ *   on, so that one round trip can fetch or confirm all misses.
+ * - I4 `end` restores the mirror.
+ */
+import type { Bytes } from "../../base/bytes.ts";
+import { after } from "../../base/bytes.ts";
+import { fail, failure } from "../../base/errors.ts";
+import type { Failure, QuorateError } from "../../base/errors.ts";
+import { encodeResult } from "../../contract/commit-revision.ts";
+import { withKeyPrefix } from "../../contract/due.ts";
+import { decodeData } from "../../contract/json-data.ts";
+import type { TxRangeOptions } from "../../contract/procedure.ts";
+import { READ_BYTES_MAX } from "../../contract/procedure.ts";
+import type { ReadSource, Write as TxWrite } from "../../contract/procedure-tx.ts";
+import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
+import type { KeyValue, Reply } from "../../contract/requests.ts";
+import { keyTooLong } from "../../contract/validate.ts";
+import type { Call } from "./calls.ts";
+import type { Mirror } from "./mirror.ts";
+import type { ExecutorBackend, Expectation, Range, Scan, Write } from "./port.ts";
+
+/** A round takes no further call once it has reached one of these sizes. */
+const WRITES_MAX = 4_096;
+const READS_MAX = 16_384;
+const BYTES_MAX = 4 << 20;
+
+export interface Outcome {
+  readonly call: Call;
+  readonly reply: Reply;
+  readonly hasWritten: boolean;
+  /** What the procedure returned. */
+  readonly result?: unknown;
+  /** The leases and external rows that must exist for the call's writes. */
+  readonly needs?: readonly (bigint | Bytes)[];
+}
+
+export interface Read {
+  /** What the call asked for. */
+  readonly scan: Scan;
+  /** The keys on which the result depends. */
+  readonly range: Range;
+  /** The part of `range` that the mirror lacks, if any. */
+  readonly missing: Range | undefined;
+}
+
+export class Evaluation implements ReadSource {
+  readonly tokenBase: number;
+  readonly outcomes: Outcome[] = [];
+  readonly reads: Read[] = [];
+  readonly misses: Read[] = [];
+  readonly writes: Write[] = [];
+  /** The leases and external rows that the calls need. */
+  readonly needs: Set<bigint | Bytes> = new Set();
+  /** True if a call has seen a revision of this round. The round then cannot commit at a later one. */
+  hasSeenOwnRevision = false;
+  /** The size of what the calls have read, written and returned. */
+  bytes = 0;
+  readonly #mirror: Mirror;
+  readonly #backend: ExecutorBackend;
+  readonly #now: number;
+  /** The entry that each written key had before the round. */
+  readonly #undo = new Map<Bytes, KeyValue | undefined>();
+  readonly #keysRead = new Set<Bytes>();
+  #revision: number;
+
+  constructor(mirror: Mirror, backend: ExecutorBackend, now: number) {
+    this.tokenBase = backend.tokenBase;
+    this.#mirror = mirror;
+    this.#backend = backend;
+    this.#now = now;
+    this.#revision = mirror.revision;
+  }
+
+  get isFull(): boolean {
+    const { writes, reads, bytes } = this;
+    return writes.length >= WRITES_MAX || reads.length >= READS_MAX || bytes >= BYTES_MAX;
+  }
+
+  /** Runs the first of `calls`, as many as fit into the round. */
+  run<C extends Call>(calls: readonly C[]): readonly (Outcome & { readonly call: C })[] {
+    const first = this.outcomes.length;
+    for (const call of calls) {
+      if (this.isFull) break;
+      this.outcomes.push(this.#run(call));
+    }
+    return this.outcomes.slice(first) as (Outcome & { readonly call: C })[];
+  }
+
+  end(): void {
+    for (const [key, kv] of this.#undo) this.#mirror.set(key, kv);
+  }
+
+  /** Returns the condition under which `reads` would give the same results. Call it after `end`. */
+  expect(reads: readonly Read[]): Expectation {
+    const ranges = new Map<string, Range & { readonly count: number }>();
+    const keys = new Set<KeyValue>();
+    for (const { range } of reads) {
+      const kvs = this.#mirror.entries(range);
+      for (const kv of kvs) keys.add(kv);
+      const isOneKey = kvs.length === 1 && range.to === after(range.from);
+      if (!isOneKey) ranges.set(nameOf(range), { ...range, count: kvs.length });
+    }
+    return { ranges: [...ranges.values()], keys: [...keys] };
+  }
+
+  get(key: Bytes): KeyValue | undefined {
+    const kv = this.#lookUp(key);
+    if (kv !== undefined) this.#see(kv);
+    return kv;
+  }
+
+  range(from: Bytes, to: Bytes, { limit, reverse = false }: TxRangeOptions): readonly KeyValue[] {
+    const kvs: KeyValue[] = [];
+    if (from >= to || (limit !== undefined && !(limit >= 1))) return kvs;
+    let range: Range = { from, to };
+    // The transaction fails once it has read too much, whatever the rest of the range holds.
+    const bytesMax = this.bytes + READ_BYTES_MAX;
+    this.#mirror.scan(range, reverse, (kv) => {
+      this.#see(kv);
+      if (kvs.push(kv) < (limit ?? Infinity) && this.bytes <= bytesMax) return true;
+      range = reverse ? { from: kv.key, to } : { from, to: after(kv.key) };
+      return false;
+    });
+    this.#record({ from, to, limit, reverse }, range);
+    return kvs;
+  }
+
+  byAge(from: Bytes, to: Bytes, limit: number | undefined): readonly KeyValue[] {
+    const kvs = [...this.range(from, to, {})];
+    return kvs.sort((a, b) => a.createRevision - b.createRevision).slice(0, limit);
+  }
+
+  #run(call: Call): Outcome {
+    const { name, procedure, refusal } = call;
+    if (procedure === undefined || refusal !== undefined)
+      return { call, reply: { ok: false, failure: refusal ?? unknown(name) }, hasWritten: false };
+    try {
+      const tx = new ProcedureTx(this, procedure, this.#now);
+      const result = procedure.run(withKeyPrefix(tx, call.prefix), decodeData(call.args) as never);
+      const { changes, needs } = this.#check(tx.writes);
+      const revision = this.#revision + (changes.length > 0 ? 1 : 0);
+      const response = { revision, result: encodeResult(result, revision, name) };
+      this.bytes += response.result.length;
+      this.#revision = revision;
+      for (const write of changes) this.#apply(write);
+      for (const need of needs) this.needs.add(need);
+      const hasWritten = changes.length + needs.length > 0;
+      return { call, reply: { ok: true, response }, hasWritten, result, needs };
+    } catch (error) {
+      const thrown = { ...thrownBy(`procedure ${name}`, error), outcome: "definite" } as const;
+      return { call, reply: { ok: false, failure: thrown }, hasWritten: false };
+    }
+  }
+
+  /** Returns the writes that change the keyspace, and what must exist. Throws if one cannot commit. */
+  #check(writes: readonly TxWrite[]): { changes: TxWrite[]; needs: (bigint | Bytes)[] } {
+    const [changes, needs]: [TxWrite[], (bigint | Bytes)[]] = [[], []];
+    const { keyBytesMax } = this.#backend;
+    for (const write of writes) {
+      const { key } = write;
+      if (write.kind === "put") {
+        if (key.length > keyBytesMax) throw keyTooLong(key, keyBytesMax);
+        if (write.lease !== 0n) needs.push(write.lease);
+      } else if (this.#backend.isExternal(key)) {
+        if (this.needs.has(key)) throw externalRowGone();
+        needs.push(key);
+        continue;
+      }
+      // A write depends on the key's present version, so it counts as a read.
+      if (this.#lookUp(key) !== undefined || write.kind === "put") changes.push(write);
+    }
+    return { changes, needs };
+  }
+
+  #apply(write: TxWrite): void {
+    const { key } = write;
+    const revision = this.#revision;
+    const before = this.#mirror.get(key);
+    const kv =
+      write.kind === "delete"
+        ? undefined
+        : {
+            key,
+            value: write.value,
+            createRevision: before?.createRevision ?? revision,
+            modRevision: revision,
+            version: (before?.version ?? 0) + 1,
+            lease: write.lease,
+          };
+    if (!this.#undo.has(key)) this.#undo.set(key, before);
+    this.#mirror.set(key, kv);
+    this.writes.push({ key, kv, revision });
+    this.bytes += key.length + (kv?.value.length ?? 0);
+  }
+
+  #lookUp(key: Bytes): KeyValue | undefined {
+    if (!this.#keysRead.has(key)) {
+      this.#keysRead.add(key);
+      const scan = { from: key, to: after(key), limit: 1, reverse: false };
+      this.#record(scan, scan);
+    }
+    return this.#mirror.get(key);
+  }
+
+  #record(scan: Scan, range: Range): void {
+    const read = { scan, range, missing: this.#mirror.unknownPart(range) };
+    this.reads.push(read);
+    if (read.missing !== undefined) this.misses.push(read);
+  }
+
+  #see(kv: KeyValue): void {
+    this.bytes += kv.key.length + kv.value.length;
+    if (kv.modRevision > this.#mirror.revision) this.hasSeenOwnRevision = true;
+  }
+}
+
+/** Returns a string that is equal only for equal ranges. */
+export function nameOf({ from, to }: Range): string {
+  return `${from.length} ${from}${to}`;
+}
+
+export function externalRowGone(): QuorateError {
+  const what = "has been deleted by another call";
+  return fail("KEY_NOT_FOUND", { object: "the call's row", what, remedy: "Read the table again." });
+}
+
+function unknown(name: string): Failure {
+  const what = "is not known to the executor";
+  const remedy = "Run it in the calling process.";
+  return failure("PROCEDURE_UNKNOWN", { object: `procedure ${name}`, what, remedy });
+}

@@ -1,0 +1,147 @@
+/**
+ * The caller's side of the executor: posts calls and waits for their answer.
+ *
+ * Invariants:
+ * - I1 A post ends with an answer or is withdrawn. The client has one post at a time.
+ * - I2 A post is withdrawn as soon as one of its calls times out or is aborted.
+ * - I3 A lost notification or a silent executor delays a call until `Role.patienceMs` has passed.
+ *
+ * Cost: one round trip and one notification. A large answer takes another round trip.
+ */
+import type { Cancel } from "../../base/ports/clock.ts";
+import type { OwnCall } from "./calls.ts";
+import { decodeAnswer, encodeCalls } from "./calls.ts";
+import type { Messages } from "./messages.ts";
+import type { Post } from "./port.ts";
+import { Interrupted } from "./port.ts";
+import type { Role } from "./role.ts";
+import type { RunnerOptions } from "./runner.ts";
+
+/** If no executor has answered a post after this long, its caller commits the calls directly. */
+const POST_MS_MAX = 2_000;
+/** A post takes no further call once it has this size. */
+const BYTES_MAX = 1 << 20;
+
+interface Waiting {
+  readonly post: Post;
+  readonly calls: readonly OwnCall[];
+  answer?: string | undefined;
+  /** True if something has happened that the backend must be asked about. */
+  isAlerted?: boolean;
+  wake?: () => void;
+}
+
+export class Posts {
+  readonly #options: RunnerOptions;
+  readonly #role: Role;
+  readonly #messages: Messages;
+  #waiting: Waiting | undefined;
+
+  constructor(options: RunnerOptions, role: Role, messages: Messages) {
+    this.#options = options;
+    this.#role = role;
+    this.#messages = messages;
+  }
+
+  /** Handles a notification about a post. Without `answer`, the client asks the backend. */
+  onAnswered(sequence: number, answer: string | undefined): void {
+    if (this.#waiting?.post.sequence !== sequence) return;
+    this.#waiting.answer ??= answer;
+    this.alert();
+  }
+
+  /** Makes the client check its post at once. */
+  alert(): void {
+    if (this.#waiting === undefined) return;
+    this.#waiting.isAlerted = true;
+    this.#waiting.wake?.();
+  }
+
+  onAbandoned(call: OwnCall): void {
+    if (this.#waiting?.calls.includes(call) === true) this.alert();
+  }
+
+  /** Posts the first of the calls that `take` returns. Finishes those that the executor has run. */
+  async attempt(take: () => readonly OwnCall[]): Promise<void> {
+    try {
+      const isPosted = await this.#post(take);
+      const waiting = this.#waiting;
+      if (waiting === undefined) return;
+      const answer = isPosted ? await this.#awaitAnswer(waiting) : undefined;
+      const { post, calls } = waiting;
+      this.#deliver(calls, answer ?? (await this.#messages.withdraw(post, calls)));
+    } finally {
+      this.#waiting = undefined;
+    }
+  }
+
+  /** Sets `#waiting` if a post may be stored. Returns true if it certainly is. */
+  #post(take: () => readonly OwnCall[]): Promise<boolean> {
+    const { backend } = this.#options;
+    return backend.withLink(async (link) => {
+      let bytes = 0;
+      const calls = take().filter(
+        ({ args }, at) => (bytes += args.length) <= BYTES_MAX || at === 0,
+      );
+      if (calls.length === 0) return false;
+      const message = this.#messages.next(calls, POST_MS_MAX);
+      const post = { ...message, caller: backend.caller, calls: encodeCalls(calls) };
+      const setSent = (isSent: boolean): void => {
+        this.#waiting = isSent ? { post, calls } : undefined;
+        for (const { state } of calls) state.sent = isSent;
+      };
+      setSent(true);
+      try {
+        const term = await link.post(post);
+        this.#role.observe(term);
+        if (term === undefined) setSent(false);
+        return term !== undefined;
+      } catch (error) {
+        if (error instanceof Interrupted && error.mayTakeEffect) return false;
+        setSent(false);
+        throw error;
+      }
+    });
+  }
+
+  /** Returns undefined if the post should be withdrawn. */
+  async #awaitAnswer(waiting: Waiting): Promise<string | undefined> {
+    const { backend } = this.#options;
+    const { post, calls } = waiting;
+    for (;;) {
+      if (waiting.isAlerted !== true) await this.#pause(waiting, this.#role.patienceMs);
+      waiting.isAlerted = false;
+      if (waiting.answer !== undefined) return waiting.answer;
+      if (calls.some(({ isOver }) => isOver) || !backend.isNotified) return undefined;
+      const found = await backend.withLink((link) => link.inquire(post)).catch(() => undefined);
+      if (found === undefined) return undefined;
+      this.#role.observe(found.term);
+      if (found.answer !== undefined) return found.answer;
+      const hasExpired = backend.now() > post.until;
+      if (hasExpired) for (const call of calls) call.isPostable = false;
+      if (hasExpired || !found.isWaiting || !this.#role.isServed) return undefined;
+    }
+  }
+
+  async #pause(waiting: Waiting, pauseMs: number): Promise<void> {
+    let cancel: Cancel | undefined;
+    await new Promise<void>((wake) => {
+      waiting.wake = wake;
+      cancel = this.#options.clock.after(pauseMs, wake);
+    });
+    cancel?.();
+  }
+
+  #deliver(calls: readonly OwnCall[], answer: string | undefined): void {
+    if (answer === undefined) return;
+    const replies = decodeAnswer(answer);
+    calls.forEach((call, at) => {
+      const reply = replies[at];
+      const isUnknown = reply?.ok === false && reply.failure.code === "PROCEDURE_UNKNOWN";
+      // The executor is of another release, and hands back what it cannot run.
+      if (isUnknown || replies.length === 0) call.isPostable = false;
+      if (reply === undefined || isUnknown) call.state.sent = false;
+      else call.finish(reply);
+    });
+  }
+}

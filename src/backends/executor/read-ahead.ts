@@ -1,0 +1,45 @@
+/**
+ * Chooses the scans that fetch an evaluation's misses. They fetch more than was asked for, so that
+ * later calls find the neighbouring keys in the mirror.
+ */
+import type { Bytes } from "../../base/bytes.ts";
+import { after } from "../../base/bytes.ts";
+import type { Read } from "./evaluation.ts";
+import { nameOf } from "./evaluation.ts";
+import type { Scan } from "./port.ts";
+
+const EXTRA_KEYS_MIN = 4;
+const EXTRA_KEYS_MAX = 1_024;
+
+/**
+ * Returns scans for the missing part of each read, or for all of a read that has none. `fetches`
+ * counts the earlier fetches for the same calls. Each doubles the number of extra keys.
+ */
+export function scansFor(reads: readonly Read[], fetches: number): readonly Scan[] {
+  const extra = Math.min(EXTRA_KEYS_MAX, EXTRA_KEYS_MIN * 2 ** fetches);
+  const scans = new Map<string, Scan>();
+  for (const read of reads) {
+    const scan = widen(read, extra, fetches);
+    const name = `${scan.reverse} ${nameOf(scan)}`;
+    const other = scans.get(name);
+    if (other === undefined || (scan.limit ?? Infinity) > (other.limit ?? Infinity))
+      scans.set(name, scan);
+  }
+  return [...scans.values()];
+}
+
+function widen({ scan, missing = scan }: Read, extra: number, fetches: number): Scan {
+  const { from, to, limit, reverse } = scan;
+  // If the key is absent, the next key shows how far the gap extends. New keys often fill that gap.
+  if (to === after(from))
+    return { from, to: endOfDirectory(from), limit: fetches < 2 ? 1 : extra, reverse: false };
+  const rest = reverse ? { from, to: missing.to } : { from: missing.from, to };
+  const most = 2 * Math.ceil(limit ?? Infinity) + extra;
+  return { ...rest, limit: Number.isSafeInteger(most) ? most : undefined, reverse };
+}
+
+/** Returns the end of the keys that equal `key` up to its last slash. */
+function endOfDirectory(key: Bytes): Bytes {
+  const slash = key.lastIndexOf("/");
+  return slash < 0 ? after(key) : (`${key.slice(0, slash)}0` as Bytes);
+}

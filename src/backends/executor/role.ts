@@ -1,0 +1,145 @@
+/**
+ * Decides when a client becomes the executor and when it stops. These decisions affect only speed:
+ * any number of clients may act as the executor at once.
+ *
+ * - A client claims the role when its commits often meet those of other clients.
+ * - A client takes the role over from an executor that is silent, or much busier than itself.
+ * - The executor resigns when few clients write, or when its own process has stopped writing.
+ */
+import type { Clock } from "../../base/ports/clock.ts";
+import type { Claim, Term } from "./port.ts";
+
+/** An executor that has not renewed its term for this long is replaced. */
+const SILENCE_MS = 400;
+/** An executor whose timers run this late is replaced by a client with a quarter of its lag. */
+const BUSY_LAG_MS = 25;
+const LAG_SAMPLE_MS = 50;
+const LAG_MEMORY_MS = 1_000;
+/** The executor resigns when its own process has not written for this long, so that it can exit. */
+const UNUSED_MS = 5_000;
+/** After a round has failed for good, a client does not claim the role for this long. */
+const AFTER_ERROR_MS = 10_000;
+
+export interface RolePolicy {
+  readonly periodMs: number;
+  /** A client claims the role after this many contended commits in one period. */
+  readonly claimsAt: number;
+  /**
+   * The executor resigns if the writing client changed less often in one period. With 0 it never
+   * resigns.
+   */
+  readonly resignsBelow: number;
+}
+
+export const WHEN_CONTENDED: RolePolicy = { periodMs: 1_000, claimsAt: 8, resignsBelow: 10 };
+/** The client posts to an executor if there is one, but never takes the role. */
+export const NEVER: RolePolicy = { ...WHEN_CONTENDED, claimsAt: Infinity };
+
+export class Role {
+  readonly #caller: string;
+  readonly #clock: Clock;
+  readonly #policy: RolePolicy;
+  #term: Term | undefined;
+  #periodEndsAt = 0;
+  #contended = 0;
+  #writerChanges = 0;
+  #lastWriter: string | undefined;
+  #wroteAt = -Infinity;
+  #restsUntil = -Infinity;
+  #lagMs = 0;
+  #samplesUntil = -Infinity;
+  #isSampling = false;
+
+  /** The timers of `clock` must not keep the process alive. */
+  constructor(caller: string, clock: Clock, policy: RolePolicy) {
+    this.#caller = caller;
+    this.#clock = clock;
+    this.#policy = policy;
+  }
+
+  /** True if this client held the term when it last heard from the backend. */
+  get isHeld(): boolean {
+    return this.#term?.holder === this.#caller;
+  }
+
+  /** True if another client is the executor, and this client has no reason to replace it. */
+  get isServed(): boolean {
+    const term = this.#term;
+    if (term === undefined || this.isHeld || this.patienceMs === 0) return false;
+    return !(this.#canServe && term.lagMs >= Math.max(BUSY_LAG_MS, 4 * this.#lagMs));
+  }
+
+  /** The time until the executor counts as silent, counted from the last news of it. */
+  get patienceMs(): number {
+    return Math.max(0, SILENCE_MS - (this.#term?.silentMs ?? Infinity));
+  }
+
+  /** Returns the claim to send with the next request, if any. */
+  get claim(): Claim | undefined {
+    const holder = this.#term?.holder;
+    const lagMs = Math.round(this.#lagMs);
+    if (this.isHeld) return { replaces: this.#caller, lagMs };
+    if (!this.#canServe || this.isServed) return undefined;
+    const isWanted = holder !== undefined || this.#contended >= this.#policy.claimsAt;
+    return isWanted ? { replaces: holder ?? this.#caller, lagMs } : undefined;
+  }
+
+  observe(term: Term | undefined): void {
+    const wasHeld = this.isHeld;
+    this.#term = term;
+    if (this.isHeld !== wasHeld) this.#beginPeriod();
+    this.#samplesUntil = this.#clock.monotonicMs() + LAG_MEMORY_MS;
+    if (term !== undefined && !this.#isSampling) this.#sampleLag();
+  }
+
+  /** Notes a commit that had to wait for another client, or that another client made fail. */
+  noteContention(): void {
+    if (!this.isHeld && this.#clock.monotonicMs() >= this.#periodEndsAt) this.#beginPeriod();
+    this.#contended++;
+  }
+
+  /** Notes that a round has committed writes of `caller`. */
+  noteWriter(caller: string): void {
+    if (caller !== this.#lastWriter) this.#writerChanges++;
+    this.#lastWriter = caller;
+    if (caller === this.#caller) this.#wroteAt = this.#clock.monotonicMs();
+  }
+
+  /** Makes the executor resign, because its round has failed and would fail again. */
+  noteError(): void {
+    this.#restsUntil = this.#clock.monotonicMs() + AFTER_ERROR_MS;
+  }
+
+  /** Reports whether the executor should resign now. */
+  review(): boolean {
+    const now = this.#clock.monotonicMs();
+    const { resignsBelow } = this.#policy;
+    if (!this.#canServe) return true;
+    if (now < this.#periodEndsAt || resignsBelow === 0) return false;
+    if (this.#writerChanges < resignsBelow || now - this.#wroteAt > UNUSED_MS) return true;
+    this.#beginPeriod();
+    return false;
+  }
+
+  get #canServe(): boolean {
+    return this.#policy.claimsAt < Infinity && this.#clock.monotonicMs() >= this.#restsUntil;
+  }
+
+  #beginPeriod(): void {
+    this.#periodEndsAt = this.#clock.monotonicMs() + this.#policy.periodMs;
+    this.#contended = this.#writerChanges = 0;
+  }
+
+  /** Keeps a moving average of how late a timer fires, while there is an executor. */
+  #sampleLag(): void {
+    const beganAt = this.#clock.monotonicMs();
+    this.#isSampling = beganAt < this.#samplesUntil;
+    if (!this.#isSampling) return;
+    this.#clock.after(LAG_SAMPLE_MS, () => {
+      const elapsedMs = this.#clock.monotonicMs() - beganAt;
+      const weight = Math.min(1, elapsedMs / LAG_MEMORY_MS);
+      this.#lagMs += weight * (Math.max(0, elapsedMs - LAG_SAMPLE_MS) - this.#lagMs);
+      this.#sampleLag();
+    });
+  }
+}

@@ -1,0 +1,276 @@
+/**
+ * Runs calls on the mirror and commits their writes in rounds. A round has this client's calls.
+ * While the client is the executor, it also has the posts of the other clients.
+ *
+ * Invariants:
+ * - I1 A reply reflects the store at one point after its call began. Either a round has committed
+ *   with it, or its call wrote nothing and read a snapshot that was requested after the call began.
+ * - I2 A round commits only if the store still has the state that its calls saw. Safety therefore
+ *   does not depend on who the executor is, or on the commit lock.
+ * - I3 A round whose outcome is unknown is withdrawn before its calls run again.
+ * - I4 A round that is sent has no call that has timed out or was aborted.
+ *
+ * Cost: one round trip if the mirror has the reads, or if its guesses are right. Otherwise one more
+ * for each level of dependent reads. Under the commit lock, a round takes two.
+ *
+ * Source: Kung and Robinson, On Optimistic Methods for Concurrency Control (TODS 1981). Hendler et
+ * al., Flat Combining and the Synchronization-Parallelism Tradeoff (SPAA 2010).
+ */
+import { asFailure } from "../../base/errors.ts";
+import { encodeResult } from "../../contract/commit-revision.ts";
+import type { Reply } from "../../contract/requests.ts";
+import { leaseNotFound } from "../../contract/validate.ts";
+import type { Call, OwnCall } from "./calls.ts";
+import { decodeCalls, encodeAnswer } from "./calls.ts";
+import type { Outcome } from "./evaluation.ts";
+import { Evaluation, externalRowGone } from "./evaluation.ts";
+import type { Messages } from "./messages.ts";
+import { Mirror } from "./mirror.ts";
+import type { Link, Post, Round, Snapshot, SyncRequest, Verdict, Write } from "./port.ts";
+import { Interrupted } from "./port.ts";
+import { scansFor } from "./read-ahead.ts";
+import type { Role } from "./role.ts";
+import type { RunnerOptions } from "./runner.ts";
+
+/** A larger round lists no reads and relies on no guess. It is cheaper to repeat it now and then. */
+const SMALL_READS = 256;
+const SMALL_BYTES = 64 << 10;
+/** After two refusals within this many commits, `LOCKED_ROUNDS` rounds take the commit lock first. */
+const REFUSALS_APART = 4;
+const LOCKED_ROUNDS = 16;
+/** Calls take the commit lock after the store has outrun the mirror this often while they read. */
+const RESETS_MAX = 3;
+/** Bounds the life of a round whose calls have no timeout. */
+const ROUND_MS_MAX = 60_000;
+
+interface Posted {
+  readonly post: Post;
+  readonly calls: readonly Call[];
+}
+
+/** An evaluation, with its outcomes sorted by client. */
+interface Plan {
+  readonly evaluation: Evaluation;
+  readonly own: readonly (Outcome & { readonly call: OwnCall })[];
+  readonly posts: readonly { readonly post: Post; readonly outcomes: readonly Outcome[] }[];
+  /** False if the plan neither writes nor answers. */
+  readonly needsCommit: boolean;
+}
+
+/** Finds out whether an interrupted round has committed, and finishes its calls if so. */
+export type Recovery = () => Promise<void>;
+
+export class Rounds {
+  readonly #options: RunnerOptions;
+  readonly #role: Role;
+  readonly #messages: Messages;
+  readonly #mirror = new Mirror();
+  #posted: readonly Posted[] = [];
+  #lockedRounds = 0;
+  #commitsSinceRefusal = Infinity;
+  /** True after a refusal, until the next calls finish. */
+  #wasRefused = false;
+  /** Alternates, so that neither own calls nor posts can fill every round. */
+  #ownFirst = false;
+  #now = 0;
+
+  constructor(options: RunnerOptions, role: Role, messages: Messages) {
+    this.#options = options;
+    this.#role = role;
+    this.#messages = messages;
+  }
+
+  get hasPosts(): boolean {
+    return this.#posted.length > 0;
+  }
+
+  /** Replaces the posts for the next round. */
+  setPosts(posts: readonly Post[]): void {
+    const known = new Map(this.#posted.map((each) => [each.post.caller, each]));
+    this.#posted = posts.map((post) => {
+      const same = known.get(post.caller);
+      if (same?.post.sequence === post.sequence) return same;
+      return { post, calls: decodeCalls(post.calls, this.#options.procedures) };
+    });
+  }
+
+  /** Makes one attempt to finish the first of `calls`, and to answer the posts. */
+  async attempt(link: Link, calls: readonly OwnCall[]): Promise<Recovery | undefined> {
+    let [isFresh, isLocked, fetches, resets] = [false, false, 0, 0];
+    this.#ownFirst = !this.#ownFirst;
+    for (;;) {
+      const plan = this.#plan(calls);
+      const { misses, reads } = plan.evaluation;
+      if (isFresh && isComplete(plan)) return this.#finish(plan, 0);
+      const takesLock: boolean =
+        isLocked || resets >= RESETS_MAX || (plan.needsCommit && this.#lockedRounds > 0);
+      const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
+      if (plan.needsCommit && takesLock === isLocked && (misses.length === 0 || mayGuess))
+        return await this.#commit(link, plan, isLocked);
+      const isFollowing = isLocked || this.#role.isHeld;
+      const hits = isFollowing ? [] : reads.filter(({ missing }) => missing === undefined);
+      const request = this.#request(scansFor(misses, fetches), scansFor(hits, fetches));
+      const snapshot = await link.sync(request, takesLock);
+      if (snapshot.changes === undefined) resets++;
+      if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
+        this.#role.noteContention();
+      this.#observe(snapshot);
+      [isFresh, isLocked] = [true, takesLock];
+      if (misses.length > 0) fetches++;
+    }
+  }
+
+  #plan(calls: readonly OwnCall[]): Plan {
+    const { backend } = this.#options;
+    this.#now = Math.max(this.#now, backend.now());
+    const evaluation = new Evaluation(this.#mirror, backend, this.#now);
+    const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
+    const first = this.#ownFirst ? runOwn() : undefined;
+    const posts: Plan["posts"][number][] = [];
+    for (const { post, calls: posted } of this.#posted)
+      if (!evaluation.isFull) posts.push({ post, outcomes: evaluation.run(posted) });
+    const own = first ?? runOwn();
+    evaluation.end();
+    const needsCommit = posts.length > 0 || own.some(({ hasWritten }) => hasWritten);
+    return { evaluation, own, posts, needsCommit };
+  }
+
+  #request(scans: SyncRequest["scans"], rescans: SyncRequest["scans"]): SyncRequest {
+    const claim = this.#options.backend.isNotified ? this.#role.claim : undefined;
+    return { since: this.#mirror.revision, scans, rescans, claim };
+  }
+
+  async #commit(link: Link, plan: Plan, isLocked: boolean): Promise<Recovery | undefined> {
+    const { misses } = plan.evaluation;
+    const writers = plan.own.filter(({ hasWritten }) => hasWritten).map(({ call }) => call);
+    const round = this.#roundOf(plan, writers);
+    const request = this.#request(scansFor(misses, 0), []);
+    if (isLocked) this.#lockedRounds--;
+    for (const { state } of writers) state.sent = true;
+    let reply: Snapshot & { readonly verdict: Verdict };
+    try {
+      reply = await link.commit(request, round);
+    } catch (error) {
+      // This process may be too slow to keep the lock.
+      this.#lockedRounds = 0;
+      if (error instanceof Interrupted && error.mayTakeEffect && round.isAnswered)
+        return () => this.#recover(plan, round, writers, request.since);
+      for (const { state } of writers) state.sent = false;
+      if (error instanceof Interrupted || plan.posts.length > 0) throw error;
+      const failure = asFailure(error, this.#options.label);
+      for (const call of writers) call.finish({ ok: false, failure });
+      return undefined;
+    }
+    const shift = reply.revision - request.since;
+    const isCommitted = reply.verdict.kind === "committed";
+    const isOvertaken = !isCommitted && shift !== 0 && misses.length === 0;
+    if (isOvertaken || reply.hasWaited) this.#role.noteContention();
+    if (isOvertaken) this.#noteRefusal();
+    this.#wasRefused = true;
+    this.#observe(reply);
+    if (isCommitted) return this.#apply(plan, shift);
+    for (const { state } of writers) state.sent = false;
+    if (reply.verdict.kind === "missing") refuseCalls(plan.evaluation.outcomes, reply.verdict);
+    if (this.hasPosts) return undefined;
+    // In the state that the refusal has shown, the calls may have nothing to write.
+    const next = this.#plan(plan.own.map(({ call }) => call));
+    return isComplete(next) ? this.#finish(next, 0) : undefined;
+  }
+
+  #roundOf({ evaluation, posts }: Plan, writers: readonly OwnCall[]): Round {
+    const { needs, misses, reads, writes, hasSeenOwnRevision } = evaluation;
+    const message = this.#messages.next(writers, ROUND_MS_MAX);
+    // An answer holds revisions, so its round must commit at exactly those.
+    const canShift = posts.length === 0 && !hasSeenOwnRevision && isSmall(evaluation);
+    return {
+      ...message,
+      guesses: evaluation.expect(misses),
+      reads: canShift ? evaluation.expect(reads) : undefined,
+      writes,
+      leases: [...needs].filter((need) => typeof need === "bigint"),
+      external: [...needs].filter((need) => typeof need === "string"),
+      answers: posts.map(({ post, outcomes }) => ({
+        post,
+        answer: encodeAnswer(outcomes.map(({ reply }) => reply)),
+      })),
+      isAnswered: writers.length > 0,
+    };
+  }
+
+  async #recover(
+    plan: Plan,
+    round: Round,
+    writers: readonly OwnCall[],
+    since: number,
+  ): Promise<void> {
+    this.#posted = [];
+    const answer = await this.#messages.withdraw(round, writers);
+    if (answer !== undefined) this.#finish(plan, Number(answer) - since);
+  }
+
+  #noteRefusal(): void {
+    if (this.#commitsSinceRefusal < REFUSALS_APART) this.#lockedRounds = LOCKED_ROUNDS;
+    this.#commitsSinceRefusal = 0;
+  }
+
+  #observe(snapshot: Snapshot): void {
+    this.#mirror.advance(snapshot);
+    this.#role.observe(snapshot.term);
+    this.setPosts(snapshot.posts);
+  }
+
+  /** Applies a committed round to the mirror, which must be at the revision before the round. */
+  #apply(plan: Plan, shift: number): undefined {
+    const mirror = this.#mirror;
+    const since = mirror.revision - shift;
+    for (const write of plan.evaluation.writes) {
+      mirror.set(write.key, shifted(write, since, shift));
+      mirror.revision = write.revision + shift;
+    }
+    const { caller } = this.#options.backend;
+    for (const { post, outcomes } of [...plan.posts, { post: { caller }, outcomes: plan.own }])
+      if (outcomes.some(({ hasWritten }) => hasWritten)) this.#role.noteWriter(post.caller);
+    if (this.#lockedRounds === 0) this.#commitsSinceRefusal++;
+    return this.#finish(plan, shift);
+  }
+
+  #finish({ own }: Plan, shift: number): undefined {
+    this.#wasRefused = false;
+    this.#mirror.trim();
+    for (const outcome of own) outcome.call.finish(replyAt(outcome, shift));
+    return undefined;
+  }
+}
+
+function isComplete({ needsCommit, evaluation }: Plan): boolean {
+  return !needsCommit && evaluation.misses.length === 0;
+}
+
+function isSmall({ reads, bytes }: Evaluation): boolean {
+  return reads.length <= SMALL_READS && bytes <= SMALL_BYTES;
+}
+
+function shifted({ kv }: Write, since: number, shift: number): Write["kv"] {
+  if (kv === undefined || shift === 0) return kv;
+  const createRevision = kv.createRevision + (kv.createRevision > since ? shift : 0);
+  return { ...kv, createRevision, modRevision: kv.modRevision + shift };
+}
+
+function replyAt({ call, reply, result }: Outcome, shift: number): Reply {
+  if (!reply.ok || shift === 0) return reply;
+  const revision = reply.response.revision + shift;
+  return { ok: true, response: { revision, result: encodeResult(result, revision, call.name) } };
+}
+
+/** Marks the calls whose lease or external row does not exist. The others run again. */
+function refuseCalls(
+  outcomes: readonly Outcome[],
+  { leases, external }: Verdict & { readonly kind: "missing" },
+): void {
+  const missing = new Set([...leases, ...external]);
+  for (const { call, needs } of outcomes) {
+    const need = needs?.find((each) => missing.has(each));
+    if (need !== undefined)
+      call.refusal = typeof need === "bigint" ? leaseNotFound(need) : externalRowGone().failure;
+  }
+}

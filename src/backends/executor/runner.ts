@@ -1,0 +1,219 @@
+/**
+ * Runs a client's procedure calls on a backend that cannot run them itself. The calls wait in one
+ * queue, and one message at a time carries them.
+ *
+ * Without contention, the client commits its calls directly (`rounds.ts`). Under contention, one
+ * client becomes the executor (`role.ts`). The others post their calls to it (`posts.ts`), and it
+ * commits the calls of all clients together.
+ *
+ * Invariants:
+ * - I1 A call takes effect at most once. A call that fails with a definite error has no effect.
+ * - I2 Calls of one procedure run in the order in which they were made.
+ * - I3 An executor without work does not keep the process alive.
+ */
+import type { Bytes } from "../../base/bytes.ts";
+import { asFailure } from "../../base/errors.ts";
+import type { Failure, QuorateError } from "../../base/errors.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import { idle } from "../../base/ports/clock.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
+import { awaitReply } from "../../contract/await-reply.ts";
+import { decodeData, encodeArgs } from "../../contract/json-data.ts";
+import type { ProcedureResult, RunOptions } from "../../contract/keyspace.ts";
+import { TIMEOUT_MS } from "../../contract/keyspace.ts";
+import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import type { OwnCall } from "./calls.ts";
+import { Messages, PAUSES } from "./messages.ts";
+import type { ExecutorBackend, Post } from "./port.ts";
+import { Interrupted } from "./port.ts";
+import { Posts } from "./posts.ts";
+import type { RolePolicy } from "./role.ts";
+import { Role } from "./role.ts";
+import { Rounds } from "./rounds.ts";
+
+/** The maximum number of this client's calls in one message. */
+const CALLS_MAX = 128;
+/** An executor without work looks for posts after 1 ms, then less often, down to this interval. */
+const LOOK_MS_MAX = 64;
+
+export interface RunnerOptions {
+  readonly backend: ExecutorBackend;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly label: string;
+  /** The procedures that clients run for each other. Any other runs only in its caller's process. */
+  readonly procedures: ProcedureSet;
+  readonly policy: RolePolicy;
+  /** Returns the reason why the backend is not replying, if known. */
+  readonly connectionError?: () => QuorateError | undefined;
+}
+
+export class Runner {
+  readonly #options: RunnerOptions;
+  readonly #role: Role;
+  readonly #rounds: Rounds;
+  readonly #posts: Posts;
+  readonly #calls = new Set<OwnCall>();
+  #running: Promise<void> | undefined;
+  #isClosing = false;
+  /** Set while the executor waits for work. */
+  #wake: (() => void) | undefined;
+  /** True if a post was announced while the executor was busy. */
+  #isNudged = false;
+
+  constructor(options: RunnerOptions) {
+    const messages = new Messages(options);
+    this.#options = options;
+    this.#role = new Role(options.backend.caller, idle(options.clock), options.policy);
+    this.#rounds = new Rounds(options, this.#role, messages);
+    this.#posts = new Posts(options, this.#role, messages);
+  }
+
+  /** Implements `Keyspace.run`. */
+  async run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    options: RunOptions = {},
+  ): Promise<ProcedureResult<R>> {
+    const { clock, label, procedures, connectionError } = this.#options;
+    const { name } = procedure;
+    const { prefix = "" as Bytes, timeoutMs = TIMEOUT_MS } = options;
+    const request = { kind: "run" as const, procedure: name, args: encodeArgs(args, name), prefix };
+    let call: OwnCall | undefined;
+    const send: Parameters<typeof awaitReply>[4] = (state, done) => {
+      const own: OwnCall = (call = {
+        name,
+        procedure: procedure as never,
+        prefix,
+        args: request.args,
+        deadline: clock.monotonicMs() + timeoutMs,
+        state,
+        isPostable: procedures.get(name)?.run === procedure.run,
+        isOver: false,
+        finish: (reply) => {
+          this.#remove(own);
+          done(reply);
+        },
+      });
+      this.#calls.add(own);
+      this.#wake?.();
+      this.#running ??= this.#work();
+    };
+    const { result, revision } = await awaitReply(clock, label, request, options, send, () => {
+      if (call !== undefined) this.#remove(call);
+      if (call !== undefined) this.#posts.onAbandoned(call);
+      return connectionError?.();
+    });
+    return { result: decodeData(result) as R, revision };
+  }
+
+  /** Handles the notification that a post was stored. It may include the post. */
+  onPosted(post: Post | undefined): void {
+    if (this.#wake !== undefined && post !== undefined && !this.#rounds.hasPosts)
+      this.#rounds.setPosts([post]);
+    else this.#isNudged = true;
+    this.#wake?.();
+  }
+
+  /** Handles the notification that a post was answered, or that its executor has resigned. */
+  onAnswered(sequence: number, answer: string | undefined): void {
+    this.#posts.onAnswered(sequence, answer);
+  }
+
+  /** Call it when notifications may have been missed. */
+  onMissedNotifications(): void {
+    this.#posts.alert();
+  }
+
+  /** Resigns, and resolves when no call is left. */
+  async drain(): Promise<void> {
+    this.#isClosing = true;
+    this.#wake?.();
+    await this.#running;
+  }
+
+  /** Fails every call with `reason`, which must be definite. Calls that were sent fail as indefinite. */
+  end(reason: Failure): void {
+    for (const { state, finish } of this.#calls)
+      finish({ ok: false, failure: state.sent ? { ...reason, outcome: "indefinite" } : reason });
+  }
+
+  #remove(call: OwnCall): void {
+    call.isOver = true;
+    this.#calls.delete(call);
+  }
+
+  async #work(): Promise<void> {
+    const { clock, entropy } = this.#options;
+    const backoff = new Backoff({ clock: idle(clock), entropy }, PAUSES);
+    let lookMs = 1;
+    do {
+      if (this.#calls.size > 0 || this.#rounds.hasPosts || this.#isNudged) lookMs = 1;
+      else {
+        await this.#awaitWork(lookMs);
+        lookMs = Math.min(2 * lookMs, LOOK_MS_MAX);
+      }
+      this.#isNudged = false;
+      try {
+        await this.#step();
+        backoff.reset();
+      } catch {
+        await backoff.pause();
+      }
+    } while (this.#calls.size > 0 || this.#role.isHeld);
+    this.#running = undefined;
+  }
+
+  async #awaitWork(pauseMs: number): Promise<void> {
+    let cancel = (): void => {};
+    await new Promise<void>((wake) => {
+      this.#wake = wake;
+      cancel = this.#options.clock.after(pauseMs, wake, { idle: true });
+    });
+    this.#wake = undefined;
+    cancel();
+  }
+
+  /** Sends one post or attempts one round. Rejects if the next attempt should wait. */
+  async #step(): Promise<void> {
+    const { backend, label } = this.#options;
+    const role = this.#role;
+    if (role.isHeld && (this.#isClosing || !backend.isNotified || role.review()))
+      return await this.#resign();
+    const [first] = this.#calls;
+    const posts = first?.isPostable === true && role.isServed && backend.isNotified;
+    const wasHeld = role.isHeld;
+    let taken: readonly OwnCall[] = [];
+    const take = (): readonly OwnCall[] => (taken = this.#take(posts));
+    try {
+      if (posts) return await this.#posts.attempt(take);
+      const recover = await backend.withLink((link) => this.#rounds.attempt(link, take()));
+      await recover?.();
+    } catch (error) {
+      if (error instanceof Interrupted) throw error;
+      // The error may come from another client's call. The own calls then get another attempt.
+      if (wasHeld || role.isHeld) role.noteError();
+      else if (posts) for (const call of taken) call.isPostable = false;
+      else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
+      throw error;
+    }
+  }
+
+  /** Returns the oldest calls. For a post, it stops at the first call that cannot be posted. */
+  #take(forPost: boolean): readonly OwnCall[] {
+    const calls: OwnCall[] = [];
+    for (const call of this.#calls) {
+      if (calls.length === CALLS_MAX || (forPost && !call.isPostable)) break;
+      calls.push(call);
+    }
+    return calls;
+  }
+
+  /** Makes one attempt. If it fails, the term runs out. */
+  async #resign(): Promise<void> {
+    this.#role.observe(undefined);
+    this.#rounds.setPosts([]);
+    await this.#options.backend.withLink((link) => link.resign());
+  }
+}

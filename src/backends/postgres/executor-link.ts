@@ -1,0 +1,264 @@
+/** Implements `executor/port.ts` with the functions of `executor-sql.ts`, on the commit connection. */
+import type { Bytes } from "../../base/bytes.ts";
+import { after } from "../../base/bytes.ts";
+import { QuorateError } from "../../base/errors.ts";
+import { asciiJson } from "../../contract/json-data.ts";
+import type * as port from "../executor/port.ts";
+import { Interrupted } from "../executor/port.ts";
+import type { Runner } from "../executor/runner.ts";
+import type { Connection } from "./connection.ts";
+import { failureOf, isCancelled, isTooSlow, isTransient, sqlState } from "./errors.ts";
+import type { Lane } from "./lane.ts";
+import type { Messages, Reply } from "./messages.ts";
+import { ISOLATION } from "./messages.ts";
+import { summarize } from "./notices.ts";
+import { KEY_BYTES_MAX } from "./read-sql.ts";
+import type { Row } from "./rows.ts";
+import { escapeBytes, keyValue, unescapeBytes } from "./rows.ts";
+import { STAGED } from "./transactions/staged.ts";
+
+/** PostgreSQL disconnects a client that is idle for this long while it holds the commit lock. */
+const LOCK_IDLE_TIMEOUT_MS = 500;
+/** A withdrawal has won the race for the row of an answer. The round was rolled back. */
+const UNIQUE_VIOLATION = "23505";
+
+interface LinkOptions {
+  readonly schema: string;
+  readonly label: string;
+  readonly caller: string;
+  /** Names this client while it is the executor. */
+  readonly name: string;
+  readonly tokenBase: number;
+  readonly connection: Connection;
+  /** The lane that owns `connection`. */
+  readonly lane: Lane;
+  readonly messages: Messages;
+  readonly isNotified: () => boolean;
+}
+
+interface SyncReply extends Reply {
+  /** The revision before the round's writes. */
+  readonly base: number;
+  readonly changes: readonly (Row | readonly [deleted: string])[] | null;
+  readonly pages: readonly (readonly [isComplete: boolean, rows: readonly Row[]])[];
+  readonly term: port.Term | null;
+  readonly posts: readonly [caller: string, sequence: number, until: number, calls: string][];
+  readonly hasWaited: boolean;
+}
+
+interface RoundReply extends SyncReply {
+  readonly isCommitted: boolean;
+  readonly missing: readonly [leases: number[], staged: number[]] | null;
+}
+
+export class ExecutorLink implements port.ExecutorBackend, port.Link {
+  readonly caller: string;
+  readonly tokenBase: number;
+  readonly keyBytesMax: number = KEY_BYTES_MAX;
+  readonly #options: LinkOptions;
+
+  constructor(options: LinkOptions) {
+    this.caller = options.caller;
+    this.tokenBase = options.tokenBase;
+    this.#options = options;
+  }
+
+  get isNotified(): boolean {
+    return this.#options.isNotified();
+  }
+
+  now(): number {
+    return this.#options.messages.now();
+  }
+
+  isExternal(key: Bytes): boolean {
+    return key.startsWith(STAGED);
+  }
+
+  withLink<R>(work: (link: port.Link) => Promise<R>): Promise<R> {
+    const { lane, connection } = this.#options;
+    return lane.lend(async () => {
+      if (!connection.isOpen) await this.#attempt(() => connection.open(), false);
+      return await work(this);
+    });
+  }
+
+  async sync(request: port.SyncRequest, takesLock: boolean): Promise<port.Snapshot> {
+    const { connection, messages } = this.#options;
+    const begin = takesLock
+      ? `begin ${ISOLATION}; set local idle_in_transaction_session_timeout = ${LOCK_IDLE_TIMEOUT_MS};`
+      : `set ${ISOLATION};`;
+    const call = messages.call("sync", { ...this.#encode(request), takesLock });
+    const text = connection.inTransaction ? call : begin + call;
+    connection.inTransaction ||= takesLock;
+    const send = (limitMs: number): Promise<SyncReply> => messages.send(connection, text, limitMs);
+    return snapshotOf(request, await this.#attempt(send, false));
+  }
+
+  async commit(request: port.SyncRequest, round: port.Round): ReturnType<port.Link["commit"]> {
+    const { connection, messages } = this.#options;
+    const fields = { ...this.#encode(request), ...encodeRound(round, request.since) };
+    const call = messages.call("commit_round", { ...fields, ...messages.upkeep() });
+    const text = connection.inTransaction ? `${call}; commit` : `set ${ISOLATION};${call}`;
+    const send = (limitMs: number): Promise<RoundReply> => messages.send(connection, text, limitMs);
+    const reply = await this.#attempt(send, true);
+    connection.inTransaction = false;
+    return { ...snapshotOf(request, reply), verdict: verdictOf(round, reply) };
+  }
+
+  async post(post: port.Post): Promise<port.Term | undefined> {
+    // A `$` occurs only inside a JSON string, where the escape means the same.
+    const calls = `$$${post.calls.replaceAll("$", "\\u0024")}$$`;
+    return (await this.#select<port.Term>("post", post.sequence, post.until, calls)) ?? undefined;
+  }
+
+  async inquire({ sequence, until }: port.Message): Promise<port.Inquiry> {
+    const found = await this.#select<port.Inquiry>("inquire", sequence, until);
+    const { answer, isWaiting = false, term } = found ?? {};
+    return { answer: answer ?? undefined, isWaiting, term: term ?? undefined };
+  }
+
+  async withdraw({ sequence, until }: port.Message): Promise<string | undefined> {
+    return (await this.#select<string>("withdraw", sequence, until)) ?? undefined;
+  }
+
+  async resign(): Promise<void> {
+    await this.#select("resign");
+  }
+
+  #encode({ since, scans, rescans, claim }: port.SyncRequest): object {
+    return {
+      caller: this.caller,
+      since,
+      scans: scans.map(encodeScan),
+      rescans: rescans.map(encodeScan),
+      claim: claim && { ...claim, name: asciiJson(this.#options.name).slice(1, -1) },
+    };
+  }
+
+  /** Calls an SQL function whose first argument is this client, and which returns JSON or nothing. */
+  async #select<R>(name: string, ...args: readonly (string | number)[]): Promise<R | null> {
+    const { connection, schema } = this.#options;
+    const text = `set ${ISOLATION}; select ${schema}.${name}(${[this.caller, ...args].join()}) as reply`;
+    const [row] = await this.#attempt(
+      (limitMs) => connection.query(text, undefined, limitMs),
+      true,
+    );
+    return JSON.parse((row?.["reply"] as string | null) || "null") as R | null;
+  }
+
+  async #attempt<R>(send: (limitMs: number) => Promise<R>, changes: boolean): Promise<R> {
+    try {
+      return await this.#options.lane.attempt(send);
+    } catch (error) {
+      if (sqlState(error) === UNIQUE_VIOLATION) throw new Interrupted(false, error);
+      if (!isTransient(error))
+        throw new QuorateError(failureOf(error, this.#options.label, "definite"), error);
+      // A lock timeout precedes the commit. A statement timeout might coincide with it.
+      throw new Interrupted(changes && (!isCancelled(error) || isTooSlow(error)), error);
+    }
+  }
+}
+
+/** Passes a notification on the client's own channel to `runner`. */
+export function forwardNotification(payload: string, runner: Runner): void {
+  const [, sequence, answer] = /^answer (\d+)(?: (.*))?$/s.exec(payload) ?? [];
+  if (sequence !== undefined) return runner.onAnswered(Number(sequence), answer);
+  const [, caller, number, until, calls = ""] =
+    /^post (\d+) (\d+) (\d+) (.*)$/s.exec(payload) ?? [];
+  runner.onPosted(
+    caller === undefined
+      ? undefined
+      : { caller, sequence: Number(number), until: Number(until), calls },
+  );
+}
+
+function encodeScan({ from, to, limit, reverse }: port.Scan): unknown {
+  return [escapeBytes(from), escapeBytes(to), limit, reverse];
+}
+
+function encodeRound(round: port.Round, since: number): object {
+  const { guesses, reads, writes } = round;
+  return {
+    sequence: round.isAnswered ? round.sequence : undefined,
+    until: round.until,
+    guesses: guesses.keys.length + guesses.ranges.length > 0 ? encodeExpected(guesses) : undefined,
+    reads: reads && encodeExpected(reads),
+    writes: encodeWrites(writes, since),
+    summary: summarize(writes, since),
+    // No lease has the id 0, or one that needs more than 64 bits.
+    leases: round.leases.map((id) => (BigInt.asIntN(64, id) === id ? String(id) : "0")),
+    staged: round.external.map((key) => key.slice(STAGED.length)),
+    answers: round.answers.map(({ post, answer }) => [
+      post.caller,
+      post.sequence,
+      post.until,
+      answer,
+    ]),
+  };
+}
+
+function encodeExpected({ keys, ranges }: port.Expectation): object {
+  return {
+    keys: keys.map(({ key, modRevision }) => [escapeBytes(key), modRevision]),
+    ranges: ranges.map(({ from, to, count }) => [escapeBytes(from), escapeBytes(to), count]),
+  };
+}
+
+/** Returns the argument of the SQL function `write_round`. */
+function encodeWrites(writes: readonly port.Write[], since: number): unknown {
+  const encoded: unknown[][] = [];
+  const positions = new Map<Bytes, number>();
+  for (const { key, kv, revision } of writes) {
+    const position = positions.get(key);
+    if (position !== undefined) (encoded[position - 1] as unknown[])[3] = false;
+    const previous = kv?.version === 1 ? 0 : (position ?? -1);
+    const write: unknown[] = [revision - since, escapeBytes(key), previous, true];
+    if (kv !== undefined) {
+      const created = kv.createRevision > since ? since - kv.createRevision : kv.createRevision;
+      write.push(escapeBytes(kv.value), created, kv.version, String(kv.lease));
+    }
+    positions.set(key, encoded.push(write));
+  }
+  return encoded;
+}
+
+function snapshotOf({ scans, rescans }: port.SyncRequest, reply: SyncReply): port.Snapshot {
+  const requested = [...scans, ...rescans];
+  return {
+    revision: reply.base,
+    changes: reply.changes?.map((row) => ({
+      key: unescapeBytes(row[0]),
+      kv: row.length === 1 ? undefined : keyValue(row),
+    })),
+    pages: reply.pages.map((page, at) => pageOf(requested[at] as port.Scan, ...page)),
+    term: reply.term ?? undefined,
+    posts: reply.posts.map(([caller, sequence, until, calls]) => ({
+      caller,
+      sequence,
+      until,
+      calls,
+    })),
+    hasWaited: reply.hasWaited,
+  };
+}
+
+function pageOf(
+  { from, to, reverse }: port.Scan,
+  isComplete: boolean,
+  rows: readonly Row[],
+): port.Page {
+  const kvs = rows.map(keyValue);
+  const last = isComplete ? undefined : kvs.at(-1)?.key;
+  if (reverse) return { from: last ?? from, to, kvs: kvs.reverse() };
+  return { from, to: last === undefined ? to : after(last), kvs };
+}
+
+function verdictOf(round: port.Round, { isCommitted, missing }: RoundReply): port.Verdict {
+  if (missing === null) return { kind: isCommitted ? "committed" : "refused" };
+  return {
+    kind: "missing",
+    leases: round.leases.filter((_, at) => missing[0].includes(at)),
+    external: round.external.filter((_, at) => missing[1].includes(at)),
+  };
+}
