@@ -1,5 +1,6 @@
 /** The command line of `npm run bench`. */
-import { parseCommandLine, parsePositiveInteger } from "../tools/command-line.ts";
+import { exitWithError, parseCommandLine, parsePositiveInteger } from "../tools/command-line.ts";
+import { LATENCIES, type ProductName, PRODUCTS, type RowName, ROWS } from "./postgres/plan.ts";
 
 export interface BenchOptions {
   readonly names: readonly string[];
@@ -10,7 +11,20 @@ export interface BenchOptions {
   readonly driver: string | undefined;
   readonly keys: number;
   readonly json: string | undefined;
+  readonly postgres: PostgresOptions;
 }
+
+/** The `postgres` benchmark has many cells, so it has its own defaults for rounds and seconds. */
+export interface PostgresOptions {
+  readonly rows: readonly RowName[];
+  readonly products: readonly ProductName[];
+  readonly processes: readonly number[];
+  readonly latencies: readonly number[];
+  readonly rounds: number;
+  readonly seconds: number;
+}
+
+const ROW_NAMES = Object.keys(ROWS) as RowName[];
 
 const USAGE = `npm run bench -- [NAME…] [options]
 
@@ -18,8 +32,9 @@ const USAGE = `npm run bench -- [NAME…] [options]
   waiting-room     20,000 visitors join a line and poll, against a sorted set in Redis
   limit once       rate limits and idempotency keys on a durable server, against durable Redis
   queue            jobs on a durable server, against BullMQ and pg-boss; needs Node 22
-  postgres         locks, a limit and a queue on PostgreSQL, against plain SQL and pg-boss; needs
-                   Node 22, unless you pass --driver sql, or --driver tx for users' transactions
+  postgres         a queue, a limit, once and locks on PostgreSQL with more and more processes,
+                   against pg-boss, graphile-worker and plain SQL; pg-boss needs Node 22
+  tx               jobs added in the application's transactions on PostgreSQL, against a plain insert
   etcd-put etcd-range etcd-lock
                    put, get and lock through the etcd API, with the same driver for both servers
   watch-fanout     changes delivered to 1,000 watchers, one change at a time
@@ -40,25 +55,52 @@ const USAGE = `npm run bench -- [NAME…] [options]
   --driver NAME      run only one driver (h2load, http2, grpc-js) or one flood (handshakes,
                      resets, unread, unread-grpc, watches, watches-grpc)
   --keys N           number of keys for \`keys\` or operations for \`check\`, default 1000000
-  --json FILE        writes {"rows": […]}`;
+  --json FILE        writes {"rows": […]}
+
+Options of \`postgres\`, where the defaults are 1 round of 2 seconds:
+  --rows LIST        default ${ROW_NAMES.join()}
+                     (locks: one for each caller; lock: one for all)
+  --products LIST    default ${PRODUCTS.join()}
+  --processes LIST   default 2,8,16. They share 64 callers, but each has at least 4
+  --latency LIST     0 connects directly, 1 through a proxy that adds about 1 ms; default 0,1`;
 
 export function readOptions(): BenchOptions {
   const given = {
     "in-flight": { type: "string", default: "1,64,256" },
-    rounds: { type: "string", default: "5" },
-    seconds: { type: "string", default: "4" },
+    rounds: { type: "string" },
+    seconds: { type: "string" },
     driver: { type: "string" },
     keys: { type: "string", default: "1000000" },
     json: { type: "string" },
+    rows: { type: "string", default: ROW_NAMES.join() },
+    products: { type: "string", default: PRODUCTS.join() },
+    processes: { type: "string", default: "2,8,16" },
+    latency: { type: "string", default: LATENCIES.join() },
   } as const;
   const { values, positionals } = parseCommandLine(USAGE, given, true);
   return {
     names: positionals.length === 0 ? ["put", "get", "lock", "startup"] : positionals,
     inFlight: values["in-flight"].split(",").map((each) => parsePositiveInteger("in-flight", each)),
-    rounds: parsePositiveInteger("rounds", values.rounds),
-    seconds: parsePositiveInteger("seconds", values.seconds),
+    rounds: parsePositiveInteger("rounds", values.rounds ?? "5"),
+    seconds: parsePositiveInteger("seconds", values.seconds ?? "4"),
     driver: values.driver,
     keys: parsePositiveInteger("keys", values.keys),
     json: values.json,
+    postgres: {
+      rows: parseChoices("rows", values.rows, ROW_NAMES),
+      products: parseChoices("products", values.products, PRODUCTS),
+      processes: values.processes.split(",").map((each) => parsePositiveInteger("processes", each)),
+      latencies: parseChoices("latency", values.latency, LATENCIES).map(Number),
+      rounds: parsePositiveInteger("rounds", values.rounds ?? "1"),
+      seconds: parsePositiveInteger("seconds", values.seconds ?? "2"),
+    },
   };
+}
+
+/** Parses the comma-separated value of `--flag`. Exits unless each item is among `choices`. */
+function parseChoices<T extends string>(flag: string, given: string, choices: readonly T[]): T[] {
+  const parse = (item: string): T =>
+    choices.find((each) => each === item) ??
+    exitWithError(`--${flag} takes ${choices.join(", ")}, not ${item}`);
+  return given.split(",").map(parse);
 }

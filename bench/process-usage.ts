@@ -49,8 +49,8 @@ export function stolenMs(): number {
 /**
  * Returns the CPU time of the child processes that have exited. Running servers are not included.
  */
-export function childrenCpuMs(): number {
-  const fields = stat("self");
+export function childrenCpuMs(pid: number | "self" = "self"): number {
+  const fields = stat(pid);
   return (Number(fields[13]) + Number(fields[14])) * TICK_MS;
 }
 

@@ -21,7 +21,7 @@ import { startQuorate, startRedis } from "./servers.ts";
 import { settingOf } from "./conditions.ts";
 
 /** A queue product to measure, connected to its server. */
-export interface QueueSide {
+interface QueueSide {
   readonly name: string;
   readonly product: ProductName;
   readonly url: string;
@@ -50,9 +50,9 @@ export async function queueBench(options: BenchOptions, report: (row: Row) => vo
     { name: "BullMQ, everysec", product: "bullmq", url: `redis://127.0.0.1:${everysec.port}` },
     { name: "pg-boss", product: "pg-boss", url: postgres.url },
   ];
-  const alone = { ...labelsOf("queue", options), peer: null, peerName: "", ratio: null };
+  const alone = { ...labelsOf(options), peer: null, peerName: "", ratio: null };
   try {
-    await compareQueues("queue", ours, peers, options, report);
+    await compareQueues(ours, peers, options, report);
     const driver = `from kill -9 of a worker until its ${CONCURRENCY} jobs run elsewhere`;
     report({ ...alone, driver, unit: "ms", ours: await takeOverMs(ours), limit: CLAIM_MS + 1_000 });
     for (const [what, bytes] of Object.entries(await bytesPerJob()))
@@ -73,8 +73,7 @@ export function requirePgBoss(bench: string): void {
  * Reports the throughput and the delay until an idle worker starts a job, with one row per
  * competing product.
  */
-export async function compareQueues(
-  bench: string,
+async function compareQueues(
   ours: QueueSide,
   peers: readonly QueueSide[],
   options: BenchOptions,
@@ -100,18 +99,15 @@ export async function compareQueues(
     for (const [at, peer] of others.entries()) {
       const ratio = unit === "ms" ? peer / own : own / peer;
       const peerName = peers[at]?.name ?? "";
-      report({ ...labelsOf(bench, options), driver, unit, ours: own, peer, peerName, ratio });
+      report({ ...labelsOf(options), driver, unit, ours: own, peer, peerName, ratio });
     }
   }
   for (const { producer, worker } of pairs) for (const each of [producer, worker]) each.kill();
 }
 
-function labelsOf(
-  bench: string,
-  options: BenchOptions,
-): Pick<Row, "bench" | "inFlight" | "setting"> {
+function labelsOf(options: BenchOptions): Pick<Row, "bench" | "inFlight" | "setting"> {
   return {
-    bench,
+    bench: "queue",
     inFlight: CONCURRENCY,
     setting: settingOf(options, { flushesFrom: "not counted" }),
   };

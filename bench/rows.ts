@@ -75,7 +75,7 @@ export interface Measured {
   readonly operations: number;
 }
 
-const formatNumber = (value: number): string =>
+export const formatNumber = (value: number): string =>
   Number.isNaN(value)
     ? "–"
     : value >= 1_000

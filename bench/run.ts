@@ -11,7 +11,7 @@ import { CLUSTER, etcdApiBench, loadBench } from "./load.ts";
 import type { BenchOptions } from "./options.ts";
 import { exitWithError } from "../tools/command-line.ts";
 import { readOptions } from "./options.ts";
-import { postgresBench } from "./postgres.ts";
+import { postgresBench } from "./postgres/bench.ts";
 import { queueBench } from "./queue.ts";
 import { requestsBench } from "./redis-comparison.ts";
 import type { Row } from "./rows.ts";
@@ -20,6 +20,7 @@ import { BENCH_DIRECTORY } from "./servers.ts";
 import { startupBench } from "./startup.ts";
 import { structuresBench } from "./structures.ts";
 import { syscallsBench } from "./syscalls.ts";
+import { transactionsBench } from "./transactions.ts";
 import { virtualBench } from "./virtual.ts";
 
 type Bench = (options: BenchOptions, report: (row: Row) => void) => Promise<void>;
@@ -33,6 +34,7 @@ const BENCHES: Readonly<Record<string, Bench>> = {
   once: (options, report) => requestsBench("once", options, report),
   queue: queueBench,
   postgres: postgresBench,
+  tx: transactionsBench,
   "etcd-put": (options, report) => etcdApiBench("put", options, report),
   "etcd-range": (options, report) => etcdApiBench("get", options, report),
   "etcd-lock": (options, report) => etcdApiBench("lock", options, report),

@@ -31,7 +31,7 @@ export async function transactionsBench(
   });
   // The server may stop before the last connection has closed.
   pool.on("error", () => {});
-  const labels = { bench: "postgres", setting: settingOf(options, { flushesFrom: "not counted" }) };
+  const labels = { bench: "tx", setting: settingOf(options, { flushesFrom: "not counted" }) };
   try {
     await using q = await connect(server.url);
     for (const figure of await measureWithOpenTransaction(q, pool))

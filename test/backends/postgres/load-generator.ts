@@ -1,11 +1,11 @@
-/** A load generator for tests and benchmarks: 8 processes with 8 concurrent callers each. */
+/** A load generator for tests: 8 processes with 8 concurrent callers each. */
 import { fork } from "node:child_process";
 import { join } from "node:path";
 
-export const PROCESSES = 8;
+const PROCESSES = 8;
 export const CALLERS = 8;
 
-export type Load = "lock" | "locks" | "limit" | "queue" | "row lock" | "row locks" | "row limit";
+export type Load = "lock" | "limit" | "queue";
 
 export interface LoadRequest {
   readonly load: Load;

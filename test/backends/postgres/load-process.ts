@@ -1,35 +1,17 @@
-/**
- * A child process of the load generator. Loads whose names start with `row` use plain SQL on the
- * table `plain`, for comparison.
- */
-import pg from "pg";
+/** A child process of the load generator. */
 import { connect } from "../../../src/sdk/index.ts";
 import type { Load, LoadRequest, Tally } from "./load-generator.ts";
 import { CALLERS } from "./load-generator.ts";
 
 const [url, number] = process.argv.slice(2);
 const q = await connect(url);
-const pool = new pg.Pool({ connectionString: url, max: CALLERS });
 const limit = q.limit("crowd", { rate: "1000000/s", onOutage: "closed" });
 const queue = q.queue("crowd");
 let worker: unknown;
 let worked = 0;
 
-/**
- * Takes a row lock and increments the row. Like `q.lock`, this produces a fencing token that
- * survives a crash.
- */
-async function rowLock(id: number): Promise<void> {
-  const client = await pool.connect();
-  await client.query("begin");
-  await client.query("update plain set n = n + 1 where id = $1 returning n", [id]);
-  await client.query("commit");
-  client.release();
-}
-
 const LOADS: Readonly<Record<Load, (caller: number) => Promise<unknown>>> = {
   lock: () => q.lock("crowd").run(() => {}),
-  locks: (caller) => q.lock(`crowd-${caller}`).run(() => {}),
   limit: async () => {
     const result = await limit.allow("all", { timeoutMs: 10_000 });
     if (!result.ok) throw new Error(JSON.stringify(result));
@@ -38,9 +20,6 @@ const LOADS: Readonly<Record<Load, (caller: number) => Promise<unknown>>> = {
     worker ??= queue.work(() => void worked++, { concurrency: 64 });
     return queue.add(caller);
   },
-  "row lock": () => rowLock(0),
-  "row locks": rowLock,
-  "row limit": () => pool.query("update plain set n = n + 1 where id = 0 returning n"),
 };
 
 async function run({ load, ms }: LoadRequest): Promise<Tally> {

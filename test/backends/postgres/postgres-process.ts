@@ -91,6 +91,7 @@ export function ownedDirectory(): string {
 export async function startPostgres({
   durable = false,
   walLevel = "replica",
+  maxConnections = 300,
 } = {}): Promise<PostgresProcess> {
   const directory = ownedDirectory();
   const data = join(directory, "data");
@@ -99,7 +100,7 @@ export async function startPostgres({
   const settings = [
     "listen_addresses=127.0.0.1",
     `fsync=${durable}`,
-    "max_connections=300",
+    `max_connections=${maxConnections}`,
     `wal_level=${walLevel}`,
   ];
   const args = [

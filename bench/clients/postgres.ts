@@ -1,0 +1,113 @@
+/**
+ * A load process of the `postgres` benchmark. It executes one command from its parent at a time.
+ * Any error ends the process, which fails the benchmark.
+ */
+import { createRequire } from "node:module";
+import type pg from "pg";
+import { must } from "../../src/base/assert.ts";
+import type { Load, LoadContext } from "../postgres/load.ts";
+import { type Cell, isQueue, type ProductName } from "../postgres/plan.ts";
+import { RESULT, VALUE } from "../workload.ts";
+
+/** What a process has done since it opened its load. */
+export interface Tally {
+  /** Jobs added, or other calls finished. */
+  operations: number;
+  /** Runs of the user's code: a job's handler, the work of `once`, or the body of a lock. */
+  handled: number;
+  /** The checks of the added jobs minus those of the handled jobs, modulo 2^32. */
+  checksum: number;
+  roundTrips: number;
+}
+
+/** `atMs` is on the machine's monotonic clock, which all processes share. */
+export type Hold = readonly [lock: number, token: number, atMs: number];
+
+/** The products are imported on demand, because pg-boss does not load on Node 20. */
+const PRODUCTS: Record<ProductName, () => Promise<{ open(context: LoadContext): Promise<Load> }>> =
+  {
+    quorate: () => import("../postgres/quorate.ts"),
+    "pg-boss": () => import("../postgres/pg-boss.ts"),
+    "graphile-worker": () => import("../postgres/graphile-worker.ts"),
+    sql: () => import("../postgres/sql.ts"),
+  };
+
+const [index = 0, callers = 0] = process.argv.slice(2).map(Number);
+const emptyTally = (): Tally => ({ operations: 0, handled: 0, checksum: 0, roundTrips: 0 });
+let tally = emptyTally();
+let holds: Hold[] = [];
+let current: { readonly cell: Cell; readonly load: Load } | undefined;
+
+function fail(error: unknown): never {
+  console.error(error);
+  process.exit(1);
+}
+
+const hooks: Omit<LoadContext, "row" | "url"> = {
+  callers,
+  newJob: () => {
+    const check = Math.floor(Math.random() * 2 ** 31);
+    tally.operations++;
+    tally.checksum = (tally.checksum + check) | 0;
+    return { check, text: VALUE };
+  },
+  handle: ({ check }) => {
+    tally.handled++;
+    tally.checksum = (tally.checksum - check) | 0;
+  },
+  perform: () => {
+    tally.handled++;
+    return RESULT;
+  },
+  hold: (lock, token) => {
+    tally.handled++;
+    holds.push([lock, token, Number(process.hrtime.bigint()) / 1e6]);
+  },
+  fail,
+};
+
+/** Counts each query as a round trip. Quorate and the peers load different copies of `pg`. */
+function countRoundTrips(): void {
+  const importers = [import.meta.url, new URL("../../src/", import.meta.url)];
+  for (const { Client } of new Set(importers.map((at) => createRequire(at)("pg") as typeof pg)))
+    Client.prototype.query = new Proxy(Client.prototype.query, {
+      apply: (query, client, args) => {
+        tally.roundTrips++;
+        return Reflect.apply(query, client, args);
+      },
+    });
+}
+
+const commands = {
+  open: async (cell: Cell): Promise<void> => {
+    [tally, holds] = [emptyTally(), []];
+    const { open } = await PRODUCTS[cell.product]();
+    current = { cell, load: await open({ ...hooks, ...cell }) };
+  },
+  /** Each caller makes one call after another for `ms`, and at least one. */
+  call: async (ms: number): Promise<void> => {
+    const { cell, load } = must(current, "a load is open");
+    const end = performance.now() + ms;
+    const caller = async (_: unknown, at: number): Promise<void> => {
+      do {
+        await load.call(1 + index * callers + at);
+        if (!isQueue(cell.row)) tally.operations++;
+      } while (performance.now() < end);
+    };
+    await Promise.all(Array.from({ length: cell.row === "bulk" ? 1 : callers }, caller));
+    load.afterCalls?.();
+  },
+  tally: async (): Promise<Tally> => tally,
+  holds: async (): Promise<Hold[]> => holds,
+  unfinished: async (operations: number): Promise<number> =>
+    (await must(current, "a load is open").load.unfinished?.(operations)) ?? 0,
+  close: (): Promise<void> => must(current, "a load is open").load.close(),
+};
+export type Commands = typeof commands;
+
+countRoundTrips();
+process.on("message", ([name, argument]: [keyof Commands, never]) => {
+  commands[name](argument).then((reply) => process.send?.({ reply }), fail);
+});
+process.once("disconnect", () => process.exit());
+process.send?.({});

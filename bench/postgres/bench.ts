@@ -1,0 +1,94 @@
+/**
+ * The `postgres` benchmark shows how the PostgreSQL backend behaves as processes are added. It runs
+ * beside pg-boss, graphile-worker and plain SQL, on one durable server.
+ */
+import { postgresMissing } from "../../test/backends/postgres/postgres-process.ts";
+import { exitWithError } from "../../tools/command-line.ts";
+import { settingOf } from "../conditions.ts";
+import type { BenchOptions, PostgresOptions } from "../options.ts";
+import { requirePgBoss } from "../queue.ts";
+import type { Row } from "../rows.ts";
+import { measure, type Rig } from "./measure.ts";
+import { callersPerProcess, type ProductName, productsOf, type RowName, ROWS } from "./plan.ts";
+import { startDelayProxy, startLoadProcesses } from "./processes.ts";
+import { roundTripMs, startServer } from "./server.ts";
+import { printHeader, printResult, type Result } from "./table.ts";
+
+/** The connections that a process may open beside one for each caller. */
+const SPARE_CONNECTIONS = 6;
+
+export async function postgresBench(
+  given: BenchOptions,
+  report: (row: Row) => void,
+): Promise<void> {
+  const options = given.postgres;
+  const products = options.rows.flatMap((row) => chosenProducts(row, options));
+  if (products.length === 0) exitWithError("none of these products runs any of these rows");
+  if (postgresMissing !== false) exitWithError(`${postgresMissing}: apt-get install postgresql`);
+  if (products.includes("pg-boss")) requirePgBoss("postgres");
+  const connections = options.processes.map((n) => n * (callersPerProcess(n) + SPARE_CONNECTIONS));
+  const server = await startServer(Math.max(300, ...connections));
+  const proxy = await startDelayProxy(server.port);
+  const results: Result[] = [];
+  try {
+    printHeader(await roundTripMs(server.port), await roundTripMs(proxy.port));
+    for (const count of options.processes) {
+      const processes = await startLoadProcesses(count);
+      for (const row of options.rows)
+        results.push(...(await measureRow({ server, proxy, processes }, row, options)));
+      for (const each of processes) each.stop();
+    }
+  } finally {
+    proxy.stop();
+    await server.stop();
+  }
+  console.log();
+  for (const row of rowsOf(results, given)) report(row);
+}
+
+function chosenProducts(row: RowName, { products }: PostgresOptions): ProductName[] {
+  return productsOf(row).filter((each) => products.includes(each));
+}
+
+async function measureRow(rig: Rig, row: RowName, options: PostgresOptions): Promise<Result[]> {
+  const results: Result[] = [];
+  const roundMs = options.seconds * 1_000;
+  for (const [at, latencyMs] of options.latencies.entries()) {
+    const { port } = latencyMs === 0 ? rig.server : rig.proxy;
+    // After the first latency, the processes have already compiled this row's code.
+    const timing = { warmUpMs: at === 0 ? roundMs : roundMs / 2, roundMs, rounds: options.rounds };
+    let oursPerSecond = Number.NaN;
+    for (const product of chosenProducts(row, options)) {
+      const figures = await rig.server.withDatabase(port, (url) =>
+        measure(rig, { row, product, url }, timing),
+      );
+      if (product === "quorate") oursPerSecond = figures.perSecond;
+      const processes = rig.processes.length;
+      const result = { ...figures, row, product, processes, latencyMs, oursPerSecond };
+      printResult(result);
+      results.push(result);
+    }
+  }
+  return results;
+}
+
+/** Returns a row for each comparison of Quorate with a peer, or for Quorate if it ran alone. */
+function rowsOf(results: readonly Result[], given: BenchOptions): Row[] {
+  const setting = settingOf({ ...given, ...given.postgres }, { flushesFrom: "not counted" });
+  return results.flatMap(({ row, product, processes, latencyMs, perSecond, oursPerSecond }) => {
+    const isPeer = product !== "quorate";
+    const hasPeers = chosenProducts(row, given.postgres).length > 1;
+    if (Number.isNaN(oursPerSecond) || isPeer !== hasPeers) return [];
+    return {
+      bench: "postgres",
+      inFlight: processes * callersPerProcess(processes),
+      driver: `${ROWS[row]}, ${processes} processes, ${latencyMs} ms`,
+      unit: "per second",
+      ours: oursPerSecond,
+      peer: isPeer ? perSecond : null,
+      peerName: isPeer ? product : "",
+      ratio: isPeer ? oursPerSecond / perSecond : null,
+      setting,
+    };
+  });
+}
