@@ -70,7 +70,7 @@ const hooks: Omit<LoadContext, "row" | "url"> = {
 function countRoundTrips(): void {
   const importers = [import.meta.url, new URL("../../src/", import.meta.url)];
   for (const { Client } of new Set(importers.map((at) => createRequire(at)("pg") as typeof pg)))
-    Client.prototype.query = new Proxy(Client.prototype.query, {
+    Client.prototype.query = new Proxy(Reflect.get(Client.prototype, "query"), {
       apply: (query, client, args) => {
         tally.roundTrips++;
         return Reflect.apply(query, client, args);
@@ -81,8 +81,8 @@ function countRoundTrips(): void {
 const commands = {
   open: async (cell: Cell): Promise<void> => {
     [tally, holds] = [emptyTally(), []];
-    const { open } = await PRODUCTS[cell.product]();
-    current = { cell, load: await open({ ...hooks, ...cell }) };
+    const product = await PRODUCTS[cell.product]();
+    current = { cell, load: await product.open({ ...hooks, ...cell }) };
   },
   /** Each caller makes one call after another for `ms`, and at least one. */
   call: async (ms: number): Promise<void> => {

@@ -34,9 +34,12 @@ export async function postgresBench(
     printHeader(await roundTripMs(server.port), await roundTripMs(proxy.port));
     for (const count of options.processes) {
       const processes = await startLoadProcesses(count);
-      for (const row of options.rows)
-        results.push(...(await measureRow({ server, proxy, processes }, row, options)));
-      for (const each of processes) each.stop();
+      try {
+        for (const row of options.rows)
+          results.push(...(await measureRow({ server, proxy, processes }, row, options)));
+      } finally {
+        for (const each of processes) each.stop();
+      }
     }
   } finally {
     proxy.stop();
@@ -82,7 +85,7 @@ function rowsOf(results: readonly Result[], given: BenchOptions): Row[] {
     return {
       bench: "postgres",
       inFlight: processes * callersPerProcess(processes),
-      driver: `${ROWS[row]}, ${processes} processes, ${latencyMs} ms`,
+      driver: `${ROWS[row]} (processes: ${processes}, latency: ${latencyMs} ms)`,
       unit: "per second",
       ours: oursPerSecond,
       peer: isPeer ? perSecond : null,

@@ -60,10 +60,14 @@ export async function measure(rig: Rig, cell: Cell, timing: Timing): Promise<Fig
  * they complete, and need the rest of the round to catch up.
  */
 async function warmUp(rig: Rig, cell: Cell, ms: number): Promise<number> {
-  const callMs = isQueue(cell.row) ? ms / 2 : ms;
-  const started = performance.now();
-  const calledMs = await run(rig, cell, callMs);
-  return calledMs / (performance.now() - started);
+  const shareOf = async (callMs: number): Promise<number> => {
+    const started = performance.now();
+    return (await run(rig, cell, callMs)) / (performance.now() - started);
+  };
+  const end = performance.now() + ms;
+  const share = await shareOf(ms / 4);
+  const leftMs = end - performance.now();
+  return leftMs > 0 ? await shareOf(share * leftMs) : share;
 }
 
 /** Calls for `ms`, and waits for the jobs. Returns when the last call ended, in ms from the start. */

@@ -19,7 +19,7 @@ interface Child {
 async function startChild(program: string, args: readonly number[]): Promise<Child> {
   const child = fork(join(import.meta.dirname, "..", "clients", program), args.map(String));
   child.once("exit", (code, signal) => {
-    if (child.exitCode !== 0) exitWithError(`${program} exited with ${code ?? signal}`);
+    if (!child.killed) exitWithError(`${program} exited with ${code ?? signal}`);
   });
   const reply = async <T>(): Promise<T> => (await once(child, "message"))[0].reply;
   return {
@@ -29,7 +29,7 @@ async function startChild(program: string, args: readonly number[]): Promise<Chi
       child.send(message);
       return reply();
     },
-    stop: () => child.disconnect(),
+    stop: () => void child.kill("SIGKILL"),
   };
 }
 
@@ -54,6 +54,10 @@ export interface DelayProxy {
 }
 
 export async function startDelayProxy(serverPort: number): Promise<DelayProxy> {
-  const { greeting, request, stop } = await startChild("delay-proxy.js", [serverPort]);
-  return { port: Number(greeting), delays: () => request([]), stop };
+  const child = await startChild("delay-proxy.js", [serverPort]);
+  return {
+    port: Number(child.greeting),
+    delays: () => child.request([]),
+    stop: () => child.stop(),
+  };
 }

@@ -1,8 +1,9 @@
-/** Tests `npm run bench` on a machine that lacks the external programs it needs. */
+/** Tests `npm run bench`. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import { before, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
 
 const RUN = fileURLToPath(new URL("../../../bench/run.js", import.meta.url));
 const BUILD = fileURLToPath(new URL("../../../tools/build-bench.js", import.meta.url));
@@ -17,3 +18,22 @@ test("[BENCH-1] a benchmark names its missing programs and the packages to insta
   assert.equal(stderr, `this benchmark needs etcd and h2load. To install: ${packages}\n`);
   assert.equal(status, 2);
 });
+
+test(
+  "[BENCH-2] the postgres benchmark reports the costs of each cell",
+  { skip: postgresMissing },
+  () => {
+    const options = "--rows once --processes 2 --latency 1 --seconds 1".split(" ");
+    const out = execFileSync(process.execPath, [RUN, "postgres", ...options], { encoding: "utf8" });
+    const [header = [], , ours = [], sql = []] = out
+      .split("\n")
+      .filter((line) => line.startsWith("|"))
+      .map((line) => line.split("|").map((cell) => cell.trim()));
+    const figure = (line: readonly string[], column: string): number =>
+      Number(line[header.indexOf(column)]?.replaceAll(",", ""));
+    for (const column of ["per second", "CPU, ms", "round trips", "WAL, bytes"])
+      assert.ok(figure(ours, column) > 0, `${column} is missing:\n${out}`);
+    assert.equal(figure(sql, "round trips"), 2);
+    assert.ok(figure(sql, "proxy's delay, ms") >= 0.5, out);
+  },
+);
