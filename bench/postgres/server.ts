@@ -4,7 +4,7 @@ import { join } from "node:path";
 import pg from "pg";
 import { startPostgres } from "../../test/backends/postgres/postgres-process.ts";
 import { median } from "../drivers.ts";
-import { childrenCpuMs, cpuMs } from "../process-usage.ts";
+import { childrenCpuMs, cpuMs, mainThreadMs } from "../process-usage.ts";
 
 export interface Server {
   readonly port: number;
@@ -36,8 +36,9 @@ export async function startServer(maxConnections: number): Promise<Server> {
       const { rows } = await admin.query<{ pid: number; wal: string }>(
         "select pid, pg_current_wal_lsn() - '0/0' as wal from pg_stat_activity",
       );
+      // `cpuMs` counts in ticks, which are too coarse for hundreds of backends that each do little.
       // A process that has exited since the query counts among the postmaster's children.
-      const running = rows.reduce((sum, { pid }) => sum + (cpuMs(pid) || 0), 0);
+      const running = rows.reduce((sum, { pid }) => sum + (mainThreadMs(pid) || 0), 0);
       return {
         cpuMs: running + cpuMs(postmaster) + childrenCpuMs(postmaster),
         walBytes: Number(rows[0]?.wal),
