@@ -13,6 +13,8 @@ import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import { optimisticKeyspace } from "../support/optimistic-keyspace.ts";
 import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
+import type { Clients, ExecutorMode } from "../backends/postgres/executor-mode.ts";
+import { clientsIn, EXECUTOR_MODE } from "../backends/postgres/executor-mode.ts";
 import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
 import { TIER } from "../support/effort.ts";
 import { startServer } from "../../src/server/index.ts";
@@ -75,11 +77,15 @@ export const fileVariant: Variant = {
   },
 };
 
-function clientsOf(url: string, stop: () => Promise<void>): OpenVariant {
+function clientsOf(
+  url: string,
+  stop: () => Promise<void>,
+  open: Clients["connect"] = connect,
+): OpenVariant {
   const clients: Quorate[] = [];
   return {
     client: async (service, sessionTtlMs = 10_000) => {
-      const q = await connect(url, { service, sessionTtlMs });
+      const q = await open(url, { service, sessionTtlMs });
       clients.push(q);
       return q;
     },
@@ -147,18 +153,32 @@ export const etcdApiVariant: Variant = {
   },
 };
 
-export const postgresVariant: Variant = {
-  name: "postgres://",
-  skip: postgresMissing,
-  open: async () => {
-    const server = await startPostgres();
-    return clientsOf(server.url, () => server.stop());
-  },
-};
+function onPostgres(name: string, mode: ExecutorMode): Variant {
+  return {
+    name,
+    skip: postgresMissing,
+    open: async () => {
+      const server = await startPostgres();
+      const clients = clientsIn(mode, server.url);
+      const stop = (): Promise<void> => clients.close().then(() => server.stop());
+      return clientsOf(server.url, stop, clients.connect);
+    },
+  };
+}
+
+export const postgresVariant: Variant = onPostgres("postgres://", EXECUTOR_MODE);
+const executorVariant = onPostgres("postgres:// with a changing executor", "changing");
 
 const builtIn = [strictVariant, fileVariant, serverVariant];
-const all = [...builtIn, optimisticVariant, etcdVariant, etcdApiVariant, postgresVariant];
-const services = [etcdVariant, postgresVariant];
+const all = [
+  ...builtIn,
+  optimisticVariant,
+  etcdVariant,
+  etcdApiVariant,
+  postgresVariant,
+  executorVariant,
+];
+const services = [etcdVariant, postgresVariant, executorVariant];
 const byTier: Readonly<Record<string, readonly Variant[]>> = {
   // The short test tier starts no external service. `optimisticVariant` stands in for etcd and
   // PostgreSQL.

@@ -7,7 +7,6 @@ import { Child } from "./child.ts";
 import type { Measure } from "./series.ts";
 import { judge } from "./series.ts";
 
-const CLIENTS = 3;
 const SAMPLES = 45;
 const SHOW_EVERY = 3;
 /** Each kind of work must finish in the last third of the run. */
@@ -15,10 +14,12 @@ const EVENTS = ["rounds", "jobs", "messages", "ticks"];
 
 const USAGE = `npm run soak -- [options]
 
-Runs a mixed load from ${CLIENTS} processes, and checks that memory, connections, keys and tables level off.
+Runs a mixed load from several processes, and checks that memory, connections, keys and tables level off.
 
   --minutes N     duration, default 15. PostgreSQL's history needs 15 minutes to be judged
   --backend NAME  "server" (default) starts a server with a quota of 64 MB. "postgres" starts PostgreSQL
+  --clients N     the number of processes, default 3
+  --full-load     each process calls as fast as it can. The speed must level off too
   --leak          makes one client leak memory and keys, which the run must detect
 
 Exit code: 0 if everything levelled off, 1 if something grew or a call failed, 2 if it could not run`;
@@ -26,18 +27,23 @@ Exit code: 0 if everything levelled off, 1 if something grew or a call failed, 2
 const { values } = parseCommandLine(USAGE, {
   minutes: { type: "string", default: "15" },
   backend: { type: "string", default: "server" },
+  clients: { type: "string", default: "3" },
+  "full-load": { type: "boolean", default: false },
   leak: { type: "boolean", default: false },
 });
 const durationMs = Number(values.minutes) * 60_000;
 if (!(durationMs > 0)) exitWithError(`--minutes takes a number above 0, not ${values.minutes}`);
+const clientCount = Number(values.clients);
+if (!(clientCount >= 1)) exitWithError(`--clients takes a number above 0, not ${values.clients}`);
 if (values.backend !== "server" && values.backend !== "postgres")
   exitWithError(`--backend takes server or postgres, not ${values.backend}`);
 // Exit on a signal, so that the exit handlers end the processes.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(130));
 
 const backend = await (values.backend === "server" ? startQuorate() : startDatabase());
-const clients = Array.from({ length: CLIENTS }, (_, at) => {
-  const args = [backend.url, String(backend.roundMs), ...(values.leak && at === 0 ? ["leak"] : [])];
+const roundMs = values["full-load"] ? 0 : backend.roundMs;
+const clients = Array.from({ length: clientCount }, (_, at) => {
+  const args = [backend.url, String(roundMs), ...(values.leak && at === 0 ? ["leak"] : [])];
   return new Child(join(import.meta.dirname, "client.js"), args);
 });
 
@@ -55,13 +61,27 @@ const listErrors = (): readonly string[] =>
 
 while (!clients.every(({ events }) => events.has("rounds"))) await sleep(50);
 const beganMs = performance.now();
+let paced = { atMs: beganMs, rounds: 0 };
+
+/** Returns the time that 1,000 rounds took since the last call. It grows if the load slows down. */
+function measurePace(): Measure {
+  const before = paced;
+  paced = { atMs: performance.now(), rounds: countEvents().get("rounds") ?? 0 };
+  const value = (1_000 * (paced.atMs - before.atMs)) / (paced.rounds - before.rounds);
+  return { name: "ms for 1,000 rounds", value, share: 0.2, slack: 0 };
+}
+
 const samples: (readonly Measure[])[] = [];
 let beforeLastThird = countEvents();
 for (let at = 1; at <= SAMPLES; at++) {
   await sleep(Math.max(0, beganMs + (at * durationMs) / SAMPLES - performance.now()));
   const usages = await Promise.all(clients.map((client) => client.usage()));
   const memory = usages.flatMap((usage, index) => memoryOf(`client ${index + 1}`, usage));
-  samples.push([...memory, ...(await backend.measure())]);
+  samples.push([
+    ...memory,
+    ...(await backend.measure()),
+    ...(roundMs === 0 ? [measurePace()] : []),
+  ]);
   if (at === (2 * SAMPLES) / 3) beforeLastThird = countEvents();
   if (at % SHOW_EVERY !== 0) continue;
   const elapsedMs = performance.now() - beganMs;
@@ -74,8 +94,8 @@ for (const client of clients) client.stop();
 const stalled = EVENTS.filter((event) => countEvents().get(event) === beforeLastThird.get(event));
 const errors = listErrors().slice(0, 20);
 await backend.stop();
-const rateShare = (countEvents().get("rounds") ?? 0) / ((CLIENTS * durationMs) / backend.roundMs);
-if (rateShare < 0.9)
+const rateShare = (countEvents().get("rounds") ?? 0) / ((clientCount * durationMs) / roundMs);
+if (roundMs > 0 && rateShare < 0.9)
   console.log(
     `The clients reached only ${Math.round(100 * rateShare)} % of their rate. On a busy machine, series follow the changing rate.`,
   );

@@ -11,9 +11,10 @@ import { OrderedMap } from "../../base/ordered-map.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { Page, Range, Snapshot } from "./port.ts";
 
-/** `trim` empties a larger mirror. */
+/** `trim` empties a mirror that exceeds one of these sizes. */
 const BYTES_MAX = 32 << 20;
-/** The memory that an entry or a range takes besides its bytes. */
+const RANGES_MAX = 2_048;
+/** The memory that an entry takes besides its bytes. */
 const OVERHEAD_BYTES = 160;
 const KEPT_BYTES_MAX = 256 << 10;
 
@@ -71,7 +72,7 @@ export class Mirror {
 
   /** Bounds the memory. Call it only after progress, so that the reads of one call always fit. */
   trim(): void {
-    if (this.#bytes > BYTES_MAX) this.#forget();
+    if (this.#bytes > BYTES_MAX || this.#known.size > RANGES_MAX) this.#forget();
   }
 
   /**
@@ -96,12 +97,10 @@ export class Mirror {
       const [end, start] = this.#known.first(from) ?? [];
       if (end === undefined || start === undefined || start > to) break;
       this.#known.delete(end);
-      this.#bytes -= OVERHEAD_BYTES + start.length + end.length;
       if (start < from) from = start;
       if (end > to) to = end as Bytes;
     }
     this.#known.set(to, from);
-    this.#bytes += OVERHEAD_BYTES + from.length + to.length;
   }
 }
 

@@ -31,6 +31,15 @@ interface Waiting {
   wake?: () => void;
 }
 
+/** Reports whether `call` should go to an executor. */
+export function canPost(
+  call: OwnCall | undefined,
+  role: Role,
+  { backend }: RunnerOptions,
+): boolean {
+  return call?.isPostable === true && role.isServed && backend.isNotified;
+}
+
 export class Posts {
   readonly #options: RunnerOptions;
   readonly #role: Role;

@@ -28,6 +28,7 @@ import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
 import type { Link, Post, Round, Snapshot, SyncRequest, Verdict, Write } from "./port.ts";
 import { Interrupted } from "./port.ts";
+import { canPost } from "./posts.ts";
 import { scansFor } from "./read-ahead.ts";
 import type { Role } from "./role.ts";
 import type { RunnerOptions } from "./runner.ts";
@@ -102,6 +103,7 @@ export class Rounds {
       const plan = this.#plan(calls);
       const { misses, reads } = plan.evaluation;
       if (isFresh && isComplete(plan)) return this.#finish(plan, 0);
+      if (isFresh && !isLocked && canPost(calls[0], this.#role, this.#options)) return undefined;
       const takesLock: boolean =
         isLocked || resets >= RESETS_MAX || (plan.needsCommit && this.#lockedRounds > 0);
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);

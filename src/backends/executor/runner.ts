@@ -27,7 +27,7 @@ import type { OwnCall } from "./calls.ts";
 import { Messages, PAUSES } from "./messages.ts";
 import type { ExecutorBackend, Post } from "./port.ts";
 import { Interrupted } from "./port.ts";
-import { Posts } from "./posts.ts";
+import { canPost, Posts } from "./posts.ts";
 import type { RolePolicy } from "./role.ts";
 import { Role } from "./role.ts";
 import { Rounds } from "./rounds.ts";
@@ -182,7 +182,7 @@ export class Runner {
     if (role.isHeld && (this.#isClosing || !backend.isNotified || role.review()))
       return await this.#resign();
     const [first] = this.#calls;
-    const posts = first?.isPostable === true && role.isServed && backend.isNotified;
+    const posts = canPost(first, role, this.#options);
     const wasHeld = role.isHeld;
     let taken: readonly OwnCall[] = [];
     const take = (): readonly OwnCall[] => (taken = this.#take(posts));

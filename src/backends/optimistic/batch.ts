@@ -11,7 +11,7 @@
  *   must not touch a key that an earlier call created. Only a procedure with `ignoresRevisions` may
  *   read such a key. A call also must not put a key that an earlier call deleted. At most one call
  *   uses the commit revision.
- * - I4 The numbers of conditions, reads and writes stay within the backend's limit per transaction.
+ * - I4 The numbers of conditions, reads and writes stay within etcd's limit per transaction.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
@@ -23,6 +23,7 @@ import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
 import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
+import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { ReadResult, Read } from "./reads.ts";
 import {
   readConditions,
@@ -78,7 +79,6 @@ export interface EvaluationContext {
   /** Keyspace time, in ms since 1970. */
   readonly now: number;
   readonly tokenBase: number;
-  readonly operationsMax: number;
 }
 
 /** Evaluates `calls` in order. */
@@ -87,7 +87,7 @@ export function evaluate(
   cache: ReadCache,
   context: EvaluationContext,
 ): Evaluation {
-  const batch = new Batch(cache, context.operationsMax);
+  const batch = new Batch(cache);
   const missing = new Map<string, Read>();
   const allReads = new Map<string, Read>();
   const outcomes: Outcome[] = [];
@@ -110,7 +110,7 @@ export function evaluate(
     }
     if (!batch.tryAdd(attempt)) {
       if (outcomes.length > 0) break;
-      outcomes.push(tooLarge(call, context.operationsMax));
+      outcomes.push(tooLarge(call));
       break;
     }
     for (const [at, earlier] of attempts.entries()) {
@@ -138,10 +138,10 @@ function addResult(used: Map<string, ReadResult>, name: string, readResult: Read
   if (isLonger(readResult.read, used.get(name)?.read)) used.set(name, readResult);
 }
 
-function tooLarge({ procedure }: Call, operationsMax: number): Outcome {
+function tooLarge({ procedure }: Call): Outcome {
   const error = fail("TOO_MANY_OPERATIONS", {
     object: `procedure ${procedure.name}`,
-    what: `needs more than ${operationsMax} conditions, reads or writes in one transaction`,
+    what: `needs more than ${OPERATIONS_MAX} conditions, reads or writes in one transaction`,
     remedy: "Split the work into several transactions, or read fewer keys.",
   });
   return { kind: "thrown", failure: error.failure, error };
@@ -154,16 +154,14 @@ class Batch {
   readonly created = new Set<Bytes>();
   commitRevisionUsed = false;
   readonly #revision: number;
-  readonly #operationsMax: number;
   /**
    * An upper bound on the number of conditions in the batch. It also bounds the number of reads and
    * the number of writes.
    */
   #operations = 0;
 
-  constructor(cache: ReadCache, operationsMax: number) {
+  constructor(cache: ReadCache) {
     this.#revision = cache.revision;
-    this.#operationsMax = operationsMax;
   }
 
   /** Adds the reads and writes of `attempt`. Returns false if they exceed the transaction limit. */
@@ -171,7 +169,7 @@ class Batch {
     const seen = new Set<Bytes>();
     for (const { kvs } of attempt.used.values()) for (const { key } of kvs) seen.add(key);
     this.#operations += attempt.used.size + seen.size + attempt.writes.size;
-    if (this.#operations > this.#operationsMax && !this.#fits(attempt)) return false;
+    if (this.#operations > OPERATIONS_MAX && !this.#fits(attempt)) return false;
     for (const write of attempt.writes.values()) {
       const known = seen.has(write.key) || this.writes.has(write.key);
       if (write.kind === "put" && !known) this.created.add(write.key);
@@ -191,7 +189,7 @@ class Batch {
     for (const [name, readResult] of attempt.used) addResult(used, name, readResult);
     const { length } = conditionsOf(used.values(), this.#revision);
     this.#operations = Math.max(used.size, length, writes.size);
-    return this.#operations <= this.#operationsMax;
+    return this.#operations <= OPERATIONS_MAX;
   }
 }
 

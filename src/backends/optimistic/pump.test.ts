@@ -94,35 +94,6 @@ describe("commit pump", () => {
     assert.equal(await read(key), "11");
   });
 
-  test("[OPT-17] under contention, writers keep taking the commit lock but a read-only call does not take it", async () => {
-    const key = resetPump();
-    let exclusiveRounds = 0;
-    run = optimistic(spy, {
-      clock: hostClock,
-      entropy: hostEntropy,
-      now: () => 1_000,
-      exclusively: (work) => {
-        exclusiveRounds++;
-        return work((request) => keyspace.call(request));
-      },
-    });
-    // Cause a conflict for every commit that is made without holding the commit lock.
-    spy.before = async () => void (await put(key, "5"));
-    const readKey = procedure(
-      "test/look@1",
-      (tx) => tx.get(key)?.value,
-      () => key,
-    );
-    for (let round = 0; round < 3; round++) {
-      assert.equal((await run(increment, { key })).result, 6);
-      assert.equal((await run(readKey, null)).result, "5");
-    }
-    assert.deepEqual(
-      { exclusiveRounds, conflicts: commits() },
-      { exclusiveRounds: 3, conflicts: 2 },
-    );
-  });
-
   test("[OPT-2] deleting a key from a range that the call has read causes a conflict", async () => {
     const key = resetPump();
     await put(`${key}/a` as Bytes, "1");

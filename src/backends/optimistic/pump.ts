@@ -1,6 +1,6 @@
 /**
  * The commit pump: runs procedures in the client and commits their writes optimistically. It is
- * used when the backend cannot run a procedure itself.
+ * used on etcd, where a transaction has one revision and at most 128 operations.
  *
  * Calls with the same contention key share a queue. A process therefore does not conflict with
  * itself, and many calls share one commit.
@@ -56,11 +56,6 @@ const CONFLICTS_MAX = 64;
  */
 const IMMEDIATE_RETRIES = 2;
 const PAUSES = { minMs: 2, maxMs: 64 };
-/**
- * After repeated conflicts, this many batches run under the backend's commit lock (see
- * `exclusively`). Commits then become optimistic again.
- */
-const EXCLUSIVE_ROUNDS = 16;
 const TIMEOUT_MARGIN_MS = 10;
 /** The maximum number of calls in one batch. */
 const CALLS_MAX = 128;
@@ -88,33 +83,13 @@ export interface PumpOptions {
    */
   readonly tokenBase?: (() => number) | undefined;
   /**
-   * The maximum number of conditions, reads or writes per transaction. Default: 128, as in etcd.
+   * Sends a commit. `deadline` returns the monotonic time after which it should not take effect. If
+   * the backend drops it for that reason, it throws a definite TIMEOUT. Default: `keyspace.call`.
    */
-  readonly operationsMax?: number | undefined;
-  /** Sends a transaction to the backend. Default: `keyspace.call`. */
-  readonly transact?: Transact | undefined;
-  /**
-   * Runs `work` under a lock that blocks the commits of other processes. The lock is held from the
-   * first read of `work` until `work` commits. Without this option, conflicts are retried with
-   * backoff.
-   */
-  readonly exclusively?:
-    | ((work: (transact: Transact) => Promise<void>) => Promise<void>)
+  readonly transact?:
+    | ((request: TxnRequest, options: CallOptions, deadline: () => number) => Promise<TxnResponse>)
     | undefined;
 }
-
-/**
- * Sends a transaction to the backend. The pump uses only the `kvs` of range reads, and ignores the
- * responses to other operations.
- *
- * `deadline` returns the monotonic time after which the transaction should not take effect. If the
- * backend drops the transaction for that reason, it throws a definite TIMEOUT.
- */
-export type Transact = (
-  request: TxnRequest,
-  options: CallOptions,
-  deadline?: () => number,
-) => Promise<TxnResponse>;
 
 /**
  * Runs a procedure in this process. `Keyspace.run` falls back to this if the backend cannot run the
@@ -150,8 +125,6 @@ interface Cache extends ReadCache {
 interface Round {
   readonly queue: Queue;
   readonly jobs: readonly Job[];
-  readonly transact: Transact;
-  readonly isExclusive: boolean;
 }
 
 interface Queue {
@@ -159,16 +132,6 @@ interface Queue {
   pumping: boolean;
   /** The read results cached by this queue's previous batch, if any. */
   cache?: Cache | undefined;
-  /**
-   * How many more batches should run under the commit lock. The lock is taken only while a
-   * procedure listed in `conflicting` is queued.
-   */
-  exclusive: number;
-  /**
-   * Names of the procedures whose writes have conflicted. The commit lock is taken only for these,
-   * because other procedures may be read-only.
-   */
-  conflicting?: Set<string>;
   /**
    * True if the next batch is limited to a single call. Set after the backend rejects a commit, to
    * find the call that caused the rejection.
@@ -187,8 +150,6 @@ class Pump {
   readonly #keyspace: Keyspace;
   readonly #options: PumpOptions;
   readonly #queues = new Map<string, Queue>();
-  readonly #transact: Transact;
-  readonly #operationsMax: number;
   readonly #leased = new LeasedKeys();
   #lastNow = 0;
   #calls = 0;
@@ -196,8 +157,6 @@ class Pump {
   constructor(keyspace: Keyspace, options: PumpOptions) {
     this.#keyspace = keyspace;
     this.#options = options;
-    this.#transact = options.transact ?? ((request, given) => keyspace.call(request, given));
-    this.#operationsMax = options.operationsMax ?? OPERATIONS_MAX;
   }
 
   async run<A, R>(
@@ -241,7 +200,6 @@ class Pump {
     const queue: Queue = this.#queues.get(contention) ?? {
       jobs: [],
       pumping: false,
-      exclusive: 0,
       runsSingleCall: false,
     };
     // Reinsert the queue to keep the map in least-recently-used order.
@@ -261,13 +219,7 @@ class Pump {
         queue.jobs.filter((job) => job.abandoned),
       );
       if (queue.jobs.length === 0) break;
-      const { exclusively } = this.#options;
-      const mayConflict = (job: Job): boolean =>
-        queue.conflicting?.has(job.procedure.name) === true;
-      if (exclusively !== undefined && queue.exclusive > 0 && queue.jobs.some(mayConflict)) {
-        queue.exclusive--;
-        await exclusively((transact) => this.#attempt(queue, transact, true));
-      } else await this.#attempt(queue, this.#transact, false);
+      await this.#attempt(queue);
     }
     queue.pumping = false;
     for (const [contention, each] of this.#queues) {
@@ -276,15 +228,11 @@ class Pump {
     }
   }
 
-  async #attempt(queue: Queue, transact: Transact, isExclusive: boolean): Promise<void> {
-    // Under the commit lock, a conflict means that the batch took too long and lost the lock.
-    // Shrink the batch to make the retry faster.
-    const overruns = isExclusive ? (queue.jobs[0]?.conflicts ?? 0) - IMMEDIATE_RETRIES : 0;
-    const most = Math.ceil(CALLS_MAX / 4 ** Math.max(0, overruns));
-    const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : most);
+  async #attempt(queue: Queue): Promise<void> {
+    const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : CALLS_MAX);
     queue.runsSingleCall = false;
     try {
-      await this.#round({ queue, jobs, transact, isExclusive });
+      await this.#round({ queue, jobs });
     } catch (error) {
       queue.cache = undefined;
       this.#fail(queue, jobs, asFailure(error, this.#keyspace.label));
@@ -293,7 +241,7 @@ class Pump {
 
   /** Evaluates and commits as many calls as fit into one transaction. */
   async #round(round: Round): Promise<void> {
-    const { queue, jobs, isExclusive } = round;
+    const { queue, jobs } = round;
     const { cache, evaluation } = await this.#fetchAndEvaluate(round);
     const { outcomes, writes } = evaluation;
     const batch = jobs.slice(0, outcomes.length);
@@ -301,14 +249,13 @@ class Pump {
     if (writes.size === 0) {
       queue.cache = cacheAfterCommit(evaluation, cache.revision, cache.freshFor);
       this.#leased.remember(queue.cache);
-      if (isExclusive) queue.exclusive = 0;
       return this.#complete(queue, batch, outcomes, cache.revision);
     }
     // A call that timed out or was aborted has already reported that it had no effect, so it must
     // not commit. The batch will be evaluated again without it.
     if (batch.some((job) => job.abandoned)) return;
     const readers = jobs.slice(0, outcomes.findIndex(wrote));
-    if (!isExclusive && (readers.at(-1)?.number ?? Infinity) <= cache.freshFor) {
+    if ((readers.at(-1)?.number ?? Infinity) <= cache.freshFor) {
       // Complete the read-only calls at the front of the batch now. Including their reads would
       // only make the commit more likely to conflict.
       const seen = outcomes.map((outcome) => ({ ...outcome, overtaken: false }));
@@ -324,19 +271,17 @@ class Pump {
   async #fetchAndEvaluate(
     round: Round,
   ): Promise<{ readonly cache: Cache; readonly evaluation: Evaluation }> {
-    const { queue, jobs, isExclusive } = round;
+    const { queue, jobs } = round;
     let cache = queue.cache ?? { revision: 0, results: new Map(), freshFor: 0 };
     let isPinned = false;
     for (let rounds = 0; rounds < READ_ROUNDS_MAX; rounds++) {
       const evaluation = evaluate(jobs, cache, {
         now: await this.#now(),
         tokenBase: this.#options.tokenBase?.() ?? 0,
-        operationsMax: this.#operationsMax,
       });
       const { missing, allReads, writes, outcomes } = evaluation;
       const isFresh = (jobs[outcomes.length - 1]?.number ?? Infinity) <= cache.freshFor;
-      const isUsable =
-        isPinned || allReads.length === 0 || (!isExclusive && (isFresh || writes.size > 0));
+      const isUsable = isPinned || allReads.length === 0 || isFresh || writes.size > 0;
       if (missing.length === 0 && isUsable) return { cache, evaluation };
       if (cache.freshFor === 0 && this.#leased.guess(cache, missing)) continue;
       // The cached values may be stale, but evaluating against them showed which reads are needed.
@@ -358,20 +303,20 @@ class Pump {
    * Fetches `reads` into `cache` at the cache's revision. If the cache has no revision yet, the
    * first reply sets it.
    */
-  async #fetch({ jobs, transact }: Round, cache: Cache, reads: readonly Read[]): Promise<void> {
-    for (let from = 0; from < reads.length; from += this.#operationsMax) {
-      const page = reads.slice(from, from + this.#operationsMax).map(withReadAhead);
+  async #fetch({ jobs }: Round, cache: Cache, reads: readonly Read[]): Promise<void> {
+    for (let from = 0; from < reads.length; from += OPERATIONS_MAX) {
+      const page = reads.slice(from, from + OPERATIONS_MAX).map(withReadAhead);
       const revision = cache.revision === 0 ? undefined : cache.revision;
       const success = page.map((read) => rangeFor(read, revision));
       const request = { kind: "txn" as const, compare: [], success, failure: [] };
-      const read = await transact(request, this.#longestTimeout(jobs));
+      const read = await this.#keyspace.call(request, this.#longestTimeout(jobs));
       if (cache.revision === 0) cache.revision = read.revision;
       cacheResults(cache, page, read);
     }
   }
 
   async #commit(round: Round, evaluation: Evaluation, readAt: number): Promise<void> {
-    const { queue, jobs, transact } = round;
+    const { queue, jobs } = round;
     const { outcomes, writes, used } = evaluation;
     const reads = [...used.values()].map((result) => withReadAhead(result.read));
     const request: TxnRequest = {
@@ -384,6 +329,7 @@ class Pump {
     const writers = jobs.filter((job) => job.state.sent);
     const deadline = (): number =>
       Math.min(...writers.map((job) => (job.abandoned ? -Infinity : job.deadline)));
+    const { transact = (txn, options) => this.#keyspace.call(txn, options) } = this.#options;
     const freshFor = this.#calls;
     let committed: TxnResponse;
     try {
@@ -424,7 +370,6 @@ class Pump {
 
   async #handleConflict(queue: Queue, jobs: readonly Job[]): Promise<void> {
     for (const job of jobs) {
-      if (job.state.sent) (queue.conflicting ??= new Set()).add(job.procedure.name);
       job.state.sent = false;
       job.conflicts++;
     }
@@ -436,10 +381,6 @@ class Pump {
         this.#contentionError(job, `conflicted with other clients ${CONFLICTS_MAX} times`),
       );
     const most = queue.jobs[0]?.conflicts ?? 0;
-    if (this.#options.exclusively !== undefined) {
-      if (most >= IMMEDIATE_RETRIES) queue.exclusive = EXCLUSIVE_ROUNDS;
-      return;
-    }
     if (most <= IMMEDIATE_RETRIES) queue.backoff = undefined;
     else await (queue.backoff ??= new Backoff(this.#options, PAUSES)).pause();
   }

@@ -9,6 +9,7 @@ import { renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
+import { NEVER } from "../../../src/backends/executor/role.ts";
 import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
@@ -171,10 +172,10 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     client,
     proxy,
   }) => {
-    const clients = await Promise.all([1, 2, 3].map(() => client(proxy.url)));
+    const clients = await Promise.all([1, 2, 3].map(() => client(proxy.url, {}, NEVER)));
     let isSilent = false;
     proxy.onSent = (text) => {
-      if (isSilent || !text.includes("pg_advisory_xact_lock")) return undefined;
+      if (isSilent || !text.includes('"takesLock":true')) return undefined;
       isSilent = true;
       return "swallow";
     };

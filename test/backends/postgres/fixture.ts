@@ -4,8 +4,9 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { after, before, describe, test } from "node:test";
 import pg from "pg";
+import type { RolePolicy } from "../../../src/backends/executor/role.ts";
 import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
-import { connect } from "../../../src/sdk/index.ts";
+import { clientsIn, connectWith, EXECUTOR_MODE } from "./executor-mode.ts";
 import type { PostgresProcess } from "./postgres-process.ts";
 import { postgresMissing, startPostgres } from "./postgres-process.ts";
 import { PostgresProxy } from "./proxy.ts";
@@ -18,7 +19,11 @@ export interface Fixture {
   readonly proxy: PostgresProxy;
   readonly pool: pg.Pool;
   /** Connects a client, by default to `url`. The client is closed after the test. */
-  readonly client: (url?: string, options?: ConnectOptions) => Promise<Quorate>;
+  readonly client: (
+    url?: string,
+    options?: ConnectOptions,
+    policy?: RolePolicy,
+  ) => Promise<Quorate>;
   /** Runs a query and returns its first value as a number. */
   readonly count: (sql: string) => Promise<number>;
 }
@@ -61,8 +66,9 @@ async function withFixture(
   const proxy = await PostgresProxy.start(url);
   const pool = new pg.Pool({ connectionString: server.url }).on("error", () => {});
   const clients: Quorate[] = [];
-  const client: Fixture["client"] = async (to = url, options = {}) => {
-    const q = await connect(to, options);
+  const mode = clientsIn(EXECUTOR_MODE, `${server.url}?quorate_schema=${schema}`);
+  const client: Fixture["client"] = async (to = url, options = {}, policy) => {
+    const q = await (policy ? connectWith(policy, to, options) : mode.connect(to, options));
     clients.push(q);
     return q;
   };
@@ -72,6 +78,7 @@ async function withFixture(
     await body({ server, schema, url, proxy, pool, client, count });
   } finally {
     await Promise.all(clients.map((q) => q.close()));
+    await mode.close();
     proxy.close();
     await pool.end();
   }

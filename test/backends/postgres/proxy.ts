@@ -95,7 +95,8 @@ export class PostgresProxy {
     client.on("data", (bytes: Buffer) => {
       if (link.swallows) return;
       const text = bytes.toString("latin1");
-      link.listens ||= /listen "quorate (?!caller)/.test(text);
+      const [, verb] = /(listen|unlisten) "quorate (?!caller)/.exec(text) ?? [];
+      if (verb !== undefined) link.listens = verb === "listen";
       const fault = cut === undefined ? this.onSent(text) : undefined;
       if (fault === "swallow") link.swallows = true;
       else if (fault !== undefined) [cut, this.cuts] = [fault, this.cuts + 1];

@@ -16,6 +16,8 @@ import { type Handler, type Settings, type Subject, SUBJECTS } from "./subjects.
 export interface TableBackend {
   /** A connection that no fault affects. */
   readonly q: Quorate;
+  /** Connects a worker. Default: `connect`. */
+  readonly connect?: (url: string) => Promise<Quorate>;
   /** Returns the URL for the workers of a row. */
   urlFor(row: string): Promise<string>;
   /** Allows or refuses the logins of a row's workers, which connect through `proxy`. */
@@ -49,7 +51,7 @@ class Row {
     const proxy = await OutageProxy.start(
       (this.#url ??= await this.#backend.urlFor(this.settings.name)),
     );
-    const q = await connect(proxy.url);
+    const q = await (this.#backend.connect ?? connect)(proxy.url);
     const recorded: Handler = (work) => {
       this.runs.push(work.attempt);
       return handler(work);

@@ -1,15 +1,17 @@
 /** Runs the fault table for handlers on PostgreSQL. */
 import pg from "pg";
-import { connect } from "../../../src/sdk/index.ts";
+import { clientsIn, EXECUTOR_MODE } from "../../backends/postgres/executor-mode.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { faultTable, type TableBackend } from "./fault-table.ts";
 
 async function open(): Promise<TableBackend> {
   const server = await startPostgres();
-  const q = await connect(server.url);
+  const clients = clientsIn(EXECUTOR_MODE, server.url);
+  const q = await clients.connect(server.url);
   const pool = new pg.Pool({ connectionString: server.url, max: 1 });
   return {
     q,
+    connect: clients.connect,
     urlFor: async (username) => {
       await pool.query(`create role ${username} login superuser`);
       const url = new URL(server.url);
@@ -19,7 +21,7 @@ async function open(): Promise<TableBackend> {
     allowLogin: (user, isAllowed) =>
       pool.query(`alter role ${user} ${isAllowed ? "login" : "nologin"}`),
     close: async () => {
-      await Promise.all([q.close(), pool.end()]);
+      await Promise.all([q.close(), pool.end(), clients.close()]);
       await server.stop();
     },
   };

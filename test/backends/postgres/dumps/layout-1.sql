@@ -32,8 +32,8 @@ CREATE FUNCTION quorate.announce(since bigint, head bigint) RETURNS json
     LANGUAGE plpgsql
     AS $$
 declare
-  changed json[] := array(select json_build_array(revision, encode(key, 'escape'), (after).key is null)
-    from history where revision > since order by revision, ordinal limit 101);
+  changed json[] := array(select json_build_array(revision - since, encode(key, 'escape'), (after).key is null)
+    from history where revision > since and revision <= head order by revision, ordinal limit 101);
   notice json := json_build_array(since + 1, head, changed);
 begin
   if cardinality(changed) > 100 or octet_length(notice::text) > 7900 then
@@ -78,15 +78,33 @@ begin
         from (select k from keys k where modified <= pinned
           union all select before from history where revision > pinned and (before).modified <= pinned) state);
     when 'status' then
-      return (select json_build_object('compactRevision', compacted, 'tokenBase', token_base, 'time', now_ms,
+      return (select json_strip_nulls(json_build_object('compactRevision', compacted, 'tokenBase', token_base, 'time', now_ms,
           'version', 'PostgreSQL ' || current_setting('server_version'),
+          'executor', (select name from executor where renewed > now_ms - 1000),
           'leases', (select count(*) from leases),
           'bytes', pg_table_size('keys') + pg_table_size('history'),
           'keys', (select case when count(*) < 10000 then count(*)
               else greatest(count(*), (select reltuples::bigint from pg_class where oid = 'keys'::regclass)) end
-            from (select from keys where key > '' limit 10000) counted))
+            from (select from keys where key > '' limit 10000) counted)))
         from meta);
   end case;
+end $$;
+
+
+--
+-- Name: answer_posts(jsonb, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.answer_posts(answers jsonb, now_ms bigint) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+begin
+  delete from posts p using jsonb_array_elements(answers) a
+    where (p.until, p.caller, p.sequence) = ((a->2)::bigint, (a->>0)::bigint, (a->1)::bigint);
+  insert into replies select (a->>0)::bigint, (a->1)::bigint, now_ms, (a->3)::json from jsonb_array_elements(answers) a;
+  perform pg_notify('quorate caller ' || (a->>0), 'answer ' || (a->>1)
+    || case when octet_length(a->>3) <= 7900 then ' ' || (a->>3) else '' end)
+  from jsonb_array_elements(answers) a;
 end $$;
 
 
@@ -120,8 +138,6 @@ begin
           insert into leases values ((step->>'id')::bigint, (step->'ttlMs')::bigint, now_ms + 1 + (step->'ttlMs')::bigint);
         when 'renew' then
           update leases set expires = now_ms + 1 + ttl where id = (step->>'id')::bigint returning to_json(ttl) into said;
-        when 'unstage' then
-          delete from staged where id = any (array(select jsonb_array_elements_text(step->'ids')::bigint));
         when 'set guard' then said := to_json(set_guard(step->>'name', (step->>'token')::bigint, step->>'holder'));
         when 'compact' then perform compact((step->>'at')::bigint);
         else said := answer(step, head, now_ms);
@@ -131,6 +147,33 @@ begin
     answers := answers || said;
   end loop;
   result := json_build_object('revision', head, 'held', held, 'answers', answers);
+end $$;
+
+
+--
+-- Name: begin_commit(bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.begin_commit(earliest bigint, OUT since bigint, OUT head bigint, OUT now_ms bigint, OUT expiry bigint, OUT has_waited boolean) RETURNS record
+    LANGUAGE plpgsql
+    AS $$
+declare
+  due bigint;
+begin
+  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  has_waited := take_lock();
+  if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;
+  perform keep_time(earliest);
+  perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
+  if not found then perform recover(); end if;
+  select * into head, now_ms, expiry from present;
+  since := head;
+  while expiry <= now_ms loop
+    select id, expires into due, expiry from leases order by expires limit 1;
+    if expiry <= now_ms then
+      if end_lease(due, head + 1, now_ms) is not null then head := head + 1; end if;
+    end if;
+  end loop;
 end $$;
 
 
@@ -179,6 +222,52 @@ begin
       case when (step->'before')::boolean then shown(before) end)
     from history where revision > since and revision <= upto and key >= low and key < high
     order by revision, ordinal));
+end $$;
+
+
+--
+-- Name: changes_since(bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.changes_since(since bigint, head bigint) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  change record; changes json[] := '{}'; size bigint := 0;
+begin
+  if since = head then return '[]'; end if;
+  if head - since not between 0 and 512 or since + 1 < (select compacted from meta) or exists (
+    select from history where revision > since offset 512) then return null; end if;
+  for change in select key, after from history where revision > since and key <> '' order by revision, ordinal loop
+    size := size + coalesce(length((change.after).value), 0);
+    if size > 262144 then return null; end if;
+    changes := changes || coalesce(shown(change.after), json_build_array(encode(change.key, 'escape')));
+  end loop;
+  return to_json(changes);
+end $$;
+
+
+--
+-- Name: claim(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.claim(request jsonb) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+declare
+  sender bigint := request->>'caller';
+  now_ms bigint; old quorate.executor;
+begin
+  if not request ? 'claim' then return; end if;
+  now_ms := now_ms();
+  select * into old from executor where one;
+  if old.holder = sender and abs(now_ms - old.renewed) < 20 then return; end if;
+  insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint)
+  on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms
+    where executor.holder = (request#>>'{claim,replaces}')::bigint or abs(now_ms - executor.renewed) > 1000;
+  if found and old.holder is distinct from sender then
+    delete from posts where ctid = any (array(select ctid from posts where until < now_ms for update skip locked));
+  end if;
 end $$;
 
 
@@ -238,23 +327,10 @@ declare
   commands jsonb := message->'commands';
   sender bigint := message->>'caller';
   number bigint := message->>'sequence';
-  since bigint; head bigint; now_ms bigint; expiry bigint; due bigint;
+  since bigint; head bigint; now_ms bigint; expiry bigint;
   applied record; done json[] := '{}'; reply json; notice json;
 begin
-  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
-  perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
-  if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;
-  perform keep_time((message->>'earliest')::bigint);
-  perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
-  if not found then perform recover(); end if;
-  select * into head, now_ms, expiry from present;
-  since := head;
-  while expiry <= now_ms loop
-    select id, expires into due, expiry from leases order by expires limit 1;
-    if expiry <= now_ms then
-      if end_lease(due, head + 1, now_ms) is not null then head := head + 1; end if;
-    end if;
-  end loop;
+  select * into since, head, now_ms, expiry from begin_commit((message->>'earliest')::bigint);
   -- Skip duplicates. Also skip this message if the caller has moved on to a later one.
   select results into reply from replies where caller = sender and sequence >= number order by sequence limit 1;
   if not found then
@@ -277,6 +353,67 @@ begin
   if head > since then notice := announce(since, head); end if;
   if (message->'tidy')::boolean then perform tidy(now_ms); end if;
   return json_build_object('revision', head, 'time', now_ms, 'nextExpiry', expiry, 'results', reply, 'notice', notice);
+end $$;
+
+
+--
+-- Name: commit_round(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.commit_round(request jsonb) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+declare
+  answers jsonb := request->'answers';
+  begun record; seen record; head bigint; now_ms bigint;
+  is_valid boolean; missing json; notice json; term json;
+begin
+  select * into begun from begin_commit((request->'earliest')::bigint);
+  head := begun.head; now_ms := begun.now_ms;
+  if head > begun.since then perform announce(begun.since, head); end if;
+  perform claim(request);
+  select * into seen from snapshot(request);
+  is_valid := now_ms <= (request->'until')::bigint;
+  if is_valid and head <> (request->'since')::bigint then
+    is_valid := request ? 'reads' and head > (request->'since')::bigint and holds(request->'reads');
+  end if;
+  if is_valid and request ? 'guesses' then is_valid := holds(request->'guesses'); end if;
+  if is_valid and answers <> '[]' then is_valid := lock_posts(answers, now_ms); end if;
+  if is_valid and (request->'leases' <> '[]' or request->'staged' <> '[]') then
+    missing := missing(request);
+    is_valid := missing is null;
+  end if;
+  if is_valid and request ? 'sequence' then
+    insert into replies values ((request->>'caller')::bigint, (request->'sequence')::bigint, now_ms, to_json(head::text))
+      on conflict do nothing;
+    is_valid := found;
+  end if;
+  if is_valid then
+    if answers <> '[]' then perform answer_posts(answers, now_ms); end if;
+    if request->'staged' <> '[]' then
+      delete from staged where id = any (array(select jsonb_array_elements_text(request->'staged')::bigint));
+    end if;
+    if request->'writes' <> '[]' then
+      perform write_round(request->'writes', head, now_ms);
+      head := head + (request->'writes'->-1->0)::bigint;
+      notice := json_build_array(begun.head + 1, head, request->'summary'->0, request->'summary'->1);
+      perform pg_notify('quorate ' || id, notice::text) from meta;
+    end if;
+  end if;
+  if (request->'tidy')::boolean then perform tidy(now_ms); end if;
+  term := term(now_ms);
+  return json_build_object('revision', head, 'time', now_ms, 'nextExpiry', begun.expiry, 'notice', notice,
+    'base', begun.head, 'changes', seen.changes, 'pages', seen.pages, 'term', term,
+    'posts', posts_for(request->>'caller', term, now_ms), 'hasWaited', begun.has_waited,
+    'isCommitted', is_valid, 'missing', missing);
 end $$;
 
 
@@ -337,6 +474,45 @@ end $$;
 
 
 --
+-- Name: holds(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.holds(expected jsonb) RETURNS boolean
+    LANGUAGE plpgsql STABLE
+    AS $$
+begin
+  return not exists (select from jsonb_array_elements(expected->'keys') e
+      where (select modified from keys where key = bytes(e->>0)) is distinct from (e->1)::bigint)
+    and not exists (select from jsonb_array_elements(expected->'ranges') e
+      where (e->2)::bigint <> (select count(*) from (
+        select from keys where key >= bytes(e->>0) and key < bytes(e->>1) and key <> '' limit (e->2)::bigint + 1) counted));
+end $$;
+
+
+--
+-- Name: inquire(bigint, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.inquire(sender bigint, number bigint, expires bigint) RETURNS text
+    LANGUAGE plpgsql STABLE
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+begin
+  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  return json_build_object('answer', (select results from replies where caller = sender and sequence = number),
+    'isWaiting', exists (select from posts where (until, caller, sequence) = (expires, sender, number)),
+    'term', term(now_ms()));
+end $$;
+
+
+--
 -- Name: is_copied(); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -364,6 +540,134 @@ begin
   if earliest > (select wall + lead + 1000 from clock) then
     update meta set lead_ms = earliest - wall_ms(), lead_since = wall_ms();
   end if;
+end $$;
+
+
+--
+-- Name: lock_posts(jsonb, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.lock_posts(answers jsonb, now_ms bigint) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+begin
+  return jsonb_array_length(answers) = (select count(*) from (
+    select from jsonb_array_elements(answers) a
+    join posts p on (p.until, p.caller, p.sequence) = ((a->2)::bigint, (a->>0)::bigint, (a->1)::bigint)
+    where p.until >= now_ms and not exists (select from replies r where r.caller = p.caller and r.sequence = p.sequence)
+    for update of p) locked);
+end $$;
+
+
+--
+-- Name: missing(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.missing(request jsonb) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  no_lease bigint[] := array(select n - 1 from jsonb_array_elements_text(request->'leases') with ordinality given (wanted, n)
+    where not exists (select from leases where id = wanted::bigint));
+  no_row bigint[] := array(select n - 1 from jsonb_array_elements_text(request->'staged') with ordinality given (wanted, n)
+    where not exists (select from staged where id = wanted::bigint));
+begin
+  return case when cardinality(no_lease) + cardinality(no_row) > 0 then json_build_array(no_lease, no_row) end;
+end $$;
+
+
+--
+-- Name: now_ms(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.now_ms() RETURNS bigint
+    LANGUAGE plpgsql
+    AS $$
+begin
+  return (select wall + lead from clock);
+end $$;
+
+
+--
+-- Name: pages(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.pages(scans jsonb) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  low bytea; high bytea; most bigint; scanning refcursor; k quorate.keys;
+  kept json[]; pages json[] := '{}'; size bigint := 0;
+begin
+  for i in 0 .. jsonb_array_length(scans) - 1 loop
+    exit when size >= 4194304;
+    low := bytes(scans->i->>0); high := bytes(scans->i->>1); most := scans->i->>2;
+    if (scans->i->3)::boolean then
+      open scanning for select * from keys where key >= low and key < high and key <> '' order by key desc limit most;
+    else
+      open scanning for select * from keys where key >= low and key < high and key <> '' order by key limit most;
+    end if;
+    kept := '{}';
+    loop
+      fetch scanning into k;
+      exit when not found;
+      kept := kept || shown(k);
+      size := size + 64 + length(k.key) + length(k.value);
+      exit when size >= 4194304 or cardinality(kept) = most;
+    end loop;
+    pages := pages || json_build_array(not found, kept);
+    close scanning;
+  end loop;
+  return to_json(pages);
+end $$;
+
+
+--
+-- Name: post(bigint, bigint, bigint, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.post(sender bigint, number bigint, expires bigint, body text) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET jit TO 'off'
+    AS $$
+declare
+  now_ms bigint := now_ms(); term json;
+begin
+  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  perform pg_advisory_xact_lock_shared(hashtextextended('quorate posts quorate', 0));
+  term := term(now_ms);
+  if term is null then return null; end if;
+  if not exists (select from posts where until >= now_ms) then
+    perform pg_notify('quorate caller ' || (term->>'holder'), 'post'
+      || case when octet_length(body) <= 7900 then concat_ws(' ', '', sender, number, expires, body) else '' end);
+  end if;
+  insert into posts values (expires, sender, number, body);
+  return term;
+end $$;
+
+
+--
+-- Name: posts_for(text, json, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.posts_for(sender text, term json, now_ms bigint) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare
+  post quorate.posts; kept json[] := '{}'; size bigint := 0;
+begin
+  if term->>'holder' is distinct from sender then return '[]'; end if;
+  for post in select * from posts p where until >= now_ms
+    and not exists (select from replies r where r.caller = p.caller and r.sequence = p.sequence) order by until
+  loop
+    kept := kept || json_build_array(post.caller::text, post.sequence, post.until, post.calls);
+    size := size + octet_length(post.calls);
+    exit when size >= 4194304;
+  end loop;
+  return to_json(kept);
 end $$;
 
 
@@ -489,14 +793,36 @@ begin
       when 'revision' then met := (need->>'at')::bigint between (select compacted from meta) and head;
       when 'few keys' then met := not exists (
         select from keys where key >= bytes(need->>'key') and key < bound(need->>'end') offset 10000);
-      when 'staged' then met := jsonb_array_length(need->'ids') = (
-        select count(*) from staged where id = any (array(select jsonb_array_elements_text(need->'ids')::bigint)));
     end case;
     if not met then
       return json_build_object('revision', head, 'unmet', i, 'compacted', (select compacted from meta));
     end if;
   end loop;
   return null;
+end $$;
+
+
+--
+-- Name: resign(bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.resign(sender bigint) RETURNS void
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+begin
+  perform pg_advisory_xact_lock(hashtextextended('quorate posts quorate', 0));
+  delete from executor where one and holder = sender;
+  if found then
+    perform pg_notify('quorate caller ' || caller, 'answer ' || sequence) from posts where until >= (select now_ms());
+  end if;
 end $$;
 
 
@@ -622,6 +948,20 @@ $$;
 
 
 --
+-- Name: snapshot(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.snapshot(request jsonb, OUT head bigint, OUT now_ms bigint, OUT expiry bigint, OUT changes json, OUT pages json) RETURNS record
+    LANGUAGE plpgsql STABLE
+    AS $$
+begin
+  select * into head, now_ms, expiry from present;
+  changes := changes_since((request->'since')::bigint, head);
+  pages := pages(case when changes is null then (request->'scans') || (request->'rescans') else request->'scans' end);
+end $$;
+
+
+--
 -- Name: stage(text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -633,6 +973,64 @@ CREATE FUNCTION quorate.stage(store text, name text, body text, key text) RETURN
   end if;
   insert into quorate.staged (procedure, call, pending) values (name, body, key);
   return pg_current_xact_id();
+end $$;
+
+
+--
+-- Name: sync(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.sync(request jsonb) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+declare
+  has_waited boolean := false; seen record; term json;
+begin
+  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  if (request->'takesLock')::boolean then has_waited := take_lock(); end if;
+  perform claim(request);
+  -- The lock must precede the snapshot (see rewrite_keys).
+  lock table keys in access share mode;
+  select * into seen from snapshot(request);
+  term := term(seen.now_ms);
+  return json_build_object('revision', seen.head, 'time', seen.now_ms, 'nextExpiry', seen.expiry,
+    'base', seen.head, 'changes', seen.changes, 'pages', seen.pages, 'term', term,
+    'posts', posts_for(request->>'caller', term, seen.now_ms), 'hasWaited', has_waited);
+end $$;
+
+
+--
+-- Name: take_lock(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.take_lock() RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+begin
+  if pg_try_advisory_xact_lock(hashtextextended('quorate quorate', 0)) then return false; end if;
+  perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
+  return true;
+end $$;
+
+
+--
+-- Name: term(bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.term(now_ms bigint) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$
+begin
+  return (select json_build_object('holder', holder::text, 'silentMs', now_ms - renewed, 'lagMs', lag_ms)
+    from executor where one and renewed between now_ms - 1000 and now_ms + 1000);
 end $$;
 
 
@@ -669,6 +1067,36 @@ $$;
 
 
 --
+-- Name: withdraw(bigint, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.withdraw(sender bigint, number bigint, expires bigint) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+declare
+  now_ms bigint := now_ms();
+begin
+  if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  delete from posts where (until, caller, sequence) = (expires, sender, number);
+  if found then return 'null'; end if;
+  if not exists (select from replies where caller = sender and sequence = number) then
+    -- The message may still be on its way.
+    insert into replies values (sender, number, now_ms, 'null') on conflict do nothing;
+    if found and now_ms > expires + 150000 then raise 'the commit is too old to know its outcome'; end if;
+  end if;
+  return (select results from replies where caller = sender and sequence = number);
+end $$;
+
+
+--
 -- Name: write(jsonb, bigint, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -700,6 +1128,38 @@ end $$;
 
 
 --
+-- Name: write_round(jsonb, bigint, bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.write_round(writes jsonb, head bigint, now_ms bigint) RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+declare
+  written quorate.keys[] := array(
+    select case when w->>4 is not null then row(bytes(w->>1), bytes(w->>4),
+      case when (w->5)::bigint < 0 then head - (w->5)::bigint else (w->5)::bigint end,
+      head + (w->0)::bigint, (w->6)::bigint, (w->>7)::bigint)::keys end
+    from jsonb_array_elements(writes) w);
+begin
+  with changed as materialized (
+    select n, head + (w->0)::bigint as revision, bytes(w->>1) as key, (w->2)::integer as previous,
+      (w->3)::boolean as is_last, w->4 is not null as is_put
+    from jsonb_array_elements(writes) with ordinality given (w, n)
+  ), deleted as (
+    delete from keys where key = any (array(select key from changed where is_last and not is_put))
+  ), stored as (
+    insert into keys select (written[n]).* from changed where is_last and is_put
+    on conflict (key) do update set value = excluded.value, created = excluded.created,
+      modified = excluded.modified, version = excluded.version, lease = excluded.lease
+  )
+  insert into history select revision, n, now_ms, key,
+    case when previous > 0 then written[previous] when previous < 0 then (select k from keys k where k.key = changed.key) end,
+    written[n]
+  from changed;
+end $$;
+
+
+--
 -- Name: meta; Type: TABLE; Schema: quorate; Owner: -
 --
 
@@ -726,6 +1186,20 @@ CREATE VIEW quorate.clock AS
     GREATEST((0)::bigint, (meta.lead_ms - (GREATEST((0)::bigint, (wall.wall - meta.lead_since)) / 20))) AS lead
    FROM quorate.meta,
     quorate.wall_ms() wall(wall);
+
+
+--
+-- Name: executor; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE UNLOGGED TABLE quorate.executor (
+    one boolean DEFAULT true NOT NULL,
+    holder bigint NOT NULL,
+    name text NOT NULL,
+    renewed bigint NOT NULL,
+    lag_ms bigint NOT NULL,
+    CONSTRAINT executor_one_check CHECK (one)
+);
 
 
 --
@@ -773,6 +1247,18 @@ CREATE TABLE quorate.once (
     print text NOT NULL,
     expires bigint NOT NULL,
     result text
+);
+
+
+--
+-- Name: posts; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE UNLOGGED TABLE quorate.posts (
+    until bigint NOT NULL,
+    caller bigint NOT NULL,
+    sequence bigint NOT NULL,
+    calls text NOT NULL
 );
 
 
@@ -835,6 +1321,14 @@ ALTER TABLE quorate.staged ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
 
 
 --
+-- Data for Name: executor; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.executor (one, holder, name, renewed, lag_ms) FROM stdin;
+\.
+
+
+--
 -- Data for Name: guards; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
@@ -849,15 +1343,15 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798228715299	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798228715310	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798228715310	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383232383731353330377d",3,3,1,0)
-3	3	1798228715310	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798228715310	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798228715310	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
-4	1	1798228715324	\\x6f2f7061796d656e74732fff	\N	("\\\\x6f2f7061796d656e74732fff","\\\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313832383833353332322c22646f6e65223a747275657d",4,4,1,0)
-4	2	1798228715324	\\x6f2f7061796d656e74732f	\N	("\\\\x6f2f7061796d656e74732f","\\\\x3439353138323838333533323220302030",4,4,1,0)
-4	3	1798228715324	\\x6475652f303030343935313832383833353332322f6f2f7061796d656e74732f	\N	("\\\\x6475652f303030343935313832383833353332322f6f2f7061796d656e74732f","\\\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d",4,4,1,0)
+2	1	1798234653073	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798234653104	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798234653104	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383233343635333039327d",3,3,1,0)
+3	3	1798234653104	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798234653104	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798234653104	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+4	1	1798234653124	\\x6f2f7061796d656e74732fff	\N	("\\\\x6f2f7061796d656e74732fff","\\\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313833343737333132312c22646f6e65223a747275657d",4,4,1,0)
+4	2	1798234653124	\\x6f2f7061796d656e74732f	\N	("\\\\x6f2f7061796d656e74732f","\\\\x3439353138333437373331323120302030",4,4,1,0)
+4	3	1798234653124	\\x6475652f303030343935313833343737333132312f6f2f7061796d656e74732f	\N	("\\\\x6475652f303030343935313833343737333132312f6f2f7061796d656e74732f","\\\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d",4,4,1,0)
 \.
 
 
@@ -869,13 +1363,13 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383232383731353330377d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383233343635333039327d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
-\\x6f2f7061796d656e74732fff	\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313832383833353332322c22646f6e65223a747275657d	4	4	1	0
-\\x6f2f7061796d656e74732f	\\x3439353138323838333533323220302030	4	4	1	0
-\\x6475652f303030343935313832383833353332322f6f2f7061796d656e74732f	\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d	4	4	1	0
+\\x6f2f7061796d656e74732fff	\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313833343737333132312c22646f6e65223a747275657d	4	4	1	0
+\\x6f2f7061796d656e74732f	\\x3439353138333437373331323120302030	4	4	1	0
+\\x6475652f303030343935313833343737333132312f6f2f7061796d656e74732f	\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d	4	4	1	0
 \.
 
 
@@ -892,7 +1386,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since) FROM stdin;
-1	1	8875c933-d3b3-47c0-b052-64641952ff71	1798228715256900	1	2026-12-25 19:58:33.69579+00	16632/00000001/7723311508560296579	0	0	0
+1	1	c04ca991-80ba-4ad9-a391-3e1226856179	1798234652969421	1	2026-12-25 21:37:28.765706+00	16704/00000001/7723311508560296579	0	0	0
 \.
 
 
@@ -901,7 +1395,15 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, print, expires, result) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672		4951828715332	{"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672		4951834653134	{"result":"receipt"}
+\.
+
+
+--
+-- Data for Name: posts; Type: TABLE DATA; Schema: quorate; Owner: -
+--
+
+COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 \.
 
 
@@ -910,10 +1412,10 @@ COPY quorate.once (key, print, expires, result) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-9107083381683362957	1	1798228715285	[]
-9107083381683362957	2	1798228715299	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-9107083381683362957	3	1798228715310	[{"revision" : 3, "held" : {"0": true}, "answers" : [[],null,null]}]
-9107083381683362957	4	1798228715324	[{"revision" : 4, "held" : {"0": true}, "answers" : [[],null,null]}]
+6570145486779556143	1	1798234653034	[]
+6570145486779556143	2	1798234653073	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+1291574271216333314	1	1798234653104	"2"
+1291574271216333314	2	1798234653124	"3"
 \.
 
 
@@ -922,7 +1424,7 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by) FROM stdin;
-1	1798228715340	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"fns5ehfe1ardpnfs789f8ntq","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N
+1	1798234653148	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"17phawd6e9cylixqfrcgt5i96","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N
 \.
 
 
@@ -931,6 +1433,14 @@ COPY quorate.staged (id, at, procedure, call, pending, error, refused_by) FROM s
 --
 
 SELECT pg_catalog.setval('quorate.staged_id_seq', 1, true);
+
+
+--
+-- Name: executor executor_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.executor
+    ADD CONSTRAINT executor_pkey PRIMARY KEY (one);
 
 
 --
@@ -979,6 +1489,14 @@ ALTER TABLE ONLY quorate.meta
 
 ALTER TABLE ONLY quorate.once
     ADD CONSTRAINT once_pkey PRIMARY KEY (key);
+
+
+--
+-- Name: posts posts_pkey; Type: CONSTRAINT; Schema: quorate; Owner: -
+--
+
+ALTER TABLE ONLY quorate.posts
+    ADD CONSTRAINT posts_pkey PRIMARY KEY (until, caller, sequence);
 
 
 --

@@ -1,0 +1,143 @@
+/**
+ * Runs a crowd of processes on one PostgreSQL store, and attacks whichever is the executor. Each
+ * fault begins at the moment when the executor sends a round that answers posts.
+ */
+import type { ChildProcess } from "node:child_process";
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { NEVER } from "../../../../src/backends/executor/role.ts";
+import { until } from "../../../support/until.ts";
+import { connectWith } from "../executor-mode.ts";
+import { startPostgres } from "../postgres-process.ts";
+import { CUTS, PostgresProxy } from "../proxy.ts";
+import type { Findings, Strike } from "./journals.ts";
+import { checkJournals } from "./journals.ts";
+import type { Order } from "./member.ts";
+
+export const FAULTS = ["kill", "pause", "block", ...CUTS, "swallow", "crash"] as const;
+export type Fault = (typeof FAULTS)[number];
+
+/** Longer than a term, and than the timeout of a limit. */
+const STALL_MS = 1_500;
+const PATIENCE_MS = 120_000;
+
+export interface CrowdOptions {
+  readonly processes: number;
+  /** The run goes on until this many jobs were added and each fault has struck. */
+  readonly jobs: number;
+  readonly betweenFaultsMs: number;
+  readonly onProgress?: (line: string) => void;
+}
+
+export async function runCrowd(options: CrowdOptions): Promise<Findings> {
+  const server = await startPostgres({ durable: true });
+  const proxy = await PostgresProxy.start(server.url);
+  const members = new Members(proxy.url);
+  const observer = await connectWith(NEVER, server.url);
+  const queue = observer.queue("crowd");
+  const strikes: Strike[] = [];
+
+  /** Resolves with the executor's process id once `fault` has struck its next round. */
+  const strike = async (fault: Fault): Promise<number> => {
+    let victim = 0;
+    proxy.onSent = (text) => {
+      if (victim > 0 || !text.includes('"answers":[[')) return undefined;
+      victim = Number(/\(pid (\d+)\)/.exec(text)?.[1] ?? 0);
+      if (victim === 0) return undefined;
+      if (fault === "kill") members.kill(victim);
+      else if (fault === "pause") process.kill(victim, "SIGSTOP");
+      else if (fault === "block") members.send(victim, { blockMs: STALL_MS });
+      else if (fault !== "crash") return fault;
+      return undefined;
+    };
+    await until(
+      () => victim > 0,
+      () => "no process is the executor",
+      PATIENCE_MS,
+    );
+    return victim;
+  };
+
+  try {
+    for (let at = 0; at < options.processes; at++) members.start();
+    for (let added = 0; added < options.jobs || strikes.length < FAULTS.length;) {
+      const fault = FAULTS[strikes.length % FAULTS.length] as Fault;
+      const pid = await strike(fault);
+      const at = Date.now();
+      if (fault === "crash") await server.restart();
+      if (fault === "pause") await sleep(STALL_MS).then(() => process.kill(pid, "SIGCONT"));
+      if (fault === "kill") members.start();
+      strikes.push({ fault, member: String(pid), from: at, until: Date.now() });
+      await sleep(options.betweenFaultsMs);
+      added = members.countAdded();
+      options.onProgress?.(`${fault} of process ${pid}; ${added} jobs added`);
+    }
+    await members.stop();
+    const countUnfinished = async (): Promise<number> => {
+      const { ready, delayed, running, failed } = await queue.explain();
+      return ready + delayed + running + failed;
+    };
+    await until(
+      async () => (await countUnfinished()) === 0,
+      () => "jobs are left",
+      PATIENCE_MS,
+    );
+    return checkJournals(members.journals(), strikes, await observer.counter("crowd").get());
+  } finally {
+    members.end();
+    await observer.close();
+    proxy.close();
+    await server.stop();
+  }
+}
+
+class Members {
+  readonly #url: string;
+  readonly #directory = mkdtempSync(join(tmpdir(), "quorate-crowd-"));
+  readonly #running = new Map<number, ChildProcess>();
+
+  constructor(url: string) {
+    this.#url = url;
+  }
+
+  start(): void {
+    const child = fork(join(import.meta.dirname, "member.js"), [this.#url, this.#directory]);
+    this.#running.set(child.pid ?? 0, child);
+  }
+
+  kill(pid: number): void {
+    this.#running.get(pid)?.kill("SIGKILL");
+    this.#running.delete(pid);
+  }
+
+  send(pid: number, order: Order): void {
+    this.#running.get(pid)?.send(order);
+  }
+
+  /** Resolves when the processes have stopped calling. Their workers go on. */
+  async stop(): Promise<void> {
+    const signal = AbortSignal.timeout(PATIENCE_MS);
+    const stopping = [...this.#running.values()].map((child) => once(child, "message", { signal }));
+    for (const pid of this.#running.keys()) this.send(pid, "stop");
+    await Promise.all(stopping);
+  }
+
+  journals(): ReadonlyMap<string, string> {
+    const read = (name: string): string => readFileSync(join(this.#directory, name), "latin1");
+    return new Map(readdirSync(this.#directory).map((name) => [name, read(name)]));
+  }
+
+  countAdded(): number {
+    const counts = [...this.journals().values()].map((text) => text.match(/ add \S+ ok/g)?.length);
+    return counts.reduce((sum: number, count = 0) => sum + count, 0);
+  }
+
+  end(): void {
+    for (const pid of this.#running.keys()) this.kill(pid);
+    rmSync(this.#directory, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,189 @@
+/** Tests the executor on a real PostgreSQL. Its rules are also tested in the simulator. */
+import assert from "node:assert/strict";
+import { describe, test as plainTest } from "node:test";
+import { NEVER } from "../../../src/backends/executor/role.ts";
+import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
+import { utf8 } from "../../../src/base/bytes.ts";
+import { procedure } from "../../../src/contract/procedure.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { isLong } from "../../support/effort.ts";
+import { until } from "../../support/until.ts";
+import { runCrowd } from "./crowd/crowd.ts";
+import { ALWAYS } from "./executor-mode.ts";
+import type { Fixture } from "./fixture.ts";
+import { onPostgres, quorate } from "./fixture.ts";
+import { withPooler } from "./pooler.ts";
+import { postgresMissing } from "./postgres-process.ts";
+import { CUTS } from "./proxy.ts";
+
+const executorOf = async (q: Quorate): Promise<string | undefined> =>
+  (await q.commitment.keyspace.call({ kind: "status" })).executor;
+
+/** Returns an executor, and a client behind the proxy that posts its calls to it. */
+async function servedClient({ client, proxy, url }: Fixture): Promise<readonly [Quorate, Quorate]> {
+  const executor = await client(url, { service: "server" }, ALWAYS);
+  const caller = await client(proxy.url, {}, NEVER);
+  let hasPosted = false;
+  proxy.onSent = (text) => void (hasPosted ||= text.includes(".post("));
+  await until(
+    async () => {
+      await Promise.all([executor, caller].map((q) => q.counter("warm").add(1)));
+      return hasPosted;
+    },
+    () => "the client posts nothing",
+  );
+  return [executor, caller];
+}
+
+/** Increments a counter from every client until `isDone`. Returns the number of increments. */
+async function contend(
+  clients: readonly Quorate[],
+  isDone: () => Promise<boolean>,
+): Promise<number> {
+  let [added, isStopped] = [0, false];
+  const adding = clients.map(async (q) => {
+    for (; !isStopped; added++) await q.counter("n").add(1);
+  });
+  await until(isDone, () => "the contention has no effect", 30_000).finally(
+    () => (isStopped = true),
+  );
+  await Promise.all(adding);
+  return added;
+}
+
+onPostgres("the executor on PostgreSQL", 4, (test) => {
+  test("[PG-20] contention elects an executor, status names it, and a quiet store has none", async ({
+    client,
+    url,
+  }) => {
+    const clients = await Promise.all([1, 2, 3].map(() => client(url, { service: "shop" })));
+    const [q = assert.fail()] = clients;
+    for (let call = 0; call < 100; call++) await q.counter("alone").add(1);
+    assert.equal(await executorOf(q), undefined);
+    const added = await contend(clients, async () =>
+      /executor +shop@\S+ \(pid \d+\)/.test((await quorate("status", "--url", url)).stdout),
+    );
+    await until(
+      async () => (await executorOf(q)) === undefined,
+      () => "the executor stays",
+    );
+    assert.equal(await q.counter("n").get(), added);
+  });
+
+  test("[PG-21] a post whose connection is cut takes effect once", async (fixture) => {
+    const [, caller] = await servedClient(fixture);
+    for (const [at, cut] of CUTS.entries()) {
+      const before = fixture.proxy.cuts;
+      fixture.proxy.onSent = (text) =>
+        fixture.proxy.cuts === before && /\.post\(.*cut/.test(text) ? cut : undefined;
+      assert.equal((await caller.counter("cut").add(1)).value, at + 1);
+    }
+    assert.equal(fixture.proxy.cuts, CUTS.length);
+    assert.equal(await caller.counter("cut").get(), CUTS.length);
+  });
+
+  test("[PG-21] a posted call that is aborted or times out during a stall does not run later", async (fixture) => {
+    const { pool, schema, count } = fixture;
+    const [, caller] = await servedClient(fixture);
+    const countPosts = (): Promise<number> =>
+      count(`select count(*) from ${schema}.posts where calls like '%stalled%'`);
+    const staller = await pool.connect();
+    for (const code of ["ABORTED", "TIMEOUT"]) {
+      const stop = new AbortController();
+      await staller.query(`begin; select ${lockSql(schema)}`);
+      const options = code === "ABORTED" ? { signal: stop.signal } : { timeoutMs: 100 };
+      fixture.proxy.onSent = (text) => void (/\.post\(.*stalled/.test(text) && stop.abort());
+      await assert.rejects(caller.counter("stalled").add(1, options), { code });
+      await until(
+        async () => (await countPosts()) === 0,
+        () => "the post is still stored",
+      );
+      await staller.query("commit");
+    }
+    staller.release();
+    assert.equal(await caller.counter("stalled").get(), 0);
+  });
+
+  test("[PG-21] an answer that is too large for a notification is read from the table", async (fixture) => {
+    const [, caller] = await servedClient(fixture);
+    const payload = "é$$'\\\u0000".repeat(20_000);
+    const [statements, received] = [new Set<string>(), [] as unknown[]];
+    fixture.proxy.onSent = (text) => void statements.add(/\.(\w+)\(/.exec(text)?.[1] ?? "");
+    await caller.queue("large").add(payload);
+    caller.queue("large").work((job) => void received.push(job.payload));
+    await until(
+      () => received.length > 0,
+      () => "the job does not start",
+    );
+    assert.deepEqual(received, [payload]);
+    assert.ok(statements.has("inquire"));
+  });
+
+  test("[PG-21] a procedure that the executor cannot know commits directly, beside posted calls", async (fixture) => {
+    const [executor, caller] = await servedClient(fixture);
+    const key = utf8("own");
+    const increment = procedure(
+      "test/increment@1",
+      (tx) => tx.put(key, utf8(String(Number(tx.get(key)?.value ?? 0) + 1))),
+      () => "",
+    );
+    const { keyspace } = caller.commitment;
+    for (let round = 0; round < 20; round++)
+      await Promise.all([
+        keyspace.run(increment, null),
+        caller.counter("n").add(1),
+        executor.counter("n").add(1),
+      ]);
+    assert.equal((await keyspace.call({ kind: "range", key })).kvs[0]?.value, "20");
+    assert.equal(await caller.counter("n").get(), 40);
+  });
+
+  test("[PG-22] a client without watches gets no notices, and one with a watch misses no change", async ({
+    client,
+    proxy,
+    url,
+  }) => {
+    const [q, other] = [await client(proxy.url), await client(url)];
+    for (const value of ["first", "second"]) {
+      await until(
+        () => proxy.listeners === 0,
+        () => "the client still listens",
+      );
+      const watch = q.commitment.keyspace.watch({ key: utf8("k") });
+      await watch.ready;
+      await other.commitment.keyspace.call({ kind: "put", key: utf8("k"), value: utf8(value) });
+      for await (const { events } of watch) {
+        assert.equal(events[0]?.kv.value, value);
+        await until(
+          () => proxy.listeners === 1,
+          () => "the client does not listen",
+        );
+        break;
+      }
+    }
+  });
+
+  test("[PG-20] clients behind a pooler never take the role, and work beside an executor", (fixture) =>
+    withPooler(fixture.url, async (url) => {
+      const pooled = await Promise.all([1, 2].map(() => fixture.client(url, {}, ALWAYS)));
+      const [q = assert.fail()] = pooled;
+      const reaches = (least: number) => async () => (await q.counter("n").get()) >= least;
+      const alone = await contend(pooled, reaches(100));
+      assert.equal(await executorOf(q), undefined);
+      const all = [...pooled, ...(await servedClient(fixture))];
+      const added = alone + (await contend(all, reaches(alone + 300)));
+      assert.equal(await q.counter("n").get(), added);
+    }));
+});
+
+describe("a crowd of processes", { skip: postgresMissing }, () => {
+  plainTest(
+    "[PG-23] no call is lost or applied twice while the executor is attacked and PostgreSQL crashes",
+    async () => {
+      const size = isLong ? { processes: 8, jobs: 10_000 } : { processes: 3, jobs: 0 };
+      const { violations, counts } = await runCrowd({ ...size, betweenFaultsMs: 1_500 });
+      assert.deepEqual(violations, []);
+      assert.ok((counts.get("add ok") ?? 0) > 100);
+    },
+  );
+});
