@@ -12,6 +12,7 @@ import * as limit from "./aggregation/limit/procedures.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
+import { checkAwaited } from "./kit/idle-workers.ts";
 import * as barrier from "./selection/barrier/procedures.ts";
 import * as grant from "./selection/contention/grant-procedures.ts";
 import * as contention from "./selection/contention/procedures.ts";
@@ -66,4 +67,5 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   queue.ripen,
   queue.expire,
   queue.settle,
+  checkAwaited,
 ] as readonly Procedure<never, unknown>[];

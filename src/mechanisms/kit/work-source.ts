@@ -3,6 +3,7 @@
  * outcomes are stored. `T` is a claimed piece of work, `J` is the handler's argument, and `D` is the
  * data that a successful attempt stores.
  */
+import type { Bytes } from "../../base/bytes.ts";
 import type { Outcome } from "./outcome.ts";
 
 /** One claim on a piece of work. */
@@ -47,6 +48,8 @@ export type TurnReply<T> =
       readonly tasks: readonly T[];
       /** When to ask for work again if nothing wakes the worker, in ms. */
       readonly pollInMs: number;
+      /** The result of `IdleWorkers.add`, if the turn has marked the worker as idle. */
+      readonly idleSince?: number | undefined;
       /** True if there will never be more work. */
       readonly isFinished?: boolean | undefined;
     }
@@ -74,6 +77,8 @@ export interface WorkSource<T extends Task, J, D> {
   readonly claimMs: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
+  /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */
+  readonly idleKey?: Bytes | undefined;
   /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[];
   /** Returns a problem if this worker cannot read the task. */

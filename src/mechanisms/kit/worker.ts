@@ -26,6 +26,7 @@ import type { PrimitiveObject } from "./object.ts";
 import type { Outcome } from "./outcome.ts";
 import { PendingOutcomes } from "./pending-outcomes.ts";
 import { isTransient } from "./transient.ts";
+import { WakeUps } from "./wake-ups.ts";
 import type { Task, TurnReply, WorkerEvents, WorkSource } from "./work-source.ts";
 
 /** The options of every worker. `J` is the handler's argument. */
@@ -106,6 +107,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   /** The attempts that have not started, oldest first. */
   readonly #waiting = new Set<Attempt<T, J, D>>();
   readonly #ended: PendingOutcomes<Attempt<T, J, D>>;
+  /** A woken worker takes a turn even without capacity, so that the turn wakes another. */
+  readonly #wakeUps = new WakeUps(() => this.flush());
   /** The attempt that must run alone. */
   #alone: Attempt<T, J, D> | undefined;
   /** Covers all attempts that the worker holds. */
@@ -175,7 +178,10 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         ends.push(this.#clock.after(drainMs + ABORT_MS, resolve));
       });
     });
-    for (const watch of this.#context.source.watches) void this.#keep(watch, watching.signal);
+    const { watches, idleKey } = this.#context.source;
+    for (const watch of watches) void this.#keep(watch, watching.signal);
+    if (idleKey !== undefined)
+      void this.#keep((until) => this.#wakeUps.watch(this.#on, idleKey, until), watching.signal);
     // The loop outlives `done` if a handler hangs, so that its outcome still counts.
     const loop = this.#loop().finally(() => {
       this.#claim?.lose("the worker has stopped");
@@ -261,12 +267,14 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const renewMs = source.claimMs * RENEW_SHARE;
     const timeoutMs = Math.max(REQUEST_MS_MIN, renewMs);
     this.#pollAt = this.#renewAt = Infinity;
+    this.#wakeUps.turnBegins();
     const reply = await source.turn({ reports, held, want, limit, leaves, timeoutMs });
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
     this.#ended.stored();
     for (const attempt of sent) this.#attempts.delete(attempt.task.key);
     this.#accept(reply, sentAt);
+    this.#wakeUps.turnEnded(reply.idleSince);
     // Without capacity the worker did not ask for work, so it asks as soon as it has some.
     const pollAt = want === 0 ? 0 : this.#clock.monotonicMs() + reply.pollInMs;
     this.#pollAt = Math.min(this.#pollAt, pollAt);

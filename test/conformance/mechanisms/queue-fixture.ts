@@ -91,29 +91,31 @@ export class TestQueue<T> {
    * the job as done. That function resolves to true if the backend still knows the worker.
    */
   async claimAndGoSilent(): Promise<() => Promise<boolean>> {
-    const turn = async (
-      worker: string,
-      reports: readonly Report[],
-    ): Promise<readonly ClaimedJob[] | undefined> => {
-      const [prefix, want] = [`q/${this.definition.name}/`, 1 - reports.length];
-      const step = {
-        prefix,
-        worker,
-        by: worker,
-        turn: 1 + reports.length,
-        claimMs: 20,
-        want,
-        reports,
-      };
-      const { keyspace } = this.#sessions.b.commitment;
-      const [outcome] = (await keyspace.run(queueSteps, [{ do: "turn", ...step }])).result;
-      assert.ok(outcome !== undefined && "result" in outcome);
-      return outcome.result.is === "claimed" ? outcome.result.jobs : undefined;
-    };
     await eventually("a ready job", async () => (await this.jobs.explain()).ready > 0);
     const worker = `silent${++lastId}`;
-    const { name, claim } = (await turn(worker, []))?.[0] ?? assert.fail("no job was claimed");
-    return async () => (await turn(worker, [{ job: name, claim, is: "done" }])) !== undefined;
+    const { name, claim } = (await this.turn(worker, []))?.[0] ?? assert.fail("no job was claimed");
+    return async () => (await this.turn(worker, [{ job: name, claim, is: "done" }])) !== undefined;
+  }
+
+  /** Takes the first turn of a worker that wants one job, or its second turn with one report. */
+  async turn(
+    worker: string,
+    reports: readonly Report[],
+  ): Promise<readonly ClaimedJob[] | undefined> {
+    const [prefix, want] = [`q/${this.definition.name}/`, 1 - reports.length];
+    const step = {
+      prefix,
+      worker,
+      by: worker,
+      turn: 1 + reports.length,
+      claimMs: 20,
+      want,
+      reports,
+    };
+    const { keyspace } = this.#sessions.b.commitment;
+    const [outcome] = (await keyspace.run(queueSteps, [{ do: "turn", ...step }])).result;
+    assert.ok(outcome !== undefined && "result" in outcome);
+    return outcome.result.is === "claimed" ? outcome.result.jobs : undefined;
   }
 
   async waitForState(id: string, state: JobState | "gone"): Promise<JobInfo | undefined> {

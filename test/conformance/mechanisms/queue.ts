@@ -105,6 +105,16 @@ export function claimCases(test: QueueTest): void {
     await queue.waitForStarts(70).finally(open);
     assert.equal(new Set(queue.started).size, 70);
   });
+
+  test("[WRK-12] a job starts although the worker that it wakes does not answer", async (make) => {
+    const queue = make();
+    for (const worker of ["silent", "mute"]) await queue.turn(worker, []);
+    queue.work();
+    await eventually("three workers", async () => (await queue.jobs.explain()).workers === 3);
+    await queue.add(1);
+    // This is well before the idle worker's own next turn.
+    assert.ok((await queue.jobs.result("#1", { waitMs: 15_000 })).ok);
+  });
 }
 
 export function retryCases(test: QueueTest): void {

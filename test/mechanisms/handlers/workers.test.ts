@@ -5,8 +5,6 @@ import { test } from "node:test";
 import { z } from "zod";
 import { type ErrorCode, fail } from "../../../src/base/errors.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
-import type { OnCommitment } from "../../../src/contract/layer.ts";
-import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { queue, schedule } from "../../../src/sdk/assignment.ts";
 import { connect, define, type Quorate, type QuorateError } from "../../../src/sdk/index.ts";
@@ -14,38 +12,11 @@ import { once } from "../../../src/sdk/suppression.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { until } from "../../support/until.ts";
 import { checkQueue } from "../assignment/queue/invariants.ts";
+import { observed, withMethods } from "./observed.ts";
 import { SUBJECTS } from "./subjects.ts";
 
 const HOUR_MS = 3_600_000;
 const never = new Promise<never>(() => {});
-
-function withMethods(keyspace: Keyspace, methods: Partial<Keyspace>): Keyspace {
-  return new Proxy(keyspace, {
-    get: (target, name): unknown => {
-      const found: unknown = Reflect.get(name in methods ? methods : target, name);
-      return typeof found === "function" ? found.bind(target) : found;
-    },
-  });
-}
-
-/** Returns a view of `q` that records log lines, and whose procedures fail while `isAway` is set. */
-function observed({ commitment }: Quorate, logTo: "logger" | "standardError" = "logger") {
-  const state = {
-    isAway: false,
-    lines: [] as string[],
-    /** Runs around each procedure call, given its arguments as JSON. */
-    around: (_args: string, call: () => Promise<unknown>): Promise<unknown> => call(),
-  };
-  const run: Keyspace["run"] = async (...given) => {
-    if (state.isAway) throw fail("UNAVAILABLE", { object: "test", what: "is away", remedy: "" });
-    const call = (): Promise<unknown> => commitment.keyspace.run(...given);
-    return (await state.around(JSON.stringify(given[1]), call)) as never;
-  };
-  const keyspace = withMethods(commitment.keyspace, { run });
-  const log = { warn: (line: string) => void state.lines.push(line) };
-  const on: OnCommitment = { commitment: { ...commitment, keyspace, [logTo]: log } };
-  return { on, state };
-}
 
 test("[WRK-1] every primitive with a worker is in the fault table", async () => {
   await using q = await connect("memory:");
@@ -311,22 +282,6 @@ test("[QUE-47] a job's success, its writes and its next job commit together, exa
   assert.equal(await q.queue(Charge).get("#1"), undefined);
 });
 
-test("[QUE-48] an idle worker that is dead delays a new job by at most two seconds", async () => {
-  await using world = await virtual({ strict: true });
-  for (let dead = 0; dead < 5; dead++) {
-    const process = await world.another("dead");
-    process.q.queue("j").work(() => {});
-    await world.clock.advance(10);
-    process.kill();
-  }
-  let runs = 0;
-  world.q.queue("j").work(() => void runs++);
-  await world.clock.advance(10);
-  await world.q.queue("j").add(1);
-  await world.clock.advance(2_010);
-  assert.equal(runs, 1);
-});
-
 test("[ONC-16] once.run returns its result after an outage that outlasts the claim", async () => {
   await using world = await virtual();
   for (const [onUnknown, seconds] of [
@@ -457,23 +412,6 @@ test("[ONC-16] a key stays claimed while its result waits for room", async () =>
     results.map((each) => each.ok && each.value),
     ["first", "first"],
   );
-});
-
-test("[QUE-48] a job that commits together with a worker's turn wakes that worker", async () => {
-  await using world = await virtual();
-  const jobs = world.q.queue<number>("j");
-  const { on, state } = observed(world.q);
-  const add = { do: "add", prefix: "q/j/", job: { retry: [1], keep: [] }, delayMs: 0 };
-  await jobs.add(1);
-  state.around = async (args, call) => {
-    if (!args.includes('"turn":2,')) return await call();
-    const steps = [...(JSON.parse(args) as never[]), add as never];
-    return await world.q.commitment.keyspace.run(queueSteps, steps);
-  };
-  let runs = 0;
-  queue(on, "j").work(() => world.clock.sleep(100).then(() => runs++));
-  await world.clock.advance(1_000);
-  assert.equal(runs, 2);
 });
 
 test("[SCH-8] a run whose claim met an outage is decided anew afterwards", async () => {

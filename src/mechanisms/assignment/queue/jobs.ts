@@ -14,6 +14,7 @@ import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { RULES, type Policy, type State } from "../../aggregation/limit/algorithms.ts";
+import { IdleWorkers } from "../../kit/idle-workers.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Start } from "../../kit/when.ts";
 import { block, detachChildren, notifyParent } from "./flows.ts";
@@ -21,6 +22,7 @@ import type { Job, JobState, Notes, Tries } from "./layout.ts";
 import {
   addFields,
   encodeInstant,
+  IDLE_PART,
   instantOf,
   jobName,
   jobNumber,
@@ -43,8 +45,8 @@ import { PAGE_BYTES } from "../../kit/procedure.ts";
  */
 const DELAYED_STEP_MS = 100;
 const KEPT_STEP_MS = 1_000;
-/** If a woken worker takes no job, all idle workers are woken after one to two such periods. */
-const WAKE_ALL_MS = 1_000;
+/** While jobs are ready, only one new job in this many wakes a worker. */
+const JOBS_PER_WAKE_UP = 36;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
 /**
@@ -127,16 +129,21 @@ export interface Deadlines {
 export class Jobs {
   readonly tx: Tx;
   readonly prefix: string;
+  readonly idle: IdleWorkers;
+  /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
+  isInTurn = false;
   readonly #deadlines: Deadlines;
   /** Shared with the queues that `other` returns. */
   #read = { bytes: 0 };
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines) {
     [this.tx, this.prefix, this.#deadlines] = [tx, prefix, deadlines];
+    this.idle = new IdleWorkers(tx, prefix + IDLE_PART);
   }
 
   /** Returns the jobs of another queue in the same transaction. */
   other(prefix: string): Jobs {
+    if (prefix === this.prefix) return this;
     const other = new Jobs(this.tx, prefix, this.#deadlines);
     other.#read = this.#read;
     return other;
@@ -258,52 +265,29 @@ export class Jobs {
     this.ready(name, job, tries);
   }
 
-  /** Marks a job as ready to be claimed, and wakes a worker. */
+  /** Marks a job as ready to be claimed, and wakes a worker if one is needed. */
   ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries): void {
     this.put(`r${tenant}/${priorityText(priority)}${name}`, triesText(tries));
+    let isFirst = false;
     if (this.get(`g${tenant}`) === undefined) {
       // Enqueue the tenant as if it had just been served. This keeps a tenant from jumping ahead of
       // others by going idle and coming back.
       const [first] = this.scan("t", 1);
+      isFirst = first === undefined;
       this.#enqueueTenant(
         tenant,
         (first === undefined ? 0 : ticketOf(first)) + ticketsFor(1, weight),
         weight,
       );
     }
-    this.wake();
+    if (this.isInTurn) return;
+    if (isFirst) this.idle.wake();
+    else if (jobNumber(name) % JOBS_PER_WAKE_UP === 0) this.idle.wakeAnother();
   }
 
-  /** Wakes the first idle worker, by removing it from the idle list. */
-  wake(): void {
-    const [first, ...others] = this.get("b")?.value.split(" ") ?? [];
-    if (first === undefined) return;
-    this.unmarkIdle(first);
-    if (others.length === 0) return;
-    // That worker may be dead or paused.
-    const dueAt = (Math.ceil(this.tx.now / WAKE_ALL_MS) + 1) * WAKE_ALL_MS;
-    this.tx.due(dueAt, this.prefix, this.#deadlines.ripen, { prefix: this.prefix });
-  }
-
-  /** Wakes all idle workers if jobs are ready, and the queue is not paused. */
-  wakeAllIfNeeded(): void {
-    if (this.get("b") === undefined || this.get("q") !== undefined) return;
-    if (this.scan("t", 1).length > 0) this.delete("b");
-  }
-
-  unmarkIdle(worker: string): void {
-    const idle = this.get("b")?.value.split(" ") ?? [];
-    const left = idle.filter((each) => each !== worker);
-    if (left.length === idle.length) return;
-    if (left.length === 0) this.delete("b");
-    else this.put("b", left.join(" "));
-  }
-
-  /** Adds a worker to the idle list. */
-  markIdle(worker: string): void {
-    const waiting = this.get("b")?.value;
-    if (waiting?.split(" ").includes(worker) === true) return;
-    this.put("b", waiting === undefined ? worker : `${waiting} ${worker}`);
+  /** Wakes one more worker if jobs are ready, and the queue is not paused. */
+  wakeIfReady(): void {
+    if (this.scan("t", 1).length > 0 && this.get("q") === undefined) this.idle.wakeAnother();
   }
 
   delay(name: string, tries: Tries, atMs: number): void {

@@ -20,7 +20,7 @@
  * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that have ready jobs.
  * - `g<tenant>`: a tenant's ticket, which is its position in the tenant queue.
  * - `w<worker>`: a worker and the deadline of its claims.
- * - `b`: the list of idle workers. A worker polls for jobs when it is removed from the list.
+ * - `b/<worker>`: an idle worker. `b`: the worker that was woken. See `IdleWorkers` in the kit.
  * - `x<job>`: why a running job was cancelled.
  * - `y<job>`: exists while workers refuse the job's payload.
  * - `l<job>`: a job's progress and log.
@@ -50,6 +50,8 @@ export const STATE_LETTERS = {
   done: "e",
 } as const;
 export type JobState = keyof typeof STATE_LETTERS;
+
+export const IDLE_PART = "b";
 
 export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"] as const;
 export type ChildPolicy = (typeof CHILD_POLICIES)[number];

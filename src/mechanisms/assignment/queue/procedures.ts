@@ -115,16 +115,12 @@ export type QueueReply =
  */
 const PAGE = 8;
 
-/**
- * Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. Also
- * wakes all idle workers if ready jobs were left waiting.
- */
+/** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
 export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
   "assignment/queue/ripen@2",
   is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const jobs = jobsOf(tx, prefix);
-    jobs.wakeAllIfNeeded();
     let left = PAGE;
     for (const letter of ["d", "e", "f", "z"]) {
       const front = left === 0 ? [] : jobs.scan(letter, left);
@@ -224,7 +220,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "resume":
         if (jobs.get("q") === undefined) return { is: "ok", duplicate: true };
         jobs.delete("q");
-        jobs.wake();
+        jobs.wakeIfReady();
         return { is: "ok" };
     }
   },

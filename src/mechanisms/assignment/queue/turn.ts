@@ -23,6 +23,7 @@ import {
   outageGraceMs,
   withAttempt,
 } from "../../kit/attempt-history.ts";
+import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
 import { chargeRate, type Jobs, type JobToAdd, type QueueArgs } from "./jobs.ts";
 import type { Job, Tries, WorkerRecord } from "./layout.ts";
@@ -94,19 +95,19 @@ export type TurnResult =
       readonly is: "claimed";
       readonly tokenBase: number;
       readonly jobs: readonly ClaimedJob[];
-      /** How long until the queue's rate limit allows another job to start. */
+      /** When to ask again, in ms, because the queue's rate limit then allows another job. */
       readonly pauseMs?: number | undefined;
-      /** True if the worker is on the idle list, so it is woken when there is work. */
-      readonly isIdle?: boolean | undefined;
+      /** Set if the worker is idle, so it is woken when there is work. */
+      readonly idleSince?: number | undefined;
     }
   /** The worker's claims have expired. */
   | { readonly is: "lost" };
 
-/** The idle list separates workers with spaces, and the key of a claim ends the worker with `/`. */
+/** The key of a claim ends the worker with `/`. */
 export const workerId: is.Schema<string> = is.where(
   is.key,
-  "an id without spaces or /",
-  (id) => !/[ /]/.test(id),
+  "an id without /",
+  (id) => !id.includes("/"),
 );
 
 const changeSchema = is.variants<Change, "do">(
@@ -154,6 +155,7 @@ export const EXPIRE: ProcedureName<ExpireArgs> = {
 
 /** A worker without jobs stays registered for this long, so that it rarely has to take a turn. */
 export const IDLE_MS = 90_000;
+export const IDLE_TURN_MS: number = IDLE_MS * RENEW_SHARE;
 /** A job whose payload workers refuse waits this long for one that accepts it. Then it fails. */
 const REFUSED_MS = 3_600_000;
 const REFUSED_RETRY_MS = 5_000;
@@ -191,26 +193,35 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
   const before = workerOf(jobs.get(`w${worker}`));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
+  jobs.isInTurn = true;
+  jobs.idle.arrive(worker);
   let claims = before?.claims ?? 0;
   for (const report of step.reports) {
     const claim = RULES.claimOf(jobs, report.worker ?? worker, report);
     if (claim === undefined) applyLateReport(jobs, report);
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
   }
-  const { taken, pauseMs, isCutShort } = claimJobs(jobs, step, claims);
+  const { taken, pauseMs, isCutShort, isAtLimit } = claimJobs(jobs, step, claims);
   claims = Math.max(0, claims + taken.length);
-  const isIdle = want > taken.length && !isCutShort;
   if (leaves === true && claims === 0) removeWorker(jobs, worker, before);
   else {
     const until = Math.ceil(tx.now + (claims === 0 ? Math.max(claimMs, IDLE_MS) : claimMs));
     const graceMs = outageGraceMs(claimMs);
     storeWorker(jobs, worker, { by, turn, claims, until, graceMs }, before?.dueAt);
-    if (isIdle) jobs.markIdle(worker);
-    else jobs.unmarkIdle(worker);
   }
-  // If ready jobs remain, wake another worker to take them.
-  if (!isIdle && jobs.nextTenant() !== undefined) jobs.wake();
-  return { is: "claimed", tokenBase: tx.tokenBase, jobs: taken, pauseMs, isIdle };
+  const claimed = { is: "claimed", tokenBase: tx.tokenBase, jobs: taken } as const;
+  if (want > taken.length && !isCutShort && leaves !== true) {
+    const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
+    const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, tx.now + waitMs);
+    return {
+      ...claimed,
+      idleSince: jobs.idle.add(worker),
+      pauseMs: isAwaited ? waitMs : undefined,
+    };
+  }
+  jobs.idle.remove(worker);
+  if (isAtLimit !== true) jobs.wakeIfReady();
+  return claimed;
 }
 
 /** Stores a worker. Its deadline, at `dueAt`, moves only if it would fire too late. */
@@ -231,7 +242,6 @@ function storeWorker(
 function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
   if (record !== undefined) jobs.tx.cancelDue(record.dueAt, `${jobs.prefix}w${worker}`);
   jobs.delete(`w${worker}`);
-  jobs.unmarkIdle(worker);
 }
 
 /** Ends one page of the claims of a worker that has stopped reporting. */
@@ -248,9 +258,9 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
     }
   }
   jobs.delete(`w${worker}`);
-  jobs.unmarkIdle(worker);
+  jobs.idle.remove(worker);
   // The ended claims may have kept other workers at the queue's concurrency limit.
-  if ((record?.claims ?? 0) > 0) jobs.wake();
+  if ((record?.claims ?? 0) > 0) jobs.wakeIfReady();
   const by = record?.by ?? args.by ?? "";
   const again = (): void => tx.due(tx.now, `${prefix}w${worker}`, EXPIRE, { prefix, worker, by });
   const claims = jobs.scan(`c${worker}/`, ENDED_PAGE);
@@ -400,6 +410,8 @@ interface ClaimResult {
   readonly pauseMs?: number | undefined;
   /** True if the turn stopped early, although more jobs may be ready. */
   readonly isCutShort: boolean;
+  /** True if the queue's concurrency limit lets no other worker claim a job. */
+  readonly isAtLimit?: boolean | undefined;
 }
 
 /** Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. */
@@ -411,12 +423,13 @@ function claimJobs(
   const { tx } = jobs;
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get("q") !== undefined) return { taken, isCutShort: false };
-  let limit = want;
+  let allowed = Infinity;
   if (concurrency !== undefined) {
     const others = jobs.scan("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
     const running = others.reduce((sum, each) => sum + (workerOf(each)?.claims ?? 0), claims);
-    limit = Math.min(want, concurrency - running);
+    allowed = concurrency - running;
   }
+  const limit = Math.min(want, allowed);
   let [bytes, pauseMs, left] = [0, 0, limit + SKIPPED_MAX];
   // A job that must run alone is the last of its turn.
   const isTurnFull = (): boolean =>
@@ -466,5 +479,6 @@ function claimJobs(
   }
   if (rate !== undefined && taken.length > 0) jobs.put("a", started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
-  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort };
+  const isAtLimit = taken.length >= allowed;
+  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort, isAtLimit };
 }

@@ -9,17 +9,14 @@
  * - I3 Failed attempts cannot keep a full store from draining. If there is no room to record one
  *   that is not the last, its job is released instead.
  */
-import { text } from "../../../base/bytes.ts";
+import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
-import { Backoff } from "../../../base/ports/backoff.ts";
-import { type Cancel, idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { hasLostTooMany, LOST_BEFORE_ALONE, processName } from "../../kit/attempt-history.ts";
-import { RENEW_SHARE } from "../../kit/claim.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
-import { follow, followRange } from "../../kit/follow.ts";
+import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
@@ -27,10 +24,10 @@ import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { policyOf, type QueueDefinition } from "./definition.ts";
 import { type ChildInfo, childrenOf } from "./job-info.ts";
-import { formatJobId, LOG_LINES_MAX } from "./layout.ts";
+import { formatJobId, IDLE_PART, LOG_LINES_MAX } from "./layout.ts";
 import { type OnSuccess, StagedChanges } from "./on-success.ts";
 import { type QueueReply, queueSteps } from "./procedures.ts";
-import { type ClaimedJob, IDLE_MS, type Report } from "./turn.ts";
+import { type ClaimedJob, IDLE_TURN_MS, type Report } from "./turn.ts";
 
 /** The argument passed to a job handler. */
 export interface RunningJob<T> {
@@ -81,13 +78,11 @@ type Request = kit.TurnRequest<JobTask, JobData>;
 const PROGRESS_BYTES_MAX = 65_536;
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
-/** How long an idle worker waits at first for the watch to show it on the idle list. */
-const RECHECK_MS = 200;
 
 export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, JobData> {
   readonly claimMs: number;
+  readonly idleKey: Bytes;
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[] = [
-    (signal) => this.#watchIdleList(signal),
     (signal) => this.#watchCancellations(signal),
   ];
   readonly #on: PrimitiveObject;
@@ -97,14 +92,13 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   readonly #cancelled = new Map<string, string>();
   /** The latest progress of each attempt, by claim and job name, until the backend has stored it. */
   readonly #progress = new Map<string, Report>();
+  /** All names of this worker start with its id, so that one watch covers them. */
+  readonly #id: string;
+  #names = 0;
   #name = "";
   #turn = 0;
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
-  /** True if the watch has shown this worker on the idle list. */
-  #isListed = false;
-  #cancelRecheck: Cancel = () => {};
-  readonly #rechecks: Backoff;
 
   constructor(
     on: PrimitiveObject,
@@ -113,14 +107,14 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   ) {
     [this.#on, this.#definition, this.#events] = [on, definition, events];
     this.claimMs = policyOf(definition).claimMs;
-    this.#rechecks = new Backoff(on.layer, { minMs: RECHECK_MS, maxMs: IDLE_MS });
+    this.#id = `${id63(on.layer.entropy).toString(36)}.`;
+    this.idleKey = on.key(`${IDLE_PART}/${this.#id}`);
     this.#rename();
   }
 
   async turn(request: Request): Promise<kit.TurnReply<JobTask>> {
     const [{ itemName }, worker] = [this.#on, this.#name];
     let isFull = false;
-    this.#cancelRecheck();
     const reply = await this.#send(request, isFull).catch((error: unknown) => {
       if (!QuorateError.is(error, "QUOTA")) throw error;
       return this.#send(request, (isFull = true));
@@ -131,7 +125,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
       return { is: "lost" };
     }
     if (this.#progress.size > 0) this.#events.flush();
-    const { tokenBase, isIdle, pauseMs = Infinity } = reply;
+    const { tokenBase, idleSince, pauseMs = IDLE_TURN_MS } = reply;
     const tasks = reply.jobs.map((claimed): JobTask => {
       const { name, claim, attempt, job, lost = 0 } = claimed;
       return {
@@ -152,13 +146,8 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
         cancelled: this.#cancelled.get(name),
       };
     });
-    // If the commit that listed this worker also woke it, the watch sees no change at all.
-    if (isIdle === true && !this.#isListed)
-      this.#cancelRecheck = idle(this.#on.layer.clock).after(this.#rechecks.nextMs(), () =>
-        this.#events.poll(),
-      );
-    const pollInMs = isIdle === true ? Math.min(pauseMs, IDLE_MS * RENEW_SHARE) : 0;
-    return { is: "ok", tasks, pollInMs: isFull ? FULL_PAUSE_MS : pollInMs };
+    const pollInMs = idleSince === undefined ? 0 : pauseMs;
+    return { is: "ok", tasks, idleSince, pollInMs: isFull ? FULL_PAUSE_MS : pollInMs };
   }
 
   async #send(request: Request, isFull: boolean): Promise<QueueReply> {
@@ -205,7 +194,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   }
 
   #rename(): void {
-    this.#name = id63(this.#on.layer.entropy).toString(36);
+    this.#name = this.#id + this.#names++;
     this.#turn = 0;
   }
 
@@ -247,18 +236,6 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
       return { value: stored.value, changes: await staged?.finish() };
     };
     return { argument, dataOf };
-  }
-
-  /** The backend wakes a worker by removing it from the list of idle workers. */
-  async #watchIdleList(signal: AbortSignal): Promise<void> {
-    for await (const { kv, isRead } of follow(this.#on, this.#on.key("b"), { signal })) {
-      const isIdle = kv?.value.split(" ").includes(this.#name) === true;
-      if (isIdle) {
-        this.#cancelRecheck();
-        this.#rechecks.reset();
-      } else if (this.#isListed || isRead === true) this.#events.poll();
-      this.#isListed = isIdle;
-    }
   }
 
   async #watchCancellations(signal: AbortSignal): Promise<void> {

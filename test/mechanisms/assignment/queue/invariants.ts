@@ -60,6 +60,11 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
       const pending = outcomes.filter((each) => each.value.includes('"state":"pending"'));
       assert.equal((JSON.parse(value) as { pending: number }).pending, pending.length, key);
     }
+    if (letter === "b" && rest !== "")
+      assert.ok(
+        all.some((each) => each.key === `${prefix}w${after}`),
+        `${key} has no worker`,
+      );
     if (letter === "v") assert.ok(ids.has(rest), `the id ${rest} has a replacement but no job`);
     if (letter === "u") assert.ok(jobs.has(value), `the id ${rest} has no job`);
   }

@@ -1,0 +1,150 @@
+/**
+ * The procedures' side of waking workers. Each idle worker has a key of its own, `<prefix>/<worker>`,
+ * and deleting that key wakes it (`wake-ups.ts`). The key `<prefix>` names the awaited worker: the
+ * one that is expected to take the next turn. New work needs no other worker meanwhile.
+ *
+ * A primitive wakes a worker when work appears and none was waiting. A worker that leaves work
+ * behind wakes another.
+ *
+ * Invariants:
+ * - I1 The worker that has been idle longest is woken first, so work spreads over all workers.
+ * - I2 If the awaited worker is `WAKE_TIMEOUT_MS` late, all idle workers are woken until one comes.
+ * - I3 A key is never deleted by the transaction that created it, because no watch would see that.
+ *
+ * Source: the spinning threads of Go's scheduler (runtime/proc.go, "Worker thread parking").
+ */
+import { type Bytes, EMPTY, utf8 } from "../../base/bytes.ts";
+import type { Procedure, Tx } from "../../contract/procedure.ts";
+import type { KeyValue } from "../../contract/requests.ts";
+import { prefixEnd } from "./name.ts";
+import { deadlineProcedure } from "./procedure.ts";
+import { readJson } from "./record.ts";
+import * as is from "./schema.ts";
+
+export const WAKE_TIMEOUT_MS = 1_000;
+/** The number of workers that one check wakes. */
+const PAGE = 32;
+
+interface Awaited {
+  /** Absent once the worker has come. The record stays until its check, which later waits reuse. */
+  readonly worker?: string | undefined;
+  /** When the worker counts as late. */
+  readonly lateAt: number;
+  /** When `checkAwaited` runs next. */
+  readonly checkAt: number;
+}
+
+const awaitedSchema = is.struct<Awaited>({
+  worker: is.optional(is.bytes),
+  lateAt: is.number,
+  checkAt: is.number,
+});
+
+export class IdleWorkers {
+  readonly #tx: Tx;
+  readonly #prefix: Bytes;
+
+  constructor(tx: Tx, prefix: string) {
+    this.#tx = tx;
+    this.#prefix = prefix as Bytes;
+  }
+
+  /** Wakes a worker, unless one is awaited. */
+  wake(): void {
+    if (this.#awaited()?.worker === undefined) this.wakeAnother();
+  }
+
+  /** Wakes a worker, even if one is awaited. */
+  wakeAnother(): void {
+    const [first, second] = this.#oldest(2);
+    if (first === undefined) return;
+    // No worker is awaited under an empty name, so the check wakes this one after the commit.
+    if (first.createRevision === 0) return this.#await("", this.#tx.now);
+    this.#tx.delete(first.key);
+    // If this was the only idle worker, a check could wake nobody in its place.
+    if (second !== undefined)
+      this.#await(first.key.slice(this.#prefix.length + 1), this.#tx.now + WAKE_TIMEOUT_MS);
+  }
+
+  /**
+   * Awaits a worker that comes back by itself at `atMs`, when the waiting work may start. Returns
+   * false if it need not come, because another worker is awaited by then.
+   */
+  expect(worker: string, atMs: number): boolean {
+    const [awaited, lateAt] = [this.#awaited(), atMs + WAKE_TIMEOUT_MS];
+    if (awaited?.worker !== undefined && awaited.lateAt <= Math.ceil(lateAt)) return false;
+    this.#await(worker, lateAt);
+    return true;
+  }
+
+  /** Records the turn of a worker. That turn must wake another worker if it leaves work behind. */
+  arrive(worker: string): void {
+    const awaited = this.#awaited();
+    if (awaited?.worker === undefined) return;
+    if (awaited.worker === worker || awaited.lateAt <= this.#tx.now)
+      this.#store({ ...awaited, worker: undefined });
+  }
+
+  /** Marks a worker as idle. Returns `idleSince` for the reply to its turn. */
+  add(worker: string): number {
+    const known = this.#tx.get(this.#keyOf(worker));
+    if (known === undefined) this.#tx.put(this.#keyOf(worker), EMPTY);
+    return known?.modRevision || this.#tx.commitRevision;
+  }
+
+  /** Call this when a worker has no capacity left, stops or expires. */
+  remove(worker: string): void {
+    if (this.#tx.get(this.#keyOf(worker)) !== undefined) this.#tx.delete(this.#keyOf(worker));
+  }
+
+  /** The body of `checkAwaited`. */
+  check(): void {
+    const [awaited, { now }] = [this.#awaited(), this.#tx];
+    if (awaited?.worker === undefined) return this.#tx.delete(this.#prefix);
+    if (awaited.lateAt > now) return this.#storeWithCheck(awaited.worker, awaited.lateAt);
+    const page = this.#oldest(PAGE);
+    for (const { key } of page) this.#tx.delete(key);
+    if (page.length === PAGE) this.#storeWithCheck(awaited.worker, now);
+    else this.#tx.delete(this.#prefix);
+  }
+
+  /** Replaces the awaited worker. The earlier time stays, so that dead workers cannot add up. */
+  #await(worker: string, until: number): void {
+    const before = this.#awaited();
+    const lateAt = Math.min(until, before?.worker === undefined ? Infinity : before.lateAt);
+    if (before !== undefined && before.checkAt <= lateAt)
+      this.#store({ ...before, worker, lateAt });
+    else this.#storeWithCheck(worker, lateAt);
+  }
+
+  #storeWithCheck(worker: string, lateAt: number): void {
+    this.#tx.due(lateAt, this.#prefix, checkAwaited, { prefix: this.#prefix });
+    this.#store({ worker, lateAt, checkAt: lateAt });
+  }
+
+  #store(awaited: Awaited): void {
+    this.#tx.put(this.#prefix, utf8(JSON.stringify(awaited)));
+  }
+
+  #awaited(): Awaited | undefined {
+    const kv = this.#tx.get(this.#prefix);
+    return kv && readJson(kv.value, awaitedSchema);
+  }
+
+  #oldest(limit: number): readonly KeyValue[] {
+    const from = this.#keyOf("");
+    return this.#tx.byAge(from, prefixEnd(from), { limit });
+  }
+
+  #keyOf(worker: string): Bytes {
+    return `${this.#prefix}/${worker}` as Bytes;
+  }
+}
+
+/** Wakes all idle workers if the awaited one is late. It may be dead, paused, busy or cut off. */
+export const checkAwaited: Procedure<{ readonly prefix: string }, void> = deadlineProcedure(
+  "assignment/idle-workers/check@1",
+  is.shape({ prefix: is.key }),
+  (tx, { prefix }) => new IdleWorkers(tx, prefix).check(),
+  ({ prefix }) => prefix,
+);
