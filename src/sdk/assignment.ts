@@ -29,7 +29,7 @@ export type { Work, WorkOptions } from "../mechanisms/kit/worker.ts";
 export type { OnSuccess } from "../mechanisms/assignment/queue/on-success.ts";
 export type { BatchHandler, BatchOptions } from "../mechanisms/assignment/queue/batches.ts";
 export type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";
-export type { Handler, RunningJob } from "../mechanisms/assignment/queue/worker.ts";
+export type { Handler, RunningJob } from "../mechanisms/assignment/queue/running-job.ts";
 export { anchorHash } from "../structures/assignment/anchor.ts";
 export type { AnchorHash, AnchorOptions } from "../structures/assignment/anchor.ts";
 export { jumpHash } from "../structures/assignment/jump.ts";

@@ -1,7 +1,7 @@
 /** Passes many jobs to one handler call. Each job keeps its own claim, retries and result. */
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { WorkOptions } from "../../kit/worker.ts";
-import type { Handler, RunningJob } from "./worker.ts";
+import type { Handler, RunningJob } from "./running-job.ts";
 
 /**
  * Handles a batch of jobs. It may return an array with one result per job. If a result is an Error,

@@ -135,6 +135,8 @@ export class Jobs {
   readonly #deadlines: Deadlines;
   /** Shared with the queues that `other` returns. */
   #read = { bytes: 0 };
+  /** Whether any running job is cancelled. One read of this replaces a read for each job. */
+  #hasCancelled: boolean | undefined;
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines) {
     [this.tx, this.prefix, this.#deadlines] = [tx, prefix, deadlines];
@@ -189,6 +191,17 @@ export class Jobs {
   job(name: string): Job | undefined {
     const kv = this.get(`j${name}`);
     return kv === undefined ? undefined : readJob(kv);
+  }
+
+  /** Reports whether the job was cancelled while it was running. */
+  isCancelled(name: string): boolean {
+    this.#hasCancelled ??= this.scan("x", 1).length > 0;
+    return this.#hasCancelled && this.get(`x${name}`) !== undefined;
+  }
+
+  markCancelled(name: string, reason: string): void {
+    this.#hasCancelled = true;
+    this.put(`x${name}`, utf8(reason));
   }
 
   /** Returns the name of the job that has this id. */
@@ -254,8 +267,9 @@ export class Jobs {
    * Makes a job ready to run. The job waits in the `parked` state instead if its ordering key is at
    * the concurrency limit, or if other jobs already wait for that key.
    */
-  admit(name: string, job: Job, { slot, ...tries }: Tries): void {
-    const { key } = job;
+  admit(name: string, job: Job, before: Tries): void {
+    const [{ key }, { slot }] = [job, before];
+    const tries = slot === true ? { ...before, slot: undefined } : before;
     if (key !== undefined && slot !== true) {
       const usage = this.#keyUsage(key);
       if (usage.slots >= (job.slots ?? 1) || this.scan(`p${key}/`, 1).length > 0)
@@ -305,7 +319,7 @@ export class Jobs {
       return this.setAside(name, job, tries, hasSlot);
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
-    this.delete(`x${name}`);
+    if (this.isCancelled(name)) this.delete(`x${name}`);
     if (tries.refusedAt !== undefined) this.delete(`y${name}`);
     if (is !== "cancelled" && keepMs > 0) {
       const until = this.tx.now + keepMs;
@@ -332,8 +346,7 @@ export class Jobs {
    */
   setAside(name: string, job: Job, { count, lost, refusedAt }: Tries, hasSlot: boolean): void {
     if (refusedAt !== undefined) this.delete(`y${name}`);
-    if (this.get(`x${name}`) !== undefined)
-      return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
+    if (this.isCancelled(name)) return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
     const error = `this version cannot read the record ${text(`${this.prefix}j${name}` as Bytes)}`;
     this.put(SET_ASIDE + name, triesText({ count, lost, error }));
     if (job.key !== undefined && hasSlot) this.#freeSlot(job.key);

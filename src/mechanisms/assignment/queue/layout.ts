@@ -217,10 +217,19 @@ const triesSchema = is.either(
   }),
 );
 
-/** Returns the value of a claim. Most claims are a job's first, and store only `@<startedAt>`. */
-export function claimText(before: Tries, startedAt: number): Bytes {
-  if (before === NO_TRIES) return `@${Math.floor(startedAt)}` as Bytes;
+/**
+ * Returns the value of a claim. Most claims are a job's first, and store only `@<startedAt>`. The
+ * sign is `PLAIN` instead if the job's success needs nothing from its record.
+ */
+export function claimText(job: Job, before: Tries, startedAt: number): Bytes {
+  if (before === NO_TRIES) return `${isPlain(job) ? PLAIN : "@"}${Math.floor(startedAt)}` as Bytes;
   return triesText({ ...before, count: before.count + 1, startedAt, lostClaim: undefined });
+}
+
+export const PLAIN = "!";
+
+function isPlain({ id, key, parent, isParent, hasNotes, keep }: Job): boolean {
+  return (id ?? key ?? parent ?? isParent ?? hasNotes) === undefined && (keep[0] ?? 0) === 0;
 }
 
 const NO_TRIES: Tries = { count: 0 };
@@ -228,7 +237,7 @@ const NO_TRIES: Tries = { count: 0 };
 /** An unreadable history counts as empty, so that the job can still run. */
 export function triesOf(value: Bytes): Tries {
   if (value === "0") return NO_TRIES;
-  if (value.startsWith("@"))
+  if (value.startsWith("@") || value.startsWith(PLAIN))
     return { count: 1, startedAt: is.instantMs.read(Number(value.slice(1))) };
   const read = readJson(value, triesSchema) ?? 0;
   return typeof read === "number" ? { count: read } : read;
@@ -277,7 +286,7 @@ export function formatJobNumber(name: string): string {
 }
 
 /** Returns the id that the caller chose, or else the job number. */
-export function formatJobId(name: string, { id }: Job): string {
+export function formatJobId(name: string, { id }: Pick<Job, "id">): string {
   return id === undefined ? formatJobNumber(name) : text(id as Bytes);
 }
 

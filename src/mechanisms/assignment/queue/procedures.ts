@@ -2,7 +2,7 @@
  * The procedures of a queue. They handle the requests of producers and workers, and deadlines.
  * `jobs.ts` and `turn.ts` list the invariants.
  */
-import { type Bytes, EMPTY, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, EMPTY } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
@@ -286,8 +286,8 @@ function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
     return { is: "none", exists: found !== undefined };
   const { state, job, tries } = found;
   if (state === "running") {
-    const duplicate = jobs.get(`x${name}`) !== undefined;
-    jobs.put(`x${name}`, utf8(reason));
+    const duplicate = jobs.isCancelled(name);
+    jobs.markCancelled(name, reason);
     if (job.id !== undefined) jobs.delete(`v${job.id}`);
     return { is: "ok", duplicate, started: true };
   }

@@ -58,7 +58,8 @@ import {
 import type { FoundJob } from "./jobs.ts";
 import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
-import { type Handler, type JobTask, QueueSource, type RunningJob } from "./worker.ts";
+import type { Handler, JobTask, RunningJob } from "./running-job.ts";
+import { QueueSource } from "./worker.ts";
 import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";

@@ -34,6 +34,7 @@ import {
   linesSchema,
   LOG_LINES_MAX,
   notesSchema,
+  PLAIN,
   rateSchema,
   readJob,
   retryDelay,
@@ -80,14 +81,20 @@ export interface Turn {
   readonly rate?: readonly number[] | undefined;
 }
 
-export interface ClaimedJob {
+/** The parts of a job that its worker needs. The store logs each reply, so a small one matters. */
+export interface ClaimedJob extends Pick<
+  Job,
+  "payload" | "id" | "addedAt" | "plannedAt" | "timeoutMs"
+> {
   readonly name: string;
   /** The revision of the claim. */
   readonly claim: number;
   readonly attempt: number;
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
-  readonly job: Job;
+  readonly attempts: number;
+  /** Set if the job's result is stored. */
+  readonly hasResult?: true | undefined;
 }
 
 export type TurnResult =
@@ -277,6 +284,11 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
 
 /** Applies a report on a job that is still claimed. Returns whether the claim has ended. */
 function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): boolean {
+  if (isPlainSuccess(jobs, report, claim)) {
+    jobs.tx.delete(claim.key);
+    jobs.delete(`j${report.job}`);
+    return true;
+  }
   const job = jobs.job(report.job);
   if (job === undefined) return false;
   if (report.is === "progress") storeNotes(jobs, job, report);
@@ -285,6 +297,15 @@ function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): b
     applyOutcome(jobs, job, triesOf(claim.value), report, by);
   }
   return report.is !== "progress";
+}
+
+/** Reports whether the job only has to be deleted, so that its record need not be decoded. */
+function isPlainSuccess(jobs: Jobs, report: Report, claim: KeyValue): boolean {
+  if (report.is !== "done" || report.changes !== undefined || !claim.value.startsWith(PLAIN))
+    return false;
+  // The record must not have changed since the claim. Revision 0 stands for this transaction.
+  const { modRevision = 0 } = jobs.get(`j${report.job}`) ?? {};
+  return modRevision > 0 && modRevision < claim.modRevision && !jobs.isCancelled(report.job);
 }
 
 /** Applies an outcome whose claim has expired, if no worker has claimed the job since. */
@@ -311,7 +332,7 @@ function applyLateReport(jobs: Jobs, report: Report): void {
 function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
   const { job: name, is: outcome, error, stack } = report;
   const { now } = jobs.tx;
-  const isCancelled = jobs.get(`x${name}`) !== undefined;
+  const isCancelled = jobs.isCancelled(name);
   // Most jobs succeed and are not kept, so they need no history.
   if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0)
     return succeed(jobs, job, tries, report, true);
@@ -359,8 +380,7 @@ function endAttempt(
   retryAt?: number,
 ): void {
   const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
-  if (isReplaced || jobs.get(`x${name}`) !== undefined)
-    jobs.end(name, job, tries, { is: "cancelled" });
+  if (isReplaced || jobs.isCancelled(name)) jobs.end(name, job, tries, { is: "cancelled" });
   else if (isFinal) jobs.end(name, job, tries, { is: "failed" });
   else if (retryAt === undefined) jobs.ready(name, job, tries);
   else jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, retryAt);
@@ -400,9 +420,34 @@ export function claimsOf(jobs: Jobs, worker: string, knows: Record<string, numbe
       const job = knows[name] === claim ? undefined : jobs.job(name);
       if (job === undefined || job.isUnreadable === true) return [];
       const { count: attempt, lost } = triesOf(value);
-      return { name, claim, attempt, lost, job };
+      return claimedJob(name, job, claim, attempt, lost);
     });
   return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
+}
+
+function claimedJob(
+  name: string,
+  job: Job,
+  claim: number,
+  attempt: number,
+  lost?: number,
+): ClaimedJob {
+  const { payload, id, addedAt, plannedAt, timeoutMs } = job;
+  const attempts = job.retry[0] ?? 1;
+  const hasResult = (job.keep[0] ?? 0) > 0 || job.parent !== undefined || undefined;
+  return {
+    name,
+    claim,
+    attempt,
+    lost,
+    attempts,
+    hasResult,
+    payload,
+    id,
+    addedAt,
+    plannedAt,
+    timeoutMs,
+  };
 }
 
 interface ClaimResult {
@@ -468,9 +513,8 @@ function claimJobs(
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
-      jobs.put(`c${worker}/${name}`, claimText(tries, tx.now));
-      const [attempt, { lost }] = [tries.count + 1, tries];
-      taken.push({ name, claim: tx.commitRevision, attempt, lost, job });
+      jobs.put(`c${worker}/${name}`, claimText(job, tries, tx.now));
+      taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries.lost));
       bytes += kv.value.length;
     }
     jobs.requeueTenant(tenant, served);

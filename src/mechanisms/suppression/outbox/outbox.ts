@@ -17,7 +17,7 @@ import {
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
-import type { RunningJob } from "../../assignment/queue/worker.ts";
+import type { RunningJob } from "../../assignment/queue/running-job.ts";
 import { type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
 import { requireSuccess } from "./response.ts";
 import type { Name } from "../../kit/name.ts";

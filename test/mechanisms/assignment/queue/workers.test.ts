@@ -5,7 +5,7 @@ import { fail } from "../../../../src/base/errors.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import type { JobInfo } from "../../../../src/mechanisms/assignment/queue/job-info.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
-import type { Handler } from "../../../../src/mechanisms/assignment/queue/worker.ts";
+import type { Handler } from "../../../../src/mechanisms/assignment/queue/running-job.ts";
 import type { QueueOptions } from "../../../../src/mechanisms/assignment/queue/definition.ts";
 import { define } from "../../../../src/sdk/define.ts";
 import { virtual } from "../../../../src/testing/index.ts";
@@ -119,6 +119,25 @@ describe("queue workers", () => {
     await clock.runUntil(other.q.close());
     await clock.advance(10);
     assert.deepEqual(attempts, [1]);
+  });
+
+  test("[INPUT-6] a success leaves only a record that became unreadable while the job ran", async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue<string>("j");
+    for (const payload of ["plain", "logs", "damaged"]) await jobs.add(payload);
+    jobs.work(async (job) => {
+      // A copy has the fields that are created on first use, too.
+      const { payload, log, signal } = { ...job };
+      signal.throwIfAborted();
+      if (payload === "logs") log("a line");
+      if (payload === "damaged") await world.q.kv.put("q/j/ja3", "{");
+    });
+    await world.clock.advance(100);
+    const { entries } = await world.q.kv.range({ prefix: "q/j/" });
+    const ofJobs = entries
+      .map(({ key }) => key.slice(4, 5) + key.slice(-2))
+      .filter((key) => /^[^bnw]/.test(key));
+    assert.deepEqual(ofJobs, ["fa3", "ja3"]);
   });
 
   test("[QUE-28] a worker with concurrency 250 runs 250 jobs at once", async () => {

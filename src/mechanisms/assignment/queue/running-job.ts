@@ -1,0 +1,139 @@
+/** The argument of a job handler, and what the handler leaves in it for the worker to report. */
+import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { errorText } from "../../kit/error-text.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { unstorableResult } from "../../kit/outcome.ts";
+import { type FencingToken, fencingToken } from "../../kit/token.ts";
+import type { Prepared, Task } from "../../kit/work-source.ts";
+import { type ChildInfo, childrenOf } from "./job-info.ts";
+import { LOG_LINES_MAX } from "./layout.ts";
+import { type OnSuccess, StagedChanges } from "./on-success.ts";
+import type { ClaimedJob, Report } from "./turn.ts";
+
+/** The argument passed to a job handler. */
+export interface RunningJob<T> {
+  readonly payload: T;
+  /**
+   * The job's id, which is the same for all attempts. If `add` was given no id, this is a number
+   * such as `#17`. Such a number is unique only within this queue.
+   */
+  readonly id: string;
+  /** The attempt number, starting at 1. It also increases after a lost claim. */
+  readonly attempt: number;
+  /** The planned time, if a schedule has added the job. */
+  readonly plannedAt?: Date | undefined;
+  /**
+   * A fencing token that increases each time a worker claims the job. A resource can use it to
+   * reject a worker that has lost the job.
+   */
+  readonly token: FencingToken;
+  /**
+   * Aborts if the job is cancelled (CANCELLED), times out (TIMEOUT) or loses its claim (LOST), or if
+   * the worker shuts down (SHUTDOWN). To give up, throw. A handler that returns has done its job.
+   */
+  readonly signal: AbortSignal;
+  /** Changes that commit together with the job's success, such as adding the next job. */
+  readonly onSuccess: OnSuccess;
+  /** Reports the job's progress to other processes. Throws INVALID unless `value` is JSON data. */
+  readonly progress: (value: unknown) => void;
+  /** Appends to the job's log. The last 100 lines are kept, each truncated to 1,000 characters. */
+  readonly log: (line: string) => void;
+  /**
+   * Returns the job's children and their results, in the order given to `add`. Cost: one round trip
+   * per 32 children.
+   */
+  readonly children: () => Promise<readonly ChildInfo[]>;
+}
+
+export type Handler<T> = (job: RunningJob<T>) => unknown;
+
+export interface JobTask extends Task {
+  readonly job: ClaimedJob;
+  readonly id: string;
+  readonly worker: string;
+  readonly tokenBase: number;
+}
+
+export type JobData = Pick<Report, "value" | "changes">;
+
+/** Progress is sent with every turn until it is stored, so it must not outgrow a request. */
+const PROGRESS_BYTES_MAX = 65_536;
+
+/** Builds the handler's argument. `onNotes` receives all progress and log lines after each change. */
+export function prepareRun<T>(
+  on: PrimitiveObject,
+  { job, id, tokenBase }: JobTask,
+  payload: T,
+  signal: () => AbortSignal,
+  onNotes: (notes: Report) => void,
+): Prepared<RunningJob<T>, JobData> {
+  const { name, claim, attempt, plannedAt } = job;
+  let notes: Report = { job: name, claim, is: "progress" };
+  const note = (changed: Partial<Report>): void => onNotes((notes = { ...notes, ...changed }));
+  let staged: StagedChanges | undefined;
+  const argument = Object.assign(new LazyFields(signal, () => (staged ??= new StagedChanges(on))), {
+    payload,
+    id,
+    attempt,
+    plannedAt: plannedAt === undefined ? undefined : dateOf(plannedAt),
+    token: fencingToken(tokenBase, claim),
+    progress: (given: unknown) => note({ value: progressOf(on, given) }),
+    log: (line: string) =>
+      note({ lines: [...(notes.lines ?? []), errorText(line)].slice(-LOG_LINES_MAX) }),
+    children: () => allChildren(on, name, signal()),
+  });
+  const dataOf = async (result: unknown): Promise<JobData | undefined> => {
+    const stored = toJsonData(job.hasResult && result, "result");
+    if ("problem" in stored) throw unstorableResult(stored.problem);
+    if (stored.value === undefined && staged === undefined) return undefined;
+    return { value: stored.value, changes: await staged?.finish() };
+  };
+  return { argument, dataOf };
+}
+
+/**
+ * The fields that are created on first use. They are own properties, so that `{ ...job }` has them.
+ * All jobs share the getters, because V8 makes an object with getters of its own a slow dictionary.
+ */
+class LazyFields {
+  declare readonly signal: AbortSignal;
+  declare readonly onSuccess: OnSuccess;
+  readonly #signal: () => AbortSignal;
+  readonly #onSuccess: () => OnSuccess;
+
+  static readonly #SIGNAL = {
+    enumerable: true,
+    get(this: LazyFields): AbortSignal {
+      return this.#signal();
+    },
+  };
+  static readonly #ON_SUCCESS = {
+    enumerable: true,
+    get(this: LazyFields): OnSuccess {
+      return this.#onSuccess();
+    },
+  };
+
+  constructor(signal: () => AbortSignal, onSuccess: () => OnSuccess) {
+    this.#signal = signal;
+    this.#onSuccess = onSuccess;
+    Object.defineProperty(this, "signal", LazyFields.#SIGNAL);
+    Object.defineProperty(this, "onSuccess", LazyFields.#ON_SUCCESS);
+  }
+}
+
+function progressOf(on: PrimitiveObject, given: unknown): unknown {
+  const copy = toJsonData(given, "progress");
+  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  if ((JSON.stringify(copy.value)?.length ?? 0) <= PROGRESS_BYTES_MAX) return copy.value;
+  throw on.invalid("progress is larger than 64 KiB", "Store large data elsewhere.");
+}
+
+async function allChildren(on: PrimitiveObject, name: string, signal: AbortSignal) {
+  const all = [];
+  for await (const child of childrenOf(on, name, {})) all.push(child);
+  // If the claim was lost, the children's outcomes may have been deleted during the read.
+  signal.throwIfAborted();
+  return all;
+}
