@@ -143,7 +143,7 @@ export class IdleWorkers {
 
 /** Wakes all idle workers if the awaited one is late. It may be dead, paused, busy or cut off. */
 export const checkAwaited: Procedure<{ readonly prefix: string }, void> = deadlineProcedure(
-  "assignment/idle-workers/check@1",
+  "assignment/idle-workers/wake@1",
   is.shape({ prefix: is.key }),
   (tx, { prefix }) => new IdleWorkers(tx, prefix).check(),
   ({ prefix }) => prefix,

@@ -7,7 +7,7 @@ import { type ErrorCode, fail } from "../../../src/base/errors.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { queue, schedule } from "../../../src/sdk/assignment.ts";
-import { connect, define, type Quorate, type QuorateError } from "../../../src/sdk/index.ts";
+import { connect, define, type QuorateError } from "../../../src/sdk/index.ts";
 import { once } from "../../../src/sdk/suppression.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { until } from "../../support/until.ts";
