@@ -2,7 +2,7 @@
  * The procedures of a queue. They handle the requests of producers and workers, and deadlines.
  * `jobs.ts` and `turn.ts` list the invariants.
  */
-import { type Bytes, EMPTY, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, EMPTY } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
@@ -115,16 +115,12 @@ export type QueueReply =
  */
 const PAGE = 8;
 
-/**
- * Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. Also
- * wakes all idle workers if ready jobs were left waiting.
- */
+/** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
 export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
   "assignment/queue/ripen@2",
   is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const jobs = jobsOf(tx, prefix);
-    jobs.wakeAllIfNeeded();
     let left = PAGE;
     for (const letter of ["d", "e", "f", "z"]) {
       const front = left === 0 ? [] : jobs.scan(letter, left);
@@ -224,7 +220,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "resume":
         if (jobs.get("q") === undefined) return { is: "ok", duplicate: true };
         jobs.delete("q");
-        jobs.wake();
+        jobs.wakeIfReady();
         return { is: "ok" };
     }
   },
@@ -290,8 +286,8 @@ function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
     return { is: "none", exists: found !== undefined };
   const { state, job, tries } = found;
   if (state === "running") {
-    const duplicate = jobs.get(`x${name}`) !== undefined;
-    jobs.put(`x${name}`, utf8(reason));
+    const duplicate = jobs.isCancelled(name);
+    jobs.markCancelled(name, reason);
     if (job.id !== undefined) jobs.delete(`v${job.id}`);
     return { is: "ok", duplicate, started: true };
   }
