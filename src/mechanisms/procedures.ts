@@ -64,6 +64,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   schedule.scheduleSteps,
   fireSchedule,
   queue.queueSteps,
+  queue.queueTurns,
   queue.ripen,
   queue.expire,
   queue.settle,

@@ -144,6 +144,25 @@ test("[WRK-11] a job that commits together with a worker's turn wakes that worke
   }
 });
 
+test("[WRK-11] a turn does not share a transaction with the adds of its process", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q);
+  const kinds = new Set<string>();
+  state.around = async (args, call) => {
+    kinds.add([...new Set(args.match(/(?<="do":")\w+/g))].join());
+    await world.clock.sleep(3);
+    return await call();
+  };
+  queue(on, "j").work(() => {}, { drainMs: 0 });
+  for (let added = 0; added < 20; added++) {
+    void queue(on, "j").add(added);
+    await world.clock.advance(1);
+  }
+  await world.clock.advance(200);
+  assert.deepEqual([...kinds].sort(), ["add", "turn"]);
+  state.around = (_args, call) => call();
+});
+
 test("[WRK-11] a worker that is stopping passes its wake-up on", async () => {
   await using world = await virtual();
   const stop = new AbortController();

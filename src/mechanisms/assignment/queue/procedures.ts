@@ -226,6 +226,12 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   },
 );
 
+/**
+ * The same procedure under a second name, so that a turn never shares a transaction with an add.
+ * That add could wake the worker only through a deadline, which a client must poll for.
+ */
+export const queueTurns: typeof queueSteps = { ...queueSteps, name: "assignment/queue/turns@1" };
+
 function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueReply {
   const { id } = job;
   const known = id === undefined ? undefined : jobs.ownerOf(id);

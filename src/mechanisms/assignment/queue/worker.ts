@@ -19,7 +19,7 @@ import { validateWithSchema } from "../../kit/standard-schema.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { policyOf, type QueueDefinition } from "./definition.ts";
 import { formatJobId, IDLE_PART } from "./layout.ts";
-import { type QueueReply, queueSteps } from "./procedures.ts";
+import { type QueueReply, queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
 import { IDLE_TURN_MS, type Report } from "./turn.ts";
 
@@ -125,7 +125,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
     const step = { prefix, worker, by, turn, claimMs, reports, want, leaves, concurrency, rate };
     const reply = await on
-      .step(queueSteps, { do: "turn", ...step }, { timeoutMs })
+      .step(queueTurns, { do: "turn", ...step }, { timeoutMs })
       .catch((error: unknown) => {
         this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
         // The backend registers a worker only in turn 1.
@@ -139,7 +139,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
     if (!this.#isReplyLost) return reply;
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
-    return await on.step(queueSteps, { do: "claims", prefix, worker, knows }, { timeoutMs });
+    return await on.step(queueTurns, { do: "claims", prefix, worker, knows }, { timeoutMs });
   }
 
   #rename(): void {
