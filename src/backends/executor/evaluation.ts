@@ -115,12 +115,21 @@ export class Evaluation implements ReadSource {
     return kv;
   }
 
-  range(from: Bytes, to: Bytes, { limit, reverse = false }: TxRangeOptions): readonly KeyValue[] {
+  range(from: Bytes, to: Bytes, options: TxRangeOptions): readonly KeyValue[] {
+    // The transaction fails once it has read too much, whatever the rest of the range holds.
+    return this.#scan(from, to, options, this.bytes + READ_BYTES_MAX);
+  }
+
+  byAge(from: Bytes, to: Bytes, limit: number | undefined): readonly KeyValue[] {
+    const kvs = this.#scan(from, to, {}, Infinity);
+    return kvs.sort((a, b) => a.createRevision - b.createRevision).slice(0, limit);
+  }
+
+  #scan(from: Bytes, to: Bytes, options: TxRangeOptions, bytesMax: number): KeyValue[] {
+    const { limit, reverse = false } = options;
     const kvs: KeyValue[] = [];
     if (from >= to || (limit !== undefined && !(limit >= 1))) return kvs;
     let range: Range = { from, to };
-    // The transaction fails once it has read too much, whatever the rest of the range holds.
-    const bytesMax = this.bytes + READ_BYTES_MAX;
     this.#mirror.scan(range, reverse, (kv) => {
       this.#see(kv);
       if (kvs.push(kv) < (limit ?? Infinity) && this.bytes <= bytesMax) return true;
@@ -129,11 +138,6 @@ export class Evaluation implements ReadSource {
     });
     this.#record({ from, to, limit, reverse }, range);
     return kvs;
-  }
-
-  byAge(from: Bytes, to: Bytes, limit: number | undefined): readonly KeyValue[] {
-    const kvs = [...this.range(from, to, {})];
-    return kvs.sort((a, b) => a.createRevision - b.createRevision).slice(0, limit);
   }
 
   #run(call: Call): Outcome {
