@@ -12,8 +12,8 @@ export interface Call {
   readonly procedure: Procedure<never, unknown> | undefined;
   readonly prefix: Bytes;
   readonly args: Bytes;
-  /** Set once the backend has refused the call's writes. The call then fails without running. */
-  refusal?: Failure;
+  /** The leases and external rows that the backend did not find. The call fails if it needs one. */
+  missing?: readonly (bigint | Bytes)[];
 }
 
 /** A call of this process. */

@@ -10,8 +10,8 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { after } from "../../base/bytes.ts";
-import { fail, failure } from "../../base/errors.ts";
-import type { Failure, QuorateError } from "../../base/errors.ts";
+import { fail, failure, QuorateError } from "../../base/errors.ts";
+import type { Failure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { withKeyPrefix } from "../../contract/due.ts";
 import { decodeData } from "../../contract/json-data.ts";
@@ -20,7 +20,7 @@ import { READ_BYTES_MAX } from "../../contract/procedure.ts";
 import type { ReadSource, Write as TxWrite } from "../../contract/procedure-tx.ts";
 import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
 import type { KeyValue, Reply } from "../../contract/requests.ts";
-import { keyTooLong } from "../../contract/validate.ts";
+import { keyTooLong, leaseNotFound } from "../../contract/validate.ts";
 import type { Call } from "./calls.ts";
 import type { Mirror } from "./mirror.ts";
 import type { ExecutorBackend, Expectation, Range, Scan, Write } from "./port.ts";
@@ -141,13 +141,16 @@ export class Evaluation implements ReadSource {
   }
 
   #run(call: Call): Outcome {
-    const { name, procedure, refusal } = call;
-    if (procedure === undefined || refusal !== undefined)
-      return { call, reply: { ok: false, failure: refusal ?? unknown(name) }, hasWritten: false };
+    const { name, procedure } = call;
+    if (procedure === undefined)
+      return { call, reply: { ok: false, failure: unknown(name) }, hasWritten: false };
     try {
       const tx = new ProcedureTx(this, procedure, this.#now);
       const result = procedure.run(withKeyPrefix(tx, call.prefix), decodeData(call.args) as never);
       const { changes, needs } = this.#check(tx.writes);
+      const gone = call.missing?.find((need) => needs.includes(need));
+      if (gone !== undefined)
+        throw typeof gone === "bigint" ? new QuorateError(leaseNotFound(gone)) : externalRowGone();
       const revision = this.#revision + (changes.length > 0 ? 1 : 0);
       const response = { revision, result: encodeResult(result, revision, name) };
       this.bytes += response.result.length;
@@ -229,7 +232,7 @@ export function nameOf({ from, to }: Range): string {
   return `${from.length} ${from}${to}`;
 }
 
-export function externalRowGone(): QuorateError {
+function externalRowGone(): QuorateError {
   const what = "has been deleted by another call";
   return fail("KEY_NOT_FOUND", { object: "the call's row", what, remedy: "Read the table again." });
 }

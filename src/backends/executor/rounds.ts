@@ -19,11 +19,10 @@
 import { asFailure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
-import { leaseNotFound } from "../../contract/validate.ts";
 import type { Call, OwnCall } from "./calls.ts";
 import { decodeCalls, encodeAnswer } from "./calls.ts";
 import type { Outcome } from "./evaluation.ts";
-import { Evaluation, externalRowGone } from "./evaluation.ts";
+import { Evaluation } from "./evaluation.ts";
 import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
 import type { Link, Post, Round, Snapshot, SyncRequest, Verdict, Write } from "./port.ts";
@@ -170,7 +169,7 @@ export class Rounds {
     this.#observe(reply);
     if (isCommitted) return this.#apply(plan, shift);
     for (const { state } of writers) state.sent = false;
-    if (reply.verdict.kind === "missing") refuseCalls(plan.evaluation.outcomes, reply.verdict);
+    if (reply.verdict.kind === "missing") noteMissing(plan.evaluation.outcomes, reply.verdict);
     if (this.hasPosts) return undefined;
     // In the state that the refusal has shown, the calls may have nothing to write.
     const next = this.#plan(plan.own.map(({ call }) => call));
@@ -262,15 +261,17 @@ function replyAt({ call, reply, result }: Outcome, shift: number): Reply {
   return { ok: true, response: { revision, result: encodeResult(result, revision, call.name) } };
 }
 
-/** Marks the calls whose lease or external row does not exist. The others run again. */
-function refuseCalls(
+/**
+ * Tells each call which of its leases and external rows do not exist. All calls run again, because
+ * what a call needs may depend on the writes of a call before it.
+ */
+function noteMissing(
   outcomes: readonly Outcome[],
   { leases, external }: Verdict & { readonly kind: "missing" },
 ): void {
   const missing = new Set([...leases, ...external]);
   for (const { call, needs } of outcomes) {
     const need = needs?.find((each) => missing.has(each));
-    if (need !== undefined)
-      call.refusal = typeof need === "bigint" ? leaseNotFound(need) : externalRowGone().failure;
+    if (need !== undefined) call.missing = [...(call.missing ?? []), need];
   }
 }
