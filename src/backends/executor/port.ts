@@ -72,7 +72,7 @@ export interface Message {
   readonly until: number;
 }
 
-/** Calls that a client has handed to the executor. A client has at most one post at a time. */
+/** Calls that a client has handed to the executor. A client waits for one post at a time. */
 export interface Post extends Message {
   readonly caller: string;
   /** ASCII text. */

@@ -85,10 +85,11 @@ export class Rounds {
 
   /** Replaces the posts for the next round. */
   setPosts(posts: readonly Post[]): void {
-    const known = new Map(this.#posted.map((each) => [each.post.caller, each]));
+    const idOf = ({ caller, sequence }: Post): string => `${caller} ${sequence}`;
+    const known = new Map(this.#posted.map((each) => [idOf(each.post), each]));
     this.#posted = posts.map((post) => {
-      const same = known.get(post.caller);
-      if (same?.post.sequence === post.sequence) return same;
+      const same = known.get(idOf(post));
+      if (same !== undefined) return same;
       return { post, calls: decodeCalls(post.calls, this.#options.procedures) };
     });
   }
