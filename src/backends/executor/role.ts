@@ -80,7 +80,8 @@ export class Role {
     const lagMs = Math.round(this.#lagMs);
     if (this.isHeld) return { replaces: this.#caller, lagMs };
     if (!this.#canServe || this.isServed) return undefined;
-    const isWanted = holder !== undefined || this.#contended >= this.#policy.claimsAt;
+    const contended = this.#clock.monotonicMs() < this.#periodEndsAt ? this.#contended : 0;
+    const isWanted = holder !== undefined || contended >= this.#policy.claimsAt;
     return isWanted ? { replaces: holder ?? this.#caller, lagMs } : undefined;
   }
 
