@@ -145,7 +145,7 @@ export class Rounds {
     const writers = plan.own.filter(({ hasWritten }) => hasWritten).map(({ call }) => call);
     const round = this.#roundOf(plan, writers);
     const request = this.#request(scansFor(misses, 0), []);
-    if (isLocked) this.#lockedRounds--;
+    if (isLocked && this.#lockedRounds > 0) this.#lockedRounds--;
     for (const { state } of writers) state.sent = true;
     let reply: Snapshot & { readonly verdict: Verdict };
     try {
