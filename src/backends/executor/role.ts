@@ -13,6 +13,8 @@ import type { Claim, Term } from "./port.ts";
 const SILENCE_MS = 400;
 /** An executor whose timers run this late is replaced by a client with a quarter of its lag. */
 const BUSY_LAG_MS = 25;
+/** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
+const WAIT_MS = 50;
 const LAG_SAMPLE_MS = 50;
 const LAG_MEMORY_MS = 1_000;
 /** The executor resigns when its own process has not written for this long, so that it can exit. */
@@ -94,9 +96,9 @@ export class Role {
   }
 
   /** Notes a commit that had to wait for another client, or that another client made fail. */
-  noteContention(): void {
+  noteContention(waitedMs: number): void {
     if (!this.isHeld && this.#clock.monotonicMs() >= this.#periodEndsAt) this.#beginPeriod();
-    this.#contended++;
+    this.#contended += Math.max(1, waitedMs / WAIT_MS);
   }
 
   /** Notes that a round has committed writes of `caller`. */

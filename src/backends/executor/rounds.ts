@@ -110,10 +110,11 @@ export class Rounds {
       const isFollowing = isLocked || this.#role.isHeld;
       const hits = isFollowing ? [] : reads.filter(({ missing }) => missing === undefined);
       const request = this.#request(scansFor(misses, fetches), scansFor(hits, fetches));
+      const sentAt = this.#options.clock.monotonicMs();
       const snapshot = await link.sync(request, takesLock);
       if (snapshot.changes === undefined) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
-        this.#role.noteContention();
+        this.#noteContention(snapshot, sentAt);
       this.#observe(snapshot);
       [isFresh, isLocked] = [true, takesLock];
       if (misses.length > 0) fetches++;
@@ -147,6 +148,7 @@ export class Rounds {
     const request = this.#request(scansFor(misses, 0), []);
     if (isLocked && this.#lockedRounds > 0) this.#lockedRounds--;
     for (const { state } of writers) state.sent = true;
+    const sentAt = this.#options.clock.monotonicMs();
     let reply: Snapshot & { readonly verdict: Verdict };
     try {
       reply = await link.commit(request, round);
@@ -164,7 +166,7 @@ export class Rounds {
     const shift = reply.revision - request.since;
     const isCommitted = reply.verdict.kind === "committed";
     const isOvertaken = !isCommitted && shift !== 0 && misses.length === 0;
-    if (isOvertaken || reply.hasWaited) this.#role.noteContention();
+    if (isOvertaken || reply.hasWaited) this.#noteContention(reply, sentAt);
     if (isOvertaken) this.#noteRefusal();
     this.#wasRefused = true;
     this.#observe(reply);
@@ -206,6 +208,10 @@ export class Rounds {
     this.#posted = [];
     const answer = await this.#messages.withdraw(round, writers);
     if (answer !== undefined) this.#finish(plan, Number(answer) - since);
+  }
+
+  #noteContention({ hasWaited }: Snapshot, sentAt: number): void {
+    this.#role.noteContention(hasWaited ? this.#options.clock.monotonicMs() - sentAt : 0);
   }
 
   #noteRefusal(): void {
