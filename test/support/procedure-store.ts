@@ -6,7 +6,7 @@ import type { Bytes } from "../../src/base/bytes.ts";
 import { encodeResult } from "../../src/contract/commit-revision.ts";
 import { DUE_PREFIX, dueTime, fireDue } from "../../src/contract/due.ts";
 import { decodeData } from "../../src/contract/json-data.ts";
-import type { Procedure } from "../../src/contract/procedure.ts";
+import type { Procedure, TxRangeOptions } from "../../src/contract/procedure.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
 import type { KeyValue } from "../../src/contract/requests.ts";
 import { ProcedureTx } from "../../src/contract/procedure-tx.ts";
@@ -25,9 +25,9 @@ export class ProcedureStore {
     const reads = {
       tokenBase: 0,
       get: (key: Bytes) => this.kvs.get(key),
-      range: (key: Bytes, end: Bytes, { limit }: { readonly limit?: number | undefined }) =>
+      range: (key: Bytes, end: Bytes, { limit, reverse = false }: TxRangeOptions) =>
         within(key, end)
-          .toSorted((x, y) => (x.key < y.key ? -1 : 1))
+          .toSorted((x, y) => (x.key < y.key === reverse ? 1 : -1))
           .slice(0, limit),
       byAge: (key: Bytes, end: Bytes, limit: number | undefined) =>
         within(key, end)

@@ -1,6 +1,6 @@
 /**
- * Tests that the simulations find the injected bugs. The `long` test tier checks every bug, and the
- * other tiers check every tenth.
+ * Tests that the simulations find the injected bugs. The `long` test tier checks every bug. The
+ * other tiers check every tenth, and X1.
  */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -23,7 +23,8 @@ test("[PLANT-1] every injected bug has a unique id and a recorded seed", () => {
   assert.deepEqual(INJECTED_BUGS.map(({ id }) => id).sort(), Object.keys(SEEDS).sort());
 });
 
-for (const { id, title } of INJECTED_BUGS.filter((_, index) => isLong || index % 10 === 0)) {
+const checked = INJECTED_BUGS.filter(({ id }, index) => isLong || index % 10 === 0 || id === "X1");
+for (const { id, title } of checked) {
   test(`[PLANT-2] the simulation finds bug ${id}: ${title}`, async (t) => {
     const finding = await runs.call("findBug", id, SEEDS_MAX);
     assert.ok(finding, `not found; renew its seed with: npm run injected-bugs -- --only ${id}`);

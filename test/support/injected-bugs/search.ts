@@ -2,6 +2,7 @@
 import { AssertionFailure } from "../../../src/base/assert.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 import { runCluster } from "../cluster/run.ts";
+import { runExecutors } from "../executor/swarm.ts";
 import { Violation } from "../raft/safety.ts";
 import { simulate } from "../raft/sim-cluster.ts";
 import type { InjectedBug } from "./table.ts";
@@ -24,6 +25,7 @@ export async function searchForBug(
   for (let seed = firstSeed; seed < firstSeed + seedsMax; seed++) {
     try {
       if (bug.swarm === "raft") simulate({ seed, rules: { ...RULES, ...bug.rules } });
+      else if (bug.swarm === "executors") await runExecutors(seed, bug.safeguards);
       else await runCluster({ seed, injection: bug.injection });
     } catch (error) {
       if (!(error instanceof AssertionFailure) && !(error instanceof Violation)) throw error;
@@ -37,6 +39,7 @@ export async function searchForBug(
 async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<void> {
   try {
     if (swarm === "raft") simulate({ seed });
+    else if (swarm === "executors") await runExecutors(seed);
     else await runCluster({ seed });
   } catch (cause) {
     throw new Error(`seed ${seed} of the ${swarm} simulation fails without a bug`, { cause });

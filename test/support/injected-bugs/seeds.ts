@@ -57,4 +57,12 @@ export const SEEDS: Readonly<Record<string, number>> = {
   D9: 7,
   D11: 55,
   D12: 2,
+  X1: 1,
+  X2: 2,
+  X3: 1,
+  X4: 1,
+  X5: 30,
+  X6: 2,
+  X7: 2,
+  X8: 1,
 };

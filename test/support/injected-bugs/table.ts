@@ -3,10 +3,11 @@
  * them.
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
- * clocks, K leases and locks, W watches, D storage.
+ * clocks, K leases and locks, W watches, D storage, X the executor.
  */
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import type { Injection } from "../cluster/injection.ts";
+import type { Safeguards } from "../executor/store.ts";
 import { stopsWhenPaused } from "./clocks.ts";
 import * as disks from "./disks.ts";
 import * as drivers from "./drivers.ts";
@@ -15,6 +16,7 @@ import * as networks from "./networks.ts";
 export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "clusters"; readonly injection: Injection }
   | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
+  | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
 );
 
 /** Defines a bug for the simulation of whole servers and their clients. */
@@ -25,6 +27,11 @@ function inCluster(id: string, title: string, injection: Injection): InjectedBug
 /** Defines a bug for the simulation of Raft alone, which reaches rare message orders sooner. */
 function inRaft(id: string, title: string, rules: Partial<Rules>): InjectedBug {
   return { id, title, swarm: "raft", rules };
+}
+
+/** Defines a bug in the model store on which the executor's simulation runs. */
+function inExecutor(id: string, title: string, safeguards: Partial<Safeguards>): InjectedBug {
+  return { id, title, swarm: "executors", safeguards };
 }
 
 export const INJECTED_BUGS: readonly InjectedBug[] = [
@@ -180,4 +187,18 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
     disk: (disk) => disks.readingSegments(disk, disks.endsAtZeros),
   }),
   inCluster("D12", "a short write counts as complete", { disk: disks.shortWrites }),
+  inExecutor("X1", "a round commits although the store has moved past its revision", {
+    checksRevision: false,
+  }),
+  inExecutor("X2", "a round commits although its guesses are wrong", { checksGuesses: false }),
+  inExecutor("X3", "a round moves to a later revision without a check of its reads", {
+    checksReads: false,
+  }),
+  inExecutor("X4", "a post is answered after it was withdrawn", { refusesWithdrawnPosts: false }),
+  inExecutor("X5", "a post is answered twice", { refusesAnsweredPosts: false }),
+  inExecutor("X6", "a withdrawal leaves no mark, so a late message takes effect", {
+    marksWithdrawals: false,
+  }),
+  inExecutor("X7", "a message takes effect after its calls have timed out", { checksUntil: false }),
+  inExecutor("X8", "a round attaches a key to a lease that has ended", { checksLeases: false }),
 ];

@@ -1,0 +1,53 @@
+/** Tests cases of a round that the simulation does not reach, or only rarely. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Bytes } from "../../../src/base/bytes.ts";
+import { encodeCalls } from "../../../src/backends/executor/calls.ts";
+import { encodeArgs } from "../../../src/contract/json-data.ts";
+import { procedure } from "../../../src/contract/procedure.ts";
+import { SCRIPT } from "../../support/executor/scripts.ts";
+import { Scene, UPDATE } from "./scenes.ts";
+
+test("[EXE-1] byAge finds the oldest key of a range that is larger than a procedure may read", async () => {
+  const scene = new Scene();
+  const value = "v".repeat(1 << 20) as Bytes;
+  for (let at = 29; at >= 10; at--) scene.store.write(`k${at}` as Bytes, value);
+  const oldest = procedure(
+    "test/key/oldest@1",
+    (tx) => tx.byAge("k" as Bytes, "l" as Bytes, { limit: 1 })[0]?.key,
+    String,
+  );
+  assert.equal((await scene.finish(scene.addClient().runner.run(oldest, null))).result, "k29");
+});
+
+test("[EXE-5] a call does not fail for a lease that it needs only after a call that has failed", async () => {
+  const scene = new Scene();
+  const client = scene.addClient();
+  await scene.call(client, UPDATE);
+  scene.store.endLease(1n);
+  const calls = [
+    scene.history.call(client, [
+      { verb: "delete", key: "a/1" },
+      { verb: "put", key: "a/2", lease: 1 },
+    ]),
+    scene.history.call(client, [{ verb: "create", key: "a/1", lease: 1 }]),
+  ];
+  const ended = await scene.finish(Promise.all(calls));
+  assert.deepEqual(
+    ended.map(({ error }) => error?.code),
+    ["LEASE_NOT_FOUND", undefined],
+  );
+});
+
+test("[EXE-7] a post that its caller could not withdraw does not block the executor", async () => {
+  const scene = new Scene();
+  const executor = await scene.addExecutor();
+  scene.store.endLease(1n);
+  const script = { id: "gone 0", steps: [{ verb: "put", key: "n", lease: 1 }] };
+  const [name, args] = [SCRIPT.name, encodeArgs(script, SCRIPT.name)];
+  const calls = encodeCalls([{ name, procedure: undefined, prefix: "" as Bytes, args }]);
+  for (const sequence of [1, 2])
+    scene.store.post({ caller: "gone", sequence, until: scene.now() + 2_000, calls });
+  await scene.run(20);
+  assert.ok((await scene.finish(scene.history.call(executor, UPDATE), 20)).reply);
+});
