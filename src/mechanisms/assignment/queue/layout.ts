@@ -20,7 +20,7 @@
  * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that have ready jobs.
  * - `g<tenant>`: a tenant's ticket, which is its position in the tenant queue.
  * - `w<worker>`: a worker and the deadline of its claims.
- * - `b`: the list of idle workers. A worker polls for jobs when it is removed from the list.
+ * - `b/<worker>`: an idle worker. `b`: the worker that was woken. See `IdleWorkers` in the kit.
  * - `x<job>`: why a running job was cancelled.
  * - `y<job>`: exists while workers refuse the job's payload.
  * - `l<job>`: a job's progress and log.
@@ -50,6 +50,8 @@ export const STATE_LETTERS = {
   done: "e",
 } as const;
 export type JobState = keyof typeof STATE_LETTERS;
+
+export const IDLE_PART = "b";
 
 export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"] as const;
 export type ChildPolicy = (typeof CHILD_POLICIES)[number];
@@ -215,10 +217,19 @@ const triesSchema = is.either(
   }),
 );
 
-/** Returns the value of a claim. Most claims are a job's first, and store only `@<startedAt>`. */
-export function claimText(before: Tries, startedAt: number): Bytes {
-  if (before === NO_TRIES) return `@${Math.floor(startedAt)}` as Bytes;
+/**
+ * Returns the value of a claim. Most claims are a job's first, and store only `@<startedAt>`. The
+ * sign is `PLAIN` instead if the job's success needs nothing from its record.
+ */
+export function claimText(job: Job, before: Tries, startedAt: number): Bytes {
+  if (before === NO_TRIES) return `${isPlain(job) ? PLAIN : "@"}${Math.floor(startedAt)}` as Bytes;
   return triesText({ ...before, count: before.count + 1, startedAt, lostClaim: undefined });
+}
+
+export const PLAIN = "!";
+
+function isPlain({ id, key, parent, isParent, hasNotes, keep }: Job): boolean {
+  return (id ?? key ?? parent ?? isParent ?? hasNotes) === undefined && (keep[0] ?? 0) === 0;
 }
 
 const NO_TRIES: Tries = { count: 0 };
@@ -226,7 +237,7 @@ const NO_TRIES: Tries = { count: 0 };
 /** An unreadable history counts as empty, so that the job can still run. */
 export function triesOf(value: Bytes): Tries {
   if (value === "0") return NO_TRIES;
-  if (value.startsWith("@"))
+  if (value.startsWith("@") || value.startsWith(PLAIN))
     return { count: 1, startedAt: is.instantMs.read(Number(value.slice(1))) };
   const read = readJson(value, triesSchema) ?? 0;
   return typeof read === "number" ? { count: read } : read;
@@ -275,7 +286,7 @@ export function formatJobNumber(name: string): string {
 }
 
 /** Returns the id that the caller chose, or else the job number. */
-export function formatJobId(name: string, { id }: Job): string {
+export function formatJobId(name: string, { id }: Pick<Job, "id">): string {
   return id === undefined ? formatJobNumber(name) : text(id as Bytes);
 }
 

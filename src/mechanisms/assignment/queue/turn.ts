@@ -23,6 +23,7 @@ import {
   outageGraceMs,
   withAttempt,
 } from "../../kit/attempt-history.ts";
+import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
 import { chargeRate, type Jobs, type JobToAdd, type QueueArgs } from "./jobs.ts";
 import type { Job, Tries, WorkerRecord } from "./layout.ts";
@@ -33,6 +34,7 @@ import {
   linesSchema,
   LOG_LINES_MAX,
   notesSchema,
+  PLAIN,
   rateSchema,
   readJob,
   retryDelay,
@@ -79,14 +81,20 @@ export interface Turn {
   readonly rate?: readonly number[] | undefined;
 }
 
-export interface ClaimedJob {
+/** The parts of a job that its worker needs. The store logs each reply, so a small one matters. */
+export interface ClaimedJob extends Pick<
+  Job,
+  "payload" | "id" | "addedAt" | "plannedAt" | "timeoutMs"
+> {
   readonly name: string;
   /** The revision of the claim. */
   readonly claim: number;
   readonly attempt: number;
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
-  readonly job: Job;
+  readonly attempts: number;
+  /** Set if the job's result is stored. */
+  readonly hasResult?: true | undefined;
 }
 
 export type TurnResult =
@@ -94,19 +102,19 @@ export type TurnResult =
       readonly is: "claimed";
       readonly tokenBase: number;
       readonly jobs: readonly ClaimedJob[];
-      /** How long until the queue's rate limit allows another job to start. */
+      /** When to ask again, in ms, because the queue's rate limit then allows another job. */
       readonly pauseMs?: number | undefined;
-      /** True if the worker is on the idle list, so it is woken when there is work. */
-      readonly isIdle?: boolean | undefined;
+      /** Set if the worker is idle, so it is woken when there is work. */
+      readonly idleSince?: number | undefined;
     }
   /** The worker's claims have expired. */
   | { readonly is: "lost" };
 
-/** The idle list separates workers with spaces, and the key of a claim ends the worker with `/`. */
+/** The key of a claim ends the worker with `/`. */
 export const workerId: is.Schema<string> = is.where(
   is.key,
-  "an id without spaces or /",
-  (id) => !/[ /]/.test(id),
+  "an id without /",
+  (id) => !id.includes("/"),
 );
 
 const changeSchema = is.variants<Change, "do">(
@@ -154,6 +162,7 @@ export const EXPIRE: ProcedureName<ExpireArgs> = {
 
 /** A worker without jobs stays registered for this long, so that it rarely has to take a turn. */
 export const IDLE_MS = 90_000;
+export const IDLE_TURN_MS: number = IDLE_MS * RENEW_SHARE;
 /** A job whose payload workers refuse waits this long for one that accepts it. Then it fails. */
 const REFUSED_MS = 3_600_000;
 const REFUSED_RETRY_MS = 5_000;
@@ -191,26 +200,35 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
   const before = workerOf(jobs.get(`w${worker}`));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
+  jobs.isInTurn = true;
+  jobs.idle.arrive(worker);
   let claims = before?.claims ?? 0;
   for (const report of step.reports) {
     const claim = RULES.claimOf(jobs, report.worker ?? worker, report);
     if (claim === undefined) applyLateReport(jobs, report);
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
   }
-  const { taken, pauseMs, isCutShort } = claimJobs(jobs, step, claims);
+  const { taken, pauseMs, isCutShort, isAtLimit } = claimJobs(jobs, step, claims);
   claims = Math.max(0, claims + taken.length);
-  const isIdle = want > taken.length && !isCutShort;
   if (leaves === true && claims === 0) removeWorker(jobs, worker, before);
   else {
     const until = Math.ceil(tx.now + (claims === 0 ? Math.max(claimMs, IDLE_MS) : claimMs));
     const graceMs = outageGraceMs(claimMs);
     storeWorker(jobs, worker, { by, turn, claims, until, graceMs }, before?.dueAt);
-    if (isIdle) jobs.markIdle(worker);
-    else jobs.unmarkIdle(worker);
   }
-  // If ready jobs remain, wake another worker to take them.
-  if (!isIdle && jobs.nextTenant() !== undefined) jobs.wake();
-  return { is: "claimed", tokenBase: tx.tokenBase, jobs: taken, pauseMs, isIdle };
+  const claimed = { is: "claimed", tokenBase: tx.tokenBase, jobs: taken } as const;
+  if (want > taken.length && !isCutShort && leaves !== true) {
+    const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
+    const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, tx.now + waitMs);
+    return {
+      ...claimed,
+      idleSince: jobs.idle.add(worker),
+      pauseMs: isAwaited ? waitMs : undefined,
+    };
+  }
+  jobs.idle.remove(worker);
+  if (isAtLimit !== true) jobs.wakeIfReady();
+  return claimed;
 }
 
 /** Stores a worker. Its deadline, at `dueAt`, moves only if it would fire too late. */
@@ -231,7 +249,6 @@ function storeWorker(
 function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
   if (record !== undefined) jobs.tx.cancelDue(record.dueAt, `${jobs.prefix}w${worker}`);
   jobs.delete(`w${worker}`);
-  jobs.unmarkIdle(worker);
 }
 
 /** Ends one page of the claims of a worker that has stopped reporting. */
@@ -248,9 +265,9 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
     }
   }
   jobs.delete(`w${worker}`);
-  jobs.unmarkIdle(worker);
+  jobs.idle.remove(worker);
   // The ended claims may have kept other workers at the queue's concurrency limit.
-  if ((record?.claims ?? 0) > 0) jobs.wake();
+  if ((record?.claims ?? 0) > 0) jobs.wakeIfReady();
   const by = record?.by ?? args.by ?? "";
   const again = (): void => tx.due(tx.now, `${prefix}w${worker}`, EXPIRE, { prefix, worker, by });
   const claims = jobs.scan(`c${worker}/`, ENDED_PAGE);
@@ -267,6 +284,11 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
 
 /** Applies a report on a job that is still claimed. Returns whether the claim has ended. */
 function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): boolean {
+  if (isPlainSuccess(jobs, report, claim)) {
+    jobs.tx.delete(claim.key);
+    jobs.delete(`j${report.job}`);
+    return true;
+  }
   const job = jobs.job(report.job);
   if (job === undefined) return false;
   if (report.is === "progress") storeNotes(jobs, job, report);
@@ -275,6 +297,15 @@ function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): b
     applyOutcome(jobs, job, triesOf(claim.value), report, by);
   }
   return report.is !== "progress";
+}
+
+/** Reports whether the job only has to be deleted, so that its record need not be decoded. */
+function isPlainSuccess(jobs: Jobs, report: Report, claim: KeyValue): boolean {
+  if (report.is !== "done" || report.changes !== undefined || !claim.value.startsWith(PLAIN))
+    return false;
+  // The record must not have changed since the claim. Revision 0 stands for this transaction.
+  const { modRevision = 0 } = jobs.get(`j${report.job}`) ?? {};
+  return modRevision > 0 && modRevision < claim.modRevision && !jobs.isCancelled(report.job);
 }
 
 /** Applies an outcome whose claim has expired, if no worker has claimed the job since. */
@@ -301,7 +332,7 @@ function applyLateReport(jobs: Jobs, report: Report): void {
 function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
   const { job: name, is: outcome, error, stack } = report;
   const { now } = jobs.tx;
-  const isCancelled = jobs.get(`x${name}`) !== undefined;
+  const isCancelled = jobs.isCancelled(name);
   // Most jobs succeed and are not kept, so they need no history.
   if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0)
     return succeed(jobs, job, tries, report, true);
@@ -349,8 +380,7 @@ function endAttempt(
   retryAt?: number,
 ): void {
   const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
-  if (isReplaced || jobs.get(`x${name}`) !== undefined)
-    jobs.end(name, job, tries, { is: "cancelled" });
+  if (isReplaced || jobs.isCancelled(name)) jobs.end(name, job, tries, { is: "cancelled" });
   else if (isFinal) jobs.end(name, job, tries, { is: "failed" });
   else if (retryAt === undefined) jobs.ready(name, job, tries);
   else jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, retryAt);
@@ -390,9 +420,34 @@ export function claimsOf(jobs: Jobs, worker: string, knows: Record<string, numbe
       const job = knows[name] === claim ? undefined : jobs.job(name);
       if (job === undefined || job.isUnreadable === true) return [];
       const { count: attempt, lost } = triesOf(value);
-      return { name, claim, attempt, lost, job };
+      return claimedJob(name, job, claim, attempt, lost);
     });
   return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
+}
+
+function claimedJob(
+  name: string,
+  job: Job,
+  claim: number,
+  attempt: number,
+  lost?: number,
+): ClaimedJob {
+  const { payload, id, addedAt, plannedAt, timeoutMs } = job;
+  const attempts = job.retry[0] ?? 1;
+  const hasResult = (job.keep[0] ?? 0) > 0 || job.parent !== undefined || undefined;
+  return {
+    name,
+    claim,
+    attempt,
+    lost,
+    attempts,
+    hasResult,
+    payload,
+    id,
+    addedAt,
+    plannedAt,
+    timeoutMs,
+  };
 }
 
 interface ClaimResult {
@@ -400,6 +455,8 @@ interface ClaimResult {
   readonly pauseMs?: number | undefined;
   /** True if the turn stopped early, although more jobs may be ready. */
   readonly isCutShort: boolean;
+  /** True if the queue's concurrency limit lets no other worker claim a job. */
+  readonly isAtLimit?: boolean | undefined;
 }
 
 /** Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. */
@@ -411,12 +468,13 @@ function claimJobs(
   const { tx } = jobs;
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get("q") !== undefined) return { taken, isCutShort: false };
-  let limit = want;
+  let allowed = Infinity;
   if (concurrency !== undefined) {
     const others = jobs.scan("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
     const running = others.reduce((sum, each) => sum + (workerOf(each)?.claims ?? 0), claims);
-    limit = Math.min(want, concurrency - running);
+    allowed = concurrency - running;
   }
+  const limit = Math.min(want, allowed);
   let [bytes, pauseMs, left] = [0, 0, limit + SKIPPED_MAX];
   // A job that must run alone is the last of its turn.
   const isTurnFull = (): boolean =>
@@ -455,9 +513,8 @@ function claimJobs(
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
-      jobs.put(`c${worker}/${name}`, claimText(tries, tx.now));
-      const [attempt, { lost }] = [tries.count + 1, tries];
-      taken.push({ name, claim: tx.commitRevision, attempt, lost, job });
+      jobs.put(`c${worker}/${name}`, claimText(job, tries, tx.now));
+      taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries.lost));
       bytes += kv.value.length;
     }
     jobs.requeueTenant(tenant, served);
@@ -466,5 +523,6 @@ function claimJobs(
   }
   if (rate !== undefined && taken.length > 0) jobs.put("a", started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
-  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort };
+  const isAtLimit = taken.length >= allowed;
+  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort, isAtLimit };
 }
