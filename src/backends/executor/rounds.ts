@@ -19,11 +19,10 @@
 import { asFailure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
-import { leaseNotFound } from "../../contract/validate.ts";
 import type { Call, OwnCall } from "./calls.ts";
 import { decodeCalls, encodeAnswer } from "./calls.ts";
 import type { Outcome } from "./evaluation.ts";
-import { Evaluation, externalRowGone } from "./evaluation.ts";
+import { Evaluation } from "./evaluation.ts";
 import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
 import type { Link, Post, Round, Snapshot, SyncRequest, Verdict, Write } from "./port.ts";
@@ -87,10 +86,11 @@ export class Rounds {
 
   /** Replaces the posts for the next round. */
   setPosts(posts: readonly Post[]): void {
-    const known = new Map(this.#posted.map((each) => [each.post.caller, each]));
+    const idOf = ({ caller, sequence }: Post): string => `${caller} ${sequence}`;
+    const known = new Map(this.#posted.map((each) => [idOf(each.post), each]));
     this.#posted = posts.map((post) => {
-      const same = known.get(post.caller);
-      if (same?.post.sequence === post.sequence) return same;
+      const same = known.get(idOf(post));
+      if (same !== undefined) return same;
       return { post, calls: decodeCalls(post.calls, this.#options.procedures) };
     });
   }
@@ -112,10 +112,11 @@ export class Rounds {
       const isFollowing = isLocked || this.#role.isHeld;
       const hits = isFollowing ? [] : reads.filter(({ missing }) => missing === undefined);
       const request = this.#request(scansFor(misses, fetches), scansFor(hits, fetches));
+      const sentAt = this.#options.clock.monotonicMs();
       const snapshot = await link.sync(request, takesLock);
       if (snapshot.changes === undefined) resets++;
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
-        this.#role.noteContention();
+        this.#noteContention(snapshot, sentAt);
       this.#observe(snapshot);
       [isFresh, isLocked] = [true, takesLock];
       if (misses.length > 0) fetches++;
@@ -147,8 +148,9 @@ export class Rounds {
     const writers = plan.own.filter(({ hasWritten }) => hasWritten).map(({ call }) => call);
     const round = this.#roundOf(plan, writers);
     const request = this.#request(scansFor(misses, 0), []);
-    if (isLocked) this.#lockedRounds--;
+    if (isLocked && this.#lockedRounds > 0) this.#lockedRounds--;
     for (const { state } of writers) state.sent = true;
+    const sentAt = this.#options.clock.monotonicMs();
     let reply: Snapshot & { readonly verdict: Verdict };
     try {
       reply = await link.commit(request, round);
@@ -166,13 +168,13 @@ export class Rounds {
     const shift = reply.revision - request.since;
     const isCommitted = reply.verdict.kind === "committed";
     const isOvertaken = !isCommitted && shift !== 0 && misses.length === 0;
-    if (isOvertaken || reply.hasWaited) this.#role.noteContention();
+    if (isOvertaken || reply.hasWaited) this.#noteContention(reply, sentAt);
     if (isOvertaken) this.#noteRefusal();
     this.#wasRefused = true;
     this.#observe(reply);
     if (isCommitted) return this.#apply(plan, shift);
     for (const { state } of writers) state.sent = false;
-    if (reply.verdict.kind === "missing") refuseCalls(plan.evaluation.outcomes, reply.verdict);
+    if (reply.verdict.kind === "missing") noteMissing(plan.evaluation.outcomes, reply.verdict);
     if (this.hasPosts) return undefined;
     // In the state that the refusal has shown, the calls may have nothing to write.
     const next = this.#plan(plan.own.map(({ call }) => call));
@@ -208,6 +210,10 @@ export class Rounds {
     this.#posted = [];
     const answer = await this.#messages.withdraw(round, writers);
     if (answer !== undefined) this.#finish(plan, Number(answer) - since);
+  }
+
+  #noteContention({ hasWaited }: Snapshot, sentAt: number): void {
+    this.#role.noteContention(hasWaited ? this.#options.clock.monotonicMs() - sentAt : 0);
   }
 
   #noteRefusal(): void {
@@ -264,15 +270,17 @@ function replyAt({ call, reply, result }: Outcome, shift: number): Reply {
   return { ok: true, response: { revision, result: encodeResult(result, revision, call.name) } };
 }
 
-/** Marks the calls whose lease or external row does not exist. The others run again. */
-function refuseCalls(
+/**
+ * Tells each call which of its leases and external rows do not exist. All calls run again, because
+ * what a call needs may depend on the writes of a call before it.
+ */
+function noteMissing(
   outcomes: readonly Outcome[],
   { leases, external }: Verdict & { readonly kind: "missing" },
 ): void {
   const missing = new Set([...leases, ...external]);
   for (const { call, needs } of outcomes) {
     const need = needs?.find((each) => missing.has(each));
-    if (need !== undefined)
-      call.refusal = typeof need === "bigint" ? leaseNotFound(need) : externalRowGone().failure;
+    if (need !== undefined) call.missing = [...(call.missing ?? []), need];
   }
 }
