@@ -104,6 +104,16 @@ export class Held implements AsyncDisposable {
     return { key, result: "equal", target: { kind: "create", value: this.created } };
   }
 
+  /**
+   * Returns `held.signal.aborted` without creating the signal. A signal needs listeners, and an
+   * error with a stack at the release.
+   */
+  static isAborted(held: Held): boolean {
+    const { session, layer } = held.#init;
+    const isStopped = held.#endReason !== undefined || held.#stopReason !== undefined;
+    return isStopped || session.signal.aborted || layer.closing.aborted;
+  }
+
   /** Aborts `held.signal` with `reason`, without ending the hold. */
   static requestStop(held: Held, reason: QuorateError): void {
     held.#stopReason ??= reason;

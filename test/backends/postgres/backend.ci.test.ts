@@ -14,6 +14,8 @@ import { OPEN_END } from "../../../src/contract/requests.ts";
 import { isLong, rounds, SEED } from "../../support/effort.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { postgres } from "../../../src/sdk/postgres.ts";
+import { lock } from "../../../src/sdk/selection.ts";
+import { observed } from "../../mechanisms/selection/lock/observed.ts";
 import { ReferenceModel } from "../../support/reference-model.ts";
 import { randomCommand } from "../../store/keyspace/keyspace-generators.ts";
 import { until } from "../../support/until.ts";
@@ -157,6 +159,28 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
       counted.push(trips);
     }
     assert.deepEqual(counted, [1, 2, 3, 4]);
+  });
+
+  test("[SEL-37] a waiter takes over a lock without a round trip", async ({ client, proxy }) => {
+    const [first, second] = [await client(), await client(proxy.url)];
+    const held = await first.lock("invoices").acquire();
+    const view = observed(second);
+    const waiting = lock(view, "invoices").acquire();
+    // A client reads once when it starts to listen. An event on another watch shows that it has.
+    await until(
+      () => view.requests.includes("watch") && proxy.listeners > 0,
+      () => "the waiter to listen",
+    );
+    const other = { key: utf8("other"), value: utf8(""), lease: 0n };
+    const watch = second.commitment.keyspace.watch({ key: other.key });
+    await watch.ready;
+    await first.commitment.keyspace.call({ kind: "put", ...other });
+    for await (const _ of watch) break;
+    let trips = 0;
+    proxy.onSent = (text) => void (trips += Number(text.includes("invoices")));
+    await held.release();
+    await waiting;
+    assert.equal(trips, 0);
   });
 
   test("[OPT-16] a worker claims and completes 200 jobs in fewer than 60 round trips", async ({

@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
+import { observed } from "../../mechanisms/selection/lock/observed.ts";
 import type { Test } from "./fixture.ts";
 import { REVOKED_TTL_MS, expectHeld, expectRefused, untilWaiting } from "./fixture.ts";
 
@@ -308,36 +309,21 @@ export function lockCases(test: Test): void {
     assert.equal((await a.lock("watched").watch({ signal: stop.signal }).next()).done, true);
   });
 
-  test("[SEL-21] each release wakes only one waiter", async ({ a }) => {
-    const keyspaceCalls: string[] = [];
-    const { keyspace } = a.commitment;
-    const counting = new Proxy(keyspace, {
-      get: (target, name) => {
-        const member: unknown = Reflect.get(target, name);
-        if (typeof member !== "function") return member;
-        if (name !== "run") return (member as () => unknown).bind(target);
-        return (procedure: { name: string }, ...rest: unknown[]) => {
-          keyspaceCalls.push(procedure.name);
-          return Reflect.apply(member, target, [procedure, ...rest]);
-        };
-      },
-    });
+  test("[SEL-37] waiters take over in turn without reading the queue again", async ({ a }) => {
     const { lock } = await import("../../../src/sdk/selection.ts");
-    const on = { commitment: { ...a.commitment, keyspace: counting } };
+    const on = observed(a);
     const first = await lock(on, "wake").acquire();
     const waiting: Promise<Held>[] = [];
     for (let at = 0; at < 6; at++) {
       waiting.push(lock(on, "wake").acquire());
       await untilWaiting(a.lock("wake"), at + 1);
     }
-    keyspaceCalls.length = 0;
     let held: Held = first;
     for (const each of waiting) {
       await held.release();
       held = await each;
     }
-    const checks = keyspaceCalls.filter((name) => name.includes("/check@"));
-    assert.equal(checks.length, 6, keyspaceCalls.join(" "));
+    assert.ok(!on.requests.includes("check"), on.requests.join(" "));
     await held.release();
   });
 

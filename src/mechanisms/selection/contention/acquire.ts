@@ -8,7 +8,9 @@
  *   confirms it or the session ends.
  * - I3 A join with an unknown outcome is undone, even if the backend applies it late.
  *
- * Cost: one round trip and one flush if the lock is free, plus one round trip per wake-up.
+ * Cost: one round trip and one flush to join, and the same to release. A waiter usually learns from
+ * watch events that it holds the lock (see `succession.ts`). Otherwise each wake-up costs one round
+ * trip.
  */
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -35,6 +37,7 @@ import {
   type WaitOptions,
 } from "./api.ts";
 import type { Acquired, Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
+import type { Wait } from "./succession.ts";
 import { waitForEvent } from "./wake-up.ts";
 
 /**
@@ -71,7 +74,7 @@ async function run<H extends Held, C, T>(
   // Makes close() wait for the work and the release.
   const done = recipe.on.layer.trackCallback(recipe.on.object);
   try {
-    held.signal.throwIfAborted();
+    if (Held.isAborted(held)) throw held.signal.reason;
     try {
       return await work(held);
     } catch (error) {
@@ -92,16 +95,15 @@ async function tryRun<H extends Held, C, T>(
   requireCallback(recipe.on.object, work);
   const held = await tryAcquire(recipe, options);
   if (!held.ok) return held;
-  const { signal, token } = held;
   const done = recipe.on.layer.trackCallback(recipe.on.object);
   const lost = (reason: unknown): RunResult<T> =>
     notHeld("lost", reason instanceof Error ? reason.message : String(reason));
   try {
-    if (signal.aborted) return lost(signal.reason);
-    return { ok: true, value: await work(held), token };
+    if (Held.isAborted(held)) return lost(held.signal.reason);
+    return { ok: true, value: await work(held), token: held.token };
   } catch (error) {
-    if (!isCausedByAbort(error, signal)) throw error;
-    return lost(asIndefinite(signal.reason));
+    if (!isCausedByAbort(error, held.signal)) throw error;
+    return lost(asIndefinite(held.signal.reason));
   } finally {
     await held.release();
     done();
@@ -169,7 +171,7 @@ async function joinAndWait<H extends Held, C>(
 
   try {
     // 2. Wait for the contenders ahead.
-    const { result: position, revision } = await waitForTurn(ticket, attempt, joined);
+    const { result: position } = await waitForTurn(ticket, attempt, joined);
     if (position.state === "waits") {
       const why = ticket.whyBlocked(position);
       // The call throws when `timeoutMs` elapses, but returns `ok: false` when `waitMs` elapses.
@@ -182,8 +184,8 @@ async function joinAndWait<H extends Held, C>(
     throwIfStopped(attempt);
     if (position.state === "absent") throw removedFromQueue(object);
     const token = fencingToken(position.tokenBase, Number(position.owned ?? created));
-    const init = { layer, object, session, keys: ticket.keys, created, token, release };
-    return recipe.newHold({ ...init, claim, revision });
+    const { keys } = ticket;
+    return recipe.newHold({ layer, object, session, keys, created, token, release, claim });
   } catch (error) {
     // Leave the queue (I2). Once timeoutMs has passed, the caller does not wait for the reply.
     const left = retryRelease(layer, session, release);
@@ -207,8 +209,8 @@ async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionR
 }
 
 /**
- * Waits in the lock's queue, and reads the caller's position after each wake-up. Returns the final
- * position, whose state is still `waits` if the time ran out.
+ * Waits in the lock's queue, and returns the caller's final position. Its state is still `waits` if
+ * the time ran out.
  */
 async function waitForTurn(
   ticket: Ticket,
@@ -219,12 +221,15 @@ async function waitForTurn(
   const { on, session, time } = attempt;
   const { signal, stop } = on.layer.anySignal([attempt.signal, session.signal, on.layer.closing]);
   const backoff = new Backoff(on.layer);
+  const wait: Wait = (triggers, revision) =>
+    waitForEvent(on.layer, triggers, revision, time, [signal], backoff);
   let last = joined;
   const waitAndCheck = async (): Promise<PositionReply> => {
-    const { result, revision } = last;
-    if (result.promote === true) await ticket.promote?.(signal);
-    else await waitForEvent(on.layer, ticket.triggers(result), revision, time, [signal], backoff);
+    let owns = false;
+    if (last.result.promote === true) await ticket.promote?.(signal);
+    else owns = await ticket.awaitChange(last, wait);
     throwIfStopped(attempt);
+    if (owns) return { ...last, result: { ...last.result, state: "owns" } };
     return time.hasTimedOut ? last : await ticket.check(Number(joined.result.created), signal);
   };
   try {

@@ -16,7 +16,8 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
   /**
    * Tries to acquire the lock, waiting at most `waitMs` (default 0). Returns `ok: false` with the
    * holder if the lock is taken.
-   * Cost: one round trip and one flush, plus one round trip per wake-up.
+   * Cost: one round trip and one flush. Waiting adds watches, and at most one round trip for each
+   * wake-up.
    */
   tryAcquire(options?: AcquireOptions & C): Promise<H | NotHeld>;
   /** Waits until the lock is acquired. Throws ABORTED if `signal` aborts first. */

@@ -17,7 +17,7 @@ import {
   newerLayoutError,
   type SeenRecord,
 } from "./layout.ts";
-import type { Contender, Rule } from "./rules.ts";
+import { type Contender, findBlocker, type Rule } from "./rules.ts";
 
 /** A caller's position in a lock's queue, as `enter` and `check` return it. */
 export interface QueuePosition {
@@ -42,10 +42,15 @@ export interface QueuePosition {
   readonly promote?: boolean | undefined;
   readonly tokenBase: number;
   /**
-   * The key that the waiter should watch. If this field is undefined, the waiter runs `check` to
-   * find the key.
+   * The key that the waiter should watch, unless it uses `ahead`. If this field is undefined, the
+   * waiter runs `check` to find the key.
    */
   readonly behind?: string | undefined;
+  /**
+   * The keys of all older contenders, oldest first. Set only if the waiter holds the lock once they
+   * have left, and if there are at most `AHEAD_MAX`. See `succession.ts`.
+   */
+  readonly ahead?: readonly string[] | undefined;
   readonly holder?: Holder | undefined;
   readonly waiting: number;
   readonly expiresAt?: number | undefined;
@@ -71,6 +76,29 @@ export interface Holder {
  * 128 conditions that a transaction may have.
  */
 export const READ_LIMIT = 64;
+
+/**
+ * A waiter that follows the queue by events receives about two for each contender ahead. Behind
+ * more contenders than this, one `check` is cheaper.
+ */
+export const AHEAD_MAX = 16;
+
+/**
+ * Returns what `byAge[at]` must watch under arrival order, or no `behind` if it is a holder. An
+ * exclusive waiter far from the front wakes when it becomes next, so that its `check` does not delay
+ * the change of holder.
+ */
+export function keysToWatch(
+  rule: Rule,
+  byAge: readonly Contender[],
+  at: number,
+): Pick<QueuePosition, "behind" | "ahead"> {
+  const behind = findBlocker(rule, byAge, at)?.key;
+  if (behind === undefined || rule.kind === "permits" || byAge[at]?.shared === true)
+    return { behind };
+  if (at > AHEAD_MAX) return { behind: byAge[at - 2]?.key };
+  return { behind, ahead: byAge.slice(0, at).map(({ key }) => key) };
+}
 
 /**
  * A lock's holders and waiters, oldest first. `grant` is the record that names the holder, if the

@@ -10,7 +10,7 @@
  * - I4 These procedures never share a commit with `check`. A waiter watches from the revision after
  *   its `check`, so it would miss a change in the same commit.
  *
- * Cost: reads one range, the grant and one key. Writes the grant and up to three keys.
+ * Cost: reads one range, the grant and one key. Writes the grant and up to four keys.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -155,9 +155,8 @@ export const handOver: Procedure<HandOverArgs, HandOverResult> = lockProcedure(
     tx.delete(own.key);
     grantTo(tx, prefix, next);
     // The new holder may have joined while the lock still used arrival order. In that case, it
-    // watches only the waiter ahead of it. Rewrite that waiter's key to wake the new holder.
-    const predecessor = rest[rest.indexOf(next) - 1];
-    if (predecessor !== undefined) touch(tx, predecessor);
+    // watches only one of the two waiters ahead of it. Rewrite their keys to wake the new holder.
+    for (const predecessor of rest.slice(0, rest.indexOf(next)).slice(-2)) touch(tx, predecessor);
     return { state: "done", to: describe(decodeRecord(next), next.key) };
   },
   ({ key }) => key,

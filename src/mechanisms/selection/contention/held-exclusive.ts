@@ -39,7 +39,7 @@ export class HeldExclusive extends Held {
   constructor(on: LockObject, acquired: Acquired) {
     super(acquired);
     this.#on = on;
-    if (acquired.claim.revocable === true) void this.#watchForRevoke(acquired.revision);
+    if (acquired.claim.revocable === true) void this.#watchForRevoke();
   }
 
   /**
@@ -130,11 +130,12 @@ export class HeldExclusive extends Held {
   }
 
   /**
-   * Watches the holder's own key after revision `after`, and aborts `signal` when `revoke` marks
-   * the key.
+   * Watches the holder's own key, and aborts `signal` when `revoke` marks it. The watch starts at
+   * the key's creation, because the mark can come before a waiter learns that it holds the lock.
    */
-  async #watchForRevoke(after: number): Promise<void> {
+  async #watchForRevoke(): Promise<void> {
     const { layer, object } = this.#on;
+    const after = this.created;
     const { signal, stop } = layer.anySignal([this.ending, this.session.signal]);
     try {
       for await (const { kv } of follow(this.#on, this.key as Bytes, { signal, after })) {

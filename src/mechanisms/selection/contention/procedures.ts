@@ -14,6 +14,7 @@ import {
   contenders,
   contendersOf,
   holderOf,
+  keysToWatch,
   readFront,
   type Queue,
   type QueuePosition,
@@ -31,7 +32,7 @@ import {
   type SeenRecord,
 } from "./layout.ts";
 import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
-import { type Contender, findBlocker, resizeRule, type Rule } from "./rules.ts";
+import { type Contender, resizeRule, type Rule } from "./rules.ts";
 import { writeWaits, type Within } from "./wait-graph.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, ruleSchema, withinSchema } from "./schemas.ts";
@@ -99,7 +100,7 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
     // and `check` detects deadlocks.
     return args.within === undefined
       ? joined
-      : { ...joined, behind: undefined, granted: undefined };
+      : { ...joined, behind: undefined, ahead: undefined, granted: undefined };
   },
   (args) => args.prefix,
 );
@@ -115,9 +116,9 @@ function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterAr
   if (rule === undefined)
     return { state: "refused", outdated: true, created: 0, tokenBase: base, waiting: 0 };
   refuseTooHeavy(args.prefix as Bytes, rule, own);
-  const behind = all
-    ? findBlocker(rule, [...contendersOf(rule, present), own], present.length)
-    : undefined;
+  const { behind, ahead } = all
+    ? keysToWatch(rule, [...contendersOf(rule, present), own], present.length)
+    : {};
   const owns = all && behind === undefined;
   const summary = {
     tokenBase: base,
@@ -130,7 +131,8 @@ function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterAr
     ...summary,
     state: owns ? "owns" : "waits",
     created: tx.commitRevision,
-    behind: behind?.key,
+    behind,
+    ahead,
     waiting: present.length,
   };
 }
@@ -191,14 +193,15 @@ function positionOf(
   if (grant !== undefined) return positionByGrant(tx, queue, base, own);
   const rule = readRule(tx, prefix, given);
   const byAge = contendersOf(rule, present);
-  const behind = findBlocker(rule, byAge, at);
+  const { behind, ahead } = keysToWatch(rule, byAge, at);
   // The number of permits may have dropped below this waiter's weight since it joined.
   if (behind !== undefined) refuseTooHeavy(prefix, rule, byAge[at] as Contender);
   return {
     state: behind === undefined ? "owns" : "waits",
     created: own.createRevision,
     tokenBase: base,
-    behind: behind?.key,
+    behind,
+    ahead,
     holder: behind === undefined ? undefined : holderOf(tx, present[0], base),
     waiting: Math.max(0, present.length - 1),
     expiresAt: decodeRecord(own).expiresAt,

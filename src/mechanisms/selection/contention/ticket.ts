@@ -2,8 +2,7 @@
  * A ticket is one call's place in a lock's queue. `acquire.ts` decides when to join, check and
  * leave. The ticket sends those requests.
  *
- * Releasing a lock wakes one waiter, or at most two if the lock uses priorities or hand-overs.
- * Releasing a semaphore wakes every waiter.
+ * Releasing a lock wakes at most two waiters. Releasing a semaphore wakes every waiter.
  */
 import type { ProcedureResult } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
@@ -19,6 +18,7 @@ import { contenderKey, type ContenderRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { permitsKey } from "./permits.ts";
 import { check, enter, leave, resize } from "./procedures.ts";
+import { awaitSuccession, type Wait } from "./succession.ts";
 import { waitsKey } from "./wait-graph.ts";
 import { predecessorTrigger, type Trigger } from "./wake-up.ts";
 
@@ -50,8 +50,6 @@ export interface Attempt {
 /** The outcome of a successful attempt. */
 export interface Acquired extends HoldInit {
   readonly claim: Claim;
-  /** The revision at which the backend confirmed that the caller holds the lock. */
-  readonly revision: number;
 }
 
 export type PositionReply = ProcedureResult<QueuePosition>;
@@ -61,10 +59,10 @@ export interface Ticket {
   readonly keys: HoldInit["keys"];
   join(): Promise<PositionReply>;
   /**
-   * Returns the events that can change `position`. An empty list makes the waiter check again at
-   * once.
+   * Waits until the position `last` may have changed. Returns true if events prove that the waiter
+   * holds the lock, and false if it must run `check`.
    */
-  triggers(position: QueuePosition): readonly Trigger[];
+  awaitChange(last: PositionReply, wait: Wait): Promise<boolean>;
   /** Reads the current position. `created` is the create revision of the keys. */
   check(created: number, signal: AbortSignal): Promise<PositionReply>;
   /** Passes the lock to the next waiter if the recorded holder is gone. */
@@ -114,7 +112,17 @@ export class SingleTicket implements Ticket {
     return reply;
   }
 
-  triggers({ behind, granted }: QueuePosition): readonly Trigger[] {
+  async awaitChange({ result, revision }: PositionReply, wait: Wait): Promise<boolean> {
+    const { ahead } = result;
+    // A waiter that holds other locks needs `check`, which detects deadlocks.
+    if (ahead !== undefined && this.#attempt.held === undefined)
+      return await awaitSuccession(this.#on, { key: this.keys[0], ahead, revision }, wait);
+    await wait(this.#triggers(result), revision);
+    return false;
+  }
+
+  /** Returns the events that can change a position. With none, the waiter checks again at once. */
+  #triggers({ behind, granted }: QueuePosition): readonly Trigger[] {
     const { prefix, rule } = this.#on;
     const own = granted === true ? [{ key: this.keys[0] }] : [];
     if (behind === undefined) return own;

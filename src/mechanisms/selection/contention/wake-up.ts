@@ -1,10 +1,12 @@
 /**
- * Waits for a change in a queue. A wake-up is only a hint: the caller always reads the queue again.
+ * Waits for a change in a queue. A wake-up is only a hint, so the caller reads the queue again.
+ * `succession.ts` is the one exception.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import type { Backoff } from "../../../base/ports/backoff.ts";
 import { sleep } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import { hasMissedEvents, type WatchEvent } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
@@ -18,13 +20,20 @@ export interface Trigger {
   readonly isPrefix?: boolean;
   /** The kind of event that the backend filters out. */
   readonly without?: WatchEvent["kind"];
-  /** Selects the events that wake the waiter. Default: all events. */
-  readonly matches?: (event: WatchEvent) => boolean;
+  /**
+   * Reports whether a batch of events wakes the waiter. A batch holds whole revisions. Default: any
+   * event does.
+   */
+  readonly matches?: (events: readonly WatchEvent[]) => boolean;
 }
 
+/** Aborting without a reason would build an exception with a stack for each wait. */
+const FINISHED = "finished";
+
 /**
- * Resolves at the first matching event after `revision`, when the wait time ends, or when one of
- * `signals` aborts. If the watch fails, resolves after a pause of `backoff`.
+ * Returns true at the first matching events after `revision`. Returns false when the wait time
+ * ends, or when one of `signals` aborts. If the watch fails, returns false after a pause of
+ * `backoff`.
  */
 export async function waitForEvent(
   layer: CommitmentLayer,
@@ -33,30 +42,36 @@ export async function waitForEvent(
   { waitMs }: CallTime,
   signals: readonly (AbortSignal | undefined)[],
   backoff: Backoff,
-): Promise<void> {
-  if (triggers.length === 0 || waitMs <= 0) return;
+): Promise<boolean> {
+  if (triggers.length === 0 || waitMs <= 0 || signals.some((each) => each?.aborted)) return false;
   const finished = new AbortController();
-  const { signal } = layer.anySignal([...signals, finished.signal]);
+  const { signal } = finished;
+  const finish = (): void => finished.abort(FINISHED);
+  const stops = signals.map((each) => onAbort(each, finish));
+  if (waitMs !== Infinity) stops.push(layer.clock.after(waitMs, finish));
   try {
     const watches = triggers.map(async (trigger) => {
-      const { isPrefix = false, without, matches = () => true } = trigger;
+      const { isPrefix = false, without, matches = (events) => events.length > 0 } = trigger;
       const key = (layer.prefix + trigger.key) as Bytes;
       const end = isPrefix ? prefixEnd(key) : undefined;
       const request = { key, end, without, startRevision: revision + 1 };
       for await (const { events } of layer.keyspace.watch(request, { signal }))
-        if (events.some(matches)) return;
+        if (matches(events)) return true;
+      return false;
     });
-    const timers = waitMs === Infinity ? [] : [sleep(layer.clock, waitMs, signal)];
-    await Promise.race([...watches, ...timers]);
+    const hasMatched = await Promise.race(watches);
     backoff.reset();
+    return hasMatched;
   } catch (error) {
     // A watch can fail, for example after a compaction. That counts as a wake-up.
-    if (signal.aborted) return;
+    if (signal.aborted) return false;
     if (!QuorateError.is(error)) throw error;
-    if (!hasMissedEvents(error.failure))
-      await sleep(layer.clock, Math.min(backoff.nextMs(), waitMs), signal);
+    if (!hasMissedEvents(error.failure)) await sleep(layer.clock, backoff.nextMs(), signal);
+    return false;
   } finally {
-    finished.abort();
+    for (const stop of stops) stop();
+    // A single watch has already ended with its loop.
+    if (triggers.length > 1) finish();
   }
 }
 
@@ -65,7 +80,7 @@ export async function waitForEvent(
  * key.
  */
 export function predecessorTrigger(key: string): Trigger {
-  return { key, matches: isDeletedOrTouched };
+  return { key, matches: (events) => events.some(isDeletedOrTouched) };
 }
 
 function isDeletedOrTouched({ kind, kv }: WatchEvent): boolean {

@@ -31,7 +31,7 @@ export const electionDescriptor: Descriptor = {
       result: HELD,
       holds: true,
       waits: true,
-      cost: "1 round trip, 1 flush; 1 round trip more if it has to wait",
+      cost: "1 round trip, 1 flush; 2 watches if it has to wait",
     },
     leader: readMethod("show who leads", json),
     watch: streamMethod("show the candidates, then each change"),

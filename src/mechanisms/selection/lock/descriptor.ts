@@ -16,7 +16,8 @@ export const lockDescriptor: Descriptor = {
     ...LOCK_ANSWERS,
     what: "which process may act",
     how: "the contender with the lowest create revision is the holder; each one waits for the one before it. With priority, and after handover, a stored grant names the holder",
-    speed: "one round trip and one shared flush if the lock is free; one wake-up per release",
+    speed:
+      "one round trip and one shared flush if the lock is free; a waiter takes over without a round trip",
   },
   guarantee: "at most one holder by the backend's order; tokens grow with every holder",
   failureModes: HOLDER_FAILURES,
@@ -34,7 +35,7 @@ export const lockDescriptor: Descriptor = {
         priority: optional(integer),
         revocable: optional(flag),
       }),
-      "1 round trip more",
+      "2 watches",
     ),
     revoke: writeMethod("ask the holder to release it", shape({}), { reason: text }),
     lease: writeMethod("hold it until a deadline, without a session", lease, { ttlMs: number }),

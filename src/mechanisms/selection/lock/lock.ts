@@ -2,7 +2,7 @@
  * The lock: one holder at a time, in arrival order.
  *
  * Each caller writes a key under the lock's prefix, attached to its session. The oldest key holds
- * the lock, and each waiter watches the key ahead of its own. `contention/acquire.ts` has the
+ * the lock, and each waiter watches for older keys to go. `contention/acquire.ts` has the
  * client's steps: join, wait, hold, release. `contention/procedures.ts` has the backend's steps.
  *
  * Guarantee: at most one holder, at the backend's consistency level. No lock with a TTL can stop a

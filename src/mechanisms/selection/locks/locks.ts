@@ -18,12 +18,12 @@ import { type Kind, runProcedure, requireGuarantee } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import { type Acquirable, whyBlocked } from "../contention/api.ts";
-import type { QueuePosition } from "../contention/contenders.ts";
 import type { Explanation } from "../contention/explain.ts";
 import { contenderKey } from "../contention/layout.ts";
+import type { Wait } from "../contention/succession.ts";
 import type { Attempt, PositionReply, Ticket } from "../contention/ticket.ts";
 import { waitsKey } from "../contention/wait-graph.ts";
-import { predecessorTrigger, type Trigger } from "../contention/wake-up.ts";
+import { predecessorTrigger } from "../contention/wake-up.ts";
 import { lock } from "../lock/lock.ts";
 import { checkAll, enterAll, leaveAll, type MultiPosition, NAMES_MAX } from "./procedures.ts";
 
@@ -121,8 +121,9 @@ class MultiTicket implements Ticket {
     return runProcedure(on, enterAll, args, { signal, timeoutMs: time.requestTimeoutMs });
   }
 
-  triggers({ behind }: QueuePosition): readonly Trigger[] {
-    return behind === undefined ? [] : [predecessorTrigger(behind)];
+  async awaitChange({ result, revision }: PositionReply, wait: Wait): Promise<boolean> {
+    if (result.behind !== undefined) await wait([predecessorTrigger(result.behind)], revision);
+    return false;
   }
 
   check(created: number, signal: AbortSignal): Promise<PositionReply> {

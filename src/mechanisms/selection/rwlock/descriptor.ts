@@ -24,7 +24,10 @@ export const rwlockDescriptor: Descriptor = {
   ],
   options: shape({ label: optional(text) }),
   methods: {
-    ...acquireMethods(shape({ mode: optional(oneOf("read", "write")) }), "1 round trip more"),
+    ...acquireMethods(
+      shape({ mode: optional(oneOf("read", "write")) }),
+      "2 watches, or 1 watch and 1 round trip for a reader,",
+    ),
     watch: streamMethod("show the holders and waiters, then each change"),
   },
   handle: rwlock,
