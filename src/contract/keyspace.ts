@@ -42,6 +42,8 @@ export interface WatchRequest {
   /** Omits events of this kind. */
   readonly without?: "put" | "delete" | undefined;
   readonly prevKv?: boolean | undefined;
+  /** Allows put events in which only `key` and `modRevision` are set. A backend may ignore it. */
+  readonly keysOnly?: boolean | undefined;
   /**
    * Also sends empty batches, so that `revision` advances even if no watched key changes. After a
    * change to any other key, an empty batch arrives within a minute. On etcd, the server sets this

@@ -53,7 +53,7 @@ export class Messages {
   }
 }
 
-function inDoubt(error: unknown, object: string): Failure {
+export function inDoubt(error: unknown, object: string): Failure {
   const { what } = asFailure(error, object);
   const remedy = "Check whether the operation took effect before you retry it.";
   return failure("UNAVAILABLE", { object, what, remedy, outcome: "indefinite" });

@@ -95,9 +95,13 @@ export interface Term {
   readonly lagMs: number;
 }
 
-/** Starts or renews a term. It succeeds if there is no term, or if its holder is `replaces`. */
+/**
+ * Starts or renews a term. It succeeds if there is no term, or if the holder is `replaces` and has
+ * been silent for at least `ifSilentMs`.
+ */
 export interface Claim {
   readonly replaces: string;
+  readonly ifSilentMs: number;
   readonly lagMs: number;
 }
 

@@ -76,15 +76,23 @@ export class Role {
     return Math.max(0, SILENCE_MS - (this.#term?.silentMs ?? Infinity));
   }
 
-  /** Returns the claim to send with the next request, if any. */
-  get claim(): Claim | undefined {
-    const holder = this.#term?.holder;
-    const lagMs = Math.round(this.#lagMs);
-    if (this.isHeld) return { replaces: this.#caller, lagMs };
-    if (!this.#canServe || this.isServed) return undefined;
+  /** The claim with which the executor renews its term. */
+  get renewal(): Claim | undefined {
+    return this.isHeld ? this.#claim(this.#caller, 0) : undefined;
+  }
+
+  /** The claim with which this client should take the role from another one, if any. */
+  get takeOver(): Claim | undefined {
+    if (this.#term === undefined || this.isHeld || this.isServed || !this.#canServe)
+      return undefined;
+    return this.#claim(this.#term.holder, this.patienceMs === 0 ? SILENCE_MS : 0);
+  }
+
+  /** The claim with which this client should become the executor, if any. */
+  get bid(): Claim | undefined {
+    if (this.#term !== undefined || !this.#canServe) return this.takeOver;
     const contended = this.#clock.monotonicMs() < this.#periodEndsAt ? this.#contended : 0;
-    const isWanted = holder !== undefined || contended >= this.#policy.claimsAt;
-    return isWanted ? { replaces: holder ?? this.#caller, lagMs } : undefined;
+    return contended >= this.#policy.claimsAt ? this.#claim(this.#caller, 0) : undefined;
   }
 
   observe(term: Term | undefined): void {
@@ -126,6 +134,10 @@ export class Role {
 
   get #canServe(): boolean {
     return this.#policy.claimsAt < Infinity && this.#clock.monotonicMs() >= this.#restsUntil;
+  }
+
+  #claim(replaces: string, ifSilentMs: number): Claim {
+    return { replaces, ifSilentMs, lagMs: Math.round(this.#lagMs) };
   }
 
   #beginPeriod(): void {

@@ -99,11 +99,18 @@ export class Rounds {
   async attempt(link: Link, calls: readonly OwnCall[]): Promise<Recovery | undefined> {
     let [isFresh, isLocked, fetches, resets] = [false, false, 0, 0];
     this.#ownFirst = !this.#ownFirst;
+    // A bid goes before any request for the commit lock. Its losers then post, and do not queue for
+    // that lock, where they would hold up the winner until it seems silent too.
+    const bid = this.#options.backend.isNotified ? this.#role.bid : undefined;
+    if (bid !== undefined) {
+      this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
+      isFresh = true;
+    }
     for (;;) {
       const plan = this.#plan(calls);
       const { misses, reads } = plan.evaluation;
       if (isFresh && isComplete(plan)) return this.#finish(plan, 0);
-      if (isFresh && !isLocked && canPost(calls[0], this.#role, this.#options)) return undefined;
+      if (isFresh && this.#shouldYield(calls, isLocked && bid === undefined)) return undefined;
       const takesLock: boolean =
         isLocked || resets >= RESETS_MAX || (plan.needsCommit && this.#lockedRounds > 0);
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
@@ -123,6 +130,13 @@ export class Rounds {
     }
   }
 
+  /** Reports whether the attempt should end, because the calls have a better way. */
+  #shouldYield([first]: readonly OwnCall[], mayTakeOver: boolean): boolean {
+    const { isNotified } = this.#options.backend;
+    if (mayTakeOver && isNotified && this.#role.takeOver !== undefined) return true;
+    return canPost(first, this.#role, this.#options);
+  }
+
   #plan(calls: readonly OwnCall[]): Plan {
     const { backend } = this.#options;
     this.#now = Math.max(this.#now, backend.now());
@@ -139,8 +153,7 @@ export class Rounds {
   }
 
   #request(scans: SyncRequest["scans"], rescans: SyncRequest["scans"]): SyncRequest {
-    const claim = this.#options.backend.isNotified ? this.#role.claim : undefined;
-    return { since: this.#mirror.revision, scans, rescans, claim };
+    return { since: this.#mirror.revision, scans, rescans, claim: this.#role.renewal };
   }
 
   async #commit(link: Link, plan: Plan, isLocked: boolean): Promise<Recovery | undefined> {

@@ -24,7 +24,7 @@ import type { ProcedureResult, RunOptions } from "../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { OwnCall } from "./calls.ts";
-import { Messages, PAUSES } from "./messages.ts";
+import { inDoubt, Messages, PAUSES } from "./messages.ts";
 import type { ExecutorBackend, Post } from "./port.ts";
 import { Interrupted } from "./port.ts";
 import { canPost, Posts } from "./posts.ts";
@@ -192,6 +192,9 @@ export class Runner {
       await recover?.();
     } catch (error) {
       if (error instanceof Interrupted) throw error;
+      // For example, an answer was unreadable. Its calls may have run, so they must not run again.
+      for (const { state, finish } of taken)
+        if (state.sent) finish({ ok: false, failure: inDoubt(error, label) });
       // The error may come from another client's call. The own calls then get another attempt.
       if (wasHeld || role.isHeld) role.noteError();
       else if (posts) for (const call of taken) call.isPostable = false;

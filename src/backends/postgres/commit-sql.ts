@@ -34,6 +34,10 @@ const REWRITTEN_ROWS_MAX = 20_000;
 const REWRITTEN_BYTES_MAX = 8 << 20;
 const REWRITE_FROM_BYTES = 64 << 10;
 
+/** Makes the current transaction wait for its flush, whatever the server's default is. */
+export const FLUSH_SQL =
+  "if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;";
+
 /** Returns the SQL expression that takes the commit lock of `schema`, or tries to. */
 export function lockSql(schema: string, verb: "pg" | "pg_try" = "pg"): string {
   return `${verb}_advisory_xact_lock(hashtextextended('quorate ${schema}', 0))`;
@@ -249,7 +253,7 @@ declare
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   has_waited := take_lock();
-  if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;
+  ${FLUSH_SQL}
   perform keep_time(earliest);
   perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
   if not found then perform recover(); end if;

@@ -10,7 +10,7 @@
  * - I4 Scans of `posts` start at the present time, so dead rows of the past cost nothing.
  */
 import { TERM_MS } from "../executor/port.ts";
-import { NOTICE_BYTES_MAX, RETENTION_MS } from "./commit-sql.ts";
+import { FLUSH_SQL, NOTICE_BYTES_MAX, RETENTION_MS } from "./commit-sql.ts";
 import { PAGE_BYTES, ROW_BYTES, settingsSql } from "./read-sql.ts";
 
 /** A snapshot lists no changes if there are more than these. The client then reads its keys again. */
@@ -49,7 +49,7 @@ create unlogged table ${schema}.executor (
 }
 
 export function executorSql(schema: string): string {
-  return [termSql, snapshotSql, conditionsSql, roundSql, postsSql]
+  return [termSql, pagesSql, syncSql, conditionsSql, writesSql, roundSql, postsSql]
     .map((part) => part(schema))
     .join("");
 }
@@ -81,7 +81,8 @@ begin
   if old.holder = sender and abs(now_ms - old.renewed) < ${RENEW_MS} then return; end if;
   insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint)
   on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms
-    where executor.holder = (request#>>'{claim,replaces}')::bigint or abs(now_ms - executor.renewed) > ${TERM_MS};
+    where abs(now_ms - executor.renewed) > ${TERM_MS} or (executor.holder = (request#>>'{claim,replaces}')::bigint
+      and greatest(0, now_ms - executor.renewed) >= (request#>>'{claim,ifSilentMs}')::bigint);
   if found and old.holder is distinct from sender then
     delete from posts where ctid = any (array(select ctid from posts where until < now_ms for update skip locked));
   end if;
@@ -98,7 +99,7 @@ begin
 end $$;
 `;
 
-const snapshotSql = (schema: string): string => `
+const pagesSql = (schema: string): string => `
 -- Returns the changes after "since", or null if they are too many or compacted.
 create or replace function ${schema}.changes_since(since bigint, head bigint) returns json
 language plpgsql stable as $$
@@ -144,7 +145,9 @@ begin
   end loop;
   return to_json(pages);
 end $$;
+`;
 
+const syncSql = (schema: string): string => `
 -- Returns what the sender's mirror lacks, from one snapshot.
 create or replace function ${schema}.snapshot(request jsonb, out head bigint, out now_ms bigint, out expiry bigint,
   out changes json, out pages json) language plpgsql stable as $$
@@ -222,7 +225,7 @@ begin
 end $$;
 `;
 
-const roundSql = (schema: string): string => `
+const writesSql = (schema: string): string => `
 -- Stores writes of the form [ordinal, key, previous, is last, value, created, version, lease].
 -- "ordinal" counts the revisions after "head". "previous" says where the key's previous state is:
 -- at that position of the list, in the table (-1), or nowhere (0). A deletion has no value.
@@ -263,7 +266,9 @@ begin
     || case when octet_length(a->>3) <= ${NOTICE_BYTES_MAX} then ' ' || (a->>3) else '' end)
   from jsonb_array_elements(answers) a;
 end $$;
+`;
 
+const roundSql = (schema: string): string => `
 -- Commits a round if its conditions hold. The transaction must be "read committed".
 create or replace function ${schema}.commit_round(request jsonb) returns text language plpgsql
 ${settingsSql(schema)} as $$
@@ -352,7 +357,8 @@ begin
   delete from posts where (until, caller, sequence) = (expires, sender, number);
   if found then return 'null'; end if;
   if not exists (select from replies where caller = sender and sequence = number) then
-    -- The message may still be on its way.
+    -- The message may still be on its way, so the mark must survive a crash.
+    ${FLUSH_SQL}
     insert into replies values (sender, number, now_ms, 'null') on conflict do nothing;
     if found and now_ms > expires + ${RETENTION_MS / 2} then raise 'the commit is too old to know its outcome'; end if;
   end if;

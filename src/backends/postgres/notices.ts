@@ -9,8 +9,9 @@ import type { Write } from "../executor/port.ts";
 import { NOTICE_BYTES_MAX } from "./commit-sql.ts";
 import { escapeBytes, unescapeBytes } from "./rows.ts";
 
-/** A directory with more changes than this is named as a range. */
-const LISTED_MAX = 4;
+const RUNS_MAX = 64;
+/** If the single keys have more changes than this, they become ranges too. */
+const LISTED_MAX = 160;
 /** The room for the two revisions of a notice. */
 const HEADER_BYTES = 64;
 
@@ -48,43 +49,47 @@ export function decodeNotice([first, last, keys, ranges]: Notice): Noticed | und
 }
 
 /**
- * Describes the writes of a round that follows `since`. If the description is too long, it groups
- * the keys by ever shorter directories. Returns undefined if even that does not fit.
+ * Describes the writes of a round that follows `since`. It cuts the sorted keys into runs where
+ * neighbours differ most. A run of one key is listed, and a longer run becomes a range. Returns
+ * undefined if even one range does not fit.
  */
 export function summarize(writes: readonly Write[], since: number): Summary | undefined {
-  let directories = writes.map(({ key }) => parentOf(key));
-  for (;;) {
-    const summary = summarizeBy(writes, directories, since);
+  const keys = [...new Set(writes.map(({ key }) => key))].sort();
+  const cuts = keys
+    .slice(1)
+    .map((key, at) => ({ at: at + 1, shared: sharedLength(keys[at] as Bytes, key) }))
+    .sort((a, b) => a.shared - b.shared);
+  for (let runs = Math.min(RUNS_MAX, keys.length); runs > 0; runs >>= 1) {
+    const starts = [0, ...cuts.slice(0, runs - 1).map(({ at }) => at)].sort((a, b) => a - b);
+    const spans = starts.map(
+      (start, at) => [keys[start], keys[(starts[at + 1] ?? keys.length) - 1]] as Span<Bytes>,
+    );
+    const summary = describe(writes, spans, since);
     // PostgreSQL writes a space after each comma.
     const bytes = JSON.stringify(summary).length + 3 * summary[0].length + 2 * summary[1].length;
     if (bytes <= NOTICE_BYTES_MAX - HEADER_BYTES) return summary;
-    if (directories.every((each) => each === "")) return undefined;
-    directories = directories.map(parentOf);
   }
+  return undefined;
 }
 
-function summarizeBy(
-  writes: readonly Write[],
-  directories: readonly string[],
-  since: number,
-): Summary {
-  const groups = new Map<string | undefined, { count: number; low: Bytes; high: Bytes }>();
-  writes.forEach(({ key }, at) => {
-    const group = groups.get(directories[at]) ?? { count: 0, low: key, high: key };
-    if (group.count++ === 0) groups.set(directories[at], group);
-    if (key < group.low) group.low = key;
-    if (key > group.high) group.high = key;
-  });
+function describe(writes: readonly Write[], spans: readonly Span<Bytes>[], since: number): Summary {
+  const listed = new Set(spans.filter(([low, high]) => low === high).map(([key]) => key));
+  const changes = writes.filter(({ key }) => listed.has(key));
+  if (changes.length > LISTED_MAX) listed.clear();
   return [
-    writes
-      .filter((_, at) => (groups.get(directories[at])?.count ?? 0) <= LISTED_MAX)
-      .map(({ revision, key, kv }) => [revision - since, escapeBytes(key), kv === undefined]),
-    [...groups.values()]
-      .filter(({ count }) => count > LISTED_MAX)
-      .map(({ low, high }) => [escapeBytes(low), escapeBytes(high)]),
+    (listed.size > 0 ? changes : []).map(({ revision, key, kv }) => [
+      revision - since,
+      escapeBytes(key),
+      kv === undefined,
+    ]),
+    spans
+      .filter(([low]) => !listed.has(low))
+      .map(([low, high]) => [escapeBytes(low), escapeBytes(high)]),
   ];
 }
 
-function parentOf(key: string): string {
-  return key.slice(0, Math.max(0, key.lastIndexOf("/")));
+function sharedLength(a: Bytes, b: Bytes): number {
+  let length = 0;
+  while (length < a.length && a.charCodeAt(length) === b.charCodeAt(length)) length++;
+  return length;
 }

@@ -8,7 +8,7 @@
  * - I2 A watch whose next revision has been compacted ends with COMPACTED.
  *
  * Cost: one round trip to read the changes, shared by all watches. If the notification lists the
- * changed keys, only puts inside a watched range need that read. If it names ranges of keys, only
+ * changed keys, only puts whose values a watch wants need that read. If it names ranges of keys, only
  * the watches that overlap them do.
  */
 import type { Bytes } from "../../base/bytes.ts";
@@ -129,8 +129,10 @@ export class Watches {
       const wanted = noticed.keys.filter(
         ({ revision, key, isDeleted }) => revision >= from && wants(request, key, isDeleted),
       );
-      if (!wanted.every(({ isDeleted }) => isDeleted && request.prevKv !== true)) break;
-      for (const { key, revision } of wanted) events.push(deletion(key, revision));
+      const needsValues = request.keysOnly !== true && wanted.some(({ isDeleted }) => !isDeleted);
+      if (needsValues || (request.prevKv === true && wanted.length > 0)) break;
+      for (const { key, revision, isDeleted } of wanted)
+        events.push(keyEvent(isDeleted ? "delete" : "put", key, revision));
       next = noticed.last + 1;
     }
     this.#deliver(watcher, events, next - 1);
@@ -183,13 +185,15 @@ function overlaps({ key, end }: WatchRequest, [low, high]: Noticed["ranges"][num
   return key <= high && (end === OPEN_END || low < end);
 }
 
-function deletion(key: Bytes, modRevision: number): WatchEvent {
+function keyEvent(kind: WatchEvent["kind"], key: Bytes, modRevision: number): WatchEvent {
   const kv = { key, value: EMPTY, createRevision: 0, modRevision, version: 0, lease: 0n };
-  return { kind: "delete", kv };
+  return { kind, kv };
 }
 
 function eventOf([revision, key, after, before]: Change): WatchEvent {
   const event: WatchEvent =
-    after === null ? deletion(unescapeBytes(key), revision) : { kind: "put", kv: keyValue(after) };
+    after === null
+      ? keyEvent("delete", unescapeBytes(key), revision)
+      : { kind: "put", kv: keyValue(after) };
   return before === null ? event : { ...event, prevKv: keyValue(before) };
 }

@@ -249,6 +249,7 @@ export class Store {
     const { holders } = this;
     if (!holders.includes(caller) && holders.length >= holdersMax) {
       if (!holders.includes(claim.replaces)) return;
+      if (now() - (this.#terms.get(claim.replaces)?.renewed ?? 0) < claim.ifSilentMs) return;
       this.#terms.delete(claim.replaces);
     }
     this.#terms.set(caller, { renewed: now(), lagMs: claim.lagMs });

@@ -60,7 +60,10 @@ export async function awaitSuccession(
       // If the watched contender only gave up, the waiter is not next, and watches another (I4).
       return isInDoubt || ahead.size === 0 || (hasCaughtUp && ahead.size > 1);
     };
-    const hasMatched = await wait([{ key: prefix, isPrefix: true, matches }], revision);
+    const hasMatched = await wait(
+      [{ key: prefix, isPrefix: true, keysOnly: true, matches }],
+      revision,
+    );
     if (!hasMatched || isInDoubt) return false;
   }
   return true;

@@ -20,6 +20,8 @@ export interface Trigger {
   readonly isPrefix?: boolean;
   /** The kind of event that the backend filters out. */
   readonly without?: WatchEvent["kind"];
+  /** True if `matches` needs no values. */
+  readonly keysOnly?: boolean;
   /**
    * Reports whether a batch of events wakes the waiter. A batch holds whole revisions. Default: any
    * event does.
@@ -54,7 +56,13 @@ export async function waitForEvent(
       const { isPrefix = false, without, matches = (events) => events.length > 0 } = trigger;
       const key = (layer.prefix + trigger.key) as Bytes;
       const end = isPrefix ? prefixEnd(key) : undefined;
-      const request = { key, end, without, startRevision: revision + 1 };
+      const request = {
+        key,
+        end,
+        without,
+        keysOnly: trigger.keysOnly,
+        startRevision: revision + 1,
+      };
       for await (const { events } of layer.keyspace.watch(request, { signal }))
         if (matches(events)) return true;
       return false;

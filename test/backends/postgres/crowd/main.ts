@@ -27,6 +27,7 @@ const { violations, counts } = await runCrowd({
   betweenFaultsMs: 4_000,
   onProgress: console.log,
 });
-for (const [name, count] of [...counts].sort()) console.log(`${name}: ${count}`);
+for (const [name, count] of [...counts].sort(([a], [b]) => a.localeCompare(b)))
+  console.log(`${name}: ${count}`);
 console.log([...violations.slice(0, 20), `${violations.length} violations`].join("\n"));
 process.exit(violations.length > 0 ? 1 : 0);
