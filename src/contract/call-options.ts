@@ -18,22 +18,10 @@ export type OptionNames<O> = Readonly<Record<keyof O, unknown>>;
  * - Its `signal`, `timeoutMs` or `waitMs` is invalid.
  */
 export function requireKnownOptions<O>(object: string, options: O, names: OptionNames<O>): void {
-  const problem =
-    options === undefined ? notAnObject(options) : findInvalidCallOption(options as object);
-  if (problem !== undefined) throw fail("INVALID", { object, ...problem });
-  for (const [name, value] of Object.entries(options as object)) {
-    // Unlike other options, `tx` must not be set to undefined. Otherwise a caller that passed
-    // undefined by mistake would silently commit outside its transaction.
-    if (value === undefined && name === "tx" && Object.hasOwn(names, name)) {
-      const remedy = "Give an open transaction. To run without one, leave tx out.";
-      throw fail("INVALID", { object, what: "tx is undefined", remedy });
-    }
-    if (value === undefined || Object.hasOwn(names, name)) continue;
-    const known = Object.keys(names).join(", ");
-    const remedy = known === "" ? "Leave the options out." : `Use ${known}.`;
-    throw fail("INVALID", { object, what: `has no option ${name} here`, remedy });
-  }
+  requireOptions(object, options, names, {});
 }
+
+const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true, timeoutMs: true };
 
 /**
  * Like `requireKnownOptions`, but `options` may be undefined, and `signal` and `timeoutMs` are
@@ -44,8 +32,27 @@ export function requireCallOptions<O extends CallOptions>(
   options: O | undefined,
   names: OptionNames<Omit<O, keyof CallOptions>>,
 ): void {
-  if (options !== undefined)
-    requireKnownOptions<CallOptions>(object, options, { signal: true, timeoutMs: true, ...names });
+  if (options !== undefined) requireOptions(object, options, names, CALL_OPTIONS);
+}
+
+function requireOptions(object: string, options: unknown, names: object, common: object): void {
+  const problem =
+    options === undefined ? notAnObject(options) : findInvalidCallOption(options as object);
+  if (problem !== undefined) throw fail("INVALID", { object, ...problem });
+  for (const name of Object.keys(options as object)) {
+    if (Object.hasOwn(common, name)) continue;
+    const value = (options as Readonly<Record<string, unknown>>)[name];
+    // Unlike other options, `tx` must not be set to undefined. Otherwise a caller that passed
+    // undefined by mistake would silently commit outside its transaction.
+    if (value === undefined && name === "tx" && Object.hasOwn(names, name)) {
+      const remedy = "Give an open transaction. To run without one, leave tx out.";
+      throw fail("INVALID", { object, what: "tx is undefined", remedy });
+    }
+    if (value === undefined || Object.hasOwn(names, name)) continue;
+    const known = Object.keys({ ...common, ...names }).join(", ");
+    const remedy = known === "" ? "Leave the options out." : `Use ${known}.`;
+    throw fail("INVALID", { object, what: `has no option ${name} here`, remedy });
+  }
 }
 
 function notAnObject(options: unknown): { readonly what: string; readonly remedy: string } {

@@ -41,7 +41,8 @@ export function encodeResult(
   bytesMax: number = Infinity,
 ): Bytes {
   try {
-    const encoded = utf8(write(result, { revision, charactersLeft: bytesMax }, 0) ?? "");
+    const data = toData(result, { revision, charactersLeft: bytesMax }, 0);
+    const encoded = utf8(JSON.stringify(data) ?? "");
     if (encoded.length > bytesMax) throw new TooLarge();
     return encoded;
   } catch (error) {
@@ -71,38 +72,52 @@ class NotJson extends Error {}
 class TooLarge extends Error {}
 const DEPTH_MAX = DATA_DEPTH_MAX + 56;
 
-/** Encodes `value` as JSON. Returns undefined if `value` is undefined. */
-function write(value: unknown, encoding: Encoding, depth: number): string | undefined {
+/**
+ * Checks that JSON can represent `value`, and replaces its placeholders. Copies only the arrays and
+ * objects that change, because a result may contain a procedure's constants.
+ */
+function toData(value: unknown, encoding: Encoding, depth: number): unknown {
   encoding.charactersLeft -= typeof value === "string" ? value.length : 1;
   if (encoding.charactersLeft < 0) throw new TooLarge();
-  if ((value as unknown) === COMMIT_REVISION) return String(encoding.revision);
   if (depth > DEPTH_MAX) throw new NotJson("data nested too deeply or in a cycle");
-  switch (typeof value) {
-    case "string":
-      return JSON.stringify(value);
-    case "boolean":
-      return value ? "true" : "false";
-    case "undefined":
-      return undefined;
-    case "number":
-      if (!Number.isFinite(value)) throw new NotJson(String(value));
-      return String(value);
-    case "object":
-      if (value === null) return "null";
-      if (!Array.isArray(value)) return writeObject(value, encoding, depth);
-      return `[${value.map((each) => write(each, encoding, depth + 1) ?? "null").join(",")}]`;
-    default:
-      throw new NotJson(`a ${typeof value}`);
+  if (typeof value === "string" || typeof value === "boolean") return value;
+  if (typeof value === "number") {
+    if (Number.isFinite(value)) return value;
+    throw new NotJson(String(value));
   }
+  if (value === undefined || value === null) return value;
+  if (typeof value !== "object") throw new NotJson(`a ${typeof value}`);
+  if (value === (COMMIT_REVISION as unknown)) return encoding.revision;
+  return Array.isArray(value)
+    ? listToData(value, encoding, depth)
+    : objectToData(value as Fields, encoding, depth);
 }
 
-function writeObject(value: object, encoding: Encoding, depth: number): string {
-  let fields = "";
-  for (const [key, each] of Object.entries(value)) {
-    const text = write(each, encoding, depth + 1);
-    if (text === undefined) continue;
-    encoding.charactersLeft -= key.length;
-    fields += `${fields === "" ? "" : ","}${JSON.stringify(key)}:${text}`;
+function listToData(list: unknown[], encoding: Encoding, depth: number): unknown[] {
+  let data = list;
+  for (let at = 0; at < list.length; at++) {
+    const item = toData(list[at], encoding, depth + 1);
+    if (item === list[at]) continue;
+    if (data === list) data = [...list];
+    data[at] = item;
   }
-  return `{${fields}}`;
+  return data;
+}
+
+type Fields = Readonly<Record<string, unknown>>;
+
+function objectToData(object: Fields, encoding: Encoding, depth: number): Fields {
+  // Only own fields count. An inherited `toJSON` could return data that was not checked.
+  const own = Object.getPrototypeOf(object) === Object.prototype ? object : { ...object };
+  let data: Record<string, unknown> = own;
+  for (const name of Object.keys(own)) {
+    const given = own[name];
+    if (given === undefined) continue;
+    encoding.charactersLeft -= name.length;
+    const field = toData(given, encoding, depth + 1);
+    if (field === given) continue;
+    if (data === object) data = { ...object };
+    data[name] = field;
+  }
+  return data;
 }

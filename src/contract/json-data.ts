@@ -66,7 +66,7 @@ export function toJsonData(
   value: unknown,
   name: string,
 ): { readonly value: unknown } | { readonly problem: string } {
-  const path = [name];
+  const path: Path = [name];
   try {
     return { value: copy(value, path) };
   } catch (error) {
@@ -80,8 +80,10 @@ export function toJsonData(
 export const JSON_REMEDY =
   "Use plain objects, arrays, strings, finite numbers, booleans, null, and values with toJSON.";
 
+type Path = (string | number)[];
+
 /** Throws a description of the first part that JSON would lose. `path` then leads to that part. */
-function copy(given: unknown, path: string[]): unknown {
+function copy(given: unknown, path: Path): unknown {
   const toJSON: unknown = (given as { readonly toJSON?: unknown } | null | undefined)?.toJSON;
   const value: unknown = typeof toJSON === "function" ? toJSON.call(given) : given;
   if (value === null && given !== null && classOf(given) === "Date") throw "an invalid Date";
@@ -93,17 +95,35 @@ function copy(given: unknown, path: string[]): unknown {
   }
   if (typeof value !== "object") throw `a ${typeof value}`;
   if (path.length > DATA_DEPTH_MAX) throw path.push("");
-  const isList = Array.isArray(value);
-  if (!isList && classOf(value) !== "Object") throw `of type ${classOf(value)}`;
-  const fields: [string, unknown][] = [];
-  for (const [name, field] of isList ? value.entries() : Object.entries(value)) {
-    path.push(String(name));
-    const copied = copy(field, path);
-    if (copied !== undefined) fields.push([String(name), copied]);
-    else if (isList) throw "undefined";
+  if (Array.isArray(value)) return copyList(value, path);
+  if (classOf(value) !== "Object") throw `of type ${classOf(value)}`;
+  return copyObject(value as Record<string, unknown>, path);
+}
+
+function copyList(list: readonly unknown[], path: Path): unknown[] {
+  const items: unknown[] = [];
+  for (let at = 0; at < list.length; at++) {
+    path.push(at);
+    const item = copy(list[at], path);
+    if (item === undefined) throw "undefined";
+    items.push(item);
     path.pop();
   }
-  return isList ? fields.map(([, item]) => item) : Object.fromEntries(fields);
+  return items;
+}
+
+function copyObject(object: Readonly<Record<string, unknown>>, path: Path): object {
+  let fields: Record<string, unknown> = {};
+  for (const name of Object.keys(object)) {
+    path.push(name);
+    const field = copy(object[name], path);
+    path.pop();
+    if (field === undefined) continue;
+    // An assignment to this name would set the prototype.
+    if (name === "__proto__") fields = { ...fields, [name]: field };
+    else fields[name] = field;
+  }
+  return fields;
 }
 
 /** Returns the built-in class of a value, such as `Map`. A user's own class counts as `Object`. */

@@ -12,6 +12,7 @@ const HEAD = /^.{48}/su;
  * hash. The result maps to itself, so a listed key can be used in place of the original.
  */
 export function boundedKey(key: string, sha256: Sha256): string {
-  if (utf8(key).length <= KEY_BYTES_MAX) return key;
+  // A UTF-16 code unit takes at most three bytes.
+  if (3 * key.length <= KEY_BYTES_MAX || utf8(key).length <= KEY_BYTES_MAX) return key;
   return `${HEAD.exec(key)?.[0] ?? ""}#${fingerprint(key, sha256)}`;
 }

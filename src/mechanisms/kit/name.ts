@@ -49,6 +49,7 @@ function isPart(part: unknown): boolean {
  * prefix.
  */
 export function keyPart(name: string): string {
+  if (!/[%/]/.test(name)) return name;
   return name.replaceAll("%", "%25").replaceAll("/", "%2F");
 }
 

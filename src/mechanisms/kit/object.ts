@@ -85,13 +85,13 @@ export class PrimitiveObject {
    * Runs one operation of a batch procedure. Concurrent operations on this connection share one
    * request.
    */
-  async step<S, R>(
-    procedure: BatchProcedure<S, R>,
-    step: S,
-    options: CallOptions = {},
-  ): Promise<R> {
+  async step<S, R>(procedure: BatchProcedure<S, R>, step: S, options?: CallOptions): Promise<R> {
     requireCallOptions(this.object, options, {});
-    return await withObjectName(this, batcherFor(this.layer, procedure).call(step, options));
+    try {
+      return await batcherFor(this.layer, procedure).call(step, options ?? {});
+    } catch (error) {
+      throw attachObjectName(this, error);
+    }
   }
 
   /** Reads a key. Returns its entry and the revision of the read. */

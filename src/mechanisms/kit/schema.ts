@@ -10,7 +10,7 @@ export interface Schema<T> {
   /** Describes the accepted values in messages, such as `a whole number`. */
   readonly accepts: string;
   /** Returns a typed copy of `value`, or undefined if `value` does not match. */
-  read(value: unknown): T | undefined;
+  readonly read: (value: unknown) => T | undefined;
   /** Lists the fields or items of a refused value, so that a message can name the wrong one. */
   readonly parts?: ((value: unknown) => readonly Part[]) | undefined;
   /** True if an object may omit this field. */
@@ -52,11 +52,21 @@ export const json: Schema<unknown> = schema(
 );
 
 export function between(min: number, max: number): Schema<number> {
-  return where(number, `a number from ${min} to ${max}`, (value) => value >= min && value <= max);
+  return schema(
+    `a number from ${min} to ${max}`,
+    (value): value is number => Number.isFinite(value) && isWithin(value as number, min, max),
+  );
 }
 
 export function integerBetween(min: number, max: number): Schema<number> {
-  return where(between(min, max), `a whole number from ${min} to ${max}`, Number.isInteger);
+  return schema(
+    `a whole number from ${min} to ${max}`,
+    (value): value is number => Number.isInteger(value) && isWithin(value as number, min, max),
+  );
+}
+
+function isWithin(value: number, min: number, max: number): boolean {
+  return value >= min && value <= max;
 }
 
 export const count: Schema<number> = integerBetween(0, Number.MAX_SAFE_INTEGER);
@@ -151,6 +161,12 @@ export function shape<const F extends Fields>(
   fields: F,
 ): Schema<Shape<F>> & { readonly fields: F } {
   const all = Object.entries(fields);
+  // Schemas differ in their hidden classes. Copies with one class are faster to read in the loop.
+  const readers = all.map(([name, each]) => ({
+    name,
+    isOptional: each.optional === true,
+    read: each.read,
+  }));
   return {
     fields,
     accepts: `{ ${all.map(([name, each]) => `${name}: ${each.accepts}`).join(", ")} }`,
@@ -158,10 +174,11 @@ export function shape<const F extends Fields>(
     read: (value) => {
       if (!isObject(value)) return undefined;
       const read: Record<string, unknown> = {};
-      for (const [name, each] of all) {
+      for (const field of readers) {
+        const { name } = field;
         const given: unknown = Object.hasOwn(value, name) ? value[name] : undefined;
-        if (given === undefined && each.optional === true) continue;
-        const built = each.read(given);
+        if (given === undefined && field.isOptional) continue;
+        const built = field.read(given);
         if (built === undefined) return undefined;
         read[name] = built;
       }

@@ -16,6 +16,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
+import { parseNumbers } from "./numbers.ts";
 import { deadlineProcedure, rangeByBytes } from "./procedure.ts";
 import * as is from "./schema.ts";
 
@@ -160,13 +161,10 @@ interface Marker {
 }
 
 function markerOf(tx: Tx, prefix: string): Marker | undefined {
-  const numbers = tx
-    .get(prefix as Bytes)
-    ?.value.split(" ", 3)
-    .map(Number);
-  if (numbers === undefined) return undefined;
-  const [dueAt = 0, earliestAt = 0, large] = numbers.every(Number.isFinite) ? numbers : [];
-  return { dueAt, earliestAt, hasLarge: large === 1 };
+  const value = tx.get(prefix as Bytes)?.value;
+  if (value === undefined) return undefined;
+  const numbers = parseNumbers(value, 3) ?? [];
+  return { dueAt: numbers[0] ?? 0, earliestAt: numbers[1] ?? 0, hasLarge: numbers[2] === 1 };
 }
 
 function putMarker(tx: Tx, prefix: string, { dueAt, earliestAt, hasLarge }: Marker): void {

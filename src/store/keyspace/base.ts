@@ -121,14 +121,12 @@ export class Base {
   }
 
   #applyChange(change: Change, revision: number): void {
-    const before = this.versions.get(change.key);
-    if (before !== undefined && before.lease !== 0n) this.leases.detach(before.lease, before.key);
-    if (change.kind === "delete") {
-      this.versions.delete(change.key, revision);
-      return;
-    }
-    const version = this.versions.put(change.key, change.value, change.lease, revision);
-    if (change.lease !== 0n) this.leases.attach(change.lease, version.key);
+    const { key, lease, older } =
+      change.kind === "delete"
+        ? this.versions.delete(change.key, revision)
+        : this.versions.put(change.key, change.value, change.lease, revision);
+    if (older !== undefined && older.lease !== 0n) this.leases.detach(older.lease, key);
+    if (lease !== 0n) this.leases.attach(lease, key);
   }
 
   #applyMeta(meta: MetaChange, time: number, nowMs: number): void {

@@ -5,7 +5,8 @@
  * Invariant: a read sees each key once and prefers this layer's version. A tombstone (version 0)
  * hides the key.
  *
- * Most transactions change one key, so the map is allocated lazily.
+ * Most transactions change one key, so the map is allocated lazily. Many never read a range, so the
+ * keys are sorted only from the first scan until the layer is empty again.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
@@ -27,7 +28,8 @@ export function tombstone(key: Bytes, revision: number): KeyValue {
 export class Layer implements RangeSource {
   readonly #below: RangeSource;
   #only: KeyValue | undefined;
-  #map: OrderedMap<KeyValue> | undefined;
+  #map: Map<Bytes, KeyValue> | undefined;
+  #sorted: OrderedMap<KeyValue> | undefined;
 
   constructor(below: RangeSource) {
     this.#below = below;
@@ -40,29 +42,32 @@ export class Layer implements RangeSource {
     if (this.#map !== undefined) return this.#map.get(key);
     return this.#only?.key === key ? this.#only : undefined;
   }
-  /** Returns this layer's own versions in key order. */
+  /** Returns this layer's own versions, in no particular order. */
   all(): readonly KeyValue[] {
-    if (this.#map === undefined) return this.#only === undefined ? [] : [this.#only];
-    const own: KeyValue[] = [];
-    this.#map.scan("", undefined, (_key, kv) => own.push(kv) > 0);
-    return own;
+    if (this.#map !== undefined) return [...this.#map.values()];
+    return this.#only === undefined ? [] : [this.#only];
   }
   set(kv: KeyValue): void {
-    const isOnly = this.#only === undefined || this.#only.key === kv.key;
-    if (this.#map === undefined && isOnly) this.#only = kv;
-    else this.#ensureMap().set(kv.key, kv);
+    this.#sorted?.set(kv.key, kv);
+    if (this.#map !== undefined) this.#map.set(kv.key, kv);
+    else if (this.#only === undefined || this.#only.key === kv.key) this.#only = kv;
+    else {
+      this.#map = new Map<Bytes, KeyValue>().set(this.#only.key, this.#only).set(kv.key, kv);
+      this.#only = undefined;
+    }
   }
   drop(key: Bytes): void {
+    this.#sorted?.delete(key);
     if (this.#map !== undefined) this.#map.delete(key);
     else if (this.#only?.key === key) this.#only = undefined;
+    if (this.size === 0) this.#map = this.#sorted = undefined;
   }
 
-  #ensureMap(): OrderedMap<KeyValue> {
-    if (this.#map !== undefined) return this.#map;
-    this.#map = new OrderedMap();
-    if (this.#only !== undefined) this.#map.set(this.#only.key, this.#only);
-    this.#only = undefined;
-    return this.#map;
+  #ensureSorted(): OrderedMap<KeyValue> {
+    if (this.#sorted !== undefined) return this.#sorted;
+    this.#sorted = new OrderedMap();
+    for (const kv of this.all()) this.#sorted.set(kv.key, kv);
+    return this.#sorted;
   }
 
   get(key: Bytes): KeyValue | undefined {
@@ -73,7 +78,7 @@ export class Layer implements RangeSource {
 
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean {
     if (this.size === 0) return this.#below.scan(from, end, visit);
-    const own = this.#ensureMap().cursor(from);
+    const own = this.#ensureSorted().cursor(from);
     const visitOwn = (upTo: Bytes | undefined): boolean => {
       for (let kv = own.value; kv !== undefined; kv = own.value) {
         if (upTo !== undefined && kv.key >= upTo) return true;

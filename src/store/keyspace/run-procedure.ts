@@ -102,7 +102,8 @@ export class GuardedReads implements ReadSource {
 
   /** Checks permission for the run's writes. Throws if any read or write was denied. */
   approve({ writes, deadlines }: Run): void {
-    for (const { key, ...write } of writes) {
+    for (const write of writes) {
+      const { key } = write;
       // Deadlines are stored under `due/`, and `authorizeDue` has already checked them. If the
       // procedure writes to that prefix directly, the write is still checked.
       if (deadlines.has(key)) continue;

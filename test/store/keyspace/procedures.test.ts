@@ -3,6 +3,7 @@ import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
+import { COMMIT_REVISION, encodeResult } from "../../../src/contract/commit-revision.ts";
 import { dueKey } from "../../../src/contract/due.ts";
 import { decodeData } from "../../../src/contract/json-data.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
@@ -60,6 +61,20 @@ test("[PROC-JSON] a procedure gets a copy of its arguments and must return JSON 
   assert.equal(args.n, 1);
   for (const name of ["bigint", "nan", "cycle"])
     fixture.assertRejects(run(`t/${name}@1`), "INVALID");
+});
+
+test("[PROC-JSON] a result has only own fields, and filling in its revision changes no constant", () => {
+  class Row {
+    readonly id = 1;
+    toJSON(): string {
+      return "unchecked";
+    }
+  }
+  const constant = { rows: [new Row(), { at: [COMMIT_REVISION] }], gone: undefined };
+  for (const revision of [7, 8]) {
+    const encoded = encodeResult(constant, revision, "test");
+    assert.equal(encoded, `{"rows":[{"id":1},{"at":[${revision}]}]}`);
+  }
 });
 
 test("[PROC-LIMITS] a procedure fails with more than 96 reads or 96 writes, or with an unknown lease", () => {
