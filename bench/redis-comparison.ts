@@ -16,6 +16,9 @@ const PEERS = {
   "waiting-room": "ZADD NX and ZRANK on Redis, without admission or expiry",
 } as const;
 
+/** Each round starts a new client, whose code V8 needs this long to optimise on two busy cores. */
+const WARM_UP_S = 3;
+
 export async function requestsBench(
   bench: keyof typeof PEERS,
   options: BenchOptions,
@@ -33,7 +36,7 @@ export async function requestsBench(
   };
   try {
     for (const inFlight of options.inFlight) {
-      const shape = { inFlight, warmUpS: 1, seconds: options.seconds };
+      const shape = { inFlight, warmUpS: WARM_UP_S, seconds: options.seconds };
       const us = { server: ours, run: () => runClient("native", ours, bench, shape) };
       const them = { server: peer, run: () => runClient("redis", peer, bench, shape) };
       report(await compare(us, them, shape, labels));

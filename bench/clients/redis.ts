@@ -1,6 +1,8 @@
 /**
  * Generates load on Redis. The rate limit uses `rate-limiter-flexible`. The waiting room and the
  * idempotency key are written by hand, as in most applications.
+ *
+ * The client keeps its default settings. With `enableAutoPipelining`, it was no faster.
  */
 import { randomUUID } from "node:crypto";
 import { Redis } from "ioredis";

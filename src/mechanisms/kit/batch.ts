@@ -34,6 +34,17 @@ export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly S
    * invalid, because no caller would see that error later.
    */
   defer(step: S): DeferredCall;
+  readonly folding?: Folding<S> | undefined;
+}
+
+/**
+ * Sends neighbouring steps as one, so that what they have in common is encoded and checked once.
+ * Each of them still runs alone and has its own result.
+ */
+export interface Folding<S> {
+  fold(steps: readonly S[]): readonly S[];
+  /** Returns the steps that a valid step stands for. Each must read a key, which bounds the work. */
+  unfold(step: S): readonly S[];
 }
 
 /**
@@ -44,22 +55,34 @@ export function batchProcedure<S, R>(
   name: string,
   schema: Schema<S>,
   run: (tx: Tx, step: S) => R,
+  folding?: Folding<S>,
 ): BatchProcedure<S, R> {
+  const read = (step: unknown): S => readArguments(name, schema, step);
+  const attempt = (tx: Tx, step: () => R): StepResult<R> => {
+    try {
+      return { result: tx.atomically(step) };
+    } catch (error) {
+      // The limits apply to the whole batch. Fail it, so that the client resends it in parts.
+      if (!QuorateError.is(error) || exceedsLimit(error)) throw error;
+      return { failure: asFailure(error, name) };
+    }
+  };
   const batch: BatchProcedure<S, R> = {
     name,
     isBatch: true,
+    folding,
     contention: () => name,
-    run: (tx, steps) =>
-      readArguments(name, ANY_STEPS, steps).map((step) => {
-        try {
-          return { result: tx.atomically(() => run(tx, readArguments(name, schema, step))) };
-        } catch (error) {
-          // The limits apply to the whole batch. Fail it, so that the client resends it in parts.
-          if (!QuorateError.is(error) || exceedsLimit(error)) throw error;
-          return { failure: asFailure(error, name) };
-        }
-      }),
-    defer: (step) => deferCall(batch, [readArguments(name, schema, step)]),
+    run: (tx, given) => {
+      const steps = readArguments(name, ANY_STEPS, given);
+      if (folding === undefined) return steps.map((step) => attempt(tx, () => run(tx, read(step))));
+      // An invalid step stands for an unknown number of results, so it fails the whole batch.
+      const results: StepResult<R>[] = [];
+      for (const folded of steps)
+        for (const step of folding.unfold(read(folded)))
+          results.push(attempt(tx, () => run(tx, step)));
+      return results;
+    },
+    defer: (step) => deferCall(batch, [read(step)]),
   };
   return batch;
 }
@@ -78,7 +101,7 @@ interface PendingStep<S, R> {
   readonly resolve: (result: R) => void;
   readonly reject: (error: unknown) => void;
   /** Removes the abort listener from the caller's signal. */
-  stopListening?: () => void;
+  stopListening: (() => void) | undefined;
   /** True once the step's batch has been sent. */
   sent: boolean;
   /** True once the caller's promise has settled. Later outcomes are ignored. */
@@ -117,11 +140,12 @@ class Batcher<S, R> {
    * TIMEOUT if the timeout elapses. In those two cases, the step might still take effect if its
    * batch was already sent.
    */
-  async call(step: S, options: CallOptions): Promise<R> {
+  call(step: S, options: CallOptions): Promise<R> {
     const { keyspace, prefix } = this.#layer;
-    if (keyspace.batchesCalls !== true) return await this.#enqueue(step, options);
-    const { result } = await keyspace.run(this.#procedure, [step], { ...options, prefix });
-    return unwrapStep(result[0]);
+    if (keyspace.batchesCalls !== true) return this.#enqueue(step, options);
+    return keyspace
+      .run(this.#procedure, [step], { ...options, prefix })
+      .then(({ result }) => unwrapStep(result[0]));
   }
 
   #enqueue(step: S, { signal, timeoutMs = TIMEOUT_MS }: CallOptions): Promise<R> {
@@ -133,6 +157,7 @@ class Batcher<S, R> {
         endsAt,
         resolve,
         reject,
+        stopListening: undefined,
         sent: false,
         isSettled: false,
       };
@@ -209,9 +234,11 @@ class Batcher<S, R> {
     const { keyspace, prefix, clock } = this.#layer;
     this.#sent = steps;
     for (const each of steps) each.sent = true;
-    const timeoutMs = Math.max(1, ...steps.map((each) => each.endsAt - clock.monotonicMs()));
+    const endsAt = Math.max(...steps.map((each) => each.endsAt));
+    const timeoutMs = Math.max(1, endsAt - clock.monotonicMs());
     try {
-      const args = steps.map(({ step }) => step);
+      const all = steps.map(({ step }) => step);
+      const args = this.#procedure.folding?.fold(all) ?? all;
       const canAbort = steps.some((each) => each.stopListening !== undefined);
       this.#request = canAbort ? new AbortController() : undefined;
       const call = { signal: this.#request?.signal, timeoutMs, prefix };
@@ -243,8 +270,8 @@ function exceedsLimit(error: unknown): boolean {
   return QuorateError.is(error, "TOO_MANY_OPERATIONS") || QuorateError.is(error, "TOO_LARGE");
 }
 
-type AnyBatcher = Batcher<never, unknown>;
-const BATCHERS = new WeakMap<Keyspace, Map<string, AnyBatcher>>();
+/** The busy batchers of each connection, by the name of their procedure and then by namespace. */
+const BATCHERS = new WeakMap<Keyspace, Map<string, Map<string, unknown>>>();
 
 /**
  * Returns the batcher for `procedure`. All callers on the same connection and namespace share it.
@@ -257,12 +284,13 @@ export function batcherFor<S, R>(
   const { keyspace, prefix } = layer;
   let ofConnection = BATCHERS.get(keyspace);
   if (ofConnection === undefined) BATCHERS.set(keyspace, (ofConnection = new Map()));
-  const name = `${procedure.name} ${prefix}`;
-  const busy = ofConnection.get(name);
-  if (busy !== undefined) return busy as unknown as Batcher<S, R>;
+  let byPrefix = ofConnection.get(procedure.name);
+  if (byPrefix === undefined) ofConnection.set(procedure.name, (byPrefix = new Map()));
+  const busy = byPrefix.get(prefix);
+  if (busy !== undefined) return busy as Batcher<S, R>;
   const batcher: Batcher<S, R> = new Batcher(layer, procedure, (isBusy) => {
-    if (isBusy) ofConnection.set(name, batcher as unknown as AnyBatcher);
-    else ofConnection.delete(name);
+    if (isBusy) byPrefix.set(prefix, batcher);
+    else byPrefix.delete(prefix);
   });
   return batcher;
 }

@@ -18,6 +18,8 @@ export type Algorithm = "token-bucket" | "sliding-log" | "sliding-counter" | "fi
  */
 export type State = readonly number[];
 
+export const UNUSED: State = [];
+
 export interface Policy {
   readonly algorithm: Algorithm;
   /** The number of calls allowed per period. */
@@ -46,7 +48,15 @@ interface Rules {
  */
 const TOLERANCE = 1e-9;
 
-function level([, time = 0, taken = 0]: State, now: number, { count, periodMs }: Policy): number {
+/**
+ * A bucket that has refilled is kept until this long after its last call, but at most for a period.
+ * Otherwise a key in regular use would be deleted and created again between its calls.
+ */
+const KEEP_MS = 10_000;
+
+function level(state: State, now: number, { count, periodMs }: Policy): number {
+  const time = state[1] ?? 0;
+  const taken = state[2] ?? 0;
   return Math.max(0, taken - ((now - time) * count) / periodMs);
 }
 
@@ -56,8 +66,10 @@ const tokenBucket: Rules = {
     return missing < TOLERANCE ? now : now + (missing * policy.periodMs) / policy.count;
   },
   take: (state, now, policy, cost) => {
-    const [[end = 0, , , back = 0], taken] = [state, level(state, now, policy) + cost];
-    return [Math.max(end, now + (taken * policy.periodMs) / policy.count), now, taken, back];
+    const taken = level(state, now, policy) + cost;
+    const refillMs = (taken * policy.periodMs) / policy.count;
+    const keepMs = Math.max(refillMs, Math.min(KEEP_MS, policy.periodMs));
+    return [Math.max(state[0] ?? 0, now + keepMs), now, taken, state[3] ?? 0];
   },
   free: (state, now, policy) => policy.burst - level(state, now, policy),
   mark: ([, time = 0, taken = 0, back = 0], policy) => [

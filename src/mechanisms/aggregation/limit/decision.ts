@@ -6,7 +6,8 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { decideLocally } from "./local.ts";
 import { OutageDetector } from "./outage.ts";
 import type { LimitOptions } from "./policy.ts";
-import type { Reply, TakeStep } from "./procedures.ts";
+import type { Reply } from "./admission.ts";
+import type { TakeStep } from "./procedures.ts";
 import { Refusals } from "./refusals.ts";
 
 /**

@@ -8,6 +8,7 @@
  * - If the backend does not reply in time, the `onOutage` policy applies. Such a refusal has its
  *   own reason, because it is not the caller's fault.
  */
+import { utf8 } from "../../../base/bytes.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -21,6 +22,7 @@ import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
+import { unpackReply } from "./admission.ts";
 import { decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { shareOf } from "./local.ts";
 import type { LimitOptions, RatedPolicy } from "./policy.ts";
@@ -28,7 +30,7 @@ import { policiesOf } from "./policy.ts";
 import type { TakeStep } from "./procedures.ts";
 import { take } from "./procedures.ts";
 import type { Admitted, NotAdmitted } from "./result.ts";
-import { resultOf } from "./result.ts";
+import { Results } from "./result.ts";
 
 export const LIMIT: Kind = {
   name: "limit",
@@ -107,17 +109,26 @@ class Limit implements LimitHandle {
   readonly #object: PrimitiveObject;
   readonly #options: LimitOptions;
   readonly #policies: readonly RatedPolicy[];
+  /** What the stored keys of each policy start with. */
+  readonly #keyPrefixes: readonly string[];
+  readonly #costMax: number;
+  readonly #results: Results;
 
   constructor(on: OnCommitment, name: Name, options: LimitOptions) {
     this.#object = objectOf(on, LIMIT, name);
     this.#policies = policiesOf(this.#object, options);
     this.#options = options;
     this.name = this.#object.name;
+    this.#keyPrefixes = this.#policies.map(({ letter, periodMs }) =>
+      this.#object.key(`${letter}${periodMs / 1_000}/`),
+    );
+    this.#costMax = Math.min(...this.#policies.map(({ burst }) => burst));
+    this.#results = new Results(this.name, this.#policies);
   }
 
   async allow(key: Name, call?: CallOptions & CostOptions): Promise<Admitted | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true });
-    const step = { ...this.#step(key, call), waitMs: 0 };
+    const step = this.#step(key, call);
     if (this.#options.share !== true) return this.#result(key, await this.#decide(step, call));
     const share = shareOf(this.#object.layer, step);
     const requestedAt = this.#object.layer.clock.monotonicMs();
@@ -129,7 +140,8 @@ class Limit implements LimitHandle {
   }
 
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
-    const step = this.#step(key, call);
+    requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
+    const step = { ...this.#step(key, call), mayRefund: true };
     const [reply, isOutage] = await this.#decide(step, call);
     const result = this.#result(key, [reply, isOutage]);
     if (!result.ok) return result;
@@ -197,7 +209,8 @@ class Limit implements LimitHandle {
     if (typeof key === "object" && !Array.isArray(key))
       return await this.#summary(key as CallOptions);
     if (key === undefined) return await this.#summary({});
-    const { left } = await this.#object.step(take, { ...this.#step(key), cost: 0 }, options);
+    const read = { ...this.#step(key), cost: 0 };
+    const { left } = unpackReply(await this.#object.step(take, read, options));
     return {
       ...{ object: this.#object.object, key: nameText(key, "key"), rate: this.#options.rate },
       remaining: Math.min(...left.map(({ free }) => free)),
@@ -225,8 +238,7 @@ class Limit implements LimitHandle {
   }
 
   #step(key: Name, call?: WaitOptions & CostOptions): TakeStep {
-    const [object, policies] = [this.#object, this.#policies];
-    requireCallOptions(object.object, call, { cost: true, waitMs: true });
+    const object = this.#object;
     const { cost = 1, waitMs = 0 } = call ?? {};
     if (key === undefined || key === null)
       throw object.invalid(
@@ -235,24 +247,24 @@ class Limit implements LimitHandle {
       );
     nameText(key, `key of ${object.object}`);
     object.requireCount("cost", cost);
-    const maxCost = Math.min(...policies.map(({ burst }) => burst));
-    if (cost > maxCost)
+    if (cost > this.#costMax)
       throw object.invalid(
-        `cost ${cost} exceeds the maximum burst of ${maxCost}`,
+        `cost ${cost} exceeds the maximum burst of ${this.#costMax}`,
         "Raise rate or burst.",
       );
     // A string is always a single key part, even if it contains "/", because it may be user input.
-    const parts = (typeof key === "string" ? [key] : key).map((part) => keyPart(String(part)));
-    const keys = policies.map(({ letter, periodMs }, i) => {
-      const path = boundedKey(parts.slice(0, parts.length - i).join("/"), object.layer.sha256);
-      return object.key(`${letter}${periodMs / 1_000}/${path}`);
+    const parts = typeof key === "string" ? [keyPart(key)] : key.map((part) => keyPart(`${part}`));
+    const keys = this.#keyPrefixes.map((start, i) => {
+      // The second policy is that of the group.
+      const path = (i === 0 ? parts : parts.slice(0, -1)).join("/");
+      return start + utf8(boundedKey(path, object.layer.sha256));
     });
     const { prefix } = object;
     const { blockMs } = this.#options;
     return {
       prefix,
       keys,
-      policies,
+      policies: this.#policies,
       cost,
       blockMs,
       waitMs: Math.min(waitMs, Number.MAX_SAFE_INTEGER),
@@ -264,7 +276,6 @@ class Limit implements LimitHandle {
   }
 
   #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {
-    const about = { name: this.name, key: nameText(key, "key"), outage };
-    return resultOf(about, this.#policies, reply);
+    return this.#results.of(key, reply, outage);
   }
 }

@@ -9,10 +9,10 @@
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { lru } from "../../kit/lru.ts";
+import { decide, type Reply, type TakeRequest } from "./admission.ts";
 import type { State } from "./algorithms.ts";
 import type { LimitOptions } from "./policy.ts";
-import type { TakeRequest, Reply, TakeStep } from "./procedures.ts";
-import { decide } from "./procedures.ts";
+import type { TakeStep } from "./procedures.ts";
 
 const PERIOD_SHARE = 1 / 20;
 const SHARE_MS_MAX = 5_000;
@@ -52,7 +52,7 @@ class Share {
     const back =
       this.#available > 0 && this.#reply ? { ...this.#reply, taken: this.#available } : undefined;
     this.#available = 0;
-    return { ...step, ahead, back };
+    return { ...step, ahead, mayRefund: true, back };
   }
 
   keep({ cost, policies }: TakeRequest, reply: Reply, requestedAt: number): void {

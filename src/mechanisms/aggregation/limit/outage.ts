@@ -17,7 +17,8 @@ import { Backoff } from "../../../base/ports/backoff.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { Reply, TakeStep } from "./procedures.ts";
+import { type Reply, unpackReply } from "./admission.ts";
+import type { TakeStep } from "./procedures.ts";
 import { take } from "./procedures.ts";
 
 const TICK_MS = 10;
@@ -47,6 +48,8 @@ interface Group {
 export class OutageDetector {
   readonly #clock: Clock;
   readonly #groups = new Map<number, Group>();
+  /** A group that ended without giving up. Creating a signal costs more than a call does. */
+  #spare: Group | undefined;
   #silentMs = 0;
   #blocks = 0;
   #countedAt = 0;
@@ -80,7 +83,7 @@ export class OutageDetector {
     const either = signal && on.layer.anySignal([signal, group.giveUp.signal]);
     try {
       const call = { signal: (either ?? group.giveUp).signal, timeoutMs: timeoutMs + DELAY_MS_MAX };
-      const reply = await on.step(take, step, call);
+      const reply = unpackReply(await on.step(take, step, call));
       this.#endSilence();
       return { is: "reply", reply };
     } catch (error) {
@@ -94,14 +97,21 @@ export class OutageDetector {
       return { is: "outage", cause: `${error.code}: ${error.failure.what}` };
     } finally {
       either?.stop();
-      if (--group.size === 0 && !group.giveUp.signal.aborted) this.#groups.delete(timeoutMs);
+      if (--group.size === 0 && !group.giveUp.signal.aborted) {
+        this.#groups.delete(timeoutMs);
+        this.#spare = group;
+      }
       this.#stopIfIdle();
     }
   }
 
   #join(timeoutMs: number): Group {
-    const group = this.#groups.get(timeoutMs) ?? { giveUp: new AbortController(), size: 0 };
-    this.#groups.set(timeoutMs, group);
+    let group = this.#groups.get(timeoutMs);
+    if (group === undefined) {
+      group = this.#spare ?? { giveUp: new AbortController(), size: 0 };
+      this.#spare = undefined;
+      this.#groups.set(timeoutMs, group);
+    }
     group.size++;
     if (this.#cancelTick === undefined) this.#scheduleTick();
     return group;

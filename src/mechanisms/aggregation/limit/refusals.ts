@@ -5,7 +5,8 @@
  * may have reset the key or cancelled a reservation.
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
-import type { Reply, TakeStep } from "./procedures.ts";
+import type { Reply } from "./admission.ts";
+import type { TakeStep } from "./procedures.ts";
 
 /** Above this size, the key whose last refusal is the oldest is forgotten. */
 const KEYS_MAX = 10_000;
@@ -34,7 +35,7 @@ export class Refusals {
   }
 
   forget({ prefix }: CommitmentLayer, keys: readonly string[]): void {
-    for (const key of keys) this.#byKey.delete(prefix + key);
+    if (this.#byKey.size > 0) for (const key of keys) this.#byKey.delete(prefix + key);
   }
 
   /** Returns the refusal that still applies to `step`, if there is one. */

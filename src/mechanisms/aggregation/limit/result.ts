@@ -3,8 +3,9 @@
  *
  * Source: draft-ietf-httpapi-ratelimit-headers-12, and RFC 9110 for `Retry-After`.
  */
+import { type Name, nameText } from "../../kit/name.ts";
+import type { Reply } from "./admission.ts";
 import type { RatedPolicy } from "./policy.ts";
-import type { Reply } from "./procedures.ts";
 
 interface Result {
   /** The number of further calls that would be admitted now, or 0 if unknown. */
@@ -46,32 +47,43 @@ export function httpOf(
 /** Rounds up to whole seconds, at least 1, so that a client that waits this long is admitted. */
 export const formatSeconds = (ms: number): string => String(Math.max(1, Math.ceil(ms / 1_000)));
 
-/** Converts a reply, from the backend or decided locally, into the public result. */
-export function resultOf(
-  { name, key, outage }: { readonly name: string; readonly key: string; readonly outage: boolean },
-  policies: readonly RatedPolicy[],
-  { ok, delayMs, refusedBy, left }: Reply,
-): Admitted | NotAdmitted {
-  // Strings in HTTP structured fields allow only printable ASCII.
-  const ascii = name.replaceAll(/[^ !#-[\]-~]/gu, encodeURIComponent);
-  const list = (show: (policy: RatedPolicy, i: number) => string): string =>
-    policies.map((each, i) => `"${ascii}${i === 0 ? "" : "/all"}";${show(each, i)}`).join(", ");
-  // Draft 12 renamed the parameters r and t to a and w. Send both pairs, because clients ignore
-  // unknown parameters.
-  const limits = left.map(({ free, resetMs }) => {
-    const t = formatSeconds(ok ? resetMs : delayMs);
-    return `r=${free};t=${t};a=${free};w=${t}`;
-  });
-  const headers = {
-    "RateLimit-Policy": list(({ count, periodMs }) => `q=${count};w=${periodMs / 1_000}`),
-    ...(outage ? {} : { RateLimit: list((_policy, i) => limits[i] ?? "") }),
-    ...(ok ? {} : { "Retry-After": formatSeconds(delayMs) }),
-  };
-  const remaining = Math.min(...left.map(({ free }) => free));
-  if (ok) return { ok, remaining, outage, headers };
-  const reason = outage ? "outage" : "limited";
-  const who = refusedBy === 0 ? key : `the group of ${key}`;
-  const used = `${who} has used its ${policies[refusedBy]?.rate}`;
-  const why = `${outage ? "the backend did not answer in time, or is full" : used}; try again in ${delayMs} ms`;
-  return { ok, reason, why, retryAfterMs: delayMs, remaining, headers };
+/** Converts the replies of one limit, from the backend or decided locally, into public results. */
+export class Results {
+  readonly #policies: readonly RatedPolicy[];
+  /** The name of each policy in a header. */
+  readonly #labels: readonly string[];
+  readonly #policyHeader: string;
+
+  constructor(name: string, policies: readonly RatedPolicy[]) {
+    // Strings in HTTP structured fields allow only printable ASCII.
+    const ascii = name.replaceAll(/[^ !#-[\]-~]/gu, encodeURIComponent);
+    this.#policies = policies;
+    this.#labels = policies.map((_policy, i) => `"${ascii}${i === 0 ? "" : "/all"}"`);
+    this.#policyHeader = policies
+      .map(({ count, periodMs }, i) => `${this.#labels[i]};q=${count};w=${periodMs / 1_000}`)
+      .join(", ");
+  }
+
+  of(key: Name, reply: Reply, outage: boolean): Admitted | NotAdmitted {
+    const { ok, delayMs, refusedBy, left } = reply;
+    const headers: Record<string, string> = { "RateLimit-Policy": this.#policyHeader };
+    if (!outage) headers["RateLimit"] = this.#limitHeader(reply);
+    const remaining = left.reduce((least, { free }) => Math.min(least, free), Infinity);
+    if (ok) return { ok, remaining, outage, headers };
+    headers["Retry-After"] = formatSeconds(delayMs);
+    const reason = outage ? "outage" : "limited";
+    const who = `${refusedBy === 0 ? "" : "the group of "}${nameText(key, "key")}`;
+    const used = `${who} has used its ${this.#policies[refusedBy]?.rate}`;
+    const why = `${outage ? "the backend did not answer in time, or is full" : used}; try again in ${delayMs} ms`;
+    return { ok, reason, why, retryAfterMs: delayMs, remaining, headers };
+  }
+
+  #limitHeader({ ok, delayMs, left }: Reply): string {
+    return left.reduce((header, { free, resetMs }, i) => {
+      const t = formatSeconds(ok ? resetMs : delayMs);
+      // Draft 12 renamed the parameters r and t to a and w. Send both pairs, because clients ignore
+      // unknown parameters.
+      return `${header}${i === 0 ? "" : ", "}${this.#labels[i]};r=${free};t=${t};a=${free};w=${t}`;
+    }, "");
+  }
 }

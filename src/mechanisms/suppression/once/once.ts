@@ -193,7 +193,11 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
       if (layer.closing.aborted) throw layer.closing.reason;
       const ended = layer.trackCallback(object.object);
       const runner = given?.tx === undefined ? run : runInTransaction;
-      return await runner<JsonOf<T>>(object, options, key, work, given).finally(ended);
+      try {
+        return await runner<JsonOf<T>>(object, options, key, work, given);
+      } finally {
+        ended();
+      }
     },
     get: async (key, given) => {
       const { kv } = await object.read(recordKey(object, key), given);
@@ -249,7 +253,9 @@ async function run<T>(
         return refusal("unknown", `${name} may have happened: ${cause}`);
       }
       case "yours": {
-        const performed = await perform(on, { key, claim, claimMs, sentAt, ...reply }, work);
+        const { attempt, effect } = reply;
+        const claimed = { key, claim, claimMs, sentAt, attempt, effect };
+        const performed = await perform(on, claimed, work);
         if (performed !== undefined) return await afterWork(on, name, key, performed, wait);
         // The reply came too late to rely on the claim, so renew it.
         if (++lateReplies < LATE_REPLIES_MAX) break;
@@ -266,8 +272,9 @@ async function run<T>(
         if (!(await waitForOther(on, key, reply.leftMs, wait)))
           return refuseInFlight(name, reply.leftMs);
         break;
+      case "applied":
       case "lost":
-        throw new Error('a begin step cannot return "lost"');
+        throw new Error(`a begin step cannot return "${reply.is}"`);
     }
   }
 }
@@ -453,7 +460,7 @@ async function resolve(
   if (isSame) return { ok: true, duplicate: true };
   const step = { do: "decide", key, claim, ...(decision === "rerun" ? {} : decision) } as const;
   const { is } = await on.step(onceSteps, step, options);
-  if (is === "yours") return { ok: true, duplicate: false };
+  if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
 }
 

@@ -68,6 +68,32 @@ type Step = OnceStep extends infer S
 
 const TOO_LARGE = "result is too large";
 
+/**
+ * `signal` is an own property, so that a spread copies it. All attempts share its getter. In V8, a
+ * getter in an object literal keeps everything that it refers to alive until a full collection.
+ */
+class Attempt implements OnceAttempt {
+  static readonly #SIGNAL: PropertyDescriptor = {
+    enumerable: true,
+    get(this: Attempt) {
+      return this.#getSignal();
+    },
+  };
+  readonly effectKey: string;
+  readonly attempt: number;
+  readonly forget: () => void;
+  declare readonly signal: AbortSignal;
+  readonly #getSignal: () => AbortSignal;
+
+  constructor({ effect, attempt }: Claimed, forget: () => void, getSignal: () => AbortSignal) {
+    this.effectKey = effect;
+    this.attempt = attempt;
+    this.forget = forget;
+    this.#getSignal = getSignal;
+    Object.defineProperty(this, "signal", Attempt.#SIGNAL);
+  }
+}
+
 /** Returns when the work has ended, or undefined if it could not begin. Rethrows its error. */
 export async function perform(
   on: PrimitiveObject,
@@ -75,23 +101,24 @@ export async function perform(
   work: (once: OnceAttempt) => unknown,
 ): Promise<Performed | undefined> {
   const { clock, closing } = on.layer;
-  const { claimMs, sentAt, attempt, effect: effectKey } = claimed;
+  const { claimMs, sentAt } = claimed;
   const signal: HandlerSignal = new HandlerSignal(() => claim.isHeld());
   const claim = new Claim(on, claimMs, sentAt, (reason) => signal.abort(reason));
   if (!claim.isHeld()) return undefined;
   const stopRenewing = keepRenewing(on, claimed, claim);
-  const stopListening = onAbort(closing, () => signal.abort(closing.reason as QuorateError));
+  let isRunning = true;
+  let stopListening: (() => void) | undefined;
+  // Short work rarely reads its signal, so only the first read subscribes to `closing`.
+  const getSignal = (): AbortSignal => {
+    const abort = (): void => signal.abort(closing.reason as QuorateError);
+    if (isRunning && closing.aborted) abort();
+    else if (isRunning) stopListening ??= onAbort(closing, abort);
+    return signal.get();
+  };
   let isForgotten = false;
   let value: unknown;
   try {
-    value = await work({
-      effectKey,
-      attempt,
-      forget: () => void (isForgotten = true),
-      get signal() {
-        return signal.get();
-      },
-    });
+    value = await work(new Attempt(claimed, () => void (isForgotten = true), getSignal));
   } catch (error) {
     stopRenewing();
     await waitBounded(
@@ -101,11 +128,12 @@ export async function perform(
     throw error;
   } finally {
     if (claim.isHeld()) claim.end();
-    stopListening();
+    isRunning = false;
+    stopListening?.();
   }
   const copy = toJsonData(value, "result");
   const own = "problem" in copy ? { problem: errorText(copy.problem) } : { result: copy.value };
-  if (!isForgotten) return { own, stored: finish(on, claimed, own).finally(stopRenewing) };
+  if (!isForgotten) return { own, stored: finish(on, claimed, own, stopRenewing) };
   stopRenewing();
   // Nothing is stored for this caller, so it need not wait out an outage.
   return { own, stored: waitBounded(clock, report(on, claimed, { do: "forget" })).then(() => own) };
@@ -143,12 +171,16 @@ async function finish(
   on: PrimitiveObject,
   claimed: Claimed,
   finished: Finished,
+  onEnd: () => void,
 ): Promise<Finished | undefined> {
+  const { result, problem } = finished;
   try {
-    return (await report(on, claimed, { do: "finish", ...finished })) ? finished : undefined;
+    return (await report(on, claimed, { do: "finish", result, problem })) ? finished : undefined;
   } catch (error) {
-    if (!QuorateError.is(error, "TOO_LARGE") || finished.problem !== undefined) throw error;
-    return await finish(on, claimed, { problem: TOO_LARGE });
+    if (!QuorateError.is(error, "TOO_LARGE") || problem !== undefined) throw error;
+    return await finish(on, claimed, { problem: TOO_LARGE }, () => {});
+  } finally {
+    onEnd();
   }
 }
 
@@ -194,7 +226,8 @@ async function send(
   step: Step,
   timeoutMs?: number,
 ): Promise<boolean> {
-  return (await on.step(onceSteps, { key, claim, ...step }, { timeoutMs })).is === "yours";
+  const options = timeoutMs === undefined ? undefined : { timeoutMs };
+  return (await on.step(onceSteps, { key, claim, ...step }, options)).is === "applied";
 }
 
 /** Returns the error for work that is done, but whose result is not JSON data or too large. */

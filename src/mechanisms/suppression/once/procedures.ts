@@ -100,6 +100,8 @@ const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
 
 export type OnceReply =
   | { readonly is: "yours"; readonly attempt: number; readonly effect: string }
+  /** A step other than `begin` has taken effect. */
+  | { readonly is: "applied" }
   | { readonly is: "done"; readonly result?: unknown; readonly problem?: string | undefined }
   /** Another caller holds the claim, which expires in `leftMs`. */
   | { readonly is: "running"; readonly leftMs: number }
@@ -111,7 +113,7 @@ export type OnceReply =
 
 /** Applies a batch of `once` operations from the callers in one process. */
 export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
-  "suppression/once/steps@2",
+  "suppression/once/steps@3",
   onceStep,
   (tx, step) => {
     const key = step.key as Bytes;
@@ -121,14 +123,13 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     if (found !== undefined) tx.useReserve("work");
     if (step.do === "begin") return begin(tx, key, step, found);
     if (found === undefined || found.claim !== step.claim) return { is: "lost" };
-    const { attempt, effect } = found;
     // A repeated `finish` succeeds again. `decide` clears the claim, so its result never counts here.
-    if (found.done === true)
-      return step.do === "finish" ? { is: "yours", attempt, effect } : { is: "lost" };
+    if (found.done === true) return { is: step.do === "finish" ? "applied" : "lost" };
     const put = (changed: Partial<OnceState>): void => {
       // Work can outlast `keepMs`, so the time counts from the latest change.
       const keep = (changed.until ?? tx.now) + (found.keepMs ?? 0);
-      const value = onceState.encode({ ...found, ...changed, keep });
+      // `found` belongs to this step. Changing it is much faster than spreading it into a copy.
+      const value = onceState.encode(Object.assign(found, changed, { keep }));
       putSwept(tx, sweep, prefixOf(key), { key, value });
       // With `onUnknown: "hold"`, an unfinished record never expires, so its cleanup may not be
       // scheduled yet.
@@ -147,7 +148,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
       case "forget":
         // An earlier attempt may have had an effect. Keep the record, so that the next attempt gets
         // the same `effectKey`.
-        if (attempt > 1) put({ until: tx.now, rerun: true });
+        if (found.attempt > 1) put({ until: tx.now, rerun: true });
         else tx.delete(key);
         break;
       case "decide":
@@ -155,7 +156,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         put("result" in step ? { done: true, result: step.result, claim: "" } : { rerun: true });
         break;
     }
-    return { is: "yours", attempt, effect };
+    return { is: "applied" };
   },
 );
 

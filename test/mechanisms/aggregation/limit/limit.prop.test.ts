@@ -1,8 +1,10 @@
 /** Compares rate limits with a reference model that records every admitted call. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Bytes } from "../../../../src/base/bytes.ts";
 import type { Algorithm, Policy } from "../../../../src/mechanisms/aggregation/limit/algorithms.ts";
-import type { Reply, TakeStep } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
+import { type Reply, unpackReply } from "../../../../src/mechanisms/aggregation/limit/admission.ts";
+import type { TakeStep } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
 import { take } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
@@ -54,9 +56,9 @@ class Fixture {
   readonly store = new ProcedureStore();
   take(policies: readonly Policy[], keys: readonly string[], more: Partial<TakeStep>): Reply {
     const step = { prefix: "l/x/", keys: keys.map((key) => `l/x/${key}`), policies, cost: 1 };
-    const [outcome] = this.store.run(take, [{ waitMs: 0, ...step, ...more }]);
+    const [outcome] = this.store.run(take, [{ waitMs: 0, mayRefund: true, ...step, ...more }]);
     assert.ok(outcome !== undefined && "result" in outcome);
-    return outcome.result;
+    return unpackReply(outcome.result);
   }
 }
 
@@ -130,6 +132,43 @@ test("[LIM-5] [LIM-6] random future reservations and refunds never violate the p
     }),
     { numRuns: 2_000 },
   );
+});
+
+test("[PROC-FOLD] folded steps give the same replies and entries as the steps alone", () => {
+  const own = policyOf("token-bucket", 2, 3);
+  const usual = { prefix: "l/x/", policies: [own, policyOf("sliding-log", 8, 8)], cost: 1 };
+  const back = { taken: 1, left: [{ free: 0, resetMs: 0, mark: [1e13, 0] }] };
+  const changes: readonly Partial<TakeStep>[] = [
+    ...[{}, {}, {}, { cost: 2 }, { waitMs: 5_000 }, { blockMs: 900 }, { ahead: 1 }, { back }],
+    ...[{ mayRefund: true }, { policies: [own] }, { prefix: "l/" }],
+  ];
+  const step = fc.tuple(fc.nat(2), fc.constantFrom(...changes)).map(([user, change]): TakeStep => {
+    const keys = [`l/x/t${user}`, "l/x/T"].slice(0, change.policies?.length);
+    return { ...usual, keys, waitMs: 0, ...change };
+  });
+  let saved = 0;
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
+      const [apart, together] = [new ProcedureStore(), new ProcedureStore()];
+      const folded = take.folding?.fold(steps) ?? steps;
+      saved += steps.length - folded.length;
+      assert.deepEqual(together.run(take, folded), apart.run(take, steps));
+      assert.deepEqual(together.kvs, apart.kvs);
+    }),
+  );
+  assert.ok(saved > 0, "no steps were folded");
+});
+
+test("[LIM-8] a bucket in regular use is not deleted between its calls", () => {
+  const fixture = new Fixture();
+  const policy = { ...policyOf("token-bucket", 1_000, 1_000), periodMs: 60_000 };
+  for (let call = 0; call < 10; call++) {
+    fixture.take([policy], ["t"], {});
+    fixture.store.tick(9_000);
+    assert.ok(fixture.store.kvs.has("l/x/t" as Bytes));
+  }
+  fixture.store.tick(10_000);
+  assert.equal(fixture.store.kvs.size, 0);
 });
 
 for (const algorithm of ALGORITHMS)

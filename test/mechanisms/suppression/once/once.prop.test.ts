@@ -78,7 +78,7 @@ test("[ONC-10] only the caller that currently owns a key can store its result, w
                 ? step({ do: what, ...given, claimMs: CLAIM_MS })
                 : step({ do: what, ...given });
           const isRepeat = what === "finish" && known?.result === claim;
-          assert.equal(reply.is, isMine || isRepeat ? "yours" : "lost", what);
+          assert.equal(reply.is, isMine || isRepeat ? "applied" : "lost", what);
           if (!isMine || known === undefined) continue;
           if (what === "finish") known.result = claim;
           else if (what === "extend") known.until = store.now + CLAIM_MS;

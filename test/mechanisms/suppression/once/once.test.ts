@@ -196,6 +196,20 @@ describe("once in virtual time", () => {
     assert.deepEqual(again, { ok: true, value: "charged", duplicate: true });
   });
 
+  test("[ONC-14] work that first reads its signal after close() sees it aborted, also in a copy", async () => {
+    await using world = await virtual();
+    const { clock } = world;
+    const other = await world.another("other");
+    const running = other.q.once("pay", options).run("k", async (attempt) => {
+      await clock.sleep(1_000);
+      return { ...attempt }.signal.aborted;
+    });
+    await clock.advance(1);
+    const closed = other.q.close();
+    assert.deepEqual(await clock.runUntil(running), { ok: true, value: true, duplicate: false });
+    await clock.runUntil(closed);
+  });
+
   test("[ONC-9] a key causes no writes while it waits for a call to resolve()", async () => {
     await using world = await virtual();
     const { q, clock } = world;
