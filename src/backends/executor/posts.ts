@@ -18,7 +18,7 @@ import type { Role } from "./role.ts";
 import type { RunnerOptions } from "./runner.ts";
 
 /** If no executor has answered a post after this long, its caller commits the calls directly. */
-const POST_MS_MAX = 2_000;
+const POST_MS_MAX = 5_000;
 /** A post takes no further call once it has this size. */
 const BYTES_MAX = 1 << 20;
 
@@ -128,8 +128,21 @@ export class Posts {
       if (found.answer !== undefined) return found.answer;
       const hasExpired = backend.now() > post.until;
       if (hasExpired) for (const call of calls) call.isPostable = false;
-      if (hasExpired || !found.isWaiting || !this.#role.isServed) return undefined;
+      if (hasExpired || !found.isWaiting) return undefined;
+      await this.#tryTakeOver();
+      if (!this.#role.isServed) return waiting.answer;
     }
+  }
+
+  /** The post stays meanwhile, so that a slow executor can still commit the round that answers it. */
+  async #tryTakeOver(): Promise<void> {
+    const claim = this.#role.takeOver;
+    if (claim === undefined) return;
+    const request = { since: 0, scans: [], rescans: [], claim };
+    const snapshot = await this.#options.backend
+      .withLink((link) => link.sync(request, false))
+      .catch(() => undefined);
+    if (snapshot !== undefined) this.#role.observe(snapshot.term);
   }
 
   async #pause(waiting: Waiting, pauseMs: number): Promise<void> {

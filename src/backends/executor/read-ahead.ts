@@ -32,14 +32,14 @@ function widen({ scan, missing = scan }: Read, extra: number, fetches: number): 
   const { from, to, limit, reverse } = scan;
   // If the key is absent, the next key shows how far the gap extends. New keys often fill that gap.
   if (to === after(from))
-    return { from, to: endOfDirectory(from), limit: fetches < 2 ? 1 : extra, reverse: false };
+    return { from, to: endOfArea(from), limit: fetches < 2 ? 1 : extra, reverse: false };
   const rest = reverse ? { from, to: missing.to } : { from: missing.from, to };
   const most = 2 * Math.ceil(limit ?? Infinity) + extra;
   return { ...rest, limit: Number.isSafeInteger(most) ? most : undefined, reverse };
 }
 
-/** Returns the end of the keys that equal `key` up to its last slash. */
-function endOfDirectory(key: Bytes): Bytes {
-  const slash = key.lastIndexOf("/");
+/** Returns the end of the keys that equal `key` up to its first slash. */
+function endOfArea(key: Bytes): Bytes {
+  const slash = key.indexOf("/");
   return slash < 0 ? after(key) : (`${key.slice(0, slash)}0` as Bytes);
 }

@@ -51,6 +51,7 @@ export class Role {
   #lagMs = 0;
   #samplesUntil = -Infinity;
   #isSampling = false;
+  #workMs = 0;
 
   /** The timers of `clock` must not keep the process alive. */
   constructor(caller: string, clock: Clock, policy: RolePolicy) {
@@ -116,6 +117,11 @@ export class Role {
     if (caller === this.#caller) this.#wroteAt = this.#clock.monotonicMs();
   }
 
+  /** Notes time spent on running calls. It is no lag, because any executor would spend it. */
+  noteWork(durationMs: number): void {
+    this.#workMs += durationMs;
+  }
+
   /** Makes the executor resign, because its round has failed and would fail again. */
   noteError(): void {
     this.#restsUntil = this.#clock.monotonicMs() + AFTER_ERROR_MS;
@@ -150,10 +156,11 @@ export class Role {
     const beganAt = this.#clock.monotonicMs();
     this.#isSampling = beganAt < this.#samplesUntil;
     if (!this.#isSampling) return;
+    this.#workMs = 0;
     this.#clock.after(LAG_SAMPLE_MS, () => {
       const elapsedMs = this.#clock.monotonicMs() - beganAt;
       const weight = Math.min(1, elapsedMs / LAG_MEMORY_MS);
-      this.#lagMs += weight * (Math.max(0, elapsedMs - LAG_SAMPLE_MS) - this.#lagMs);
+      this.#lagMs += weight * (Math.max(0, elapsedMs - LAG_SAMPLE_MS - this.#workMs) - this.#lagMs);
       this.#sampleLag();
     });
   }

@@ -40,12 +40,22 @@ const REFUSALS_APART = 4;
 const LOCKED_ROUNDS = 16;
 /** Calls take the commit lock after the store has outrun the mirror this often while they read. */
 const RESETS_MAX = 3;
+/** A round takes no further post after this long. A slow executor must not seem silent. */
+const EVALUATION_MS = 20;
 /** Bounds the life of a round whose calls have no timeout. */
 const ROUND_MS_MAX = 60_000;
 
 interface Posted {
   readonly post: Post;
   readonly calls: readonly Call[];
+}
+
+/** The calls of an attempt, and a time at which all of them had begun. */
+interface Input {
+  readonly calls: readonly OwnCall[];
+  /** A post that does not fit into the round is removed. */
+  readonly posted: Set<Posted>;
+  readonly now: number;
 }
 
 /** An evaluation, with its outcomes sorted by client. */
@@ -106,8 +116,8 @@ export class Rounds {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
       isFresh = true;
     }
-    for (;;) {
-      const plan = this.#plan(calls);
+    for (let input = this.#input(calls); ;) {
+      const plan = this.#plan(input);
       const { misses, reads } = plan.evaluation;
       if (isFresh && isComplete(plan)) return this.#finish(plan, 0);
       if (isFresh && this.#shouldYield(calls, isLocked && bid === undefined)) return undefined;
@@ -125,8 +135,10 @@ export class Rounds {
       if (takesLock && (snapshot.hasWaited || snapshot.revision !== request.since))
         this.#noteContention(snapshot, sentAt);
       this.#observe(snapshot);
-      [isFresh, isLocked] = [true, takesLock];
       if (misses.length > 0) fetches++;
+      // A later time or a new post may need other keys, so the fetches would never end.
+      if (fetches === 0 || takesLock !== isLocked) input = this.#input(calls);
+      [isFresh, isLocked] = [true, takesLock];
     }
   }
 
@@ -137,17 +149,27 @@ export class Rounds {
     return canPost(first, this.#role, this.#options);
   }
 
-  #plan(calls: readonly OwnCall[]): Plan {
-    const { backend } = this.#options;
-    this.#now = Math.max(this.#now, backend.now());
-    const evaluation = new Evaluation(this.#mirror, backend, this.#now);
+  #input(calls: readonly OwnCall[]): Input {
+    this.#now = Math.max(this.#now, this.#options.backend.now());
+    return { calls, posted: new Set(this.#posted), now: this.#now };
+  }
+
+  #plan({ calls, posted, now }: Input): Plan {
+    const { backend, clock } = this.#options;
+    const beganAt = clock.monotonicMs();
+    const evaluation = new Evaluation(this.#mirror, backend, now);
     const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
     const first = this.#ownFirst ? runOwn() : undefined;
     const posts: Plan["posts"][number][] = [];
-    for (const { post, calls: posted } of this.#posted)
-      if (!evaluation.isFull) posts.push({ post, outcomes: evaluation.run(posted) });
+    for (const each of this.#posted) {
+      const isLong = posts.length > 0 && clock.monotonicMs() - beganAt > EVALUATION_MS;
+      if (isLong || evaluation.isFull) posted.delete(each);
+      else if (posted.has(each))
+        posts.push({ post: each.post, outcomes: evaluation.run(each.calls) });
+    }
     const own = first ?? runOwn();
     evaluation.end();
+    this.#role.noteWork(clock.monotonicMs() - beganAt);
     const needsCommit = posts.length > 0 || own.some(({ hasWritten }) => hasWritten);
     return { evaluation, own, posts, needsCommit };
   }
@@ -190,7 +212,7 @@ export class Rounds {
     if (reply.verdict.kind === "missing") noteMissing(plan.evaluation.outcomes, reply.verdict);
     if (this.hasPosts) return undefined;
     // In the state that the refusal has shown, the calls may have nothing to write.
-    const next = this.#plan(plan.own.map(({ call }) => call));
+    const next = this.#plan(this.#input(plan.own.map(({ call }) => call)));
     return isComplete(next) ? this.#finish(next, 0) : undefined;
   }
 

@@ -51,6 +51,18 @@ test("[EXE-13] calls that are made together share one round", async () => {
   assert.equal(scene.store.history.length, 21);
 });
 
+test("[EXE-13] a call whose keys depend on the time ends after one fetch", async () => {
+  const scene = new Scene();
+  const client = scene.addClient();
+  const stamp = procedure(
+    "test/key/stamp@1",
+    (tx) => tx.put(`at-${tx.now}` as Bytes, "v".repeat(100_000) as Bytes),
+    String,
+  );
+  await scene.finish(client.runner.run(stamp, null));
+  assert.deepEqual(client.requests, ["sync", "commit"]);
+});
+
 test("[EXE-14] a posted call takes one request of its caller, and one of the executor", async () => {
   const scene = new Scene();
   const executor = await scene.addExecutor();
