@@ -321,10 +321,12 @@ end $$;
 const postsSql = (schema: string): string => `
 -- Stores a post, and returns the term. The executor is notified only if no other post waits,
 -- because a transaction that notifies queues behind the flush of every other one that does.
-create or replace function ${schema}.post(sender bigint, number bigint, expires bigint, body text) returns text
+-- "now_ms" is the sender's estimate. That saves a query, and a wrong time can only delay the post.
+create or replace function ${schema}.post(sender bigint, number bigint, expires bigint, now_ms bigint, body text)
+returns text
 language plpgsql set search_path = ${schema}, pg_temp set enable_seqscan = off set enable_bitmapscan = off set jit = off as $$
 declare
-  now_ms bigint := now_ms(); term json;
+  term json;
 begin
   ${REFUSE_STANDBY}
   perform pg_advisory_xact_lock_shared(${postsLock(schema)});
