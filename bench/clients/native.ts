@@ -58,7 +58,10 @@ switch (job.work) {
   }
   case "limit": {
     const limit = q.limit("bench", { rate: `${CALLS_PER_MINUTE}/min`, onOutage: "closed" });
-    await closedLoop(job, () => limit.allow(someUser()));
+    await closedLoop(job, async () => {
+      const result = await limit.allow(someUser());
+      if (!result.ok) throw new Error(result.why);
+    });
     break;
   }
   case "waiting-room": {

@@ -1,6 +1,6 @@
 /**
  * A procedure is a synchronous, deterministic function that runs in a transaction. On Quorate's own
- * store, it runs once on the leader. On etcd and PostgreSQL, it runs in the client and commits
+ * store, it runs once on the leader. On etcd and PostgreSQL, it runs in a client and commits
  * optimistically.
  *
  * Rules, which the embedded backend enforces in strict mode:
@@ -108,8 +108,8 @@ export interface Procedure<A, R> {
   readonly name: string;
   run(tx: Tx, args: A): R;
   /**
-   * Returns a string that identifies the keys that a call competes for. A backend that commits
-   * optimistically combines calls with the same string into one commit.
+   * Returns a string that identifies the keys that a call competes for. The etcd backend
+   * combines calls with the same string into one commit.
    */
   contention(args: A): string;
   /**

@@ -120,7 +120,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     );
   });
 
-  test("[OPT-17] 64 callers in 8 processes contend for one lock, rate limit or queue without errors", async ({
+  test("[PG-20] 64 callers in 8 processes contend for one lock, rate limit or queue without errors", async ({
     url,
   }) => {
     const generator = await startLoadGenerator(url);
@@ -183,7 +183,7 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     assert.equal(trips, 0);
   });
 
-  test("[OPT-16] a worker claims and completes 200 jobs in fewer than 60 round trips", async ({
+  test("[EXE-13] a worker claims and completes 200 jobs in fewer than 60 round trips", async ({
     client,
     proxy,
   }) => {

@@ -168,7 +168,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
     assert.equal((await a.lock("kept").tryAcquire()).ok, false);
   });
 
-  test("[OPT-17] a client that stalls while holding the commit lock loses it, and no write is applied twice", async ({
+  test("[PG-24] a client that stalls while holding the commit lock loses it, and no write is applied twice", async ({
     client,
     proxy,
   }) => {
