@@ -109,7 +109,10 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   async post(post: port.Post): Promise<port.Term | undefined> {
     // A `$` occurs only inside a JSON string, where the escape means the same.
     const calls = `$$${post.calls.replaceAll("$", "\\u0024")}$$`;
-    return (await this.#select<port.Term>("post", post.sequence, post.until, this.now(), calls)) ?? undefined;
+    return (
+      (await this.#select<port.Term>("post", post.sequence, post.until, this.now(), calls)) ??
+      undefined
+    );
   }
 
   async inquire({ sequence, until }: port.Message): Promise<port.Inquiry> {

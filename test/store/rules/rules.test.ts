@@ -154,7 +154,8 @@ for (const [timeoutMs, succeeds] of [
     const held = await machine.until(locks(ann, ["one", "two"]).acquire());
     const patient = machine.client(slow, "bob", 300_000);
     const beganAt = clock.monotonicMs();
-    const waits = [lock(patient, "one"), locks(patient, ["two", "three"])].map((each) =>
+    // These waiters need a request after the release. A plain lock's waiter needs none.
+    const waits = [locks(patient, ["one", "four"]), locks(patient, ["two", "three"])].map((each) =>
       each.acquire({ timeoutMs }),
     );
     for (const each of waits) each.catch(() => {});
