@@ -84,7 +84,7 @@ async function targetOf(url: string, creates: boolean): Promise<string | Backend
 
 function connectTimeoutError({ url, timeoutMs }: Context, cause: Error): QuorateError {
   const what = `did not accept a connection within ${timeoutMs} ms`;
-  const remedy = "Check that a Quorate server listens there, or raise --timeout-ms.";
+  const remedy = "Check that the server listens there, or raise --timeout-ms.";
   return fail("TIMEOUT", { object: redactUrl(url), what, remedy, outcome: "definite" }, cause);
 }
 

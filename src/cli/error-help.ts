@@ -154,7 +154,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
     effect:
       "The write was refused. Reads and deletes still work. On a Quorate store, so do workers, expiry, locks and elections.",
     remedy:
-      "A Quorate store accepts data again as soon as it has room. Wait for workers and expiry, delete data, or raise --quota-bytes. The log names the largest objects.",
+      "A Quorate store accepts data again as soon as it has room. Wait for workers and expiry, delete data, or raise --quota-bytes. The log names the largest objects. On PostgreSQL, free some disk space.",
   },
   COMPACTED: {
     cause: "The requested revision is older than the history that is kept.",

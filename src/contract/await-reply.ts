@@ -84,7 +84,7 @@ export function awaitReply<R extends Request>(
     const onTimeout = (): void => {
       if (!end()) return;
       const cause = onAbandon();
-      const what = `got no reply within ${timeoutMs} ms${causeSuffix(cause)}`;
+      const what = `got no reply within ${Math.round(timeoutMs)} ms${causeSuffix(cause)}`;
       const remedy =
         outcome() === "definite"
           ? "Nothing happened; try again."

@@ -23,10 +23,19 @@ export function encodeArgs(args: unknown, name: string): Bytes {
   }
 }
 
+/** The JSON escapes of the code units that have occurred. */
+const ESCAPES: string[] = [];
+
 /** Serializes `value` as ASCII-only JSON, which a database with any encoding can store. */
 export function asciiJson(value: unknown): string {
-  const escape = (unit: string): string => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
-  return JSON.stringify(value).replaceAll(/[\u0080-\uffff]/g, escape);
+  return JSON.stringify(value).replaceAll(/[\u0080-\uffff]+/g, (units) => {
+    const escapes: string[] = [];
+    for (let at = 0; at < units.length; at++) {
+      const code = units.charCodeAt(at);
+      escapes.push((ESCAPES[code] ??= `\\u${code.toString(16).padStart(4, "0")}`));
+    }
+    return escapes.join("");
+  });
 }
 
 /** Parses encoded arguments or an encoded result. Throws SyntaxError if the text is not JSON. */

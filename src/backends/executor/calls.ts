@@ -25,6 +25,8 @@ export interface OwnCall extends Call {
   isPostable: boolean;
   /** True once the call has its reply, has timed out or was aborted. */
   isOver: boolean;
+  /** True if the call has timed out or was aborted. */
+  isAbandoned: boolean;
   readonly finish: (reply: Reply) => void;
 }
 

@@ -61,6 +61,11 @@ export class Runner {
   #wake: (() => void) | undefined;
   /** True if a post was announced while the executor was busy. */
   #isNudged = false;
+  /**
+   * Set after a call has timed out or was aborted during a step, which may have spoiled that step's
+   * message. The next message has only these calls. New impatient calls could otherwise spoil every one.
+   */
+  #survivors: readonly OwnCall[] | undefined;
 
   constructor(options: RunnerOptions) {
     const messages = new Messages(options);
@@ -91,6 +96,7 @@ export class Runner {
         state,
         isPostable: procedures.get(name)?.run === procedure.run,
         isOver: false,
+        isAbandoned: false,
         finish: (reply) => {
           this.#remove(own);
           done(reply);
@@ -101,8 +107,7 @@ export class Runner {
       this.#running ??= this.#work();
     };
     const { result, revision } = await awaitReply(clock, label, request, options, send, () => {
-      if (call !== undefined) this.#remove(call);
-      if (call !== undefined) this.#posts.onAbandoned(call);
+      if (call !== undefined) this.#abandon(call);
       return connectionError?.();
     });
     return { result: decodeData(result) as R, revision };
@@ -137,6 +142,12 @@ export class Runner {
   end(reason: Failure): void {
     for (const { state, finish } of this.#calls)
       finish({ ok: false, failure: state.sent ? { ...reason, outcome: "indefinite" } : reason });
+  }
+
+  #abandon(call: OwnCall): void {
+    call.isAbandoned = true;
+    this.#remove(call);
+    this.#posts.onAbandoned(call);
   }
 
   #remove(call: OwnCall): void {
@@ -200,13 +211,25 @@ export class Runner {
       else if (posts) for (const call of taken) call.isPostable = false;
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
+    } finally {
+      this.#noteSurvivors(taken);
     }
+  }
+
+  #noteSurvivors(taken: readonly OwnCall[]): void {
+    const now = this.#options.clock.monotonicMs();
+    const left = taken.filter(({ isOver }) => !isOver);
+    const isSpoiled = taken.some(({ isAbandoned, deadline }) => isAbandoned || deadline <= now);
+    const goesOn = this.#survivors !== undefined && left.length > 0;
+    const isNeeded = left.length > 0 || this.#rounds.hasPosts;
+    this.#survivors = (isSpoiled && isNeeded) || goesOn ? left : undefined;
   }
 
   /** Returns the oldest calls. For a post, it stops at the first call that cannot be posted. */
   #take(forPost: boolean): readonly OwnCall[] {
     const calls: OwnCall[] = [];
-    for (const call of this.#calls) {
+    for (const call of this.#survivors ?? this.#calls) {
+      if (call.isOver) continue;
       if (calls.length === CALLS_MAX || (forPost && !call.isPostable)) break;
       calls.push(call);
     }

@@ -26,6 +26,10 @@ const CLEANUP_ROWS_MAX = 5_000;
 /** A NOTIFY payload must be shorter than 8,000 bytes. */
 export const NOTICE_BYTES_MAX = 7_900;
 const NOTICE_KEYS_MAX = 100;
+/** After this wait for the commit lock, a client checks whether the holder is stuck. */
+const LOCK_PATIENCE_MS = 400;
+/** A statement counts as stuck if it is this old, and its client does not accept more of the reply. */
+const STUCK_MS = 250;
 /**
  * The table `keys` is rewritten to remove dead rows only while it is within these size limits. A
  * rewrite blocks all clients, so it must be short.
@@ -40,11 +44,20 @@ export const FLUSH_SQL =
 
 /** Returns the SQL expression that takes the commit lock of `schema`, or tries to. */
 export function lockSql(schema: string, verb: "pg" | "pg_try" = "pg"): string {
-  return `${verb}_advisory_xact_lock(hashtextextended('quorate ${schema}', 0))`;
+  return `${verb}_advisory_xact_lock(${lockKeySql(schema)})`;
+}
+
+/** Returns an SQL condition that selects the commit lock of `schema` from `pg_locks`. */
+export function isCommitLockSql(schema: string): string {
+  return `(locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = ${lockKeySql(schema)})`;
+}
+
+function lockKeySql(schema: string): string {
+  return `hashtextextended('quorate ${schema}', 0)`;
 }
 
 export function commitSql(schema: string): string {
-  return [writesSql, applySql, recoverSql, tidySql, noticeSql, beginSql, entrySql]
+  return [writesSql, applySql, recoverSql, tidySql, noticeSql, takeLockSql, beginSql, entrySql]
     .map((part) => part(schema))
     .join("");
 }
@@ -235,15 +248,48 @@ begin
 end $$;
 `;
 
-const beginSql = (schema: string): string => `
--- Takes the commit lock. Returns true if another transaction held it.
-create or replace function ${schema}.take_lock() returns boolean language plpgsql as $$
+const takeLockSql = (schema: string): string => `
+-- Disconnects a client that does not read its reply while it holds the commit lock or the term's row.
+-- PostgreSQL sends a reply before it commits, and no timeout interrupts that.
+create or replace function ${schema}.evict_stuck() returns void language plpgsql as $$
+declare
+  stuck integer;
 begin
-  if ${lockSql(schema, "pg_try")} then return false; end if;
-  perform ${lockSql(schema)};
-  return true;
+  perform pg_stat_clear_snapshot();
+  for stuck in select pid from pg_stat_activity where wait_event = 'ClientWrite' and datname = current_database()
+    and query_start < clock_timestamp() - interval '${STUCK_MS} ms'
+  loop
+    if exists (select from pg_locks where pid = stuck and granted
+      and (${isCommitLockSql(schema)} or (relation = 'executor'::regclass and mode = 'RowExclusiveLock'))) then
+      perform pg_terminate_backend(stuck);
+    end if;
+  end loop;
+exception when insufficient_privilege then
+  return;
 end $$;
 
+-- Takes the commit lock. Returns true if another transaction held it.
+create or replace function ${schema}.take_lock() returns boolean language plpgsql as $$
+declare
+  usual text; usual_ms bigint;
+begin
+  if ${lockSql(schema, "pg_try")} then return false; end if;
+  usual := current_setting('lock_timeout');
+  usual_ms := date_part('epoch', usual::interval) * 1000;
+  begin
+    set local lock_timeout = ${LOCK_PATIENCE_MS};
+    perform ${lockSql(schema)};
+  exception when lock_not_available then
+    perform evict_stuck();
+    if usual_ms > 0 then perform set_config('lock_timeout', greatest(1, usual_ms - ${LOCK_PATIENCE_MS})::text, true); end if;
+    perform ${lockSql(schema)};
+  end;
+  perform set_config('lock_timeout', usual, true);
+  return true;
+end $$;
+`;
+
+const beginSql = (schema: string): string => `
 -- Takes the commit lock and revokes the expired leases. That moves the revision from "since" to "head".
 create or replace function ${schema}.begin_commit(earliest bigint,
   out since bigint, out head bigint, out now_ms bigint, out expiry bigint, out has_waited boolean)

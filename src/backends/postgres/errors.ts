@@ -51,6 +51,11 @@ const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string]
     `Run ${INIT} as a role that may create the schema. Then grant the application's role USAGE on the schema, ALL on its tables and EXECUTE on its functions.`,
   ],
   [/^(3F|42P01|42883)/, "CONFIG", `Run ${INIT}. It needs PostgreSQL 13 or later.`],
+  [
+    /^55P03/,
+    "UNAVAILABLE",
+    "Another session holds a lock. Run quorate postgres doctor to find it.",
+  ],
   [/^53100/, "QUOTA", "Free some space on the disk of PostgreSQL."],
   [/^XX001/, "DAMAGED", "Restore the schema from another backup."],
 ];

@@ -79,6 +79,7 @@ begin
   now_ms := now_ms();
   select * into old from executor where one;
   if old.holder = sender and abs(now_ms - old.renewed) < ${RENEW_MS} then return; end if;
+  if old.holder is distinct from sender then perform evict_stuck(); end if;
   insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint)
   on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms
     where abs(now_ms - executor.renewed) > ${TERM_MS} or (executor.holder = (request#>>'{claim,replaces}')::bigint
@@ -356,6 +357,9 @@ declare
   now_ms bigint := now_ms();
 begin
   ${REFUSE_STANDBY}
+  -- A stuck round may have locked the row.
+  perform from posts where (until, caller, sequence) = (expires, sender, number) for update skip locked;
+  if not found then perform evict_stuck(); end if;
   delete from posts where (until, caller, sequence) = (expires, sender, number);
   if found then return 'null'; end if;
   if not exists (select from replies where caller = sender and sequence = number) then

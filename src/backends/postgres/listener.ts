@@ -41,6 +41,8 @@ export interface ListenerOptions {
   readonly needsNotices: () => boolean;
   /** Called when LISTEN starts or stops working, or notices begin. Some may have been missed. */
   readonly changed: () => void;
+  /** Called once, when the second probe in a row has not arrived. One may only have been slow. */
+  readonly onUnsupported: () => void;
 }
 
 export class Listener {
@@ -52,6 +54,7 @@ export class Listener {
   readonly #afterError: Backoff;
   readonly #whenUnsupported: Backoff;
   #nextCheckAt = 0;
+  #lostProbes = 0;
   #neededAt = -Infinity;
   /** True from the request to subscribe until the request to unsubscribe. */
   #wantsNotices = false;
@@ -100,10 +103,12 @@ export class Listener {
     try {
       if (this.works) await this.connection.query(this.#checkStatement());
       else if (await this.probe(clock)) {
+        this.#lostProbes = 0;
         this.#set(true);
         if (this.#options.needsNotices()) this.subscribe();
       } else {
         this.connection.drop();
+        if (++this.#lostProbes === 2) this.#options.onUnsupported();
         return this.#whenUnsupported.nextMs();
       }
     } catch (error) {

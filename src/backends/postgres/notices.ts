@@ -34,6 +34,18 @@ export interface Noticed {
   readonly ranges: readonly Span<Bytes>[];
 }
 
+/** Returns undefined for a payload that no commit has sent. */
+export function parseNotice(payload: string): Notice | undefined {
+  try {
+    const notice = JSON.parse(payload) as Notice;
+    const [first, last] = notice;
+    decodeNotice(notice);
+    return Number.isSafeInteger(first) && Number.isSafeInteger(last) ? notice : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 /** Returns undefined if the notice does not say what changed. */
 export function decodeNotice([first, last, keys, ranges]: Notice): Noticed | undefined {
   if (keys === undefined || keys === null) return undefined;

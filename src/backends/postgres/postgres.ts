@@ -56,7 +56,7 @@ import { addRequest } from "./requests.ts";
 import { Guards } from "./transactions/guards.ts";
 import { join } from "./transactions/join.ts";
 import { Mover } from "./transactions/mover.ts";
-import type { Notice } from "./notices.ts";
+import { parseNotice } from "./notices.ts";
 import { Watches } from "./watches.ts";
 
 const GUARANTEE: Guarantee = {
@@ -79,6 +79,9 @@ const POLL_MS = 1_000;
 const FAST_POLL_MS = 20;
 /** How long `close` waits for calls in flight. */
 const CLOSE_MS = 1_000;
+
+const NO_NOTIFICATIONS =
+  "delivers no notifications, as is usual behind a transaction pooler. This process polls instead, and cannot use the executor. A direct connection is faster.";
 
 export interface PostgresOptions {
   readonly connect: SqlConnect;
@@ -207,7 +210,11 @@ class Postgres implements keyspace.Keyspace {
       channel: `quorate ${store.id}`,
       ownChannel: channelOf(postCaller),
       sender: reading,
-      onNotice: (payload) => this.#watches.handleNotice(JSON.parse(payload) as Notice),
+      onNotice: (payload) => {
+        const notice = parseNotice(payload);
+        if (notice !== undefined) this.#watches.handleNotice(notice);
+      },
+      onUnsupported: () => options.logger?.warn(`${label} ${NO_NOTIFICATIONS}`),
       onOwn: (payload) => forwardNotification(payload, this.#runner),
       needsNotices: () => this.#watches.size > 0,
       changed: () => {

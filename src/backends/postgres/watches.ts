@@ -89,7 +89,7 @@ export class Watches {
     const [first, last] = notice;
     if (this.#noticed.has(first)) return;
     const noticed = decodeNotice(notice);
-    if (noticed !== undefined)
+    if (noticed !== undefined && last - first < CACHED_REVISIONS_MAX)
       for (let revision = first; revision <= last; revision++) this.#noticed.set(revision, noticed);
     for (const revision of this.#noticed.keys()) {
       if (this.#noticed.size <= CACHED_REVISIONS_MAX) break;

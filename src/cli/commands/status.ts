@@ -42,21 +42,35 @@ function rows(
 ): readonly (readonly string[])[] {
   const used =
     status.quotaBytes === 0 ? "" : ` (${((100 * status.bytes) / status.quotaBytes).toFixed(1)} %)`;
-  const isPostgres = status.version.startsWith("PostgreSQL");
-  return [
+  const common = [
     ["server", `${url}, version ${status.version}`],
     ["guarantee", `${guarantee.consistency}, durability ${guarantee.durability}`],
+  ];
+  const revision = ["revision", `${status.revision}, compacted to ${status.compactRevision}`];
+  const [keys, leases] = [
+    ["keys", String(status.keys)],
+    ["leases", String(status.leases)],
+  ];
+  const onPostgres = [
+    ["executor", status.executor ?? "none: each process commits its own calls"],
+    revision,
+    keys,
+    ["bytes", formatSize(status.bytes)],
+    leases,
+  ];
+  const elsewhere = [
     ["member", `${hex(status.memberId)} of cluster ${hex(status.clusterId)}`],
     ["leader", `${hex(status.leader)}, term ${status.term}, commit index ${status.commitIndex}`],
-    ...(isPostgres
-      ? [["executor", status.executor ?? "none: each process commits its own calls"]]
-      : []),
-    ["revision", `${status.revision}, compacted to ${status.compactRevision}`],
-    ["keys", String(status.keys)],
+    revision,
+    keys,
     ["bytes", `${formatSize(status.bytes)} of ${formatSize(status.quotaBytes)}${used}`],
-    ["leases", String(status.leases)],
+    leases,
     ["watchers", String(status.watchers)],
     ["alarms", status.alarms.length === 0 ? "none" : status.alarms.join(", ")],
+  ];
+  return [
+    ...common,
+    ...(status.version.startsWith("PostgreSQL") ? onPostgres : elsewhere),
     ["time", new Date(status.time).toISOString()],
     ["round trip", `${roundTripMs.toFixed(1)} ms`],
   ];

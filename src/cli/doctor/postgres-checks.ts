@@ -1,4 +1,5 @@
 /** Checks whether a PostgreSQL server is fit to be the backend. The checks change nothing. */
+import { isCommitLockSql } from "../../backends/postgres/commit-sql.ts";
 import type { Connection } from "../../backends/postgres/connection.ts";
 import { failureOf } from "../../backends/postgres/errors.ts";
 import { requireStore } from "../../backends/postgres/install.ts";
@@ -19,6 +20,8 @@ import { pass } from "./check.ts";
 const STAGED_SECONDS_MAX = 60;
 /** The check warns if two clocks differ by more than this. */
 const CLOCK_SECONDS_MAX = 2;
+/** The check fails if the holder of the commit lock has been in its transaction for longer. */
+const COMMIT_SECONDS_MAX = 2;
 
 export interface Database {
   readonly connect: SqlConnect;
@@ -65,6 +68,12 @@ const SERVER_CHECKS: readonly (readonly [
     "End that transaction. It keeps vacuum from removing dead rows, which slows down keys that change often.",
   ],
   [
+    "notification queue",
+    "warn",
+    "u < 0.01, round(100 * u) || ' % full' from pg_notification_queue_usage() u",
+    "A listening session does not read, for example because its process is frozen. End that session. When the queue is full, no commit that notifies succeeds.",
+  ],
+  [
     "connections",
     "warn",
     "n >= 12, n || ' free' from (select current_setting('max_connections')::integer - count(datid) n from pg_stat_activity) free",
@@ -88,7 +97,7 @@ export async function postgresChecks(database: Database): Promise<readonly Check
   });
   checks.push(schema);
   if (schema.verdict === "ok")
-    for (const check of [checkStoreTime, checkStagedRows, checkOldestStagedRow])
+    for (const check of [checkCommitLock, checkStoreTime, checkStagedRows, checkOldestStagedRow])
       checks.push(await check(database));
   return [...checks, await checkNotifications(database)];
 }
@@ -104,6 +113,21 @@ async function checkClock({ connection }: Database): Promise<Check> {
   return seconds <= CLOCK_SECONDS_MAX
     ? pass(name, found)
     : { name, verdict: "warn", found, remedy };
+}
+
+async function checkCommitLock({ connection, schema }: Database): Promise<Check> {
+  const [row] = await connection.query(
+    `select pid, concat_ws(', ', usename, host(client_addr), state, wait_event) as holder,
+      round(extract(epoch from now() - xact_start)) as seconds
+    from pg_locks join pg_stat_activity using (pid)
+    where granted and ${isCommitLockSql(schema)} and datname = current_database()
+      and xact_start < now() - interval '${COMMIT_SECONDS_MAX} s'`,
+  );
+  if (row === undefined) return pass("commit lock", "no long holder");
+  const { pid, holder, seconds } = row as Readonly<Record<string, string>>;
+  const found = `held by server process ${pid} (${holder}), whose transaction is ${seconds} s old`;
+  const remedy = `No other process can commit. Run: select pg_terminate_backend(${pid})`;
+  return { name: "commit lock", verdict: "fail", found, remedy };
 }
 
 async function checkStoreTime({ connection, schema }: Database): Promise<Check> {
@@ -179,11 +203,12 @@ async function checkNotifications({ connect, connection }: Database): Promise<Ch
     onOwn: () => {},
     needsNotices: () => false,
     changed: () => {},
+    onUnsupported: () => {},
   });
   const arrive = await listener.probe(hostClock).catch(() => false);
   listener.connection.close();
   if (arrive) return pass("notifications", "arrive");
   const remedy =
-    "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms, and processes cannot share commits. Connect directly to avoid that.";
+    "This is usual behind a transaction pooler. Everything works, but a process that waits polls every 20 ms, and no process can use the executor. Connect directly to avoid that.";
   return { name: "notifications", verdict: "warn", found: "do not arrive", remedy };
 }

@@ -85,11 +85,22 @@ export class IdleWorkers {
       this.#store({ ...awaited, worker: undefined });
   }
 
-  /** Marks a worker as idle. Returns `idleSince` for the reply to its turn. */
-  add(worker: string): number {
-    const known = this.#tx.get(this.#keyOf(worker));
-    if (known === undefined) this.#tx.put(this.#keyOf(worker), EMPTY);
-    return known?.modRevision || this.#tx.commitRevision;
+  /**
+   * Marks a worker as idle. Returns `idleSince` for the reply to its turn.
+   *
+   * `limits` is any text that describes the options by which the worker limits its claims. If they
+   * hold it back from waiting work, this wakes a worker with other limits that is not held back.
+   */
+  add(worker: string, limits: string, isHeldBack: boolean): number {
+    const [key, own] = [this.#keyOf(worker), utf8(`limits ${limits}`)];
+    const other = (isHeldBack ? this.#oldest(PAGE) : []).find(
+      (kv) => kv.value !== EMPTY && kv.value !== own && kv.key !== key && kv.createRevision !== 0,
+    );
+    if (other !== undefined) this.#tx.delete(other.key);
+    const [known, value] = [this.#tx.get(key), isHeldBack ? EMPTY : own];
+    if (known?.value === value) return known.modRevision || this.#tx.commitRevision;
+    this.#tx.put(key, value);
+    return this.#tx.commitRevision;
   }
 
   /** Call this when a worker has no capacity left, stops or expires. */

@@ -39,6 +39,24 @@ test("[EXE-5] a call does not fail for a lease that it needs only after a call t
   );
 });
 
+for (const role of ["alone", "a caller", "the executor"] as const)
+  test(`[EXE-7] a stream of calls that time out on their way starves no other call, if their client is ${role}`, async () => {
+    const scene = new Scene();
+    const executor = role === "alone" ? scene.addClient() : await scene.addExecutor();
+    const caller = role === "alone" ? executor : await scene.addCaller();
+    const hasty = role === "the executor" ? executor : caller;
+    scene.delayMs = () => 10;
+    const stamp = procedure("test/key/stamp@1", (tx) => tx.put("k" as Bytes, "v" as Bytes), String);
+    const patient = scene.history.call(caller, UPDATE);
+    let isDone = false;
+    void patient.then(() => (isDone = true));
+    for (let ms = 0; ms < 300 && !isDone; ms++) {
+      hasty.runner.run(stamp, null, { timeoutMs: 8 }).catch(() => {});
+      await scene.run(1);
+    }
+    assert.ok(isDone);
+  });
+
 test("[EXE-7] a post that its caller could not withdraw does not block the executor", async () => {
   const scene = new Scene();
   const executor = await scene.addExecutor();

@@ -1,6 +1,7 @@
 /** Tests the executor on a real PostgreSQL. Its rules are also tested in the simulator. */
 import assert from "node:assert/strict";
 import { describe, test as plainTest } from "node:test";
+import pg from "pg";
 import { NEVER } from "../../../src/backends/executor/role.ts";
 import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
@@ -163,16 +164,81 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     }
   });
 
+  test("[PG-22] a malformed notice is ignored", async ({ client, proxy, pool, schema }) => {
+    const { keyspace } = (await client(proxy.url)).commitment;
+    const watch = keyspace.watch({ key: utf8("k") });
+    await watch.ready;
+    await until(
+      () => proxy.listeners === 1,
+      () => "the client does not listen",
+    );
+    for (const payload of ["hello", "7", "[1, 2, [7]]", '["a"]'])
+      await pool.query(`select pg_notify('quorate ' || id, $1) from ${schema}.meta`, [payload]);
+    await keyspace.call({ kind: "put", key: utf8("k"), value: utf8("v") });
+    const { value } = await watch[Symbol.asyncIterator]().next();
+    assert.equal(value?.events[0]?.kv.value, "v");
+  });
+
+  test("[PG-24] a client that stops reading its reply loses the commit lock", async ({
+    client,
+    url,
+    schema,
+    count,
+  }) => {
+    const q = await client();
+    const frozen = new pg.Client(url).on("error", () => {});
+    await frozen.connect();
+    frozen.connection.stream.pause();
+    const stuck = frozen.query(`select ${lockSql(schema)}, repeat('x', 50000000)`).catch(() => {});
+    await until(
+      async () =>
+        (await count(
+          `select count(*) from pg_stat_activity where wait_event = 'ClientWrite' and application_name = '${schema}'`,
+        )) > 0,
+      () => "the reply fits into the socket",
+    );
+    assert.equal((await q.counter("n").add(1)).value, 1);
+    frozen.connection.stream.destroy();
+    await stuck;
+  });
+
+  test("[PG-24] doctor names a session that keeps the commit lock", async ({
+    client,
+    url,
+    schema,
+    pool,
+  }) => {
+    await (await client()).close();
+    const holder = await pool.connect();
+    await holder.query(`begin; select ${lockSql(schema)}`);
+    const { rows } = await holder.query<{ pid: number }>("select pg_backend_pid() as pid");
+    await until(
+      async () =>
+        (await quorate("postgres", "doctor", "--url", url)).stdout.includes(
+          `pg_terminate_backend(${rows[0]?.pid})`,
+        ),
+      () => "doctor does not name the holder",
+      30_000,
+    ).finally(() => holder.release(true));
+  });
+
   test("[PG-20] clients behind a pooler never take the role, and work beside an executor", (fixture) =>
     withPooler(fixture.url, async (url) => {
-      const pooled = await Promise.all([1, 2].map(() => fixture.client(url, {}, ALWAYS)));
+      const lines: string[] = [];
+      const logger = { warn: (line: string) => void lines.push(line) };
+      const pooled = await Promise.all([1, 2].map(() => fixture.client(url, { logger }, ALWAYS)));
       const [q = assert.fail()] = pooled;
       const reaches = (least: number) => async () => (await q.counter("n").get()) >= least;
       const alone = await contend(pooled, reaches(100));
       assert.equal(await executorOf(q), undefined);
       const all = [...pooled, ...(await servedClient(fixture))];
       const added = alone + (await contend(all, reaches(alone + 300)));
-      assert.equal(await q.counter("n").get(), added);
+      await until(
+        async () =>
+          (await q.counter("n").get()) === added && lines.some((line) => line.includes("pooler")),
+        () => "the counter is wrong, or the log does not mention the pooler",
+        30_000,
+      );
     }));
 });
 

@@ -163,6 +163,22 @@ test("[WRK-11] a turn does not share a transaction with the adds of its process"
   state.around = (_args, call) => call();
 });
 
+for (const strict of [{ concurrency: 1 }, { rate: "1/min" }] as const)
+  test(`[WRK-11] a worker that ${Object.keys(strict).join()} holds back wakes a worker without that limit`, async () => {
+    await using world = await virtual();
+    const started: string[] = [];
+    for (const [name, options] of Object.entries({ old: strict, new: {} })) {
+      const handler = (): Promise<void> => world.clock.sleep(60_000 * started.push(name));
+      queue(world.q, "j", options).work(handler, { concurrency: 5, drainMs: 0 });
+      await world.clock.advance(SOON_MS);
+      if (name === "old") await addJobs(world, 1);
+      await world.clock.advance(SOON_MS);
+    }
+    await addJobs(world, 1);
+    await world.clock.advance(SOON_MS);
+    assert.deepEqual(started, ["old", "new"]);
+  });
+
 test("[WRK-11] a worker that is stopping passes its wake-up on", async () => {
   await using world = await virtual();
   const stop = new AbortController();

@@ -301,7 +301,12 @@ export class Jobs {
 
   /** Wakes one more worker if jobs are ready, and the queue is not paused. */
   wakeIfReady(): void {
-    if (this.scan("t", 1).length > 0 && this.get("q") === undefined) this.idle.wakeAnother();
+    if (this.hasReady()) this.idle.wakeAnother();
+  }
+
+  /** Reports whether a job is ready, and the queue is not paused. */
+  hasReady(): boolean {
+    return this.scan("t", 1).length > 0 && this.get("q") === undefined;
   }
 
   delay(name: string, tries: Tries, atMs: number): void {

@@ -220,9 +220,11 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   if (want > taken.length && !isCutShort && leaves !== true) {
     const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
     const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, tx.now + waitMs);
+    // During a deployment, another worker may have a higher concurrency or rate.
+    const isHeldBack = pauseMs !== undefined || (isAtLimit === true && jobs.hasReady());
     return {
       ...claimed,
-      idleSince: jobs.idle.add(worker),
+      idleSince: jobs.idle.add(worker, JSON.stringify([step.concurrency, step.rate]), isHeldBack),
       pauseMs: isAwaited ? waitMs : undefined,
     };
   }

@@ -262,6 +262,7 @@ begin
   now_ms := now_ms();
   select * into old from executor where one;
   if old.holder = sender and abs(now_ms - old.renewed) < 20 then return; end if;
+  if old.holder is distinct from sender then perform evict_stuck(); end if;
   insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint)
   on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms
     where abs(now_ms - executor.renewed) > 1000 or (executor.holder = (request#>>'{claim,replaces}')::bigint
@@ -471,6 +472,30 @@ declare
 begin
   delete from leases where id = ended;
   return write(writes, next, 0, now_ms);
+end $$;
+
+
+--
+-- Name: evict_stuck(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.evict_stuck() RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+declare
+  stuck integer;
+begin
+  perform pg_stat_clear_snapshot();
+  for stuck in select pid from pg_stat_activity where wait_event = 'ClientWrite' and datname = current_database()
+    and query_start < clock_timestamp() - interval '250 ms'
+  loop
+    if exists (select from pg_locks where pid = stuck and granted
+      and ((locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = hashtextextended('quorate quorate', 0)) or (relation = 'executor'::regclass and mode = 'RowExclusiveLock'))) then
+      perform pg_terminate_backend(stuck);
+    end if;
+  end loop;
+exception when insufficient_privilege then
+  return;
 end $$;
 
 
@@ -1015,9 +1040,21 @@ end $$;
 CREATE FUNCTION quorate.take_lock() RETURNS boolean
     LANGUAGE plpgsql
     AS $$
+declare
+  usual text; usual_ms bigint;
 begin
   if pg_try_advisory_xact_lock(hashtextextended('quorate quorate', 0)) then return false; end if;
-  perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
+  usual := current_setting('lock_timeout');
+  usual_ms := date_part('epoch', usual::interval) * 1000;
+  begin
+    set local lock_timeout = 400;
+    perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
+  exception when lock_not_available then
+    perform evict_stuck();
+    if usual_ms > 0 then perform set_config('lock_timeout', greatest(1, usual_ms - 400)::text, true); end if;
+    perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
+  end;
+  perform set_config('lock_timeout', usual, true);
   return true;
 end $$;
 
@@ -1086,6 +1123,9 @@ declare
   now_ms bigint := now_ms();
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
+  -- A stuck round may have locked the row.
+  perform from posts where (until, caller, sequence) = (expires, sender, number) for update skip locked;
+  if not found then perform evict_stuck(); end if;
   delete from posts where (until, caller, sequence) = (expires, sender, number);
   if found then return 'null'; end if;
   if not exists (select from replies where caller = sender and sequence = number) then
@@ -1345,15 +1385,15 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798236621288	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798236621299	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798236621299	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383233363632313239347d",3,3,1,0)
-3	3	1798236621299	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798236621299	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798236621299	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
-4	1	1798236621315	\\x6f2f7061796d656e74732fff	\N	("\\\\x6f2f7061796d656e74732fff","\\\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313833363734313331332c22646f6e65223a747275657d",4,4,1,0)
-4	2	1798236621315	\\x6f2f7061796d656e74732f	\N	("\\\\x6f2f7061796d656e74732f","\\\\x3439353138333637343133313320302030",4,4,1,0)
-4	3	1798236621315	\\x6475652f303030343935313833363734313331332f6f2f7061796d656e74732f	\N	("\\\\x6475652f303030343935313833363734313331332f6f2f7061796d656e74732f","\\\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d",4,4,1,0)
+2	1	1798237655639	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798237655653	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798237655653	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383233373635353634367d",3,3,1,0)
+3	3	1798237655653	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798237655653	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798237655653	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+4	1	1798237655672	\\x6f2f7061796d656e74732fff	\N	("\\\\x6f2f7061796d656e74732fff","\\\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313833373737353636382c22646f6e65223a747275657d",4,4,1,0)
+4	2	1798237655672	\\x6f2f7061796d656e74732f	\N	("\\\\x6f2f7061796d656e74732f","\\\\x3439353138333737373536363820302030",4,4,1,0)
+4	3	1798237655672	\\x6475652f303030343935313833373737353636382f6f2f7061796d656e74732f	\N	("\\\\x6475652f303030343935313833373737353636382f6f2f7061796d656e74732f","\\\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d",4,4,1,0)
 \.
 
 
@@ -1365,13 +1405,13 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383233363632313239347d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383233373635353634367d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
-\\x6f2f7061796d656e74732fff	\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313833363734313331332c22646f6e65223a747275657d	4	4	1	0
-\\x6f2f7061796d656e74732f	\\x3439353138333637343133313320302030	4	4	1	0
-\\x6475652f303030343935313833363734313331332f6f2f7061796d656e74732f	\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d	4	4	1	0
+\\x6f2f7061796d656e74732fff	\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313833373737353636382c22646f6e65223a747275657d	4	4	1	0
+\\x6f2f7061796d656e74732f	\\x3439353138333737373536363820302030	4	4	1	0
+\\x6475652f303030343935313833373737353636382f6f2f7061796d656e74732f	\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d	4	4	1	0
 \.
 
 
@@ -1388,7 +1428,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since) FROM stdin;
-1	1	87eadb98-a263-40d3-8927-1f9bd9f3b920	1798236621230635	1	2026-12-25 22:10:19.670998+00	16704/00000001/7723311508560296579	0	0	0
+1	1	8ab8dc1e-1c71-4dec-9d8b-8009d2d13f2f	1798237655584527	1	2026-12-25 22:27:33.700101+00	16706/00000001/7723311508560296579	0	0	0
 \.
 
 
@@ -1397,7 +1437,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, print, expires, result) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672		4951836621321	{"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672		4951837655678	{"result":"receipt"}
 \.
 
 
@@ -1414,10 +1454,10 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-7178792883211705124	1	1798236621277	[]
-7178792883211705124	2	1798236621288	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-8007164407901970220	1	1798236621299	"2"
-8007164407901970220	2	1798236621315	"3"
+7627690974983986525	1	1798237655622	[]
+7627690974983986525	2	1798237655639	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+2632910013723663208	1	1798237655653	"2"
+2632910013723663208	2	1798237655672	"3"
 \.
 
 
@@ -1426,7 +1466,7 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by) FROM stdin;
-1	1798236621329	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"hrvxevkozb48rut7umwt6x9z","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N
+1	1798237655690	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"396i151yhed510c6puuq4qjqz","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N
 \.
 
 
