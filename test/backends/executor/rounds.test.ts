@@ -47,10 +47,9 @@ for (const role of ["alone", "a caller", "the executor"] as const)
     const hasty = role === "the executor" ? executor : caller;
     scene.delayMs = () => 10;
     const stamp = procedure("test/key/stamp@1", (tx) => tx.put("k" as Bytes, "v" as Bytes), String);
-    const patient = scene.history.call(caller, UPDATE);
     let isDone = false;
-    void patient.then(() => (isDone = true));
     for (let ms = 0; ms < 300 && !isDone; ms++) {
+      if (ms === 30) void scene.history.call(caller, UPDATE).then(() => (isDone = true));
       hasty.runner.run(stamp, null, { timeoutMs: 8 }).catch(() => {});
       await scene.run(1);
     }

@@ -64,6 +64,14 @@ export async function runCrowd(options: CrowdOptions): Promise<Findings> {
 
   try {
     for (let at = 0; at < options.processes; at++) members.start();
+    // Processes that start together can overload the machine. That is not the fault under test.
+    const isServed = (journal: string): boolean => /limit \S+ ok false/.test(journal);
+    await until(
+      () => [...members.journals().values()].filter(isServed).length === options.processes,
+      () => "some processes get no reply",
+      PATIENCE_MS,
+    );
+    await sleep(options.betweenFaultsMs);
     for (let added = 0; added < options.jobs || strikes.length < FAULTS.length;) {
       const fault = FAULTS[strikes.length % FAULTS.length] as Fault;
       const pid = await strike(fault);
@@ -120,8 +128,9 @@ class Members {
 
   /** Resolves when the processes have stopped calling. Their workers go on. */
   async stop(): Promise<void> {
-    const signal = AbortSignal.timeout(PATIENCE_MS);
-    const stopping = [...this.#running.values()].map((child) => once(child, "message", { signal }));
+    const stopping = [...this.#running.values()].map((child) =>
+      once(child, "message", { signal: AbortSignal.timeout(PATIENCE_MS) }),
+    );
     for (const pid of this.#running.keys()) this.send(pid, "stop");
     await Promise.all(stopping);
   }

@@ -43,7 +43,9 @@ export function checkJournals(
   const select = (kind: string, state: string): readonly Line[] =>
     lines.filter((line) => line.kind === kind && line.state === state);
   const counts = new Map<string, number>();
-  const names = lines.map(({ kind, state }) => `${kind} ${state}`);
+  const names = lines.map(
+    ({ kind, state, value }) => `${kind} ${value === "true" ? "opened" : state}`,
+  );
   for (const name of [...names, ...strikes.map(({ fault }) => `fault ${fault}`)])
     counts.set(name, (counts.get(name) ?? 0) + 1);
   const checks = [checkJobs(select), checkCounter(select, counter), checkLock(select)];
@@ -83,10 +85,10 @@ function* checkLock(select: Select): Generator<string> {
   }
 }
 
-/** A limit may open only while PostgreSQL is down, or in the process that a fault has struck. */
+/** Once the faults begin, a limit may open only while PostgreSQL is down, or in the victim. */
 function* checkLimit(select: Select, strikes: readonly Strike[]): Generator<string> {
   for (const { member, at, id, value } of select("limit", "ok")) {
-    if (value !== "true") continue;
+    if (value !== "true" || at < (strikes[0]?.from ?? Infinity)) continue;
     const recent = strikes.filter(({ from, until }) => at >= from && at <= until + RECONNECT_MS);
     if (recent.some((strike) => strike.fault === "crash" || strike.member === member)) continue;
     const last = strikes.findLast(({ from }) => from <= at);
