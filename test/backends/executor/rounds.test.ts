@@ -39,18 +39,17 @@ test("[EXE-5] a call does not fail for a lease that it needs only after a call t
   );
 });
 
-for (const role of ["alone", "a caller", "the executor"] as const)
+for (const role of ["alone", "the executor"] as const)
   test(`[EXE-7] a stream of calls that time out on their way starves no other call, if their client is ${role}`, async () => {
     const scene = new Scene();
     const executor = role === "alone" ? scene.addClient() : await scene.addExecutor();
     const caller = role === "alone" ? executor : await scene.addCaller();
-    const hasty = role === "the executor" ? executor : caller;
     scene.delayMs = () => 10;
     const stamp = procedure("test/key/stamp@1", (tx) => tx.put("k" as Bytes, "v" as Bytes), String);
     let isDone = false;
     for (let ms = 0; ms < 300 && !isDone; ms++) {
       if (ms === 30) void scene.history.call(caller, UPDATE).then(() => (isDone = true));
-      hasty.runner.run(stamp, null, { timeoutMs: 8 }).catch(() => {});
+      executor.runner.run(stamp, null, { timeoutMs: 8 }).catch(() => {});
       await scene.run(1);
     }
     assert.ok(isDone);

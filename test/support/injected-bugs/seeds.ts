@@ -63,6 +63,6 @@ export const SEEDS: Readonly<Record<string, number>> = {
   X4: 1,
   X5: 24,
   X6: 2,
-  X7: 1,
+  X7: 14,
   X8: 1,
 };
