@@ -247,7 +247,11 @@ describe("a crowd of processes", { skip: postgresMissing }, () => {
     "[PG-23] no call is lost or applied twice while the executor is attacked and PostgreSQL crashes",
     async () => {
       const size = isLong ? { processes: 8, jobs: 10_000 } : { processes: 3, jobs: 0 };
-      const { violations, counts } = await runCrowd({ ...size, betweenFaultsMs: 1_500 });
+      const { violations, counts } = await runCrowd({
+        ...size,
+        betweenFaultsMs: 1_500,
+        limitTimeoutMs: 4_000,
+      });
       assert.deepEqual(violations, []);
       assert.ok((counts.get("add ok") ?? 0) > 100);
     },

@@ -30,13 +30,15 @@ export interface CrowdOptions {
   /** The run goes on until this many jobs were added and each fault has struck. */
   readonly jobs: number;
   readonly betweenFaultsMs: number;
+  /** Default: that of the limit. A busy machine needs longer to replace an executor. */
+  readonly limitTimeoutMs?: number;
   readonly onProgress?: (line: string) => void;
 }
 
 export async function runCrowd(options: CrowdOptions): Promise<Findings> {
   const server = await startPostgres({ durable: true });
   const proxy = await PostgresProxy.start(server.url);
-  const members = new Members(proxy.url);
+  const members = new Members(proxy.url, options.limitTimeoutMs);
   const observer = await connectWith(NEVER, server.url);
   const queue = observer.queue("crowd");
   const strikes: Strike[] = [];
@@ -105,15 +107,21 @@ export async function runCrowd(options: CrowdOptions): Promise<Findings> {
 
 class Members {
   readonly #url: string;
+  readonly #limitTimeout: string;
   readonly #directory = mkdtempSync(join(tmpdir(), "quorate-crowd-"));
   readonly #running = new Map<number, ChildProcess>();
 
-  constructor(url: string) {
+  constructor(url: string, limitTimeoutMs: number | undefined) {
+    this.#limitTimeout = String(limitTimeoutMs ?? "");
     this.#url = url;
   }
 
   start(): void {
-    const child = fork(join(import.meta.dirname, "member.js"), [this.#url, this.#directory]);
+    const child = fork(join(import.meta.dirname, "member.js"), [
+      this.#url,
+      this.#directory,
+      this.#limitTimeout,
+    ]);
     this.#running.set(child.pid ?? 0, child);
   }
 

@@ -54,6 +54,9 @@ function scenario(world: World): void {
         stop.abort();
       };
       await Promise.all([...workers.map(({ done }) => done), stopWhenComplete()]);
+      // The servers are compared at rest. Some runs keep no log for a lagging follower, and it would
+      // need a new snapshot after every firing.
+      await q.schedule("adding", policy).pause();
     });
   // A partitioned leader does not know that it was replaced, and briefly keeps triggering
   // schedules.
