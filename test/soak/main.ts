@@ -40,6 +40,9 @@ if (values.backend !== "server" && values.backend !== "postgres")
 // Exit on a signal, so that the exit handlers end the processes.
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(130));
 
+// Each child process adds an exit listener.
+process.setMaxListeners(0);
+
 const backend = await (values.backend === "server" ? startQuorate() : startDatabase());
 const roundMs = values["full-load"] ? 0 : backend.roundMs;
 const clients = Array.from({ length: clientCount }, (_, at) => {
