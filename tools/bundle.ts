@@ -31,6 +31,7 @@ const entryPoints = {
   assignment: join(compiled, "sdk", "assignment.js"),
   ordering: join(compiled, "sdk", "ordering.js"),
   resilience: join(compiled, "sdk", "resilience.js"),
+  agreement: join(compiled, "sdk", "agreement.js"),
   suppression: join(compiled, "sdk", "suppression.js"),
   postgres: join(compiled, "sdk", "postgres.js"),
   etcd: join(compiled, "sdk", "etcd.js"),

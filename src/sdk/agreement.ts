@@ -1,0 +1,2 @@
+/** The entry point `quorate/agreement`. */
+export { define } from "./define.ts";
