@@ -9,6 +9,7 @@
 import type { Procedure } from "../contract/procedure.ts";
 import * as counter from "./aggregation/counter/procedures.ts";
 import * as limit from "./aggregation/limit/procedures.ts";
+import * as saga from "./agreement/saga/procedures.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
@@ -56,6 +57,12 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   barrier.depart,
   barrier.leaveGeneration,
   barrier.survey,
+  saga.sagaSteps,
+  saga.sagaTurns,
+  saga.survey,
+  saga.wake,
+  saga.expire,
+  saga.purge,
   once.onceSteps,
   once.sweep,
   counter.add,

@@ -1,7 +1,8 @@
 /**
- * `define` creates reusable definitions of queues, outboxes and inventories. A definition is a
+ * `define` creates reusable definitions of queues, sagas and other primitives. A definition is a
  * plain value and needs no connection.
  */
+import { defineSaga } from "../mechanisms/agreement/saga/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
@@ -10,4 +11,5 @@ export const define: {
   readonly queue: typeof defineQueue;
   readonly inventory: typeof defineInventory;
   readonly outbox: typeof defineOutbox;
-} = { queue: defineQueue, inventory: defineInventory, outbox: defineOutbox };
+  readonly saga: typeof defineSaga;
+} = { queue: defineQueue, inventory: defineInventory, outbox: defineOutbox, saga: defineSaga };

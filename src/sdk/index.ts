@@ -13,6 +13,7 @@ export { JobError } from "../mechanisms/kit/outcome.ts";
 export type { Work, WorkOptions } from "../mechanisms/kit/worker.ts";
 export type { JsonOf } from "../contract/json-data.ts";
 export { define } from "./define.ts";
+export { steps } from "../mechanisms/agreement/saga/steps.ts";
 export type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
 export type {
   KvEntry,

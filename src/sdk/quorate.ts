@@ -3,6 +3,8 @@
  * Creating a handle is synchronous and acquires nothing.
  */
 import type { Bytes } from "../base/bytes.ts";
+import type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
+import { saga, type SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
@@ -176,6 +178,12 @@ export class Primitives implements OnCommitment {
   /** Returns an inbox, which applies each message once, inside your database transaction. */
   inbox(name: Name, options?: InboxOptions): InboxHandle {
     return inbox(this, name, options);
+  }
+  /** Returns a saga, which runs steps in other systems and undoes them if a run cannot finish. */
+  saga<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas>(
+    given: SagaDefinition<In, Out, S> | Name,
+  ): SagaHandle<In, Out, S> {
+    return saga(this, given);
   }
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {

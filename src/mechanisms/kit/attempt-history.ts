@@ -27,15 +27,17 @@ export interface AttemptRecord {
   readonly stack?: string | undefined;
 }
 
+export const attemptFields: is.FieldsOf<AttemptRecord> = {
+  attempt: is.count,
+  by: is.shortText,
+  startedAt: is.instantMs,
+  endedAt: is.instantMs,
+  error: is.optional(is.shortText),
+  stack: is.optional(is.shortText),
+};
+
 export const historySchema: is.Schema<readonly AttemptRecord[]> = is.list(
-  is.struct<AttemptRecord>({
-    attempt: is.count,
-    by: is.shortText,
-    startedAt: is.instantMs,
-    endedAt: is.instantMs,
-    error: is.optional(is.shortText),
-    stack: is.optional(is.shortText),
-  }),
+  is.struct<AttemptRecord>(attemptFields),
   HISTORY_MAX,
 );
 
@@ -45,6 +47,8 @@ export interface Failure {
   readonly stack?: string | undefined;
   /** Fails the work for good, even if it has attempts left. */
   readonly final?: boolean | undefined;
+  /** Set if the handler succeeded, and only its result could not be stored. */
+  readonly hasSucceeded?: boolean | undefined;
   readonly retryAfterMs?: number | undefined;
   readonly retryAtMs?: number | undefined;
 }
@@ -53,6 +57,7 @@ export const failureFields: is.FieldsOf<Failure> = {
   error: is.optional(is.shortText),
   stack: is.optional(is.shortText),
   final: is.optional(is.flag),
+  hasSucceeded: is.optional(is.flag),
   retryAfterMs: is.optional(is.durationMs),
   retryAtMs: is.optional(is.number),
 };

@@ -63,7 +63,7 @@ export class Attempt<T extends Task, J, D> {
     this.#logLostClaims();
     const prepared = await source
       .prepare(this.task, () => this.#signal.get())
-      .catch((error: unknown) => ({ problem: errorText(error) }));
+      .catch((error: unknown) => ({ problem: `the worker's schema threw: ${errorText(error)}` }));
     if (!claim.isHeld() || this.#signal.reason !== undefined) return this.end({ is: "release" });
     if ("problem" in prepared) return this.#refuse(prepared.problem);
     this.#argument = prepared.argument;
@@ -128,7 +128,7 @@ export class Attempt<T extends Task, J, D> {
   }
 
   #refuse(problem: string): void {
-    const error = errorText(`the payload does not match the worker's schema: ${problem}`);
+    const error = errorText(problem);
     warn(this.#context.on, `${this.task.label} waits for another worker`, error);
     this.end({ is: "refused", error });
   }

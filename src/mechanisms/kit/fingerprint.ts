@@ -15,7 +15,7 @@ export function fingerprint(payload: unknown, sha256: Sha256): string {
 }
 
 /** Serialises `payload` as JSON, with the fields of each object sorted by name. */
-function canonicalJson(payload: unknown): string {
+export function canonicalJson(payload: unknown): string {
   const sorted = (name: string, value: unknown): unknown => {
     if (typeof value === "bigint") return `${value}n`;
     if (typeof value !== "object" || value === null || Array.isArray(value)) return value;

@@ -17,7 +17,7 @@ import type { KeyValue } from "../../contract/requests.ts";
 import type { BatchProcedure } from "./batch.ts";
 import { batcherFor } from "./batch.ts";
 import type { Name } from "./name.ts";
-import { nameText, prefixOf } from "./name.ts";
+import { nameText, prefixEnd, prefixOf } from "./name.ts";
 
 /** The static properties of a primitive that its handles need. */
 export interface Kind {
@@ -117,6 +117,22 @@ export class PrimitiveObject {
     const request = { kind: "range", ...range, countOnly: true } as const;
     return (await withObjectName(this, this.layer.keyspace.call(request, { signal, timeoutMs })))
       .count;
+  }
+
+  /** Counts the keys that start with each of `parts`, at one revision. Cost: one round trip. */
+  async countEach<N extends string>(
+    parts: Readonly<Record<N, string>>,
+    options: CallOptions,
+  ): Promise<Record<N, number>> {
+    const success = Object.values<string>(parts).map((part) => {
+      const key = this.withNamespace(this.key(part));
+      return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
+    });
+    const request = { kind: "txn", compare: [], success, failure: [] } as const;
+    const { responses } = await withObjectName(this, this.layer.keyspace.call(request, options));
+    const counts = responses.map((each) => (each.kind === "range" ? each.count : 0));
+    const entries = Object.keys(parts).map((name, at) => [name, counts[at]]);
+    return Object.fromEntries(entries) as Record<N, number>;
   }
 
   /** Deletes a key and reports whether it existed. Cost: one round trip and one flush. */

@@ -36,7 +36,7 @@ export class JobError extends Error {
 /** Returns the error for a handler that succeeded. It is final, because a retry repeats the effect. */
 export function unstorableResult(problem: string): JobError {
   const what = `the handler succeeded, but its result cannot be stored: ${problem}`;
-  return new JobError(what, { retry: false });
+  return Object.assign(new JobError(what, { retry: false }), { hasSucceeded: true });
 }
 
 /** Converts any thrown value. Never throws. */
@@ -44,9 +44,9 @@ export function failureOf(thrown: unknown): Outcome<never> & { readonly is: "fai
   const failure = { is: "failed", error: errorText(thrown), stack: shortStack(thrown) } as const;
   try {
     // Match by name, because the ESM and CommonJS builds each have their own `JobError` class.
-    const { name, retry } = (thrown ?? {}) as Partial<JobError>;
+    const { name, retry, hasSucceeded } = (thrown ?? {}) as Partial<JobError> & Failure;
     if (name !== "JobError") return failure;
-    if (retry === false) return { ...failure, final: true };
+    if (retry === false) return { ...failure, final: true, hasSucceeded };
     const retryAtMs = Number(retry?.at);
     if (Number.isFinite(retryAtMs)) return { ...failure, retryAtMs };
     // A delay often comes from a response header. If it is invalid, the retry policy applies.

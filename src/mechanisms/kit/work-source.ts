@@ -81,7 +81,7 @@ export interface WorkSource<T extends Task, J, D> {
   readonly idleKey?: Bytes | undefined;
   /** Each function watches the backend until `signal` aborts. It is restarted if it throws. */
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[];
-  /** Returns a problem if this worker cannot read the task. */
+  /** Returns a problem, as a full sentence, if this worker cannot read or run the task. */
   prepare(
     task: T,
     signal: () => AbortSignal,

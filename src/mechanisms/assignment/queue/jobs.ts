@@ -11,7 +11,7 @@
  * - I5 An unreadable record is never rewritten. Only a cancellation deletes it.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Procedure, ProcedureName, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { RULES, type Policy, type State } from "../../aggregation/limit/algorithms.ts";
 import { IdleWorkers } from "../../kit/idle-workers.ts";
@@ -78,7 +78,13 @@ interface KeyUsage {
 }
 
 /** How a job ended. A cancelled job is deleted immediately. */
-type End = { readonly is: "done" | "failed" | "cancelled"; readonly result?: unknown };
+export interface End {
+  readonly is: "done" | "failed" | "cancelled";
+  /** The handler's result. A cancelled job has one if its handler returned. */
+  readonly result?: unknown;
+  /** True if the handler itself has failed the job for good, with a `JobError`. */
+  readonly isRejected?: boolean | undefined;
+}
 
 export interface FoundJob {
   readonly name: string;
@@ -120,10 +126,27 @@ export interface SettleArgs extends QueueArgs {
   readonly children?: "cancel" | "forget" | undefined;
 }
 
+export interface ExpireArgs extends QueueArgs {
+  readonly worker: string;
+  /** The worker's process. Set after the first page of claims, when its record is gone. */
+  readonly by?: string | undefined;
+}
+
+/**
+ * A primitive that runs its work as jobs, such as a saga. It is called in the transaction of each
+ * event, and may create and cancel jobs there.
+ */
+export interface JobOwner {
+  ended(name: string, job: Job, tries: Tries, end: End): void;
+  /** A worker has claimed the job and returned it, because it cannot run it. */
+  refused(name: string, job: Job): void;
+}
+
 /** The procedures that `Jobs` schedules to run later. */
 export interface Deadlines {
   readonly ripen: Procedure<QueueArgs, void>;
   readonly settle: Procedure<SettleArgs, void>;
+  readonly expire: ProcedureName<ExpireArgs>;
 }
 
 export class Jobs {
@@ -132,21 +155,22 @@ export class Jobs {
   readonly idle: IdleWorkers;
   /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
   isInTurn = false;
-  readonly #deadlines: Deadlines;
+  readonly deadlines: Deadlines;
+  readonly owner: JobOwner | undefined;
   /** Shared with the queues that `other` returns. */
   #read = { bytes: 0 };
   /** Whether any running job is cancelled. One read of this replaces a read for each job. */
   #hasCancelled: boolean | undefined;
 
-  constructor(tx: Tx, prefix: string, deadlines: Deadlines) {
-    [this.tx, this.prefix, this.#deadlines] = [tx, prefix, deadlines];
+  constructor(tx: Tx, prefix: string, deadlines: Deadlines, owner?: JobOwner) {
+    [this.tx, this.prefix, this.deadlines, this.owner] = [tx, prefix, deadlines, owner];
     this.idle = new IdleWorkers(tx, prefix + IDLE_PART);
   }
 
   /** Returns the jobs of another queue in the same transaction. */
   other(prefix: string): Jobs {
     if (prefix === this.prefix) return this;
-    const other = new Jobs(this.tx, prefix, this.#deadlines);
+    const other = new Jobs(this.tx, prefix, this.deadlines);
     other.#read = this.#read;
     return other;
   }
@@ -319,7 +343,9 @@ export class Jobs {
    * Ends a job. The caller must already have deleted the key that records the job's state.
    * `hasSlot` is true if the job counts against the concurrency limit of its ordering key.
    */
-  end(name: string, job: Job, tries: Tries, { is, result }: End, hasSlot = true): void {
+  end(name: string, job: Job, tries: Tries, end: End, hasSlot = true): void {
+    const { is } = end;
+    const result = is === "done" ? end.result : undefined;
     if (job.isUnreadable === true && is !== "cancelled")
       return this.setAside(name, job, tries, hasSlot);
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
@@ -338,6 +364,7 @@ export class Jobs {
       result,
       error: is === "failed" ? tries.error : undefined,
     });
+    this.owner?.ended(name, job, tries, end);
     if (job.id === undefined) return;
     const next = this.replacement(job.id);
     if (next === undefined) return;
@@ -375,7 +402,7 @@ export class Jobs {
 
   settleAt(atMs: number, name: string, children?: SettleArgs["children"]): void {
     const { prefix } = this;
-    this.tx.due(atMs, `${prefix}m${name}`, this.#deadlines.settle, { prefix, name, children });
+    this.tx.due(atMs, `${prefix}m${name}`, this.deadlines.settle, { prefix, name, children });
   }
 
   /**
@@ -383,10 +410,9 @@ export class Jobs {
    * entries.
    */
   #scheduleRipen(letter: string, atMs: number): void {
-    const lateMs = 2 ** Math.floor(Math.log2(Math.max(1, atMs - this.tx.now) * LATE_SHARE));
-    const step = letter === "d" ? DELAYED_STEP_MS : Math.max(KEPT_STEP_MS, lateMs);
-    const dueAt = Math.ceil(atMs / step) * step;
-    this.tx.due(dueAt, this.prefix, this.#deadlines.ripen, { prefix: this.prefix });
+    const delayedAt = Math.ceil(atMs / DELAYED_STEP_MS) * DELAYED_STEP_MS;
+    const dueAt = letter === "d" ? delayedAt : retentionTimerAt(this.tx.now, atMs);
+    this.tx.due(dueAt, this.prefix, this.deadlines.ripen, { prefix: this.prefix });
   }
 
   #keyUsage(key: string): KeyUsage {
@@ -493,6 +519,13 @@ export function chargeRate(state: State, now: number, rate: readonly number[]): 
   const rules = RULES[policy.algorithm];
   const at = rules.availableAt(state, now, policy, 1);
   return at > now ? at : rules.take(state, now, policy, 1, at);
+}
+
+/** Rounds up the end of a retention period, so that many records share one timer. */
+export function retentionTimerAt(now: number, atMs: number): number {
+  const lateMs = 2 ** Math.floor(Math.log2(Math.max(1, atMs - now) * LATE_SHARE));
+  const step = Math.max(KEPT_STEP_MS, lateMs);
+  return Math.ceil(atMs / step) * step;
 }
 
 function ticketsFor(jobs: number, weight = 1): number {

@@ -254,6 +254,8 @@ export interface WorkerRecord {
   readonly dueAt: number;
   /** How long the claims are extended after an outage. 0 once that has happened. */
   readonly graceMs: number;
+  /** Identifies the worker's code, for the owner of the jobs. */
+  readonly version?: number | undefined;
 }
 
 const workerSchema = is.struct<WorkerRecord>({
@@ -263,6 +265,7 @@ const workerSchema = is.struct<WorkerRecord>({
   until: is.number,
   dueAt: is.number,
   graceMs: is.durationMs,
+  version: is.optional(is.count),
 });
 
 /** An unreadable worker counts as gone. */

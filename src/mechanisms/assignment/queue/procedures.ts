@@ -16,7 +16,8 @@ import {
   notifyParent,
   partSchema,
 } from "./flows.ts";
-import { type FoundJob, Jobs, type QueueArgs, type JobToAdd, type SettleArgs } from "./jobs.ts";
+import type { ExpireArgs, FoundJob, JobToAdd, QueueArgs, SettleArgs } from "./jobs.ts";
+import { Jobs } from "./jobs.ts";
 import type { JobRef } from "./layout.ts";
 import {
   addFields,
@@ -34,15 +35,14 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import type { ExpireArgs, Turn, TurnResult } from "./turn.ts";
+import type { TurnResult, WorkerStep } from "./turn.ts";
 import {
   claimsOf,
   ENDED_PAGE,
-  EXPIRE,
   expireWorker,
   takeTurn,
-  turnFields,
-  workerId,
+  expireArgs,
+  workerStepFields,
   WORKERS_MAX,
 } from "./turn.ts";
 
@@ -58,18 +58,13 @@ interface AddStep extends JobToAdd {
 
 export type QueueStep = QueueArgs &
   (
-    | ({ readonly do: "turn" } & Turn)
+    | WorkerStep
     | AddStep
     | {
         readonly do: "extend";
         readonly open: readonly JobRef[];
         readonly parts: readonly FlowPart[];
       }
-    /**
-     * Lists the jobs that the worker has claimed, except those in `knows`. A worker sends this
-     * read-only request after a reply was lost.
-     */
-    | { readonly do: "claims"; readonly worker: string; readonly knows: Record<string, number> }
     | { readonly do: "cancel"; readonly name: string; readonly reason: string }
     | { readonly do: "retry" | "look"; readonly name: string }
     | { readonly do: "pause" | "resume" }
@@ -79,10 +74,9 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
   "do",
   { prefix: is.prefix },
   {
-    turn: turnFields,
+    ...workerStepFields,
     add: { ...addFields, replace: is.optional(is.flag), parts: is.optional(is.list(partSchema)) },
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
-    claims: { worker: workerId, knows: is.numbersByName },
     cancel: { name: is.bytes, reason: is.text },
     retry: { name: is.bytes },
     look: { name: is.bytes },
@@ -146,10 +140,10 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
 
 /** Expires the claims of a worker that has stopped reporting. */
 export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
-  EXPIRE.name,
-  is.struct<ExpireArgs>({ prefix: is.prefix, worker: workerId, by: is.optional(is.shortText) }),
+  "assignment/queue/expire@2",
+  expireArgs,
   (tx, args) => expireWorker(jobsOf(tx, args.prefix), args),
-  (args) => EXPIRE.contention(args),
+  ({ prefix }) => prefix,
 );
 
 /**
@@ -188,7 +182,7 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
 );
 
 function jobsOf(tx: Tx, prefix: string): Jobs {
-  return new Jobs(tx, prefix, { ripen, settle });
+  return new Jobs(tx, prefix, { ripen, settle, expire });
 }
 
 /** Applies a batch of queue operations from the producers and workers in one process. */
@@ -272,7 +266,7 @@ function nameOf(jobs: Jobs, given: string): string {
   return given.startsWith("#") ? given.slice(1) : (jobs.ownerOf(given) ?? "");
 }
 
-function inspect(jobs: Jobs, name: string): QueueReply {
+export function inspect(jobs: Jobs, name: string): QueueReply {
   const found = jobs.find(name);
   if (found === undefined) return { is: "none" };
   const { job, state } = found;
@@ -286,7 +280,7 @@ function inspect(jobs: Jobs, name: string): QueueReply {
   return { is: "found", found: { ...found, notes, ahead } };
 }
 
-function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
+export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   const found = jobs.find(name);
   if (found === undefined || found.state === "done")
     return { is: "none", exists: found !== undefined };

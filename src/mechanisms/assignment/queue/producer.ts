@@ -100,7 +100,11 @@ export async function prepareJob<Out>(
 }
 
 /** Validates a user-supplied string and encodes it for use in a key. */
-export function partOf(on: PrimitiveObject, what: string, given: unknown): string | undefined {
+export function partOf(
+  on: Pick<PrimitiveObject, "invalid">,
+  what: string,
+  given: unknown,
+): string | undefined {
   if (given === undefined) return undefined;
   // An id is always the last part of a key, so it needs no escaping.
   const read = typeof given === "string" ? given : "";

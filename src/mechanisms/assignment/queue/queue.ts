@@ -24,14 +24,8 @@ import {
   joinTransaction,
   type TxOptions,
 } from "../../kit/sql-transaction.ts";
-import { prefixEnd, type Name } from "../../kit/name.ts";
-import {
-  objectOf,
-  withObjectName,
-  type Kind,
-  type PrimitiveObject,
-  type Refused,
-} from "../../kit/object.ts";
+import type { Name } from "../../kit/name.ts";
+import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
@@ -406,17 +400,17 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async explain(options: CallOptions = {}): Promise<QueueSummary> {
     const on = this.#on;
     requireCallOptions(on.object, options, {});
-    const success = ["r", "d", "p", "h", "c", "f", "w", "q", SET_ASIDE, "y"].map((letter) => {
-      const key = on.withNamespace(on.key(letter));
-      return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
-    });
-    const request = { kind: "txn", compare: [], success, failure: [] } as const;
-    const call = await waitForStaged(on, options);
-    const replies = (await withObjectName(on, on.layer.keyspace.call(request, call))).responses;
-    const counts = replies.map((each) => (each.kind === "range" ? each.count : 0));
-    const [ready = 0, delayed = 0, parked = 0, blocked = 0, ...others] = counts;
-    const [running = 0, failed = 0, workers = 0, pauses, unreadable = 0, refused = 0] = others;
-    const paused = pauses === 1;
+    const parts = {
+      ...STATE_LETTERS,
+      workers: "w",
+      pauses: "q",
+      unreadable: SET_ASIDE,
+      refused: "y",
+    };
+    const { done: _, ...counted } = parts;
+    const counts = await on.countEach(counted, await waitForStaged(on, options));
+    const { ready, delayed, parked, blocked, running, failed } = counts;
+    const [{ workers, unreadable, refused }, paused] = [counts, counts.pauses === 1];
     const jobs = { ready, delayed, parked, blocked, running, failed };
     const oldest = ready + running > 0 ? await this.#oldest(options) : undefined;
     const rare = { ...(unreadable > 0 && { unreadable }), ...(refused > 0 && { refused }) };

@@ -53,6 +53,8 @@ export interface JobTask extends Task {
   readonly id: string;
   readonly worker: string;
   readonly tokenBase: number;
+  /** See `Report.retry`. */
+  readonly retry?: readonly number[] | undefined;
 }
 
 export type JobData = Pick<Report, "value" | "changes">;

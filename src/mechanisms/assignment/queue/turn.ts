@@ -11,7 +11,6 @@
  * Cost: a turn reads and writes about 6 keys for each job that it claims or ends.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { ProcedureName } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import {
   type Failure,
@@ -25,7 +24,7 @@ import {
 } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
-import { chargeRate, type Jobs, type JobToAdd, type QueueArgs } from "./jobs.ts";
+import { chargeRate, type ExpireArgs, type Jobs, type JobToAdd, type QueueArgs } from "./jobs.ts";
 import type { Job, Tries, WorkerRecord } from "./layout.ts";
 import {
   addFields,
@@ -35,6 +34,8 @@ import {
   LOG_LINES_MAX,
   notesSchema,
   PLAIN,
+  PRIORITY_MAX,
+  priorityText,
   rateSchema,
   readJob,
   retryDelay,
@@ -60,6 +61,8 @@ export interface Report extends Failure {
   readonly is: "done" | "failed" | "refused" | "lost" | "release" | "progress";
   readonly value?: unknown;
   readonly changes?: readonly Change[] | undefined;
+  /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
+  readonly retry?: readonly number[] | undefined;
   /** The log of this attempt. Only in `progress` reports. */
   readonly lines?: readonly string[] | undefined;
 }
@@ -79,6 +82,10 @@ export interface Turn {
   /** `concurrency` and `rate` are limits for the whole queue. */
   readonly concurrency?: number | undefined;
   readonly rate?: readonly number[] | undefined;
+  /** If set, the worker stops claiming at the first job with another priority. */
+  readonly priority?: number | undefined;
+  /** Stored in the worker's record. */
+  readonly version?: number | undefined;
 }
 
 /** The parts of a job that its worker needs. The store logs each reply, so a small one matters. */
@@ -111,11 +118,7 @@ export type TurnResult =
   | { readonly is: "lost" };
 
 /** The key of a claim ends the worker with `/`. */
-export const workerId: is.Schema<string> = is.where(
-  is.key,
-  "an id without /",
-  (id) => !id.includes("/"),
-);
+const workerId: is.Schema<string> = is.where(is.key, "an id without /", (id) => !id.includes("/"));
 
 const changeSchema = is.variants<Change, "do">(
   "do",
@@ -133,11 +136,12 @@ const reportSchema = is.struct<Report>({
   is: is.oneOf("done", "failed", "refused", "lost", "release", "progress"),
   value: is.optional(is.json),
   changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
+  retry: is.optional(is.list(is.durationMs, 3)),
   lines: is.optional(linesSchema),
   ...failureFields,
 });
 
-export const turnFields: is.FieldsOf<Turn> = {
+const turnFields: is.FieldsOf<Turn> = {
   worker: workerId,
   by: is.shortText,
   turn: is.count,
@@ -147,18 +151,31 @@ export const turnFields: is.FieldsOf<Turn> = {
   leaves: is.optional(is.flag),
   concurrency: is.optional(is.positive),
   rate: is.optional(rateSchema),
+  priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
+  version: is.optional(is.count),
 };
 
-export interface ExpireArgs extends QueueArgs {
+/** The requests of a worker. */
+export type WorkerStep =
+  | ({ readonly do: "turn" } & Turn)
+  | ({ readonly do: "claims" } & KnownClaims);
+
+/** Asks for the worker's claims, except those in `knows`. A worker asks after a reply was lost. */
+interface KnownClaims {
   readonly worker: string;
-  /** The worker's process. Set after the first page of claims, when its record is gone. */
-  readonly by?: string | undefined;
+  readonly knows: Record<string, number>;
 }
 
-export const EXPIRE: ProcedureName<ExpireArgs> = {
-  name: "assignment/queue/expire@2",
-  contention: ({ prefix }) => prefix,
-};
+export const workerStepFields: {
+  readonly turn: is.FieldsOf<Turn>;
+  readonly claims: is.FieldsOf<KnownClaims>;
+} = { turn: turnFields, claims: { worker: workerId, knows: is.numbersByName } };
+
+export const expireArgs: is.Schema<ExpireArgs> = is.struct({
+  prefix: is.prefix,
+  worker: workerId,
+  by: is.optional(is.shortText),
+});
 
 /** A worker without jobs stays registered for this long, so that it rarely has to take a turn. */
 export const IDLE_MS = 90_000;
@@ -194,7 +211,7 @@ export const RULES: QueueRules = {
 };
 
 export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
-  const { worker, by, turn, claimMs, want, leaves } = step;
+  const { worker, by, turn, claimMs, want, leaves, priority, version } = step;
   const { tx } = jobs;
   // Claims take little room, and without them a store that is full of jobs could not drain.
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
@@ -214,17 +231,19 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   else {
     const until = Math.ceil(tx.now + (claims === 0 ? Math.max(claimMs, IDLE_MS) : claimMs));
     const graceMs = outageGraceMs(claimMs);
-    storeWorker(jobs, worker, { by, turn, claims, until, graceMs }, before?.dueAt);
+    storeWorker(jobs, worker, { by, turn, claims, until, graceMs, version }, before?.dueAt);
   }
   const claimed = { is: "claimed", tokenBase: tx.tokenBase, jobs: taken } as const;
   if (want > taken.length && !isCutShort && leaves !== true) {
     const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
     const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, tx.now + waitMs);
     // During a deployment, another worker may have a higher concurrency or rate.
-    const isHeldBack = pauseMs !== undefined || (isAtLimit === true && jobs.hasReady());
+    const isLimited = isAtLimit === true || priority !== undefined;
+    const isHeldBack = pauseMs !== undefined || (isLimited && jobs.hasReady());
+    const limits = JSON.stringify([step.concurrency, step.rate, priority]);
     return {
       ...claimed,
-      idleSince: jobs.idle.add(worker, JSON.stringify([step.concurrency, step.rate]), isHeldBack),
+      idleSince: jobs.idle.add(worker, limits, isHeldBack),
       pauseMs: isAwaited ? waitMs : undefined,
     };
   }
@@ -244,7 +263,7 @@ function storeWorker(
   if (dueAt !== undefined && dueAt <= record.until)
     return jobs.putJson(`w${worker}`, { ...record, dueAt });
   if (dueAt !== undefined) tx.cancelDue(dueAt, `${prefix}w${worker}`);
-  tx.due(record.until, `${prefix}w${worker}`, EXPIRE, { prefix, worker });
+  tx.due(record.until, `${prefix}w${worker}`, jobs.deadlines.expire, { prefix, worker });
   jobs.putJson(`w${worker}`, { ...record, dueAt: record.until });
 }
 
@@ -254,7 +273,7 @@ function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefin
 }
 
 /** Ends one page of the claims of a worker that has stopped reporting. */
-export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
+export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_PAGE): void {
   const { tx, prefix } = jobs;
   const { worker } = args;
   const record = workerOf(jobs.get(`w${worker}`));
@@ -271,8 +290,9 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
   // The ended claims may have kept other workers at the queue's concurrency limit.
   if ((record?.claims ?? 0) > 0) jobs.wakeIfReady();
   const by = record?.by ?? args.by ?? "";
-  const again = (): void => tx.due(tx.now, `${prefix}w${worker}`, EXPIRE, { prefix, worker, by });
-  const claims = jobs.scan(`c${worker}/`, ENDED_PAGE);
+  const again = (): void =>
+    tx.due(tx.now, `${prefix}w${worker}`, jobs.deadlines.expire, { prefix, worker, by });
+  const claims = jobs.scan(`c${worker}/`, page);
   for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
     const job = jobs.job(name);
     if (at > 0 && jobs.isPageFull) return again();
@@ -281,12 +301,12 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs): void {
     const tries = { ...asLost(jobs, triesOf(value), by), lostClaim: modRevision };
     endAttempt(jobs, name, job, tries, isCulprit(job, tries) && record?.claims === 1);
   }
-  if (claims.length === ENDED_PAGE) again();
+  if (claims.length === page) again();
 }
 
 /** Applies a report on a job that is still claimed. Returns whether the claim has ended. */
 function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): boolean {
-  if (isPlainSuccess(jobs, report, claim)) {
+  if (jobs.owner === undefined && isPlainSuccess(jobs, report, claim)) {
     jobs.tx.delete(claim.key);
     jobs.delete(`j${report.job}`);
     return true;
@@ -336,10 +356,12 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   const { now } = jobs.tx;
   const isCancelled = jobs.isCancelled(name);
   // Most jobs succeed and are not kept, so they need no history.
-  if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0)
+  if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0 && jobs.owner === undefined)
     return succeed(jobs, job, tries, report, true);
+  if (outcome === "refused") jobs.owner?.refused(name, job);
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
-  if (outcome === "release" || isCancelled) return endAttempt(jobs, name, job, uncounted, false);
+  if (isCancelled) return jobs.end(name, job, uncounted, { is: "cancelled", result: report.value });
+  if (outcome === "release") return endAttempt(jobs, name, job, uncounted, false);
   if (outcome === "lost") {
     const lost = asLost(jobs, tries, by);
     return endAttempt(jobs, name, job, lost, isCulprit(job, lost));
@@ -355,9 +377,12 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   const ended = { ...withEnded(jobs, tries, by, error, stack), refusedAt: undefined };
   if (outcome === "done") return succeed(jobs, job, ended, report, true);
   const failures = tries.count - (tries.lost ?? 0);
-  const isFinal = report.final === true || failures >= (job.retry[0] ?? 1);
-  const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), job.retry);
-  endAttempt(jobs, name, job, ended, isFinal, Math.max(now, report.retryAtMs ?? now + delayMs));
+  const { retry = job.retry } = report;
+  const isFinal = report.final === true || failures >= (retry[0] ?? 1);
+  const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), retry);
+  const retryAt = Math.max(now, report.retryAtMs ?? now + delayMs);
+  const isRejected = report.final === true && report.hasSucceeded !== true;
+  endAttempt(jobs, name, job, ended, isFinal, retryAt, isRejected);
 }
 
 function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report, hasSlot: boolean): void {
@@ -380,10 +405,11 @@ function endAttempt(
   tries: Tries,
   isFinal: boolean,
   retryAt?: number,
+  isRejected?: boolean,
 ): void {
   const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
   if (isReplaced || jobs.isCancelled(name)) jobs.end(name, job, tries, { is: "cancelled" });
-  else if (isFinal) jobs.end(name, job, tries, { is: "failed" });
+  else if (isFinal) jobs.end(name, job, tries, { is: "failed", isRejected });
   else if (retryAt === undefined) jobs.ready(name, job, tries);
   else jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, retryAt);
 }
@@ -464,7 +490,7 @@ interface ClaimResult {
 /** Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. */
 function claimJobs(
   jobs: Jobs,
-  { worker, want, concurrency, rate }: Turn,
+  { worker, want, concurrency, rate, priority }: Turn,
   claims: number,
 ): ClaimResult {
   const { tx } = jobs;
@@ -489,7 +515,8 @@ function claimJobs(
     const room = Math.min(limit - taken.length, next.turns, left);
     let served = 0;
     for (const { rest, value } of jobs.scan(`r${tenant}/`, room)) {
-      if (isTurnFull()) break;
+      if (isTurnFull() || (priority !== undefined && !rest.startsWith(priorityText(priority))))
+        break;
       const name = rest.slice(2);
       const kv = jobs.get(`j${name}`);
       const job = kv === undefined ? undefined : readJob(kv);

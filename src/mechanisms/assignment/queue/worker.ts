@@ -12,6 +12,7 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import { hasLostTooMany, LOST_BEFORE_ALONE, processName } from "../../kit/attempt-history.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -19,23 +20,23 @@ import { validateWithSchema } from "../../kit/standard-schema.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { policyOf, type QueueDefinition } from "./definition.ts";
 import { formatJobId, IDLE_PART } from "./layout.ts";
-import { type QueueReply, queueTurns } from "./procedures.ts";
+import { queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
-import { IDLE_TURN_MS, type Report } from "./turn.ts";
+import { IDLE_TURN_MS, type Report, type TurnResult, type WorkerStep } from "./turn.ts";
 
 type Request = kit.TurnRequest<JobTask, JobData>;
 
 /** How long a worker takes no jobs after a full store has refused its turn. */
 const FULL_PAUSE_MS = 1_000;
 
-export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, JobData> {
+/** Takes turns for any primitive whose work is stored as jobs. `J` is the handler's argument. */
+export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData> {
   readonly claimMs: number;
   readonly idleKey: Bytes;
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[] = [
     (signal) => this.#watchCancellations(signal),
   ];
   readonly #on: PrimitiveObject;
-  readonly #definition: QueueDefinition<unknown, T>;
   readonly #events: kit.WorkerEvents<JobTask>;
   /** Cancellation reasons by job name, including the jobs of other workers. */
   readonly #cancelled = new Map<string, string>();
@@ -49,16 +50,29 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
 
-  constructor(
-    on: PrimitiveObject,
-    definition: QueueDefinition<unknown, T>,
-    events: kit.WorkerEvents<JobTask>,
-  ) {
-    [this.#on, this.#definition, this.#events] = [on, definition, events];
-    this.claimMs = policyOf(definition).claimMs;
+  constructor(on: PrimitiveObject, claimMs: number, events: kit.WorkerEvents<JobTask>) {
+    [this.#on, this.claimMs, this.#events] = [on, claimMs, events];
     this.#id = `${id63(on.layer.entropy).toString(36)}.`;
     this.idleKey = on.key(`${IDLE_PART}/${this.#id}`);
     this.#rename();
+  }
+
+  abstract prepare(
+    task: JobTask,
+    signal: () => AbortSignal,
+  ): Promise<kit.Prepared<J, JobData> | { readonly problem: string }>;
+
+  protected abstract call(step: WorkerStep, options: CallOptions): Promise<TurnResult>;
+
+  /** Lets a primitive replace the label and the policies of a task. */
+  protected describe(task: JobTask): JobTask {
+    return task;
+  }
+
+  /** Sends a job's progress with the next turn. */
+  protected noteProgress(notes: Report): void {
+    this.#progress.set(notes.claim + notes.job, notes);
+    this.#events.flush();
   }
 
   async turn(request: Request): Promise<kit.TurnReply<JobTask>> {
@@ -78,7 +92,7 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
     const tasks = reply.jobs.map((job): JobTask => {
       const { name, attempt, attempts, lost = 0 } = job;
       const id = formatJobId(name, job);
-      return {
+      return this.describe({
         job,
         id,
         attempt,
@@ -93,15 +107,14 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
         timeoutMs: job.timeoutMs,
         runsAlone: lost >= LOST_BEFORE_ALONE,
         cancelled: this.#cancelled.get(name),
-      };
+      });
     });
     const pollInMs = idleSince === undefined ? 0 : pauseMs;
     return { is: "ok", tasks, idleSince, pollInMs: isFull ? FULL_PAUSE_MS : pollInMs };
   }
 
-  async #send(request: Request, isFull: boolean): Promise<QueueReply> {
+  async #send(request: Request, isFull: boolean): Promise<TurnResult> {
     const [on, worker, { limit, leaves, timeoutMs }] = [this.#on, this.#name, request];
-    const { prefix } = on;
     if (isFull) this.#progress.clear();
     // The progress of a job must arrive before its outcome, which ends the claim.
     const urgent = (this.#progress.size === 0 ? [] : request.reports).flatMap(
@@ -117,21 +130,21 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
       }
       const isFinal =
         outcome.is === "failed" && (outcome.final === true || task.attempt >= task.lastAttempt);
-      return { job, claim, worker: old, ...(isFull && !isFinal ? { is: "release" } : outcome) };
+      if (isFull && !isFinal) return { job, claim, worker: old, is: "release" };
+      return { job, claim, worker: old, retry: task.retry, ...outcome };
     });
     // The unanswered turn may already have claimed as many jobs as the worker can run.
     const want = this.#isReplyLost || isFull ? 0 : request.want;
-    const { claimMs, concurrency, rate } = policyOf(this.#definition);
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
-    const step = { prefix, worker, by, turn, claimMs, reports, want, leaves, concurrency, rate };
-    const reply = await on
-      .step(queueTurns, { do: "turn", ...step }, { timeoutMs })
-      .catch((error: unknown) => {
+    const step = { worker, by, turn, claimMs: this.claimMs, reports, want, leaves };
+    const reply = await this.call({ do: "turn", ...step }, { timeoutMs }).catch(
+      (error: unknown) => {
         this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
         // The backend registers a worker only in turn 1.
         if (turn === 1 && !this.#isReplyLost) this.#turn = 0;
         throw error;
-      });
+      },
+    );
     if (reply.is !== "claimed") return reply;
     for (const sent of progress)
       if (this.#progress.get(sent.claim + sent.job) === sent)
@@ -139,24 +152,12 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
     if (!this.#isReplyLost) return reply;
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
-    return await on.step(queueTurns, { do: "claims", prefix, worker, knows }, { timeoutMs });
+    return await this.call({ do: "claims", worker, knows }, { timeoutMs });
   }
 
   #rename(): void {
     this.#name = this.#id + this.#names++;
     this.#turn = 0;
-  }
-
-  async prepare(
-    task: JobTask,
-    signal: () => AbortSignal,
-  ): Promise<kit.Prepared<RunningJob<T>, JobData> | { readonly problem: string }> {
-    const parsed = await validateWithSchema(this.#definition.payload, task.job.payload);
-    if ("problem" in parsed) return parsed;
-    return prepareRun(this.#on, task, parsed.value, signal, (notes) => {
-      this.#progress.set(notes.claim + notes.job, notes);
-      this.#events.flush();
-    });
   }
 
   async #watchCancellations(signal: AbortSignal): Promise<void> {
@@ -174,5 +175,35 @@ export class QueueSource<T> implements kit.WorkSource<JobTask, RunningJob<T>, Jo
         }
       }
     }
+  }
+}
+
+export class QueueSource<T> extends JobSource<RunningJob<T>> {
+  readonly #on: PrimitiveObject;
+  readonly #definition: QueueDefinition<unknown, T>;
+
+  constructor(
+    on: PrimitiveObject,
+    definition: QueueDefinition<unknown, T>,
+    events: kit.WorkerEvents<JobTask>,
+  ) {
+    super(on, policyOf(definition).claimMs, events);
+    [this.#on, this.#definition] = [on, definition];
+  }
+
+  protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
+    const [{ prefix }, { concurrency, rate }] = [this.#on, policyOf(this.#definition)];
+    const given = step.do === "turn" ? { ...step, prefix, concurrency, rate } : { ...step, prefix };
+    return this.#on.step(queueTurns, given, options) as Promise<TurnResult>;
+  }
+
+  async prepare(
+    task: JobTask,
+    signal: () => AbortSignal,
+  ): Promise<kit.Prepared<RunningJob<T>, JobData> | { readonly problem: string }> {
+    const parsed = await validateWithSchema(this.#definition.payload, task.job.payload);
+    if ("problem" in parsed)
+      return { problem: `the payload does not match the worker's schema: ${parsed.problem}` };
+    return prepareRun(this.#on, task, parsed.value, signal, (notes) => this.noteProgress(notes));
   }
 }

@@ -1,0 +1,254 @@
+/**
+ * The keys and values of a saga, relative to its prefix. Each step runs as a job, so the keys that
+ * start with a lowercase letter are those of a queue.
+ *
+ * - `R<id>`: a run.
+ * - `S<state><id>`: an open run, by state.
+ * - `S<state><instant><id>`: a finished run, which is kept until the instant.
+ * - `V`: the versions of the workers' code. See `versions.ts`.
+ */
+import { utf8 } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
+import { encodeInstant } from "../../assignment/queue/layout.ts";
+import type { AttemptRecord } from "../../kit/attempt-history.ts";
+import { attemptFields } from "../../kit/attempt-history.ts";
+import { record, type StoredRecord } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+
+/** The start of the index entries of each state. */
+export const STATE_PARTS = {
+  running: "Sr",
+  waiting: "Sw",
+  compensating: "Sc",
+  "needs-attention": "Sn",
+  done: "Sd",
+  compensated: "Sx",
+} as const;
+
+/** A run is "waiting" while it sleeps, or waits for a signal or a lock. */
+export type RunState = keyof typeof STATE_PARTS;
+export const RUN_STATES = Object.keys(STATE_PARTS) as readonly RunState[];
+
+const STEP_STATES = [
+  "pending",
+  "running",
+  "waiting",
+  "done",
+  "skipped",
+  "failed",
+  "cancelled",
+  "compensating",
+  "compensated",
+  "compensation-failed",
+  "compensation-skipped",
+] as const;
+export type StepState = (typeof STEP_STATES)[number];
+
+export type StepKind = "step" | "pivot" | "sleep" | "signal" | "lock";
+
+/** "prepare" evaluates a step's condition, or the arguments of a sleep, a signal or a lock. */
+export type StepAction = "prepare" | "run" | "compensate";
+
+export const STEPS_MAX = 64;
+/** A transaction on etcd has room to start this many steps, and to release this many locks. */
+export const PARALLEL_MAX = 8;
+export const LOCKS_MAX = 4;
+/** The limit for the input, the results and the signals of a run together, as JSON. */
+export const DATA_BYTES_MAX = 262_144;
+export const HISTORY_MAX = 32;
+
+/** What a run remembers of a step's code. Its functions and policies stay with the workers. */
+export interface PlannedStep {
+  readonly name: string;
+  /** Default: "step". */
+  readonly kind?: Exclude<StepKind, "step"> | undefined;
+  readonly hasCondition?: true | undefined;
+  readonly hasCompensation?: true | undefined;
+  /** Set if the step runs beside the one before it. */
+  readonly isParallel?: true | undefined;
+}
+
+export interface Step extends PlannedStep {
+  state: StepState;
+  /** The job that is working on the step. */
+  job?: string | undefined;
+  isPrepared?: true | undefined;
+  /** How often a worker was given the step to run. Above 0, the step may have had an effect. */
+  claims?: number | undefined;
+  result?: unknown;
+  error?: string | undefined;
+  /** When a wait ends. `isOptional` is set if the run then continues without the signal. */
+  until?: number | undefined;
+  isOptional?: boolean | undefined;
+}
+
+/** The result of the action "prepare". */
+export interface Preparation {
+  readonly isSkipped?: boolean | undefined;
+  readonly atMs?: number | undefined;
+  readonly delayMs?: number | undefined;
+  readonly isOptional?: boolean | undefined;
+  readonly locks?: readonly string[] | undefined;
+}
+
+export interface StepAttempt extends AttemptRecord {
+  readonly step: string;
+  readonly action: StepAction;
+}
+
+/** A semantic lock of a run. It has a ticket once the run holds it or waits for it. */
+export interface Lock {
+  readonly name: string;
+  ticket?: number | undefined;
+}
+
+export interface Signal {
+  readonly name: string;
+  readonly value?: unknown;
+}
+
+export interface Run {
+  state: RunState;
+  readonly input?: unknown;
+  /** Makes the keys of the steps differ from those of any other run, even one with the same id. */
+  readonly nonce: string;
+  readonly startedAt: number;
+  endedAt?: number | undefined;
+  readonly keepMs: number;
+  /** The size that counts against `DATA_BYTES_MAX`. */
+  bytes: number;
+  /** Until a worker has claimed this job, the run has no steps. */
+  firstJob?: string | undefined;
+  steps: readonly Step[];
+  /** The signals that no step has taken yet. */
+  signals?: readonly Signal[] | undefined;
+  locks?: readonly Lock[] | undefined;
+  /** Why the run is being compensated. */
+  cause?: { readonly step?: string | undefined; readonly error: string } | undefined;
+  history?: readonly StepAttempt[] | undefined;
+}
+
+/** A name is part of a step's key, so it must be safe in an HTTP header. */
+export const stepName: is.Schema<string> = is.where(
+  is.text,
+  "1 to 64 letters, digits, _ or -, starting with a letter",
+  (name) => /^[a-z][\w-]{0,63}$/i.test(name),
+);
+
+export const runId: is.Schema<string> = is.where(
+  is.key,
+  "1 to 512 bytes",
+  ({ length }) => length <= 512,
+);
+const lockName = is.where(runId, "1 to 512 bytes without /", (name) => !name.includes("/"));
+const isSet = is.optional(is.oneOf(true));
+
+const plannedFields: is.FieldsOf<PlannedStep> = {
+  name: stepName,
+  kind: is.optional(is.oneOf("pivot", "sleep", "signal", "lock")),
+  hasCondition: isSet,
+  hasCompensation: isSet,
+  isParallel: isSet,
+};
+
+export const planSchema: is.Schema<readonly PlannedStep[]> = is.where(
+  is.list(is.struct<PlannedStep>(plannedFields), STEPS_MAX),
+  "at least one step",
+  ({ length }) => length > 0,
+);
+
+export const preparationSchema: is.Schema<Preparation> = is.struct({
+  isSkipped: is.optional(is.flag),
+  atMs: is.optional(is.instantMs),
+  delayMs: is.optional(is.between(0, 1e13)),
+  isOptional: is.optional(is.flag),
+  locks: is.optional(is.list(lockName, LOCKS_MAX)),
+});
+
+const stepSchema = is.struct<Step>({
+  ...plannedFields,
+  state: is.oneOf(...STEP_STATES),
+  job: is.optional(is.key),
+  isPrepared: isSet,
+  claims: is.optional(is.count),
+  result: is.optional(is.json),
+  error: is.optional(is.text),
+  until: is.optional(is.instantMs),
+  isOptional: is.optional(is.flag),
+});
+
+const attemptSchema = is.struct<StepAttempt>({
+  ...attemptFields,
+  step: stepName,
+  action: is.oneOf("prepare", "run", "compensate"),
+});
+
+export const runRecord: StoredRecord<Run> = record(
+  "saga",
+  is.struct<Run>({
+    state: is.oneOf(...RUN_STATES),
+    input: is.optional(is.json),
+    nonce: is.shortText,
+    startedAt: is.instantMs,
+    endedAt: is.optional(is.instantMs),
+    keepMs: is.durationMs,
+    bytes: is.count,
+    firstJob: is.optional(is.key),
+    steps: is.list(stepSchema, STEPS_MAX),
+    signals: is.optional(
+      is.list(is.struct<Signal>({ name: stepName, value: is.optional(is.json) }), STEPS_MAX),
+    ),
+    locks: is.optional(
+      is.list(is.struct<Lock>({ name: lockName, ticket: is.optional(is.positive) }), LOCKS_MAX),
+    ),
+    cause: is.optional(is.shape({ step: is.optional(stepName), error: is.text })),
+    history: is.optional(is.list(attemptSchema, HISTORY_MAX)),
+  }),
+);
+
+/** Returns the key of a run's index entry. */
+export function entryOf(id: string, { state, endedAt, keepMs }: Run): string {
+  return STATE_PARTS[state] + (endedAt === undefined ? "" : encodeInstant(endedAt + keepMs)) + id;
+}
+
+export function isWait({ kind }: Pick<PlannedStep, "kind">): boolean {
+  return kind !== undefined && kind !== "pivot";
+}
+
+/** Returns what the step's job does. */
+export function actionOf(step: Step): StepAction {
+  if (step.state === "compensating") return "compensate";
+  const needsPreparing = isWait(step) || step.hasCondition === true;
+  return needsPreparing && step.isPrepared === undefined ? "prepare" : "run";
+}
+
+/** Returns the range of the steps that run side by side with the one at `index`. */
+export function stageAt(steps: readonly PlannedStep[], index: number): [from: number, to: number] {
+  let [from, to] = [index, index + 1];
+  while (from > 0 && steps[from]?.isParallel === true) from--;
+  while (steps[to]?.isParallel === true) to++;
+  return [from, to];
+}
+
+/** Returns the steps that keep a run from going on. */
+export function stuckSteps({ steps, cause }: Run): readonly Step[] {
+  return steps.filter(({ state }) => state === (cause ? "compensation-failed" : "failed"));
+}
+
+export function jsonBytes(value: unknown): number {
+  return utf8(JSON.stringify(value) ?? "").length;
+}
+
+/** Says why data does not fit into a run that has `usedBytes`. Returns undefined if it fits. */
+export function sizeProblem(what: string, bytes: number, usedBytes = 0): string | undefined {
+  if (usedBytes + bytes <= DATA_BYTES_MAX) return undefined;
+  const used = usedBytes > 0 ? `, of which ${usedBytes} are in use` : "";
+  return `${what} has ${bytes} bytes, and the limit for all data of a run is ${DATA_BYTES_MAX}${used}`;
+}
+
+/** Throws TOO_LARGE (definite) for a result of `sizeProblem`. */
+export function requireFits(object: string, problem: string | undefined): void {
+  if (problem === undefined) return;
+  const remedy = "Store large data elsewhere, and pass a reference to it.";
+  throw fail("TOO_LARGE", { object, what: problem, remedy });
+}

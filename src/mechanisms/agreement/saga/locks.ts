@@ -1,0 +1,96 @@
+/**
+ * Semantic locks. A run holds one until it has finished, however many workers it outlives. All
+ * sagas of a namespace share them.
+ *
+ * Each holder or waiter has the key `saga-lock/<name>/<ticket>`, whose value names the run.
+ *
+ * Invariants:
+ * - I1 The run with the lowest ticket holds the lock. A new ticket is higher than all others.
+ * - I2 When a holder leaves, the same transaction schedules the wake-up of the next run.
+ */
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { jobName, jobNumber } from "../../assignment/queue/layout.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { readJson } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+import { type Lock, runId } from "./layout.ts";
+
+/** Names a run of any saga. */
+export interface RunRef {
+  readonly prefix: string;
+  readonly id: string;
+}
+
+export const runRefSchema: is.Schema<RunRef> = is.struct({ prefix: is.prefix, id: runId });
+
+/** The locks of one run. */
+export class Locks {
+  readonly #tx: Tx;
+  readonly #run: RunRef;
+  readonly #wake: ProcedureName<RunRef>;
+
+  constructor(tx: Tx, run: RunRef, wake: ProcedureName<RunRef>) {
+    [this.#tx, this.#run, this.#wake] = [tx, run, wake];
+  }
+
+  /** Takes the locks in order, and queues for the first that is held. Returns true if it has all. */
+  acquire(locks: readonly Lock[]): boolean {
+    return locks.every((lock) => {
+      if (!this.#hasTicket(lock)) this.#takeTicket(lock);
+      const first = this.#end(lock, false);
+      if (first === undefined || first.key === keyOf(lock)) return first !== undefined;
+      // An unreadable run cannot release its locks when it is deleted.
+      const holder = readJson(first.value, runRefSchema);
+      if (holder === undefined || !this.#tx.get(`${holder.prefix}R${holder.id}` as Bytes))
+        this.#remove(lock, first.key);
+      return false;
+    });
+  }
+
+  release(locks: readonly Lock[]): void {
+    for (const lock of locks) if (this.#hasTicket(lock)) this.#remove(lock, keyOf(lock));
+  }
+
+  /** Returns the run that holds the lock. */
+  holderOf(lock: Lock): RunRef | undefined {
+    const first = this.#end(lock, false);
+    return first && readJson(first.value, runRefSchema);
+  }
+
+  #hasTicket(lock: Lock): boolean {
+    return lock.ticket !== undefined && this.#tx.get(keyOf(lock))?.value === this.#value();
+  }
+
+  #takeTicket(lock: Lock): void {
+    const last = this.#end(lock, true)?.key.slice(prefixOf(lock).length) ?? "";
+    lock.ticket = is.positive.read(jobNumber(last) + 1) ?? 1;
+    this.#tx.put(keyOf(lock), this.#value());
+  }
+
+  #remove(lock: Lock, key: Bytes): void {
+    this.#tx.delete(key);
+    const next = this.#end(lock, false);
+    if (next === undefined || next.key < key) return;
+    const run = readJson(next.value, runRefSchema) ?? this.#run;
+    // Continuing that run here could end it and wake a third, without a bound.
+    this.#tx.due(this.#tx.now, next.key, this.#wake, run);
+  }
+
+  #end(lock: Lock, reverse: boolean): KeyValue | undefined {
+    return this.#tx.range(prefixOf(lock), prefixEnd(prefixOf(lock)), { limit: 1, reverse })[0];
+  }
+
+  #value(): Bytes {
+    return utf8(JSON.stringify({ prefix: this.#run.prefix, id: this.#run.id }));
+  }
+}
+
+function prefixOf({ name }: Lock): Bytes {
+  return `saga-lock/${name}/` as Bytes;
+}
+
+function keyOf(lock: Lock): Bytes {
+  return (prefixOf(lock) + jobName(lock.ticket ?? 0)) as Bytes;
+}

@@ -1,0 +1,233 @@
+/**
+ * The state machine of one run. Each method records an event, and `advance` then starts whatever
+ * follows from it.
+ *
+ * Invariants:
+ * - I1 A step starts only when all steps of earlier stages are done or skipped.
+ * - I2 The transaction that gives a step to a worker also records that it needs compensation.
+ * - I3 Compensation starts when no step is running. It goes in reverse order, one step at a time.
+ * - I4 Once the pivot may have happened, only an operator can make the run compensate.
+ * - I5 An open run has a job, waits for a timer, a signal or a lock, or needs attention.
+ *
+ * Source: Garcia-Molina and Salem, Sagas (SIGMOD 1987); Richardson, Microservices Patterns (2018),
+ * §4.3, for the pivot and semantic locks.
+ */
+import type { End } from "../../assignment/queue/jobs.ts";
+import type { Tries } from "../../assignment/queue/layout.ts";
+import type { Lock, PlannedStep, Run, RunState, Step } from "./layout.ts";
+import { actionOf, HISTORY_MAX, isWait, jsonBytes, preparationSchema } from "./layout.ts";
+import { sizeProblem, stageAt } from "./layout.ts";
+
+/** What a run does outside its own record. */
+export interface Effects {
+  readonly now: number;
+  /** Returns the name of the new job. */
+  addJob(): string;
+  /** Returns false if a worker has claimed the job. Its end is then reported later. */
+  cancelJob(name: string, reason: string): boolean;
+  setTimer(atMs: number): void;
+  cancelTimer(atMs: number): void;
+  /** Takes the locks, or queues for the first that is held. Returns true if it has all. */
+  acquire(locks: readonly Lock[]): boolean;
+  release(locks: readonly Lock[]): void;
+}
+
+/** Functions that tests replace to inject bugs. */
+export interface SagaRules {
+  readonly mayHaveRun: (step: Step) => boolean;
+}
+
+export const RULES: SagaRules = { mayHaveRun: ({ claims = 0 }) => claims > 0 };
+
+export class Machine {
+  readonly run: Run;
+  readonly #effects: Effects;
+
+  constructor(run: Run, effects: Effects) {
+    [this.run, this.#effects] = [run, effects];
+  }
+
+  get isPastPivot(): boolean {
+    return this.run.steps.some((step) => step.kind === "pivot" && RULES.mayHaveRun(step));
+  }
+
+  advance(): void {
+    const { run } = this;
+    if (run.endedAt !== undefined) return;
+    run.state = run.cause === undefined ? this.#forward() : this.#backward(run.cause.error);
+    if (run.state !== "done" && run.state !== "compensated") return;
+    run.endedAt = this.#effects.now;
+    this.#releaseLocks();
+  }
+
+  /** Gives the run its steps. Its first job serves the first step. */
+  bind(plan: readonly PlannedStep[]): void {
+    const job = this.run.firstJob;
+    this.run.firstJob = undefined;
+    this.run.steps = plan.map((step, at) =>
+      at === 0 ? { ...step, state: "running", job } : { ...step, state: "pending" },
+    );
+  }
+
+  /** Counts a claim on a step's job, or with -1 takes back one whose handler never began. */
+  countClaim(step: Step, by: 1 | -1): void {
+    if (actionOf(step) === "run") step.claims = Math.max(0, (step.claims ?? 0) + by);
+  }
+
+  jobEnded(step: Step, { history = [], error = "its job has ended" }: Tries, end: End): void {
+    const [{ run }, action] = [this, actionOf(step)];
+    const all = [
+      ...(run.history ?? []),
+      ...history.map((a) => ({ ...a, step: step.name, action })),
+    ];
+    // The first attempts often show the real cause, so a long history loses its middle.
+    run.history = all.toSpliced(HISTORY_MAX / 2, Math.max(0, all.length - HISTORY_MAX));
+    step.job = undefined;
+    if (action === "compensate") {
+      step.state = end.is === "done" ? "compensated" : "compensation-failed";
+      if (end.is !== "done") step.error = error;
+    } else if (end.is === "failed") {
+      // The receiver has refused the pivot, so it has certainly not happened.
+      if (step.kind === "pivot" && end.isRejected === true) step.claims = 0;
+      this.#fail(step, error);
+    } else if (end.is === "cancelled") {
+      if (action === "run") this.setResult(step, end.result);
+      if (run.cause === undefined) this.#fail(step, error);
+      else step.state = "cancelled";
+    } else if (action === "prepare") this.#prepared(step, end.result);
+    else {
+      const problem = this.setResult(step, end.result);
+      if (problem === undefined) step.state = "done";
+      else this.#fail(step, `the handler succeeded, but its result cannot be stored: ${problem}`);
+    }
+  }
+
+  /** Stores a step's result, or returns why it does not fit. */
+  setResult(step: Step, result: unknown): string | undefined {
+    if (result === undefined) return undefined;
+    const problem = this.addData(`the result of ${step.name}`, result);
+    if (problem === undefined) step.result = result;
+    return problem;
+  }
+
+  /** Counts data against the run's limit, or returns why it does not fit. */
+  addData(what: string, value: unknown): string | undefined {
+    const bytes = jsonBytes(value);
+    const problem = sizeProblem(what, bytes, this.run.bytes);
+    if (problem === undefined) this.run.bytes += bytes;
+    return problem;
+  }
+
+  /** Makes the run compensate, unless it does already. */
+  turnBack(error: string, step: Step | undefined = this.#current()): void {
+    this.run.cause ??= { step: step?.name, error };
+  }
+
+  retry(step: Step): void {
+    if (step.state === "compensation-failed") return this.#startJob(step, "compensating");
+    [step.state, step.error] = ["pending", undefined];
+    if (isWait(step)) step.isPrepared = undefined;
+  }
+
+  skip(step: Step): void {
+    step.state = this.run.cause === undefined ? "skipped" : "compensation-skipped";
+  }
+
+  #current(): Step | undefined {
+    return this.run.steps.find(({ state }) => state !== "done" && state !== "skipped");
+  }
+
+  #forward(): RunState {
+    const { steps, firstJob } = this.run;
+    if (firstJob !== undefined) return "running";
+    for (let [from, to] = [0, 0]; from < steps.length; from = to) {
+      [, to] = stageAt(steps, from);
+      const stage = steps.slice(from, to);
+      for (const step of stage) if (step.state === "waiting") this.#checkWait(step);
+      const failed = stage.find(({ state }) => state === "failed");
+      if (failed !== undefined && !this.isPastPivot) {
+        this.turnBack(failed.error ?? "", failed);
+        return this.#backward(`step ${failed.name} has failed`);
+      }
+      for (const step of stage) if (step.state === "pending") this.#startJob(step, "running");
+      if (stage.some(({ state }) => state === "running")) return "running";
+      if (stage.some(({ state }) => state === "waiting")) return "waiting";
+      if (failed !== undefined) return "needs-attention";
+    }
+    return "done";
+  }
+
+  #backward(reason: string): RunState {
+    const { run } = this;
+    if (run.firstJob !== undefined) this.#effects.cancelJob(run.firstJob, reason);
+    run.firstJob = undefined;
+    for (const step of run.steps) {
+      if (step.state === "waiting") this.#endWait(step, "cancelled");
+      if (step.state === "running" && this.#effects.cancelJob(step.job ?? "", reason))
+        [step.state, step.job] = ["cancelled", undefined];
+    }
+    if (run.steps.some(({ state }) => state === "running")) return "compensating";
+    const last = run.steps.findLast(
+      (step) =>
+        step.kind === undefined &&
+        RULES.mayHaveRun(step) &&
+        step.state !== "compensated" &&
+        step.state !== "compensation-skipped",
+    );
+    if (last === undefined) return "compensated";
+    if (last.state === "compensation-failed") return "needs-attention";
+    if (last.state !== "compensating") this.#startJob(last, "compensating");
+    return "compensating";
+  }
+
+  #startJob(step: Step, state: "running" | "compensating"): void {
+    [step.state, step.job] = [state, this.#effects.addJob()];
+  }
+
+  #fail(step: Step, error: string): void {
+    [step.state, step.error] = ["failed", error];
+  }
+
+  #prepared(step: Step, given: unknown): void {
+    const preparation = preparationSchema.read(given);
+    if (preparation === undefined) return this.#fail(step, "its worker sent invalid arguments");
+    const { isSkipped, atMs, delayMs, isOptional, locks = [] } = preparation;
+    step.isPrepared = true;
+    step.state = isSkipped === true ? "skipped" : isWait(step) ? "waiting" : "pending";
+    if (step.state !== "waiting") return;
+    // All runs take their locks in one order, so they cannot deadlock.
+    if (step.kind === "lock")
+      this.run.locks = [...new Set(locks)].toSorted().map((name) => ({ name }));
+    const until = atMs ?? (delayMs === undefined ? undefined : this.#effects.now + delayMs);
+    if (until === undefined) return;
+    [step.until, step.isOptional] = [Math.ceil(until), isOptional];
+    this.#effects.setTimer(Math.ceil(until));
+  }
+
+  #checkWait(step: Step): void {
+    const { run } = this;
+    const signal = step.kind === "signal" && run.signals?.find(({ name }) => name === step.name);
+    if (signal) {
+      [step.result, run.signals] = [signal.value, run.signals?.filter((each) => each !== signal)];
+      return this.#endWait(step, "done");
+    }
+    if (step.kind === "lock" && this.#effects.acquire(run.locks ?? []))
+      return this.#endWait(step, "done");
+    if (step.until === undefined || step.until > this.#effects.now) return;
+    if (step.kind === "sleep") return this.#endWait(step, "done");
+    if (step.isOptional === true) return this.#endWait(step, "skipped");
+    this.#endWait(step, "failed");
+    step.error = `timed out while waiting for the ${step.kind} ${step.name}`;
+  }
+
+  #endWait(step: Step, state: Step["state"]): void {
+    if (step.until !== undefined) this.#effects.cancelTimer(step.until);
+    [step.state, step.until, step.isOptional] = [state, undefined, undefined];
+    if (step.kind === "lock" && state !== "done") this.#releaseLocks();
+  }
+
+  #releaseLocks(): void {
+    this.#effects.release(this.run.locks ?? []);
+    this.run.locks = undefined;
+  }
+}

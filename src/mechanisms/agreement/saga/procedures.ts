@@ -1,0 +1,300 @@
+/**
+ * The procedures of a saga: the requests of clients, the turns of workers, and deadlines.
+ * `machine.ts` and `runs.ts` list the invariants.
+ */
+import { fail } from "../../../base/errors.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
+import { afterInstant, instantOf } from "../../assignment/queue/layout.ts";
+import { cancel, inspect, ripen, settle } from "../../assignment/queue/procedures.ts";
+import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
+import { claimsOf, expireArgs, expireWorker } from "../../assignment/queue/turn.ts";
+import { takeTurn, workerStepFields } from "../../assignment/queue/turn.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import { deadlineProcedure } from "../../kit/procedure.ts";
+import * as is from "../../kit/schema.ts";
+import { entryOf, jsonBytes, type PlannedStep, planSchema, type Run } from "./layout.ts";
+import {
+  requireFits,
+  RUN_STATES,
+  runId,
+  sizeProblem,
+  STATE_PARTS,
+  stepName,
+  STEPS_MAX,
+} from "./layout.ts";
+import { stuckSteps } from "./layout.ts";
+import { type RunRef, runRefSchema } from "./locks.ts";
+import type { Machine } from "./machine.ts";
+import { BEGUN_PRIORITY, Runs } from "./runs.ts";
+import { liveVersions, registerVersion, workerLeft, type WorkerVersion } from "./versions.ts";
+
+export type RunRequest =
+  | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs">)
+  | { readonly do: "signal"; readonly name: string; readonly value?: unknown }
+  | { readonly do: "cancel" | "compensate"; readonly reason: string }
+  | { readonly do: "skip"; readonly result?: unknown }
+  | { readonly do: "retry" | "delete" | "look" };
+
+const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
+  "do",
+  { prefix: is.prefix, id: runId },
+  {
+    start: { input: is.optional(is.json), nonce: is.shortText, keepMs: is.between(0, 1e13) },
+    signal: { name: stepName, value: is.optional(is.json) },
+    cancel: { reason: is.shortText },
+    compensate: { reason: is.shortText },
+    skip: { result: is.optional(is.json) },
+    retry: {},
+    delete: {},
+    look: {},
+  },
+);
+
+/** A run with the jobs of its steps. */
+export interface FoundRun {
+  readonly run: Run;
+  readonly jobs?: readonly FoundJob[] | undefined;
+  /** The lock that the run waits for, and its holder. */
+  readonly lock?: { readonly name: string; readonly holder?: RunRef | undefined } | undefined;
+}
+
+export type RunReply =
+  | { readonly is: "ok"; readonly duplicate?: boolean | undefined }
+  | { readonly is: "none" }
+  /** The run or the signal exists, with this input or value. */
+  | { readonly is: "exists"; readonly value?: unknown }
+  | ({ readonly is: "found" } & FoundRun)
+  /** `why` continues a sentence that starts with the run's name. */
+  | { readonly is: "refused"; readonly reason: string; readonly why: string };
+
+/** Applies a batch of requests about single runs. */
+export const sagaSteps: BatchProcedure<RunRef & RunRequest, RunReply> = batchProcedure(
+  "agreement/saga/steps@1",
+  requestSchema,
+  (tx, request) => {
+    const [runs, { id }] = [runsOf(tx, request.prefix), request];
+    if (request.do !== "start") tx.useReserve("work");
+    if (request.do === "delete") return remove(runs, id);
+    const run = runs.get(id);
+    if (request.do === "start") {
+      if (run !== undefined) return { is: "exists", value: run.input };
+      const [{ input, nonce, keepMs }, bytes] = [request, jsonBytes(request.input)];
+      requireFits("saga", sizeProblem("the input", bytes));
+      runs.create(id, { input, nonce, keepMs, bytes });
+      return { is: "ok" };
+    }
+    if (run === undefined) return { is: "none" };
+    if (request.do === "look") return look(runs, id, run);
+    return runs.change(id, run, (machine) => {
+      // A timeout that has passed counts, even if its deadline has not fired yet.
+      machine.advance();
+      if (request.do === "signal") return signal(machine, request.name, request.value ?? null);
+      if (request.do === "cancel") return cancelRun(machine, request.reason);
+      return resolve(runs, machine, request);
+    });
+  },
+);
+
+type SagaTurn = QueueArgs & WorkerStep & { readonly plan: readonly PlannedStep[] };
+
+/** Applies the turns of workers. The payload of each claimed job is its `Assignment`. */
+export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
+  "agreement/saga/turns@1",
+  is.variants<SagaTurn, "do", "prefix" | "plan">(
+    "do",
+    { prefix: is.prefix, plan: planSchema },
+    workerStepFields,
+  ),
+  (tx, step) => {
+    tx.useReserve("work");
+    const runs = runsOf(tx, step.prefix);
+    const { jobs } = runs;
+    if (step.do === "claims")
+      return withAssignments(claimsOf(jobs, step.worker, step.knows), (name, id) =>
+        runs.assignment(name, id),
+      );
+    const { version, isNewest } = registerVersion(jobs, step.plan);
+    const priority = isNewest ? undefined : BEGUN_PRIORITY;
+    const turn = takeTurn(jobs, { ...step, version, priority });
+    if (step.leaves === true || turn.is === "lost") workerLeft(jobs);
+    const lastJob = jobs.get("n")?.value;
+    const result = withAssignments(turn, (name, id) => runs.claim(name, id, step.plan));
+    // A run that begins with parallel steps has added jobs. The worker comes back for them at once.
+    return jobs.get("n")?.value === lastJob ? result : { ...result, idleSince: undefined };
+  },
+);
+
+/** Summarises the workers, and finds a step that they refuse. Writes nothing. */
+export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
+  "agreement/saga/survey@1",
+  is.shape({ prefix: is.prefix }),
+  (tx, { prefix }) => {
+    const { jobs } = runsOf(tx, prefix);
+    const [first] = jobs.scan("y", 1);
+    const reply = first && inspect(jobs, first.rest);
+    return {
+      versions: liveVersions(jobs),
+      refused: reply?.is === "found" ? reply.found : undefined,
+    };
+  },
+);
+
+interface Survey {
+  readonly versions: readonly WorkerVersion[];
+  readonly refused?: FoundJob | undefined;
+}
+
+/** Continues a run whose timer has fired, or that may now hold a lock. */
+export const wake: Procedure<RunRef, void> = deadlineProcedure(
+  "agreement/saga/wake@1",
+  runRefSchema,
+  (tx, { prefix, id }) => {
+    const runs = runsOf(tx, prefix);
+    const run = runs.read(id);
+    if (run?.state === "waiting") runs.change(id, run, () => {});
+  },
+  ({ prefix }) => prefix,
+);
+
+/** Expires the claims of a worker that has stopped reporting. */
+export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
+  "agreement/saga/expire@1",
+  expireArgs,
+  (tx, args) => {
+    const { jobs } = runsOf(tx, args.prefix);
+    // The end of one step can start or cancel all steps of a stage, which fills a transaction.
+    expireWorker(jobs, args, 1);
+    if (jobs.get(`w${args.worker}`) === undefined) workerLeft(jobs);
+  },
+  ({ prefix }) => prefix,
+);
+
+const PURGE_PAGE = 32;
+
+/** Deletes one page of the finished runs whose retention has passed. */
+export const purge: Procedure<QueueArgs, void> = deadlineProcedure(
+  "agreement/saga/purge@1",
+  is.shape({ prefix: is.prefix }),
+  (tx, { prefix }) => {
+    const runs = runsOf(tx, prefix);
+    const { jobs } = runs;
+    const again = (): void => tx.due(tx.now, `${prefix}S`, purge, { prefix });
+    let left = PURGE_PAGE;
+    for (const part of [STATE_PARTS.done, STATE_PARTS.compensated])
+      for (const { rest } of jobs.scan(part, left)) {
+        if (!(instantOf(rest) <= tx.now)) break;
+        const id = afterInstant(rest);
+        const run = runs.read(id);
+        jobs.delete(part + rest);
+        if (run !== undefined && entryOf(id, run) === part + rest) jobs.delete(`R${id}`);
+        if (--left === 0 || jobs.isPageFull) return again();
+      }
+  },
+  ({ prefix }) => prefix,
+);
+
+function runsOf(tx: Tx, prefix: string): Runs {
+  return new Runs(tx, prefix, { ripen, settle, expire, wake, purge });
+}
+
+function withAssignments(
+  result: TurnResult,
+  assign: (job: string, id: unknown) => unknown,
+): TurnResult {
+  if (result.is === "lost") return result;
+  const jobs = result.jobs.map((job) => ({ ...job, payload: assign(job.name, job.payload) }));
+  return { ...result, jobs };
+}
+
+function refuse(reason: string, why: string): RunReply {
+  return { is: "refused", reason, why };
+}
+
+function look(runs: Runs, id: string, run: Run): RunReply {
+  const jobs = run.steps.flatMap(({ job }) => {
+    const reply = job === undefined ? undefined : inspect(runs.jobs, job);
+    return reply?.is === "found" ? reply.found : [];
+  });
+  const wanted = run.state === "waiting" ? run.locks?.findLast(({ ticket }) => ticket) : undefined;
+  const lock = wanted && { name: wanted.name, holder: runs.locksOf(id).holderOf(wanted) };
+  return { is: "found", run, jobs, lock };
+}
+
+function signal(machine: Machine, name: string, value: unknown): RunReply {
+  const { run } = machine;
+  const { steps, signals = [] } = run;
+  const step = steps.find((each) => each.kind === "signal" && each.name === name);
+  const earlier = signals.find((each) => each.name === name)?.value;
+  if (earlier !== undefined) return { is: "exists", value: earlier };
+  if (step?.state === "done") return { is: "exists", value: step.result };
+  if (run.endedAt !== undefined || run.cause !== undefined)
+    return refuse("late", `takes no more signals, because it is ${run.state}`);
+  if (step === undefined && (steps.length > 0 || signals.length >= STEPS_MAX))
+    return refuse("no-step", `has no step that waits for the signal ${name}`);
+  if (step?.state === "skipped") return refuse("late", `has gone on without the signal ${name}`);
+  requireFits("saga", machine.addData(`the signal ${name}`, value));
+  run.signals = [...signals, { name, value }];
+  return { is: "ok" };
+}
+
+function cancelRun(machine: Machine, reason: string): RunReply {
+  if (machine.run.cause !== undefined) return { is: "ok", duplicate: true };
+  if (machine.run.state === "done") return refuse("done", "is already done");
+  if (machine.isPastPivot) return refuse("pivot", "has begun its pivot, so it can only go forward");
+  machine.turnBack(`cancelled: ${reason}`);
+  return { is: "ok" };
+}
+
+/** Applies an operator's decision to a run that is stuck. */
+function resolve(runs: Runs, machine: Machine, request: RunRequest): RunReply {
+  const { run } = machine;
+  if (run.state !== "needs-attention") failUnrunnable(runs, machine);
+  const stuck = stuckSteps(run);
+  if (stuck.length === 0 || run.steps.some(({ job }) => job !== undefined))
+    return refuse("not-stuck", `does not need attention: it is ${run.state}`);
+  if (request.do === "skip") {
+    if (request.result !== undefined && (stuck.length > 1 || run.cause !== undefined))
+      throw fail("INVALID", {
+        object: "saga",
+        what: "a result can stand in only for a single failed step",
+        remedy: "Skip without a result, or retry.",
+      });
+    for (const step of stuck) {
+      requireFits("saga", machine.setResult(step, request.result));
+      machine.skip(step);
+    }
+  } else if (request.do === "compensate" && run.cause === undefined)
+    machine.turnBack(`compensated by an operator: ${request.reason}`);
+  else for (const step of stuck) machine.retry(step);
+  return { is: "ok" };
+}
+
+/**
+ * Fails the run's steps now if none of them can run: workers refuse them, or their jobs are damaged.
+ * An operator then need not wait until the run needs attention.
+ */
+function failUnrunnable({ jobs }: Runs, machine: Machine): void {
+  const active = machine.run.steps.flatMap((step) =>
+    step.job === undefined ? [] : { step, job: step.job, found: jobs.find(step.job) },
+  );
+  const isUnrunnable = ({ found }: (typeof active)[number]): boolean =>
+    found === undefined || found.state === "failed" || found.tries.refusedAt !== undefined;
+  if (!active.every(isUnrunnable)) return;
+  for (const { step, job, found } of active) {
+    cancel(jobs, job, "");
+    machine.jobEnded(step, found?.tries ?? { count: 0 }, { is: "failed" });
+  }
+}
+
+function remove(runs: Runs, id: string): RunReply {
+  const [{ jobs }, run] = [runs, runs.read(id)];
+  if (jobs.get(`R${id}`) === undefined) return { is: "none" };
+  if (run !== undefined && run.endedAt === undefined && run.state !== "needs-attention")
+    return refuse("open", `is ${run.state}: cancel it first`);
+  jobs.delete(`R${id}`);
+  if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);
+  else jobs.delete(entryOf(id, run));
+  runs.locksOf(id).release(run?.locks ?? []);
+  return { is: "ok" };
+}

@@ -1,0 +1,140 @@
+/** The public view of runs. */
+import { type Bytes, text } from "../../../base/bytes.ts";
+import type { FoundJob } from "../../assignment/queue/jobs.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { decodeKeyPart } from "../../kit/name.ts";
+import type { Refused } from "../../kit/object.ts";
+import { actionOf, type Run, type RunState, type Step, type StepAction } from "./layout.ts";
+import { type StepKind, type StepState, stuckSteps } from "./layout.ts";
+import type { FoundRun } from "./procedures.ts";
+
+export interface StepInfo {
+  readonly name: string;
+  readonly kind: StepKind;
+  readonly state: StepState;
+  readonly result?: unknown;
+  /** The latest error of the step or of its compensation. */
+  readonly error?: string | undefined;
+  /** The process that is running the step, such as `billing@pod-7`. */
+  readonly by?: string | undefined;
+  /** When a wait ends, or when the next attempt starts. */
+  readonly dueAt?: Date | undefined;
+}
+
+/** The current state of a run. */
+export interface RunInfo {
+  readonly id: string;
+  readonly state: RunState;
+  /** One line that says what the run is doing or waiting for, or how it ended. */
+  readonly why: string;
+  readonly input?: unknown;
+  readonly startedAt: Date;
+  readonly endedAt?: Date | undefined;
+  /** Empty until a worker has begun the run. */
+  readonly steps: readonly StepInfo[];
+  /** The names of the signals that have arrived, and that no step has taken. */
+  readonly signals?: readonly string[] | undefined;
+  /** Up to 32 attempts that have ended: the first and the latest. */
+  readonly history: readonly StepAttemptInfo[];
+}
+
+export interface StepAttemptInfo extends AttemptInfo {
+  readonly step: string;
+  readonly action: StepAction;
+}
+
+/** How a run ended, or why it cannot go on. */
+export type RunResult =
+  /** `results` has the result of each step, by name. */
+  | { readonly ok: true; readonly results: Readonly<Record<string, unknown>> }
+  /** `step` is absent if the run was cancelled before a worker began it. */
+  | (Refused<"compensated" | "needs-attention"> & {
+      readonly step?: string;
+      readonly error: string;
+    })
+  /** "not-found": the run is unknown or no longer kept. "timeout": `waitMs` has elapsed. */
+  | Refused<"not-found" | "timeout">;
+
+export function infoOf(id: string, found: FoundRun): RunInfo {
+  const { run, jobs = [] } = found;
+  const { state, input, startedAt, endedAt, signals = [], history = [] } = run;
+  return withoutUndefined({
+    id,
+    state,
+    why: whyOf(found),
+    input,
+    startedAt: dateOf(startedAt),
+    endedAt: endedAt === undefined ? undefined : dateOf(endedAt),
+    steps: run.steps.map((step) => stepInfoOf(step, jobOf(step, jobs))),
+    signals: signals.length === 0 ? undefined : signals.map(({ name }) => name),
+    history: history.map((each) => ({ ...each, ...attemptInfoOf(each) })),
+  });
+}
+
+/** Returns undefined while the run goes on by itself. */
+export function resultOf(run: Run): RunResult | undefined {
+  const { state, steps, cause } = run;
+  if (state === "done") {
+    const results = steps.filter(({ result }) => result !== undefined);
+    return { ok: true, results: Object.fromEntries(results.map((s) => [s.name, s.result])) };
+  }
+  if (state !== "compensated" && state !== "needs-attention") return undefined;
+  const [stuck] = state === "compensated" ? [] : stuckSteps(run);
+  const { step, error = "" } = stuck ? { step: stuck.name, error: stuck.error } : (cause ?? {});
+  return { ok: false, reason: state, why: whyOf({ run }), ...(step && { step }), error };
+}
+
+function jobOf({ job }: Step, jobs: readonly FoundJob[]): FoundJob | undefined {
+  return jobs.find(({ name }) => name === job);
+}
+
+function stepInfoOf(step: Step, job: FoundJob | undefined): StepInfo {
+  const { name, kind = "step", state, result } = step;
+  const [error, dueAt] = [job?.tries.error ?? step.error, job?.runAt ?? step.until];
+  const at = dueAt === undefined ? undefined : dateOf(dueAt);
+  return withoutUndefined({ name, kind, state, result, error, by: job?.by, dueAt: at });
+}
+
+function whyOf(found: FoundRun): string {
+  const { run, jobs = [] } = found;
+  const { state, steps, cause } = run;
+  if (state === "done") return "all steps are done";
+  const turnedBack = `${cause?.step === undefined ? "" : `at ${cause.step}: `}${cause?.error}`;
+  if (state === "compensated") return `turned back ${turnedBack}`;
+  if (state === "needs-attention") {
+    const what = cause === undefined ? "step" : "the compensation of";
+    const failures = stuckSteps(run).map(({ name, error }) => `${what} ${name} failed: ${error}`);
+    return failures.join("; ");
+  }
+  const doing = steps.flatMap((step) => {
+    if (step.state === "waiting") return describeWait(step, found.lock);
+    return step.job === undefined ? [] : describeJob(step, jobOf(step, jobs));
+  });
+  return doing.join("; ") || "waits for a worker to begin it";
+}
+
+function describeJob(step: Step, job: FoundJob | undefined): string {
+  const what = `${actionOf(step) === "compensate" ? "the compensation of" : "step"} ${step.name}`;
+  if (job === undefined) return `${what} is in progress`;
+  const { state, by, tries } = job;
+  if (state === "running") return `${what} is running on ${by}, attempt ${tries.count}`;
+  if (tries.refusedAt !== undefined) return `${what} waits for another worker: ${tries.error}`;
+  if (state === "ready") return `${what} waits for a worker`;
+  return `${what} ${state === "delayed" ? "will be retried" : "cannot run"}: ${tries.error}`;
+}
+
+function describeWait({ kind, name, until }: Step, lock: FoundRun["lock"]): string {
+  const end = until === undefined ? "" : ` until ${dateOf(until).toISOString()}`;
+  if (kind === "sleep") return `sleeps in ${name}${end}`;
+  if (kind !== "lock" || lock === undefined) return `waits for the ${kind} ${name}${end}`;
+  const { prefix = "", id = "" } = lock.holder ?? {};
+  const [saga, wanted] = [prefix.split("/").at(-2) ?? "", lock.name].map((part) =>
+    decodeKeyPart(text(part as Bytes)),
+  );
+  return `waits for the lock ${wanted}${end}, held by run ${text(id as Bytes)} of saga ${saga}`;
+}
+
+function withoutUndefined<T extends object>(fields: T): T {
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined)) as T;
+}

@@ -1,0 +1,171 @@
+/**
+ * The runs of one saga within a transaction. Each action of a step is a job whose payload is the
+ * run's id. The queue retries it, fences its claims and reports its end here.
+ *
+ * Invariants:
+ * - I1 A run has a record and exactly one index entry.
+ * - I2 The end of a job and the jobs that follow from it commit together.
+ * - I3 An unreadable record is never rewritten. Only `delete` removes it.
+ */
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Deadlines, End, JobOwner, QueueArgs } from "../../assignment/queue/jobs.ts";
+import { Jobs, retentionTimerAt } from "../../assignment/queue/jobs.ts";
+import type { Job, Tries } from "../../assignment/queue/layout.ts";
+import { cancel } from "../../assignment/queue/procedures.ts";
+import { actionOf, entryOf, type PlannedStep, type Run, runId, runRecord } from "./layout.ts";
+import { stageAt, type Step, type StepAction } from "./layout.ts";
+import { Locks, type RunRef } from "./locks.ts";
+import { type Effects, Machine } from "./machine.ts";
+
+export interface SagaDeadlines extends Deadlines {
+  readonly wake: Procedure<RunRef, void>;
+  readonly purge: Procedure<QueueArgs, void>;
+}
+
+/** Runs that have begun go before new ones, whose first job has no priority. */
+export const BEGUN_PRIORITY = 1;
+/** A step fails when it has lost this many claims. Its attempts are up to the worker's policy. */
+const LOST_CLAIMS_MAX = 5;
+
+/** What a worker needs for one action. */
+export interface Assignment extends Pick<Run, "input" | "nonce"> {
+  readonly id: string;
+  readonly action: StepAction;
+  readonly step: Pick<Step, "name" | "kind" | "hasCompensation" | "result">;
+  /** The steps of earlier stages that have a result. */
+  readonly earlier: readonly Pick<Step, "name" | "kind" | "result">[];
+}
+
+export class Runs implements JobOwner {
+  readonly jobs: Jobs;
+  readonly #deadlines: SagaDeadlines;
+  /** True while a run is being changed. The jobs that it cancels then need no report. */
+  #isChanging = false;
+
+  constructor(tx: Tx, prefix: string, deadlines: SagaDeadlines) {
+    this.jobs = new Jobs(tx, prefix, deadlines, this);
+    this.#deadlines = deadlines;
+  }
+
+  /** Throws LAYOUT if the run is unreadable. */
+  get(id: string): Run | undefined {
+    const kv = this.jobs.get(`R${id}`);
+    return kv && runRecord.decode(kv);
+  }
+
+  /** Returns undefined if the run is unreadable. */
+  read(id: string): Run | undefined {
+    const kv = this.jobs.get(`R${id}`);
+    return kv && runRecord.read(kv);
+  }
+
+  create(id: string, given: Pick<Run, "input" | "nonce" | "keepMs" | "bytes">): void {
+    const [firstJob, startedAt] = [this.#addJob(id, undefined), this.jobs.tx.now];
+    this.#store(id, { state: "running", ...given, startedAt, firstJob, steps: [] }, undefined);
+  }
+
+  /** Records an event with `change`, advances the run and stores it. */
+  change<R>(id: string, run: Run, change: (machine: Machine) => R): R {
+    const [entry, machine] = [entryOf(id, run), new Machine(run, this.#effectsOf(id))];
+    this.#isChanging = true;
+    const result = change(machine);
+    machine.advance();
+    this.#isChanging = false;
+    this.#store(id, run, entry);
+    return result;
+  }
+
+  ended(name: string, job: Job, tries: Tries, end: End): void {
+    this.#changeStep(name, job, (machine, step) => machine.jobEnded(step, tries, end));
+  }
+
+  refused(name: string, job: Job): void {
+    this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
+  }
+
+  /** Records a claim. A run that has not begun takes the steps of the worker, `plan`. */
+  claim(name: string, payload: unknown, plan: readonly PlannedStep[]): Assignment | undefined {
+    const { id, run } = this.#runOf(payload);
+    if (run === undefined) return undefined;
+    return this.change(id, run, (machine) => {
+      if (run.firstJob === name) machine.bind(plan);
+      const step = run.steps.find(({ job }) => job === name);
+      if (step !== undefined) machine.countClaim(step, 1);
+      return assignmentOf(id, run, name);
+    });
+  }
+
+  /** Returns the assignment of a job that is claimed already. */
+  assignment(name: string, payload: unknown): Assignment | undefined {
+    const { id, run } = this.#runOf(payload);
+    return run && assignmentOf(id, run, name);
+  }
+
+  locksOf(id: string): Locks {
+    const { tx, prefix } = this.jobs;
+    return new Locks(tx, { prefix, id }, this.#deadlines.wake);
+  }
+
+  #runOf(payload: unknown): { readonly id: string; readonly run: Run | undefined } {
+    const id = runId.read(payload);
+    return { id: id ?? "", run: id === undefined ? undefined : this.read(id) };
+  }
+
+  #changeStep(
+    name: string,
+    { payload }: Job,
+    change: (machine: Machine, step: Step) => void,
+  ): void {
+    if (this.#isChanging) return;
+    const { id, run } = this.#runOf(payload);
+    const step = run?.steps.find(({ job }) => job === name);
+    if (run !== undefined && step !== undefined) this.change(id, run, (m) => change(m, step));
+  }
+
+  #store(id: string, run: Run, oldEntry: string | undefined): void {
+    const [{ jobs }, entry] = [this, entryOf(id, run)];
+    jobs.put(`R${id}`, runRecord.encode(run));
+    if (entry === oldEntry) return;
+    if (oldEntry !== undefined) jobs.delete(oldEntry);
+    jobs.put(entry, "");
+    if (run.endedAt === undefined) return;
+    const { tx, prefix } = jobs;
+    const purgeAt = retentionTimerAt(tx.now, run.endedAt + run.keepMs);
+    tx.due(purgeAt, `${prefix}S`, this.#deadlines.purge, { prefix });
+  }
+
+  #addJob(id: string, priority: number | undefined): string {
+    const job = { payload: id, priority, retry: [LOST_CLAIMS_MAX], keep: [] };
+    return this.jobs.create(job, { delayMs: 0 });
+  }
+
+  #effectsOf(id: string): Effects {
+    const [{ jobs }, { tx, prefix }] = [this, this.jobs];
+    return {
+      now: tx.now,
+      addJob: () => this.#addJob(id, BEGUN_PRIORITY),
+      cancelJob: (name, reason) => {
+        if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
+        return !jobs.isCancelled(name);
+      },
+      setTimer: (atMs) => tx.due(atMs, `${prefix}R${id}`, this.#deadlines.wake, { prefix, id }),
+      cancelTimer: (atMs) => tx.cancelDue(atMs, `${prefix}R${id}`),
+      acquire: (locks) => this.locksOf(id).acquire(locks),
+      release: (locks) => this.locksOf(id).release(locks),
+    };
+  }
+}
+
+function assignmentOf(id: string, run: Run, job: string): Assignment | undefined {
+  const { input, nonce, steps } = run;
+  const at = steps.findIndex((each) => each.job === job);
+  const found = steps[at];
+  if (found === undefined) return undefined;
+  const { name, kind, hasCompensation, result } = found;
+  const earlier = steps
+    .slice(0, stageAt(steps, at)[0])
+    .filter((each) => each.result !== undefined)
+    .map((each) => ({ name: each.name, kind: each.kind, result: each.result }));
+  const step = { name, kind, hasCompensation, result };
+  return { id, input, nonce, action: actionOf(found), step, earlier };
+}

@@ -1,0 +1,345 @@
+/**
+ * Saga: a list of steps in other systems that either all happen, or are all undone.
+ *
+ * Guarantee: a started run ends done or compensated, or it needs attention. Each step that may have
+ * begun is compensated if the run turns back. Steps and compensations run at least once, so their
+ * receivers must deduplicate by `key`. Other runs can see a run's effects before it has finished,
+ * unless they take the same semantic lock.
+ */
+import { type Bytes, text } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
+import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import { PAGING } from "../../assignment/queue/job-info.ts";
+import { afterInstant } from "../../assignment/queue/layout.ts";
+import { partOf } from "../../assignment/queue/producer.ts";
+import { isDefinition } from "../../kit/definition.ts";
+import { errorText, warn } from "../../kit/error-text.ts";
+import { canonicalJson } from "../../kit/fingerprint.ts";
+import { pollChanges, waitForKey, type WaitOptions, watchKey } from "../../kit/follow.ts";
+import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
+import type { Name } from "../../kit/name.ts";
+import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import { type Accepted, notFound } from "../../kit/results.ts";
+import { joinTransaction, retryAfterStaged } from "../../kit/sql-transaction.ts";
+import { type TxOptions, waitForStaged } from "../../kit/sql-transaction.ts";
+import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
+import type { Work, WorkOptions } from "../../kit/worker.ts";
+import { defineSaga, SAGA, type SagaDefinition, signalSchema } from "./definition.ts";
+import type { SignalSchemas } from "./definition.ts";
+import { jsonBytes, requireFits, RUN_STATES, runRecord, type RunState } from "./layout.ts";
+import { sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
+import { type RunReply, type RunRequest, sagaSteps, survey } from "./procedures.ts";
+import { infoOf, resultOf, type RunInfo, type RunResult } from "./run-info.ts";
+import type { StepContext, StepList, Steps } from "./steps.ts";
+import type { WorkerVersion } from "./versions.ts";
+import { startSagaWorker } from "./worker.ts";
+
+/**
+ * With `tx`, the run starts about 50 ms after the commit. If its id is taken by then, it is dropped,
+ * although `start` returned `duplicate: false`.
+ */
+export interface StartOptions extends TxOptions {
+  /** The run's id, up to 512 bytes. Default: a random id. Set it to repeat `start` safely. */
+  readonly id?: string | undefined;
+}
+
+/** `duplicate` is true if a run with this id is open or still kept, so nothing was started. */
+export interface StartedRun extends Accepted {
+  readonly id: string;
+  /** The same as `result(id)` on the saga. */
+  result(options?: WaitOptions): Promise<RunResult>;
+}
+
+/**
+ * "conflict": the signal has arrived before, with another value. "late": the run no longer waits
+ * for it. "no-step": none of the run's steps takes it.
+ */
+export type Signalled = Accepted | Refused<"not-found" | "conflict" | "late" | "no-step">;
+/** "pivot": the pivot may have happened. `duplicate` is true if the run had turned back before. */
+export type RunCancelled = Accepted | Refused<"not-found" | "done" | "pivot">;
+export type RunResolved = Accepted | Refused<"not-found" | "not-stuck">;
+
+/** The number of runs in each state. */
+export interface SagaSummary {
+  readonly object: string;
+  readonly running: number;
+  readonly waiting: number;
+  readonly compensating: number;
+  readonly needsAttention: number;
+  readonly done: number;
+  readonly compensated: number;
+  /** The steps that a worker has refused, with one of their runs and the reason. Absent if none. */
+  readonly refused?: { readonly steps: number; readonly id: string; readonly why: string };
+  /** The workers by their steps. Only the first entry begins new runs. A dead one counts for 90 s. */
+  readonly versions: readonly WorkerVersion[];
+}
+
+type ReasonOptions = CallOptions & { readonly reason?: string | undefined };
+type InputOf<S> = S extends StandardSchema<infer In, unknown> ? In : never;
+
+/** Unless stated otherwise, a method costs one round trip, and one flush if it changes a run. */
+export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas> {
+  readonly name: string;
+  /**
+   * Starts a run. Throws INVALID (definite) if the input is invalid, or if a run with this id has
+   * another input. Throws TOO_LARGE (definite) above 256 KiB, the limit for all data of a run.
+   */
+  start(input: In, options?: StartOptions): Promise<StartedRun>;
+  /**
+   * Starts a worker in this process. `concurrency` counts steps, and is 16 by default. Cost: one
+   * round trip and flush per step, shared by all runs of the worker.
+   */
+  work<R>(steps: Steps<Out, R, S>, options?: WorkOptions<StepContext<Out>>): Work;
+  /** Waits until a run has finished or needs attention. Cost: one round trip and one watch. */
+  result(id: string, options?: WaitOptions): Promise<RunResult>;
+  /**
+   * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
+   * TOO_LARGE (both definite) for a value that cannot be stored.
+   */
+  signal<N extends keyof S & string>(
+    id: string,
+    name: N,
+    value: InputOf<S[N]>,
+    options?: CallOptions,
+  ): Promise<Signalled>;
+  /** Aborts the running steps, waits for them to end, and then compensates the run. */
+  cancel(id: string, options?: ReasonOptions): Promise<RunCancelled>;
+  /**
+   * Repeats the step or compensation that has made a run need attention, with the same key. Like
+   * `skip` and `compensate`, it also applies to a run whose step the workers refuse.
+   */
+  retry(id: string, options?: CallOptions): Promise<RunResolved>;
+  /** Continues without the failed step or compensation. Later steps see `result` as the step's. */
+  skip(id: string, options?: CallOptions & { readonly result?: unknown }): Promise<RunResolved>;
+  /** Compensates a run that needs attention, even after its pivot. The pivot itself stays. */
+  compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
+  /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. */
+  delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  /** Throws LAYOUT (definite) if this version cannot read the run. */
+  get(id: string, options?: CallOptions): Promise<RunInfo | undefined>;
+  /** Lists runs. One that changes state meanwhile may be missed. Cost: two round trips per 32. */
+  list(options?: ListOptions<RunState>): AsyncGenerator<Listed<RunInfo>, void>;
+  /**
+   * Yields a run now, and whenever a step begins or ends, until the run has finished. Only `get`
+   * shows the attempts of a step that is still in progress. Cost: one round trip and one watch.
+   */
+  follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo, void>;
+  /** Cost: two round trips. */
+  explain(options?: CallOptions): Promise<SagaSummary>;
+  /** Yields the summary now and after each change, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<SagaSummary, void>;
+}
+
+/** Returns the saga with this definition or name. Does no I/O. */
+export function saga<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas>(
+  on: OnCommitment,
+  given: SagaDefinition<In, Out, S> | Name,
+): SagaHandle<In, Out, S> {
+  const isDefined = isDefinition("saga", given, undefined);
+  const definition = isDefined ? (given as SagaDefinition) : defineSaga(given as Name);
+  return new Saga(objectOf(on, SAGA, definition.name), definition) as SagaHandle<In, Out, S>;
+}
+
+class Saga implements SagaHandle {
+  readonly name: string;
+  readonly #on: PrimitiveObject;
+  readonly #definition: SagaDefinition;
+
+  constructor(on: PrimitiveObject, definition: SagaDefinition) {
+    [this.name, this.#on, this.#definition] = [on.name, on, definition];
+  }
+
+  async start(given: unknown, options: StartOptions = {}): Promise<StartedRun> {
+    const [on, { keepMs }] = [this.#on, this.#definition];
+    requireCallOptions(on.object, options, { id: true, tx: true });
+    const nonce = randomId(on.layer.entropy);
+    const { id = nonce, tx, signal, timeoutMs } = options;
+    const input = await this.#storable("input", given, this.#definition.input);
+    const request = { do: "start", input, nonce, keepMs } as const;
+    const result: StartedRun["result"] = (wait) => this.result(id, wait);
+    if (tx !== undefined) {
+      const deferred = sagaSteps.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
+      await (await joinTransaction(on, options)).stage(deferred);
+      return { ok: true, duplicate: false, id, result };
+    }
+    const reply = await this.#send(id, request, { signal, timeoutMs });
+    if (reply.is === "exists" && canonicalJson(reply.value) !== canonicalJson(input))
+      throw on.invalid(`run ${id} exists with another input`, "Give each run its own id.");
+    return { ok: true, duplicate: reply.is === "exists", id, result };
+  }
+
+  work(given: object, options: WorkOptions<StepContext> = {}): Work {
+    const steps = given as StepList | undefined;
+    if (steps?.definition?.name !== this.name || steps.list.length === 0)
+      throw this.#on.invalid(
+        "work was not given the steps of this saga",
+        "Give steps(definition).step(name, { run }), with the definition of this saga.",
+      );
+    return startSagaWorker(this.#on, steps, options);
+  }
+
+  async result(id: string, options: WaitOptions = {}): Promise<RunResult> {
+    const wait = async (): Promise<{ readonly is: string; readonly end: RunResult }> => {
+      const end = await waitForKey(this.#on, this.#keyOf(id), options, (kv) =>
+        kv === undefined ? notFound(`run ${id}`) : resultOf(runRecord.decode(kv)),
+      );
+      const timeout = { ok: false, reason: "timeout", why: `run ${id} has not ended` } as const;
+      return {
+        is: end?.ok === false && end.reason === "not-found" ? "none" : "ok",
+        end: end ?? timeout,
+      };
+    };
+    const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
+    return (await retryAfterStaged(this.#on, wait, call)).end;
+  }
+
+  async signal(id: string, name: string, given: unknown, call?: CallOptions): Promise<Signalled> {
+    const [{ signals }, schema] = [this.#definition, signalSchema(this.#definition, name)];
+    if (stepName.read(name) === undefined || (signals !== undefined && schema === undefined))
+      throw this.#on.invalid(
+        `the signal's name is ${formatValue(name)}`,
+        `Give ${signals === undefined ? stepName.accepts : Object.keys(signals).join(" or ")}.`,
+      );
+    const value = await this.#storable("signal", given, schema);
+    if (value === undefined)
+      throw this.#on.invalid("the signal has no value", "Give one, such as true.");
+    const reply = await this.#send(id, { do: "signal", name, value }, call);
+    if (reply.is !== "exists") return toResult(id, reply);
+    if (canonicalJson(reply.value) === canonicalJson(value)) return { ok: true, duplicate: true };
+    return {
+      ok: false,
+      reason: "conflict",
+      why: `run ${id} has the signal ${name} with another value`,
+    };
+  }
+
+  cancel(id: string, options?: ReasonOptions): Promise<RunCancelled> {
+    return this.#turnBack("cancel", id, options);
+  }
+
+  compensate(id: string, options?: ReasonOptions): Promise<RunResolved> {
+    return this.#turnBack("compensate", id, options);
+  }
+
+  async retry(id: string, options?: CallOptions): Promise<RunResolved> {
+    return toResult(id, await this.#send(id, { do: "retry" }, options));
+  }
+
+  async skip(id: string, options: Parameters<SagaHandle["skip"]>[1] = {}): Promise<RunResolved> {
+    requireCallOptions(this.#on.object, options, { result: true });
+    const { result: given, ...call } = options;
+    const result = await this.#storable("result", given, undefined);
+    return toResult(id, await this.#send(id, { do: "skip", result }, call));
+  }
+
+  async delete(id: string, options?: CallOptions): ReturnType<SagaHandle["delete"]> {
+    return toResult(id, await this.#send(id, { do: "delete" }, options));
+  }
+
+  async get(id: string, options?: CallOptions): Promise<RunInfo | undefined> {
+    const reply = await this.#send(id, { do: "look" }, options);
+    return reply.is === "found" ? infoOf(id, reply) : undefined;
+  }
+
+  async *list(options: ListOptions<RunState> = {}): AsyncGenerator<Listed<RunInfo>, void> {
+    const on = this.#on;
+    requireListOptions(on, options, RUN_STATES);
+    const { state, signal, timeoutMs } = options;
+    await waitForStaged(on, { signal, timeoutMs });
+    const part = state === undefined ? "R" : STATE_PARTS[state];
+    const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
+      const rest = key.slice(on.withNamespace(on.key(part)).length);
+      const id = state === "done" || state === "compensated" ? afterInstant(rest) : rest;
+      return await this.get(text(id as Bytes), call).catch((error: unknown) => {
+        if (!QuorateError.is(error, "LAYOUT") && !QuorateError.is(error, "INVALID")) throw error;
+        return void warn(on, "skipped a record that this version cannot read", text(key as Bytes));
+      });
+    };
+    yield* listItems(on, options, {
+      states: RUN_STATES,
+      part,
+      paging: PAGING,
+      read: (kvs, call) => Promise.all(kvs.map(({ key }) => read(key, call))),
+    });
+  }
+
+  async *follow(id: string, options: CallOptions = {}): AsyncGenerator<RunInfo, void> {
+    requireCallOptions(this.#on.object, options, {});
+    await waitForStaged(this.#on, options);
+    let last: string | undefined;
+    for await (const kv of watchKey(this.#on, this.#keyOf(id), options, (change) => change.kv)) {
+      if (kv === undefined) return;
+      const info = infoOf(id, { run: runRecord.decode(kv) });
+      if (last !== (last = JSON.stringify(info))) yield info;
+      if (info.endedAt !== undefined) return;
+    }
+  }
+
+  async explain(options: CallOptions = {}): Promise<SagaSummary> {
+    const on = this.#on;
+    requireCallOptions(on.object, options, {});
+    const call = await waitForStaged(on, options);
+    const counts = await on.countEach({ ...STATE_PARTS, refused: "y" }, call);
+    const { versions, refused: job } = await on.step(survey, { prefix: on.prefix }, call);
+    const { running, waiting, compensating, done, compensated, refused: steps } = counts;
+    const needsAttention = counts["needs-attention"];
+    const runs = { running, waiting, compensating, needsAttention, done, compensated };
+    if (job === undefined) return { object: on.object, ...runs, versions };
+    const why = job.tries.error ?? "a worker has just claimed it again";
+    const refused = { steps, id: text(String(job.job.payload) as Bytes), why };
+    return { object: on.object, ...runs, refused, versions };
+  }
+
+  watch(options: CallOptions = {}): AsyncGenerator<SagaSummary, void> {
+    requireCallOptions(this.#on.object, options, {});
+    return pollChanges(this.#on, options.signal, () => this.explain(options), JSON.stringify);
+  }
+
+  async #turnBack<R extends string>(
+    action: "cancel" | "compensate",
+    id: string,
+    options: ReasonOptions = {},
+  ): Promise<Accepted | Refused<R>> {
+    requireCallOptions(this.#on.object, options, { reason: true });
+    const { reason = "no reason given", ...call } = options;
+    return toResult(id, await this.#send(id, { do: action, reason: errorText(reason) }, call));
+  }
+
+  /** Returns the JSON form of a value, after checking it. */
+  async #storable(what: string, given: unknown, schema?: StandardSchema): Promise<unknown> {
+    const on = this.#on;
+    const copy = toJsonData(given, what);
+    if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+    requireFits(on.object, sizeProblem(`the ${what}`, jsonBytes(copy.value)));
+    const parsed = await validateWithSchema(schema, copy.value);
+    if (!("problem" in parsed)) return copy.value;
+    throw on.invalid(
+      `the ${what} does not match the schema: ${parsed.problem}`,
+      `Fix the ${what} or the schema.`,
+    );
+  }
+
+  #idOf(id: string): string {
+    return partOf(this.#on, "id", id ?? "") ?? "";
+  }
+
+  #keyOf(id: string): Bytes {
+    return `${this.#on.prefix}R${this.#idOf(id)}` as Bytes;
+  }
+
+  #send(id: string, request: RunRequest, options: CallOptions | undefined): Promise<RunReply> {
+    const step = { ...request, prefix: this.#on.prefix, id: this.#idOf(id) };
+    return retryAfterStaged(this.#on, () => this.#on.step(sagaSteps, step, options), options);
+  }
+}
+
+function toResult<R extends string>(id: string, reply: RunReply): Accepted | Refused<R> {
+  if (reply.is === "none") return notFound(`run ${id}`) as Refused<R>;
+  if (reply.is === "refused")
+    return { ok: false, reason: reply.reason as R, why: `run ${id} ${reply.why}` };
+  return { ok: true, duplicate: reply.is === "ok" && reply.duplicate === true };
+}
