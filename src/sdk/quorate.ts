@@ -3,7 +3,11 @@
  * Creating a handle is synchronous and acquires nothing.
  */
 import type { Bytes } from "../base/bytes.ts";
-import type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
+import type {
+  SagaDefinition,
+  SagaOptions,
+  SignalSchemas,
+} from "../mechanisms/agreement/saga/definition.ts";
 import { saga, type SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace, WireState } from "../contract/keyspace.ts";
@@ -182,8 +186,9 @@ export class Primitives implements OnCommitment {
   /** Returns a saga, which runs steps in other systems and undoes them if a run cannot finish. */
   saga<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas>(
     given: SagaDefinition<In, Out, S> | Name,
+    options?: SagaOptions<S>,
   ): SagaHandle<In, Out, S> {
-    return saga(this, given);
+    return saga(this, given, options);
   }
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { descriptors } from "../../src/mechanisms/descriptors.ts";
-import type { Quorate } from "../../src/sdk/index.ts";
+import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { faultyConnection } from "./faulty-connection.ts";
 
@@ -41,6 +41,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
   "waiting-room": (q) => q.waitingRoom("a", ROOM).enter("ann"),
   dispatch: (q) => q.dispatch("a").offer("job", START),
   queue: (q) => q.queue("a").add(1),
+  saga: (q) => q.saga("a").start(1),
   schedule: async (q) => {
     await q.schedule("a", { delayMs: 3_600_000 }).addTo("later", 1);
     await q.schedule("a").pause();
@@ -65,6 +66,11 @@ const STREAMS: Readonly<Record<string, readonly [Act, Stream, Act | undefined]>>
     (q) => q.dispatch("a").offer("job", START),
     (q) => q.dispatch("a").offersFor("ann"),
     (q) => q.dispatch("a").accept("job", "ann"),
+  ],
+  "saga follow": [
+    (q) => q.saga("a").start(1, { id: "run" }),
+    (q) => q.saga("a").follow("run"),
+    (q) => q.saga("a").signal("run", "go", true),
   ],
   "queue follow": [
     (q) => q.queue("a").add(1, { id: "job" }),
@@ -178,6 +184,14 @@ const WAITS: Readonly<Record<string, readonly [Block, Wait]>> = {
       return () => q.inventory("a").void(hold.id);
     },
     (q, options) => q.inventory("a").hold(["A1"], { for: "bob", waitMs: 600_000, ...options }),
+  ],
+  "saga result": [
+    async (q) => {
+      const definition = define.saga("a");
+      await q.saga(definition).start(1, { id: "run" });
+      return async () => q.saga(definition).work(steps(definition).step("a", { run: () => {} }));
+    },
+    (q, options) => q.saga("a").result("run", options),
   ],
   "dispatch offer": [
     offered,

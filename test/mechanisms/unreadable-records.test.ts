@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../src/base/assert.ts";
 import { utf8 } from "../../src/base/bytes.ts";
-import type { Quorate } from "../../src/sdk/index.ts";
+import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 
 const later = (value: string): string => value.replace('"layout":1', '"layout":2');
@@ -43,6 +43,37 @@ test("[INPUT-3] [INPUT-7] a schedule with a negative interval hangs nothing and 
 });
 
 for (const damage of [later, junk]) {
+  test(`[INPUT-6] a run with a ${damage.name} record stops no other run, and delete frees its lock`, async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const definition = define.saga<string>("s");
+    const runs = q.saga(definition);
+    runs.work(
+      steps(definition)
+        .lock("lock", { names: ({ input }) => [input] })
+        .signal("go")
+        .step("a", { run: () => {} }),
+    );
+    await runs.start("x", { id: "damaged" });
+    await clock.advance(1_000);
+    const value = await rewrite(q, "saga/s/Rdamaged", damage);
+    for (const id of ["x", "y"]) {
+      await runs.start(id, { id });
+      await runs.signal(id, "go", true);
+    }
+    await clock.advance(1_000);
+    const states = async (): Promise<string[]> =>
+      (await all(runs.list())).map(({ state }) => state);
+    assert.deepEqual(await states(), ["waiting", "done"]);
+    await assert.rejects(runs.cancel("damaged"), { code: "LAYOUT" });
+    assert.equal(await valueOf(q, "saga/s/Rdamaged"), value);
+    assert.ok((await runs.delete("damaged")).ok);
+    // Any call that changes a waiter finds that the holder is gone.
+    await runs.retry("x");
+    await clock.advance(1_000);
+    assert.deepEqual([await states(), (await runs.explain()).waiting], [["done", "done"], 0]);
+  });
+
   test(`[INPUT-6] a worker passes over a job with a ${damage.name} record, and cancelAll deletes it`, async () => {
     await using world = await virtual();
     const { q, clock } = world;

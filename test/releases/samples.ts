@@ -6,6 +6,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { define, steps } from "../../src/sdk/index.ts";
 import type { Primitives } from "../../src/sdk/quorate.ts";
 
 export const HOUR_MS = 3_600_000;
@@ -46,6 +47,24 @@ async function take(
   };
   await start(handler, { signal: stop.signal }).done;
   return payloads;
+}
+
+/** Runs a worker of a saga that locks, sleeps for an hour and waits for a signal, until `holds`. */
+async function workOnSaga(
+  q: Primitives,
+  name: string,
+  holds: () => Promise<boolean>,
+): Promise<void> {
+  const [definition, stop] = [define.saga(name), new AbortController()];
+  const list = steps(definition)
+    .lock("lock", { names: () => ["account"] })
+    .step("first", { run: ({ input }) => input, compensate: () => {} })
+    .sleep("sleep", { delayMs: HOUR_MS })
+    .signal("go");
+  const { done } = q.saga(definition).work(list, { signal: stop.signal });
+  await eventually(holds);
+  stop.abort();
+  await done;
 }
 
 export const SAMPLES: Readonly<Record<string, Sample>> = {
@@ -157,6 +176,21 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       assert.equal((await jobs.get("done"))?.state, "done");
       const payloads = await take(2, (handler, options) => jobs.work(handler, options));
       assert.deepEqual(payloads, ["ready", "delayed"]);
+    },
+  },
+  saga: {
+    async write(q, name) {
+      await q.saga(name).start("input", { id: "run" });
+      await q.saga(name).signal("run", "go", true);
+      await workOnSaga(
+        q,
+        name,
+        async () => (await q.saga(name).get("run"))?.steps[2]?.state === "waiting",
+      );
+    },
+    async check(q, name) {
+      const results = { first: "input", go: true };
+      assert.deepEqual(await q.saga(name).result("run"), { ok: true, results });
     },
   },
   schedule: {

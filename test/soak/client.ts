@@ -4,7 +4,7 @@
  */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, define } from "quorate";
+import { connect, define, steps } from "quorate";
 
 const KEEP_MS = 3_000;
 const ONCE = { keepMs: KEEP_MS, onUnknown: "rerun" } as const;
@@ -51,11 +51,18 @@ const jobs = q.queue(
   }),
 );
 const messages = q.outbox(define.outbox<Work>("messages", { retry: { minMs: 50 } }));
+const Orders = define.saga<Work>("orders", { retry: RETRY, keepMs: KEEP_MS });
+const order = steps(Orders)
+  .lock("lock", { names: ({ input }) => [input.tenant] })
+  .step("reserve", { run: () => report("steps"), compensate: () => {} })
+  .sleep("sleep", { delayMs: 100 })
+  .signal("paid", { timeoutMs: 1_000 });
 const stock = q.inventory("stock", { holdMs: 2_000, keepMs: KEEP_MS });
 await stock.stock(1_000);
 
 const workers = [
   jobs.work(handler("jobs"), { concurrency: 4 }),
+  q.saga(Orders).work(order),
   messages.relay(handler("messages")),
   q.schedule("tick", { everyMs: 1_000 }).work(() => report("ticks")),
 ];
@@ -106,6 +113,16 @@ function callsOf(round: number, id: string): readonly Promise<unknown>[] {
             .election("leader")
             .campaign()
             .then((won) => won.resign()),
+        ]
+      : []),
+    ...(round % 4 === 2
+      ? [
+          q
+            .saga(Orders)
+            .start(work(0))
+            .then(
+              async (run) => round % 8 === 2 && (await q.saga(Orders).signal(run.id, "paid", true)),
+            ),
         ]
       : []),
     ...(round % 4 === 1

@@ -1,7 +1,13 @@
 /** How the fault table drives each primitive that runs a handler. Each run has one piece of work. */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import { type Quorate, QuorateError, type WorkOptions } from "../../../src/sdk/index.ts";
+import {
+  define,
+  type Quorate,
+  QuorateError,
+  steps,
+  type WorkOptions,
+} from "../../../src/sdk/index.ts";
 
 export type Handler = (work: { readonly attempt: number; readonly signal: AbortSignal }) => unknown;
 
@@ -56,6 +62,7 @@ const queueOf = (q: Quorate, { name, ...times }: Settings) =>
 const outboxOf = (q: Quorate, { name, ...times }: Settings) => q.outbox(name, { ...times, retry });
 const scheduleOf = (q: Quorate, { name, ...times }: Settings) =>
   q.schedule(name, { ...times, retry, everyMs: HOUR_MS });
+const sagaOf = ({ name, ...times }: Settings) => define.saga(name, { ...times, retry });
 const onceOf = (q: Quorate, { name, claimMs }: Settings) =>
   q.once(name, { claimMs, keepMs: HOUR_MS, onUnknown: "rerun" });
 
@@ -111,6 +118,21 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
       scheduleOf(q, settings).work(handler, { ...stop, onError }).done,
     isReady: async (q, settings) => (await scheduleOf(q, settings).explain()).times !== undefined,
     hasEnded: async (q, settings) => (await scheduleOf(q, settings).explain()).last !== undefined,
+    hasTimeout: true,
+  },
+  saga: {
+    submit: (q, settings) => q.saga(sagaOf(settings)).start(1, { id: "it" }),
+    work: (q, settings, run, stop) =>
+      q
+        .saga(sagaOf(settings))
+        .work(steps(sagaOf(settings)).step("only", { run }), { ...stop, onError }).done,
+    isReady: async (q, { name }) => (await q.saga(name).explain()).versions.length > 0,
+    hasEnded: async (q, { name }) => (await q.saga(name).get("it"))?.endedAt !== undefined,
+    cancel: async (q, { name }) => {
+      const before = await q.saga(name).get("it");
+      assert.ok((await q.saga(name).cancel("it")).ok);
+      return before?.steps.length === 1;
+    },
     hasTimeout: true,
   },
   once: {

@@ -85,6 +85,9 @@ test("[API-18] a repeated request returns the first result as a duplicate", asyn
     () => q.queue("a").pause(),
     () => q.queue("a").resume(),
     () => q.outbox("a").publish(1, { id: "x" }),
+    async () => ({ ...(await q.saga("a").start(1, { id: "x" })), result: undefined }),
+    () => q.saga("a").signal("x", "go", 1),
+    () => q.saga("a").cancel("x"),
     () => q.once("a", ONCE).run("k", () => 1),
     () => q.once("a", ONCE).resolve("lost", { result: 1 }),
     () => q.schedule("a", { everyMs: 60_000 }).addTo("b", 1),
@@ -193,6 +196,7 @@ test("[API-20] every listing can resume from a cursor, even if the cursor's item
   for (const id of ids) {
     await q.queue<string>("a", { fairBy: (tenant) => tenant }).add(id, { id });
     await q.outbox("a").publish(1, { id });
+    await q.saga("a").start(1, { id });
     await q.once("a", ONCE).run(id, () => 1);
     await q.inventory("a").hold([id], { for: id });
   }
@@ -200,6 +204,7 @@ test("[API-20] every listing can resume from a cursor, even if the cursor's item
     (options) => q.queue("a").list({ state: "ready", ...options }),
     (options) => q.queue("flow").children("#1", options),
     (options) => q.outbox("a").list(options),
+    (options) => q.saga("a").list({ state: "running", ...options }),
     (options) => q.once("a", ONCE).list(options),
     (options) => q.inventory("a").list(options),
     (options) => q.inventory("a").units(options),

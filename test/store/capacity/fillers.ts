@@ -1,7 +1,7 @@
 /** How each primitive fills a store, and how its data goes away again. */
 import assert from "node:assert/strict";
 import { fail } from "../../../src/base/errors.ts";
-import type { Quorate } from "../../../src/sdk/index.ts";
+import { define, type Quorate, steps } from "../../../src/sdk/index.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-time.ts";
 import { forEach } from "./small-store.ts";
 
@@ -66,6 +66,7 @@ export async function workOff(
 const ONCE = { keepMs: KEEP_MS, onUnknown: "rerun" } as const;
 const SEATS = { holdMs: KEEP_MS, keepMs: KEEP_MS };
 const ROOM = { admit: "1/s", inside: 1, stayMs: KEEP_MS, awayMs: KEEP_MS } as const;
+const ORDERS = define.saga("orders", { keepMs: KEEP_MS });
 const HOURLY = { everyMs: HOUR_MS };
 
 export const FILLERS: Readonly<Record<string, Filler>> = {
@@ -155,6 +156,18 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
   outbox: {
     add: (q) => q.outbox("hooks").publish(0),
     finish: (q, { length }) => workOff(length, (...all) => q.outbox("hooks").relay(...all)),
+  },
+  saga: {
+    add: (q, id) => q.saga(ORDERS).start(0, { id }),
+    finish: (q, { length }) =>
+      workOff(length, (run, options) =>
+        q.saga(ORDERS).work(
+          steps(ORDERS)
+            .step("first", { run: () => 1 })
+            .step("last", { run }),
+          options,
+        ),
+      ),
   },
   schedule: {
     add: (q, id) => q.schedule(id, HOURLY).addTo("reports", 0),

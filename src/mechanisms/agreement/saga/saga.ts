@@ -29,7 +29,7 @@ import { type TxOptions, waitForStaged } from "../../kit/sql-transaction.ts";
 import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
 import type { Work, WorkOptions } from "../../kit/worker.ts";
 import { defineSaga, SAGA, type SagaDefinition, signalSchema } from "./definition.ts";
-import type { SignalSchemas } from "./definition.ts";
+import type { SagaOptions, SignalSchemas } from "./definition.ts";
 import { jsonBytes, requireFits, RUN_STATES, runRecord, type RunState } from "./layout.ts";
 import { sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
 import { type RunReply, type RunRequest, sagaSteps, survey } from "./procedures.ts";
@@ -134,13 +134,14 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
   watch(options?: CallOptions): AsyncGenerator<SagaSummary, void>;
 }
 
-/** Returns the saga with this definition or name. Does no I/O. */
+/** Returns the saga with this definition, or with this name and options. Does no I/O. */
 export function saga<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas>(
   on: OnCommitment,
   given: SagaDefinition<In, Out, S> | Name,
+  options?: SagaOptions<S>,
 ): SagaHandle<In, Out, S> {
-  const isDefined = isDefinition("saga", given, undefined);
-  const definition = isDefined ? (given as SagaDefinition) : defineSaga(given as Name);
+  const isDefined = isDefinition("saga", given, options);
+  const definition = isDefined ? (given as SagaDefinition) : defineSaga(given as Name, options);
   return new Saga(objectOf(on, SAGA, definition.name), definition) as SagaHandle<In, Out, S>;
 }
 

@@ -11,7 +11,7 @@ import { joinTransaction } from "../../../../src/mechanisms/kit/sql-transaction.
 import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
 import { admit, guardRecord } from "../../../../src/mechanisms/selection/guard/procedures.ts";
 import { GUARD } from "../../../../src/mechanisms/selection/guard/stored-guard.ts";
-import { connect, define } from "../../../../src/sdk/index.ts";
+import { connect, define, steps } from "../../../../src/sdk/index.ts";
 import { listen } from "../../../sdk/http/servers.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { until } from "../../../support/until.ts";
@@ -24,6 +24,22 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
   let fixture: Fixture;
   before(async () => void (fixture = await openFixture()));
   after(() => fixture.close());
+
+  test("[SAG-4] a run starts if and only if its transaction commits", async () => {
+    await using q = await connect(fixture.url);
+    const Orders = define.saga<string>("orders");
+    q.saga(Orders).work(steps(Orders).step("echo", { run: ({ input }) => input }));
+    const results = [];
+    for (const end of ["rollback", "commit"]) {
+      await using tx = await fixture.begin();
+      const run = await q.saga(Orders).start(end, { id: "1", tx });
+      assert.equal(await q.saga(Orders).get("1"), undefined);
+      await tx.query(end);
+      results.push(await run.result());
+    }
+    const missing = { ok: false, reason: "not-found", why: "there is no run 1" };
+    assert.deepEqual(results, [missing, { ok: true, results: { echo: "commit" } }]);
+  });
 
   test("[UTX-3] [UTX-6] a message that is written first but whose transaction commits last is still delivered", async () => {
     await using q = await connect(fixture.url);
