@@ -1,6 +1,7 @@
 /** The descriptors of all primitives, in display order. */
 import { counterDescriptor } from "./aggregation/counter/descriptor.ts";
 import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
+import { configDescriptor } from "./agreement/config/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";
 import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
@@ -36,6 +37,7 @@ export const descriptors: readonly Descriptor[] = [
   scheduleDescriptor,
   limitDescriptor,
   counterDescriptor,
+  configDescriptor,
   onceDescriptor,
   outboxDescriptor,
 ];

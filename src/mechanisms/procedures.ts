@@ -9,6 +9,7 @@
 import type { Procedure } from "../contract/procedure.ts";
 import * as counter from "./aggregation/counter/procedures.ts";
 import * as limit from "./aggregation/limit/procedures.ts";
+import * as config from "./agreement/config/procedures.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
@@ -59,6 +60,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   once.onceSteps,
   once.sweep,
   counter.add,
+  config.write,
   limit.take,
   limit.sweep,
   schedule.scheduleSteps,

@@ -1,7 +1,8 @@
 /**
- * `define` creates reusable definitions of queues, outboxes and inventories. A definition is a
+ * `define` creates reusable definitions of queues, configs and other primitives. A definition is a
  * plain value and needs no connection.
  */
+import { defineConfig } from "../mechanisms/agreement/config/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
@@ -9,5 +10,6 @@ import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 export const define: {
   readonly queue: typeof defineQueue;
   readonly inventory: typeof defineInventory;
+  readonly config: typeof defineConfig;
   readonly outbox: typeof defineOutbox;
-} = { queue: defineQueue, inventory: defineInventory, outbox: defineOutbox };
+} = { queue: defineQueue, inventory: defineInventory, config: defineConfig, outbox: defineOutbox };

@@ -8,6 +8,12 @@ import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
 import type { CounterHandle, CounterOptions } from "../mechanisms/aggregation/counter/counter.ts";
 import { counter } from "../mechanisms/aggregation/counter/counter.ts";
+import { config, type ConfigHandle } from "../mechanisms/agreement/config/config.ts";
+import type {
+  ConfigDefinition,
+  ConfigOptions,
+  OptionsWithSchema,
+} from "../mechanisms/agreement/config/definition.ts";
 import type { LimitHandle } from "../mechanisms/aggregation/limit/limit.ts";
 import { limit } from "../mechanisms/aggregation/limit/limit.ts";
 import type { LimitOptions } from "../mechanisms/aggregation/limit/policy.ts";
@@ -180,6 +186,14 @@ export class Primitives implements OnCommitment {
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {
     return counter(this, name, options);
+  }
+  /** Returns a config: a JSON document with compare-and-set, a history and a live value. */
+  config<In, Out>(definition: ConfigDefinition<In, Out>): ConfigHandle<In, Out>;
+  config<In, Out = In>(name: Name, options: OptionsWithSchema<In, Out>): ConfigHandle<In, Out>;
+  config<T>(name: Name, options: { readonly default: T }): ConfigHandle<T, JsonOf<T>>;
+  config(name: Name): ConfigHandle;
+  config(given: ConfigDefinition | Name, options?: ConfigOptions<unknown>): ConfigHandle {
+    return config(this, given as Name, options);
   }
   /** Returns a rate limit that all processes share. */
   limit(name: Name, options: LimitOptions): LimitHandle {

@@ -60,6 +60,10 @@ test("[JSON-2] what JSON would lose is refused with its path, before anything ha
       () => q.dispatch("d").offer("ride", { to: ["ann"], respondMs: 1_000, payload }),
     ])
       await assert.rejects(call, (error) => String(error).includes(`${problem}`));
+  for (const [value, problem] of cases)
+    await assert.rejects(q.config("c").set(value), (error) =>
+      String(error).includes(problem.replace("payload", "value")),
+    );
   const run = q.once("o", options).run("k", () => 1, { payload: new Map([["cents", 5]]) });
   await assert.rejects(run, /INVALID \(definite\).*is of type Map/);
   assert.deepEqual((await q.kv.range({ prefix: "" })).entries, []);

@@ -47,6 +47,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
   },
   limit: (q) => q.limit("a", LIMIT).allow("ann"),
   counter: (q) => q.counter("a").add(1),
+  config: (q) => q.config("a").set(1),
   once: (q) => q.once("a", { keepMs: 3_600_000, onUnknown: "hold" }).run("k", () => 1),
   outbox: (q) => q.outbox("a").publish(1),
 };
@@ -56,6 +57,14 @@ const STREAMS: Readonly<Record<string, readonly [Act, Stream, Act | undefined]>>
   "election observe": [() => {}, (q) => q.election("a").observe(), CHANGES["election"]],
   "inventory watchUnits": [() => {}, (q) => q.inventory("a").watchUnits(), CHANGES["inventory"]],
   "limit follow": [() => {}, (q) => q.limit("a", LIMIT).follow("ann"), CHANGES["limit"]],
+  "config follow": [
+    () => {},
+    async function* (q) {
+      await using live = await q.config("a").follow();
+      yield* live;
+    },
+    CHANGES["config"],
+  ],
   "dispatch follow": [
     (q) => q.dispatch("a").offer("job", START),
     (q) => q.dispatch("a").follow("job"),

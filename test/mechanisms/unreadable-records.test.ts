@@ -161,6 +161,27 @@ test("[INPUT-7] a dispatch skips an unreadable taker, and cancels an unreadable 
   assert.equal((await rides.explain()).taken, 0);
 });
 
+for (const damage of [later, junk])
+  test(`[CFG-9] a config passes over a ${damage.name} past version, and keeps a ${damage.name} current one until delete`, async () => {
+    await using world = await virtual();
+    const { q } = world;
+    const flags = q.config("c");
+    for (const value of [1, 2, 3]) await flags.set(value);
+    const [, second = 0] = (await all(flags.history())).map(({ revision }) => revision);
+    await rewrite(q, `config/c/past/${second}`, damage);
+    assert.deepEqual(
+      (await all(flags.history())).map(({ value }) => value),
+      [3, 1],
+    );
+    await assert.rejects(flags.rollback(second), { code: "LAYOUT" });
+    const value = await rewrite(q, "config/c/current", damage);
+    await assert.rejects(flags.get(), { code: "LAYOUT" });
+    await assert.rejects(flags.set(4), { code: "LAYOUT", outcome: "definite" });
+    assert.equal(await valueOf(q, "config/c/current"), value);
+    assert.ok((await flags.delete()).ok);
+    assert.deepEqual((await q.kv.range({ prefix: "config/" })).entries, []);
+  });
+
 test("[INPUT-8] the key of a session's hold cannot be released or extended as a lease", async () => {
   await using world = await virtual();
   const { q } = world;

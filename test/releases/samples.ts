@@ -179,6 +179,18 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
     write: (q, name) => q.counter(name).add(41),
     check: async (q, name) => assert.equal((await q.counter(name).add(1)).value, 42),
   },
+  config: {
+    async write(q, name) {
+      for (const value of ["first", "second"]) await q.config(name).set(value);
+    },
+    async check(q, name) {
+      const revisions = [];
+      for await (const { revision } of q.config(name).history()) revisions.push(revision);
+      const [ifRevision = 0, first = 0] = revisions;
+      assert.ok((await q.config(name).rollback(first, { ifRevision })).ok);
+      assert.equal((await q.config(name).get()).value, "first");
+    },
+  },
   once: {
     write: (q, name) => q.once(name, ONCE).run("order", () => "first"),
     async check(q, name) {

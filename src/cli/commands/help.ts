@@ -13,7 +13,8 @@ import { helpOf } from "../program.ts";
 export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
   const subject = operands.join(" ");
   const code = subject.toUpperCase().replace(/[- ]/g, "_");
-  if (isCode(code)) {
+  // `config` is a command, and `CONFIG` an error code.
+  if (isCode(code) && !COMMANDS.some(({ path }) => path === subject)) {
     const document = { code, ...ERROR_CODES[code], ...ERROR_HELP[code] };
     if (context.terminal.format === "json") context.terminal.json(document);
     else context.terminal.line(errorHelp(code));

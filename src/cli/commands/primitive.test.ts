@@ -83,6 +83,22 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.equal((await run("once pay resolve key rerun"))[0], 1);
   });
 
+  test("[CLI-32] a config is set, refused and rolled back, and null is stored as JSON", async () => {
+    const [, first] = await run("config flags set null", { ifRevision: "0" });
+    const [code, why] = await run("config flags set 1", { ifRevision: "0" });
+    assert.deepEqual([code, why], [1, `config flags has ${first}, not 0`]);
+    await run('config flags set {"a":1}');
+    const [, third] = await run(`config flags rollback ${first.replace("revision ", "")}`);
+    const current = { value: null, revision: Number(third.replace("revision ", "")) };
+    assert.deepEqual(await run("config flags get", {}, "json"), [0, JSON.stringify(current)]);
+    assert.match((await run("config flags history"))[1], /null.*\n.*{"a":1}.*\n.*null/);
+  });
+
+  test("[CLI-5] help tells the command config from the error code CONFIG", async () => {
+    assert.match((await run("help config"))[1], /rollback <revision>/);
+    assert.match((await run("help CONFIG"))[1], /Remedy/);
+  });
+
   test("[CLI-33] `quorate KIND NAME explain` works for every kind of primitive", async () => {
     await using q = await connect(`file:${directory}`);
     const create: Readonly<Record<string, (name: string) => Promise<unknown>>> = {
@@ -102,6 +118,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       schedule: (name) => q.schedule(name, { delayMs: 3_600_000 }).addTo("later", 1),
       limit: (name) => q.limit(name, { rate: "1/h", onOutage: "closed" }).allow("ann"),
       counter: (name) => q.counter(name).add(1),
+      config: (name) => q.config(name).set(1),
       once: (name) => q.once(name, { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1),
       outbox: (name) => q.outbox(name).publish(1),
     };

@@ -173,10 +173,8 @@ function parseValue(object: string, schema: Schema<unknown>, given: string): unk
     const remedy = `Put JSON in single quotes, as '{"to":"ann"}'. For text, give a JSON string, as '"[draft]"'.`;
     throw invalid(object, `${JSON.stringify(given)} begins like JSON, but is not valid`, remedy);
   }
-  const value =
-    schema.accepts === json.accepts
-      ? (asJson ?? given)
-      : (schema.read(given) ?? schema.read(asJson));
+  if (schema.accepts === json.accepts) return asJson === undefined ? given : asJson;
+  const value = schema.read(given) ?? schema.read(asJson);
   if (value !== undefined) return value;
   const what = `${JSON.stringify(given)} is not ${schema.accepts}`;
   throw invalid(object, what, `Give ${schema.accepts}.`);

@@ -36,6 +36,17 @@ export class Recipe implements Disposable {
     return this.start(process.execPath, [program], env);
   }
 
+  /** Runs a program, and checks that each `console.log` prints the comment at the end of its line. */
+  async assertPrintsComments(
+    program: string,
+    env: Readonly<Record<string, string>> = {},
+  ): Promise<void> {
+    const source = readFileSync(join(this.folder, program), "utf8");
+    const lines = [...source.matchAll(/console\.log.* \/\/ (.*\n)/g)].map(([, line]) => line);
+    assert.notEqual(lines.length, 0, `${program} shows no output`);
+    assert.equal(await this.run(program, env).waitForExit(), lines.join(""));
+  }
+
   start(
     command: string,
     args: readonly string[],

@@ -42,6 +42,8 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q.inventory("i"), "stock:1 withdraw:1 hold:1 extend:a confirm:a void:a restock:a get:a"],
     [q.inventory("i"), "list units watchUnits explain explain:a watch delete"],
     [q.counter("c"), "add:1 get reset watch explain"],
+    [q, "config:a"],
+    [q.config("c"), "get set:1 rollback:1 history follow delete watch explain"],
     [
       q.limit("m", { rate: "9/s", onOutage: "open" }),
       "allow:k reserve:k wait:k reset:k explain:k follow:k watch",

@@ -114,6 +114,11 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
     finish: async (q) => assert.equal((await q.counter(idOf(0)).add(1_000)).ok, true),
     remove: async (q, id) => (await q.counter(id).reset()) >= 9,
   },
+  config: {
+    add: (q, id) => q.config(id).set(0),
+    finish: async (q) => assert.ok((await q.config(idOf(0)).set("x".repeat(1_000))).ok),
+    remove: async (q, id) => (await q.config(id).delete()).ok,
+  },
   inventory: {
     add: async (q, id) => {
       const seats = q.inventory("seats", SEATS);
