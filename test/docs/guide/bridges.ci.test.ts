@@ -2,7 +2,7 @@
 import { test } from "node:test";
 import { Recipe } from "./recipe.ts";
 
-const BRIDGES = ["ttl", "compare-and-set", "fencing-token", "sequence-number"];
+const BRIDGES = ["ttl", "compare-and-set", "fencing-token", "compensation", "sequence-number"];
 
 for (const bridge of BRIDGES)
   test(
