@@ -2,6 +2,7 @@
 import { counterDescriptor } from "./aggregation/counter/descriptor.ts";
 import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
 import { configDescriptor } from "./agreement/config/descriptor.ts";
+import { sagaDescriptor } from "./agreement/saga/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";
 import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
@@ -33,6 +34,7 @@ export const descriptors: readonly Descriptor[] = [
   doubleBarrierDescriptor,
   waitingRoomDescriptor,
   dispatchDescriptor,
+  sagaDescriptor,
   queueDescriptor,
   scheduleDescriptor,
   limitDescriptor,

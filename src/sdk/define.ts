@@ -1,8 +1,9 @@
 /**
- * `define` creates reusable definitions of queues, configs and other primitives. A definition is a
+ * `define` creates reusable definitions of queues, sagas and other primitives. A definition is a
  * plain value and needs no connection.
  */
 import { defineConfig } from "../mechanisms/agreement/config/definition.ts";
+import { defineSaga } from "../mechanisms/agreement/saga/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
@@ -12,4 +13,11 @@ export const define: {
   readonly inventory: typeof defineInventory;
   readonly config: typeof defineConfig;
   readonly outbox: typeof defineOutbox;
-} = { queue: defineQueue, inventory: defineInventory, config: defineConfig, outbox: defineOutbox };
+  readonly saga: typeof defineSaga;
+} = {
+  queue: defineQueue,
+  inventory: defineInventory,
+  outbox: defineOutbox,
+  config: defineConfig,
+  saga: defineSaga,
+};
