@@ -9,6 +9,7 @@ import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import type { CounterExplanation } from "./aggregation/counter/counter.ts";
 import type { LimitSummary } from "./aggregation/limit/limit.ts";
+import type { ConfigExplanation } from "./agreement/config/document.ts";
 import type { SagaSummary } from "./agreement/saga/saga.ts";
 import type { QueueSummary } from "./assignment/queue/queue.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/status.ts";
@@ -42,6 +43,7 @@ export type Explained =
   | Named<"schedule", ScheduleExplanation>
   | Named<"limit", LimitSummary>
   | Named<"counter", CounterExplanation>
+  | Named<"config", ConfigExplanation>
   | Named<"once", OnceExplanation>;
 
 export type Primitive = Explained["primitive"];
