@@ -1,6 +1,7 @@
 /** The descriptors of all primitives, in display order. */
 import { counterDescriptor } from "./aggregation/counter/descriptor.ts";
 import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
+import { twoPhaseDescriptor } from "./agreement/two-phase/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";
 import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
@@ -32,6 +33,7 @@ export const descriptors: readonly Descriptor[] = [
   doubleBarrierDescriptor,
   waitingRoomDescriptor,
   dispatchDescriptor,
+  twoPhaseDescriptor,
   queueDescriptor,
   scheduleDescriptor,
   limitDescriptor,

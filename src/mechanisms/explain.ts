@@ -9,6 +9,7 @@ import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import type { CounterExplanation } from "./aggregation/counter/counter.ts";
 import type { LimitSummary } from "./aggregation/limit/limit.ts";
+import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
 import type { QueueSummary } from "./assignment/queue/queue.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/status.ts";
 import { descriptors } from "./descriptors.ts";
@@ -36,6 +37,7 @@ export type Explained =
   | Named<"barrier" | "double-barrier", BarrierExplanation>
   | Named<"waiting-room", WaitingRoomExplanation>
   | Named<"dispatch", DispatchExplanation>
+  | Named<"two-phase", TwoPhaseExplanation>
   | Named<"queue" | "outbox", QueueSummary>
   | Named<"schedule", ScheduleExplanation>
   | Named<"limit", LimitSummary>

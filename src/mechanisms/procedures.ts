@@ -10,6 +10,7 @@ import type { Procedure } from "../contract/procedure.ts";
 import * as counter from "./aggregation/counter/procedures.ts";
 import * as limit from "./aggregation/limit/procedures.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
+import { twoPhaseSteps } from "./agreement/two-phase/procedures.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import { checkAwaited } from "./kit/idle-workers.ts";
@@ -56,6 +57,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   barrier.depart,
   barrier.leaveGeneration,
   barrier.survey,
+  twoPhaseSteps,
   once.onceSteps,
   once.sweep,
   counter.add,

@@ -8,6 +8,8 @@ export type { PgClient, PgPool } from "../host/postgres.ts";
 export type { Backend } from "./backend.ts";
 export { guardColumnsSql, guardedRow } from "./guarded-row.ts";
 export type { GuardedRow, GuardedRowOptions } from "./guarded-row.ts";
+export { postgresParticipant } from "./postgres-participant.ts";
+export type { PostgresWork } from "./postgres-participant.ts";
 export type { PostgresOptions } from "./postgres-options.ts";
 
 /**

@@ -11,6 +11,15 @@ import { counter } from "../mechanisms/aggregation/counter/counter.ts";
 import type { LimitHandle } from "../mechanisms/aggregation/limit/limit.ts";
 import { limit } from "../mechanisms/aggregation/limit/limit.ts";
 import type { LimitOptions } from "../mechanisms/aggregation/limit/policy.ts";
+import type { Transacted, TransactOptions } from "../mechanisms/agreement/transact/transact.ts";
+import { transact } from "../mechanisms/agreement/transact/transact.ts";
+import type { Transaction } from "../mechanisms/agreement/transact/transaction.ts";
+import type { Participants } from "../mechanisms/agreement/two-phase/participant.ts";
+import type {
+  TwoPhaseHandle,
+  TwoPhaseOptions,
+} from "../mechanisms/agreement/two-phase/two-phase.ts";
+import { twoPhase } from "../mechanisms/agreement/two-phase/two-phase.ts";
 import type { ScheduleOptions } from "../mechanisms/assignment/schedule/plan.ts";
 import type { ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 import { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
@@ -153,6 +162,23 @@ export class Primitives implements OnCommitment {
   /** Direct access to keys and values: `get`, `put`, `delete`, `range` and `watch`. */
   get kv(): Kv {
     return kv(this);
+  }
+  /**
+   * Reads and writes several keys of `kv` in one serializable step. Calls `work` again after a
+   * conflict, so `work` must have no other effects. See `transact` for the cost and the errors.
+   */
+  transact<T>(
+    work: (tx: Transaction) => T | Promise<T>,
+    options?: TransactOptions,
+  ): Promise<Transacted<T>> {
+    return transact(this, work, options);
+  }
+  /**
+   * Returns a coordinator of two-phase commit, which changes several databases or services, all or
+   * none. You can omit `options` if you only inspect its transactions.
+   */
+  twoPhase<P extends Participants>(name: Name, options?: TwoPhaseOptions<P>): TwoPhaseHandle<P> {
+    return twoPhase(this, name, options);
   }
   /**
    * Returns a handle that runs work once per idempotency key. Repeated calls get the stored result.

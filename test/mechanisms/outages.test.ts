@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { descriptors } from "../../src/mechanisms/descriptors.ts";
 import type { Quorate } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
+import { MemoryParticipant } from "../support/agreement/participant.ts";
 import { faultyConnection } from "./faulty-connection.ts";
 
 type Act = (q: Quorate) => unknown;
@@ -40,6 +41,8 @@ const CHANGES: Readonly<Record<string, Act>> = {
   inventory: (q) => q.inventory("a").stock(["A1"]),
   "waiting-room": (q) => q.waitingRoom("a", ROOM).enter("ann"),
   dispatch: (q) => q.dispatch("a").offer("job", START),
+  "two-phase": (q) =>
+    q.twoPhase("a", { participants: { db: new MemoryParticipant() } }).run({ db: "" }),
   queue: (q) => q.queue("a").add(1),
   schedule: async (q) => {
     await q.schedule("a", { delayMs: 3_600_000 }).addTo("later", 1);

@@ -7,6 +7,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Primitives } from "../../src/sdk/quorate.ts";
+import { failing, MemoryParticipant } from "../support/agreement/participant.ts";
 
 export const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -142,6 +143,16 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
     async check(q, name) {
       assert.equal((await q.dispatch(name).accept("ride", "ann")).ok, false);
       assert.equal((await q.dispatch(name).accept("ride", "bob")).ok, true);
+    },
+  },
+  "two-phase": {
+    async write(q, name) {
+      const db = Object.assign(new MemoryParticipant(), { before: failing("commit") });
+      await q.twoPhase(name, { participants: { db } }).run({ db: "" });
+    },
+    async check(q, name) {
+      const bank = q.twoPhase(name, { participants: { db: new MemoryParticipant() } });
+      assert.deepEqual(await bank.recover(), { committed: 1, aborted: 0 });
     },
   },
   queue: {

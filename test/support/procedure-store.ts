@@ -18,12 +18,13 @@ export class ProcedureStore {
   readonly kvs = new Map<Bytes, KeyValue>();
   revision = 1;
   now = 1_000;
+  tokenBase = 0;
 
   run<A, R>(procedure: Procedure<A, R>, args: A): R {
     const within = (key: Bytes, end: Bytes): KeyValue[] =>
       [...this.kvs.values()].filter((kv) => kv.key >= key && kv.key < end);
     const reads = {
-      tokenBase: 0,
+      tokenBase: this.tokenBase,
       get: (key: Bytes) => this.kvs.get(key),
       range: (key: Bytes, end: Bytes, { limit, reverse = false }: TxRangeOptions) =>
         within(key, end)

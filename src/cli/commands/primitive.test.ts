@@ -7,6 +7,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
+import { MemoryParticipant } from "../../../test/support/agreement/participant.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { connect, JobError } from "../../sdk/index.ts";
 import { COMMANDS } from "../catalogue/catalogue.ts";
@@ -98,6 +99,8 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       "double-barrier": (name) => q.doubleBarrier(name, { parties: 1 }).enter(),
       "waiting-room": (name) => q.waitingRoom(name, { admit: "1/s", inside: 1 }).enter("ann"),
       dispatch: (name) => q.dispatch(name).cancel("job"),
+      "two-phase": (name) =>
+        q.twoPhase(name, { participants: { db: new MemoryParticipant() } }).run({ db: "" }),
       queue: (name) => q.queue(name).add(1),
       schedule: (name) => q.schedule(name, { delayMs: 3_600_000 }).addTo("later", 1),
       limit: (name) => q.limit(name, { rate: "1/h", onOutage: "closed" }).allow("ann"),

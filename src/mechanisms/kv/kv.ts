@@ -2,7 +2,8 @@
  * Direct access to keys and values as text. `quorate get` and etcd clients see the same keys.
  *
  * Primitives store their state in the same keyspace, under `lock/`, `election/` and so on. Do not
- * write to those keys. Binary values and atomic writes to several keys are not supported.
+ * write to those keys. Binary values are not supported. To change several keys atomically, use
+ * `transact`.
  *
  * Rules: PLAIN-1 to PLAIN-5.
  */
@@ -19,6 +20,7 @@ import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type {
   Compare,
   KeyValue,
+  RangeRequest,
   TxnOperation,
   TxnRequest,
   TxnResponse,
@@ -117,18 +119,10 @@ export interface Kv {
 export function kv(on: OnCommitment): Kv {
   const layer = on.commitment;
   const range: Kv["range"] = async (keys, given = {}) => {
-    const { key, end, object } = toRange(layer, keys);
+    const { object } = toRange(layer, keys);
     requireCallOptions(object, given, { limit: true, after: true });
-    const { limit, after: last, ...options } = given;
-    requireWholeNumber(object, "limit", limit);
-    const next = last === undefined ? key : after((layer.prefix + utf8(last)) as Bytes);
-    const request = {
-      kind: "range",
-      key: next > key ? next : key,
-      end,
-      limit,
-      skipCount: true,
-    } as const;
+    const { limit, after, ...options } = given;
+    const request = pageRequest(layer, keys, { limit, after });
     const { kvs, revision, more } = await withObjectName(
       { object },
       layer.keyspace.call(request, options),
@@ -142,9 +136,8 @@ export function kv(on: OnCommitment): Kv {
       return (await range(name, options)).entries[0];
     },
     put: async (name, value, options = {}) => {
-      if (typeof value !== "string")
-        throw invalid("value", typeof value, "Give a string, such as JSON.stringify(value).");
-      const put = (key: Bytes): TxnOperation => ({ kind: "put", key, value: utf8(value) });
+      const bytes = encodeValue(value);
+      const put = (key: Bytes): TxnOperation => ({ kind: "put", key, value: bytes });
       const done = await write(layer, name, put, options);
       return "ok" in done ? done : { ok: true, revision: done.revision };
     },
@@ -168,7 +161,7 @@ async function write(
   const object = `key ${nameText(name, "key")}`;
   requireCallOptions(object, options, { ifRevision: true, conditions: true });
   const { ifRevision, conditions = [], signal, timeoutMs } = options;
-  const key = (layer.prefix + utf8(nameText(name, "key"))) as Bytes;
+  const key = encodeKey(layer, name);
   const compare = [...conditions];
   if ("ifRevision" in options) {
     // `entry?.revision` is undefined for a missing entry. Treating that as "no condition" could
@@ -226,6 +219,29 @@ async function* watchKeys(
         ? { kind, ...entry }
         : { kind, key: entry.key, revision: entry.revision };
     }
+}
+
+/** Returns the stored form of a key. Throws INVALID for an invalid name. */
+export function encodeKey({ prefix }: CommitmentLayer, name: Name): Bytes {
+  return (prefix + utf8(nameText(name, "key"))) as Bytes;
+}
+
+/** Returns the stored form of a value. Throws INVALID unless it is a string. */
+export function encodeValue(value: string): Bytes {
+  if (typeof value === "string") return utf8(value);
+  throw invalid("value", typeof value, "Give a string, such as JSON.stringify(value).");
+}
+
+/** Returns the request that reads one page of `keys`. Throws INVALID for an invalid argument. */
+export function pageRequest(
+  layer: CommitmentLayer,
+  keys: KvKeys,
+  { limit, after: last }: Pick<KvRangeOptions, "limit" | "after">,
+): RangeRequest {
+  const { key, end, object } = toRange(layer, keys);
+  requireWholeNumber(object, "limit", limit);
+  const next = last === undefined ? key : after((layer.prefix + utf8(last)) as Bytes);
+  return { kind: "range", key: next > key ? next : key, end, limit, skipCount: true };
 }
 
 function toRange(

@@ -92,6 +92,7 @@ export async function startPostgres({
   durable = false,
   walLevel = "replica",
   maxConnections = 300,
+  maxPreparedTransactions = 0,
 } = {}): Promise<PostgresProcess> {
   const directory = ownedDirectory();
   const data = join(directory, "data");
@@ -101,6 +102,7 @@ export async function startPostgres({
     "listen_addresses=127.0.0.1",
     `fsync=${durable}`,
     `max_connections=${maxConnections}`,
+    `max_prepared_transactions=${maxPreparedTransactions}`,
     `wal_level=${walLevel}`,
   ];
   const args = [

@@ -189,3 +189,13 @@ test(
     );
   },
 );
+
+test(
+  "[TRANSACT-3] of the two moves in several-keys.md, one finds too few credits",
+  limits,
+  async () => {
+    using recipe = new Recipe("several-keys");
+    const output = await recipe.run("move.mjs", { QUORATE_URL: "memory:" }).waitForExit();
+    assert.equal(output, "[ 'moved', 'too few credits' ]\n");
+  },
+);

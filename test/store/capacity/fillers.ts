@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { fail } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-time.ts";
+import { failing, MemoryParticipant } from "../../support/agreement/participant.ts";
 import { forEach } from "./small-store.ts";
 
 /** Every retention time below is at most this long. */
@@ -147,6 +148,16 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
         assert.ok((await rides.accept(id, id)).ok);
         assert.ok((await rides.complete(id, id)).ok);
       }),
+  },
+  "two-phase": {
+    add: (q) => {
+      const db = Object.assign(new MemoryParticipant(), { before: failing("commit") });
+      return q.twoPhase("bank", { participants: { db } }).run({ db: "" });
+    },
+    finish: async (q, { length }) => {
+      const bank = q.twoPhase("bank", { participants: { db: new MemoryParticipant() } });
+      assert.deepEqual(await bank.recover(), { committed: length, aborted: 0 });
+    },
   },
   queue: {
     add: (q) => q.queue("emails").add(0),

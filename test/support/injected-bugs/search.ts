@@ -1,6 +1,9 @@
 /** Runs a simulation with an injected bug, seed after seed, until a check fails. */
 import { AssertionFailure } from "../../../src/base/assert.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
+import { SimulationError } from "../../../src/testing/index.ts";
+import { simulateTransact } from "../agreement/transact-simulation.ts";
+import { simulateTwoPhase } from "../agreement/two-phase-simulation.ts";
 import { runCluster } from "../cluster/run.ts";
 import { runExecutors } from "../executor/swarm.ts";
 import { Violation } from "../raft/safety.ts";
@@ -26,9 +29,11 @@ export async function searchForBug(
     try {
       if (bug.swarm === "raft") simulate({ seed, rules: { ...RULES, ...bug.rules } });
       else if (bug.swarm === "executors") await runExecutors(seed, bug.safeguards);
-      else await runCluster({ seed, injection: bug.injection });
+      else if (bug.swarm === "clusters") await runCluster({ seed, injection: bug.injection });
+      else if (bug.swarm === "transact") await simulateTransact(seed, bug.wrap);
+      else await simulateTwoPhase(seed, bug.wrap);
     } catch (error) {
-      if (!(error instanceof AssertionFailure) && !(error instanceof Violation)) throw error;
+      if (!isViolation(error)) throw error;
       await checkWithoutBug(bug, seed);
       return { seed, violation: error.message.split("\n")[0] ?? "" };
     }
@@ -36,10 +41,16 @@ export async function searchForBug(
   return undefined;
 }
 
+function isViolation(error: unknown): error is Error {
+  return [AssertionFailure, Violation, SimulationError].some((type) => error instanceof type);
+}
+
 async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<void> {
   try {
     if (swarm === "raft") simulate({ seed });
     else if (swarm === "executors") await runExecutors(seed);
+    else if (swarm === "transact") await simulateTransact(seed);
+    else if (swarm === "two-phase") await simulateTwoPhase(seed);
     else await runCluster({ seed });
   } catch (cause) {
     throw new Error(`seed ${seed} of the ${swarm} simulation fails without a bug`, { cause });

@@ -65,4 +65,12 @@ export const SEEDS: Readonly<Record<string, number>> = {
   X6: 2,
   X7: 14,
   X8: 1,
+  T1: 1,
+  T2: 1,
+  T3: 1,
+  T4: 1,
+  P1: 1,
+  P2: 1,
+  P3: 15,
+  P4: 1,
 };

@@ -3,11 +3,13 @@
  * them.
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
- * clocks, K leases and locks, W watches, D storage, X the executor.
+ * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit.
  */
 import type { Rules } from "../../../src/store/raft/rules.ts";
+import type { Wrap } from "../agreement/wrapped.ts";
 import type { Injection } from "../cluster/injection.ts";
 import type { Safeguards } from "../executor/store.ts";
+import * as agreement from "./agreement.ts";
 import { stopsWhenPaused } from "./clocks.ts";
 import * as disks from "./disks.ts";
 import * as drivers from "./drivers.ts";
@@ -17,6 +19,7 @@ export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "clusters"; readonly injection: Injection }
   | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
   | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
+  | { readonly swarm: "transact" | "two-phase"; readonly wrap: Wrap }
 );
 
 /** Defines a bug for the simulation of whole servers and their clients. */
@@ -32,6 +35,16 @@ function inRaft(id: string, title: string, rules: Partial<Rules>): InjectedBug {
 /** Defines a bug in the model store on which the executor's simulation runs. */
 function inExecutor(id: string, title: string, safeguards: Partial<Safeguards>): InjectedBug {
   return { id, title, swarm: "executors", safeguards };
+}
+
+/** Defines a bug in the clients of the simulation of `transact`. */
+function inTransact(id: string, title: string, wrap: Wrap): InjectedBug {
+  return { id, title, swarm: "transact", wrap };
+}
+
+/** Defines a bug in the clients of the simulation of two-phase commit. */
+function inTwoPhase(id: string, title: string, wrap: Wrap): InjectedBug {
+  return { id, title, swarm: "two-phase", wrap };
 }
 
 export const INJECTED_BUGS: readonly InjectedBug[] = [
@@ -201,4 +214,20 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   }),
   inExecutor("X7", "a message takes effect after its calls have timed out", { checksUntil: false }),
   inExecutor("X8", "a round attaches a key to a lease that has ended", { checksLeases: false }),
+  inTransact("T1", "a commit checks only the keys that it writes", agreement.checksOnlyWrittenKeys),
+  inTransact("T2", "a commit misses a key that was added to a range", agreement.checksNoRanges),
+  inTransact("T3", "reads see the latest revision instead of a snapshot", agreement.readsLatest),
+  inTransact("T4", "a commit without a reply counts as aborted", agreement.callsUnknownDefinite),
+  inTwoPhase(
+    "P1",
+    "recovery rolls back without storing its decision",
+    agreement.abortsWithoutDeciding,
+  ),
+  inTwoPhase("P2", "a decision is deleted before all participants have it", agreement.forgetsEarly),
+  inTwoPhase(
+    "P3",
+    "a coordinator commits although recovery has aborted",
+    agreement.ignoresLostRace,
+  ),
+  inTwoPhase("P4", "recovery ignores prepared work that has no record", agreement.needsRecord),
 ];

@@ -1,0 +1,145 @@
+/**
+ * The coordinator of one transaction: it begins, prepares, decides, and applies the decision.
+ *
+ * Invariants:
+ * - I1 A participant commits only after the decision to commit is stored.
+ * - I2 Only the coordinator decides to commit, with one request. Unless that request may have
+ *   succeeded, it can abort the participants without the backend.
+ * - I3 Participants prepare one at a time, in the order of their names. So two transactions cannot
+ *   wait for each other at different participants, where no database would see the deadlock.
+ */
+import { must } from "../../../base/assert.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { errorText, warn } from "../../kit/error-text.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object.ts";
+import { asDefinite, TimeLimit } from "../time-limit.ts";
+import { branchId, callParticipant, type Participant } from "./participant.ts";
+import { type Decision, twoPhaseSteps } from "./procedures.ts";
+
+export type TwoPhaseResult =
+  | {
+      readonly ok: true;
+      readonly id: string;
+      /** The participants that have not confirmed the commit. Recovery will commit them. */
+      readonly waitingFor: readonly string[];
+    }
+  /** The `prepare` of `participant` threw `error`. No participant will commit. */
+  | (Refused<"refused"> & { readonly participant: string; readonly error: unknown });
+
+/** One participant's part of a transaction. */
+export interface Branch {
+  readonly name: string;
+  readonly participant: Participant;
+  readonly work: never;
+}
+
+/** Runs one transaction. `branches` must be sorted by name. */
+export async function coordinate(
+  on: PrimitiveObject,
+  branches: readonly Branch[],
+  options: CallOptions,
+): Promise<TwoPhaseResult> {
+  return await TimeLimit.run(on, options, async (limit) => {
+    const id = await begin(on, branches, limit);
+    /** The participants that may have prepared. */
+    const asked: Branch[] = [];
+    const finish = (decision: Decision): Promise<readonly string[]> =>
+      applyDecision(on, { id, decision, branches, asked }, options.timeoutMs);
+    for (const branch of branches) {
+      const { name, participant, work } = branch;
+      try {
+        asked.push(branch);
+        await callParticipant(limit, name, (call) =>
+          participant.prepare(branchId(id, name), work, call),
+        );
+      } catch (error) {
+        const interruption: unknown = limit.signal.reason;
+        await finish("abort");
+        if (interruption !== undefined) throw interruption;
+        if (QuorateError.is(error, "CONFIG")) throw error;
+        const why = `participant ${name} refused: ${errorText(error)}`;
+        return { ok: false, reason: "refused", why, participant: name, error };
+      }
+    }
+    try {
+      const step = { do: "commit", prefix: on.prefix, id } as const;
+      // With only the time that is left, a slow prepare would often end in an indefinite error.
+      const { decision } = await on.step(twoPhaseSteps, step, options);
+      if (decision !== "commit") throw abortedByRecovery(on, id);
+    } catch (error) {
+      if (!QuorateError.is(error) || error.outcome === "indefinite") throw inDoubt(id, error);
+      await finish("abort");
+      throw error;
+    }
+    return { ok: true, id, waitingFor: await finish("commit") };
+  });
+}
+
+/** Stores the record and returns the id. If that fails, nothing prepares, so nothing can commit. */
+async function begin(
+  on: PrimitiveObject,
+  branches: readonly Branch[],
+  { call }: TimeLimit,
+): Promise<string> {
+  const { identity, entropy } = on.layer;
+  const step = {
+    do: "begin",
+    prefix: on.prefix,
+    random: randomId(entropy),
+    participants: branches.map(({ name }) => name),
+    coordinator: `${identity.service}@${identity.host}`,
+    timeoutMs: call.timeoutMs,
+  } as const;
+  try {
+    return must((await on.step(twoPhaseSteps, step, call)).id, "begin returns an id");
+  } catch (error) {
+    throw asDefinite(error);
+  }
+}
+
+interface Decided {
+  readonly id: string;
+  readonly decision: Decision;
+  readonly branches: readonly Branch[];
+  readonly asked: readonly Branch[];
+}
+
+/**
+ * Commits or aborts the participants, and returns those that did not confirm it. Never throws,
+ * because the outcome is certain and recovery does the rest.
+ */
+async function applyDecision(
+  on: PrimitiveObject,
+  { id, decision, branches, asked }: Decided,
+  timeoutMs: number | undefined,
+): Promise<readonly string[]> {
+  const failed = new Set<string>();
+  const apply = ({ name, participant }: Branch): Promise<unknown> =>
+    TimeLimit.run(on, { timeoutMs }, (limit) =>
+      callParticipant(limit, name, (call) => participant[decision](branchId(id, name), call)),
+    ).catch((error: unknown) => {
+      failed.add(name);
+      warn(on, `left it to recovery to ${decision} ${branchId(id, name)}`, error);
+    });
+  await Promise.all(asked.map(apply));
+  const names = branches.map(({ name }) => name);
+  const participants = names.filter((name) => !failed.has(name));
+  await on
+    .step(twoPhaseSteps, { do: "settle", prefix: on.prefix, id, participants }, { timeoutMs })
+    .catch((error: unknown) => warn(on, `left it to recovery to delete the record ${id}`, error));
+  return names.filter((name) => failed.has(name));
+}
+
+function abortedByRecovery({ object }: PrimitiveObject, id: string): QuorateError {
+  const what = `transaction ${id} was aborted, because it was not decided within its time limit`;
+  const remedy = "Try again, or raise timeoutMs.";
+  return fail("TIMEOUT", { object, what, remedy, outcome: "definite" });
+}
+
+function inDoubt(id: string, error: unknown): unknown {
+  if (!QuorateError.is(error)) return error;
+  const remedy = `Recovery will commit transaction ${id} everywhere or nowhere. Check a participant before you repeat it.`;
+  return new QuorateError({ ...error.failure, remedy, details: { id } }, error.cause);
+}

@@ -1,0 +1,87 @@
+/** Reads the transactions in doubt: those that have begun, and have not ended everywhere. */
+import { text } from "../../../base/bytes.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { readPages } from "../../kit/pages.ts";
+import { RECORDS, type State, STATES, transactionRecord, twoPhaseSteps } from "./procedures.ts";
+
+export interface InDoubt {
+  /** A participant knows the transaction as this id, a dot, and its own name. */
+  readonly id: string;
+  /** `preparing` means that nothing is decided yet. The other two states are final decisions. */
+  readonly state: State;
+  /** The participants that have not confirmed the decision. */
+  readonly waitingFor: readonly string[];
+  /** The process that began the transaction, as `service@host`. */
+  readonly coordinator: string;
+  readonly begunAt: Date;
+  /** From this time on, recovery takes the transaction over. */
+  readonly recoverAt: Date;
+}
+
+export interface TwoPhaseExplanation extends Readonly<Record<State, number>> {
+  readonly object: string;
+  /** The start of the ids that recovery may abort. Undefined before the first transaction. */
+  readonly idPrefix: string | undefined;
+  /** The transaction that has been in doubt longest. */
+  readonly oldest: InDoubt | undefined;
+  /** The ids of records that this version cannot read, if any. Recovery does not touch them. */
+  readonly unreadable?: readonly string[] | undefined;
+}
+
+/** Records come and go quickly, so a reader gains nothing from a snapshot. */
+const PAGING = { limit: 1_000, isSnapshot: false };
+
+export function listInDoubt(
+  on: PrimitiveObject,
+  options: ListOptions<State>,
+): AsyncGenerator<Listed<InDoubt>, void> {
+  const read = (kvs: readonly KeyValue[]): (InDoubt | undefined)[] =>
+    kvs.map((kv) => (isReadable(on, transactionRecord, kv) ? inDoubtOf(on, kv) : undefined));
+  return listItems(on, options, { states: STATES, part: RECORDS, paging: PAGING, read });
+}
+
+/** Reads all records. Cost: one round trip per 1,000. */
+export async function readInDoubt(
+  on: PrimitiveObject,
+  options: CallOptions,
+): Promise<{ readonly found: readonly InDoubt[]; readonly unreadable: readonly string[] }> {
+  const found: InDoubt[] = [];
+  const unreadable: string[] = [];
+  for await (const { kvs } of readPages(on, RECORDS, options, PAGING))
+    for (const kv of kvs)
+      if (transactionRecord.read(kv) === undefined) unreadable.push(idOf(on, kv));
+      else found.push(inDoubtOf(on, kv));
+  return { found, unreadable };
+}
+
+export async function explainTwoPhase(
+  on: PrimitiveObject,
+  options: CallOptions = {},
+): Promise<TwoPhaseExplanation> {
+  const scope = await on.step(twoPhaseSteps, { do: "scope", prefix: on.prefix }, options);
+  const { found, unreadable } = await readInDoubt(on, options);
+  const count = (state: State): number => found.filter((each) => each.state === state).length;
+  return {
+    object: on.object,
+    idPrefix: scope.id,
+    preparing: count("preparing"),
+    committing: count("committing"),
+    aborting: count("aborting"),
+    oldest: found.toSorted((a, b) => Number(a.begunAt) - Number(b.begunAt))[0],
+    ...(unreadable.length > 0 && { unreadable }),
+  };
+}
+
+function inDoubtOf(on: PrimitiveObject, kv: KeyValue): InDoubt {
+  const { state, waitingFor, coordinator, begunAt, recoverAt } = transactionRecord.decode(kv);
+  const times = { begunAt: dateOf(begunAt), recoverAt: dateOf(recoverAt) };
+  return { id: idOf(on, kv), state, waitingFor, coordinator, ...times };
+}
+
+function idOf(on: PrimitiveObject, { key }: KeyValue): string {
+  return text(key).slice(text(on.withNamespace(on.key(RECORDS))).length);
+}
