@@ -11,6 +11,7 @@ import type { CounterExplanation } from "./aggregation/counter/counter.ts";
 import type { LimitSummary } from "./aggregation/limit/limit.ts";
 import type { ConfigExplanation } from "./agreement/config/document.ts";
 import type { SagaSummary } from "./agreement/saga/saga.ts";
+import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
 import type { QueueSummary } from "./assignment/queue/queue.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/status.ts";
 import { descriptors } from "./descriptors.ts";
@@ -39,6 +40,7 @@ export type Explained =
   | Named<"waiting-room", WaitingRoomExplanation>
   | Named<"dispatch", DispatchExplanation>
   | Named<"saga", SagaSummary>
+  | Named<"two-phase", TwoPhaseExplanation>
   | Named<"queue" | "outbox", QueueSummary>
   | Named<"schedule", ScheduleExplanation>
   | Named<"limit", LimitSummary>
