@@ -123,6 +123,12 @@ export interface Keyspace {
    * cause.
    */
   connectionError?(): QuorateError | undefined;
+  /**
+   * Returns true if the backend works, so that a slow call is only waiting for other clients. A
+   * backend has this method if one client can delay the calls of another. It takes one round trip,
+   * and does not queue behind writes. Never rejects.
+   */
+  checkHealth?(): Promise<boolean>;
   /** Ends all watches with CLOSED and waits a limited time for calls in flight. Idempotent. */
   close(): Promise<void>;
 }

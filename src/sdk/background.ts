@@ -53,6 +53,7 @@ export async function withBackgroundWork(
     ...(keyspace.sql !== undefined && { sql }),
     observe: (listener) => keyspace.observe(listener),
     connectionError: () => keyspace.connectionError?.(),
+    checkHealth: async () => (await keyspace.checkHealth?.()) ?? false,
     close: () => keyspace.close(),
   };
 }

@@ -62,6 +62,7 @@ export function lazyKeyspace(
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
     observe: (listener) => observeEach(opened, onOpen, listener),
     connectionError: () => opened?.connectionError?.(),
+    checkHealth: async () => (await opened?.checkHealth?.()) ?? false,
     close: async () => {
       isClosed = true;
       const keyspace = await opening?.catch(() => undefined);

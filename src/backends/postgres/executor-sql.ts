@@ -5,7 +5,8 @@
  * Invariants:
  * - I1 The primary key of `replies` admits one outcome for each message: its answer, or the mark
  *   that it was withdrawn. That table is logged, so the outcome survives a crash.
- * - I2 A post is stored at most once. Whoever deletes its row decides whether it runs.
+ * - I2 A post is stored at most once, and only one transaction can delete its row. If a round deletes
+ *   the row, the post has run. If its caller deletes the row, the post never runs.
  * - I3 A post is never stored after the executor has resigned and notified the waiting callers.
  * - I4 Scans of `posts` start at the present time, so dead rows of the past cost nothing.
  */

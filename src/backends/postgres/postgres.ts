@@ -41,9 +41,10 @@ import type { Executed, Reader, Result } from "./commands.ts";
 import { addPage, Command } from "./commands.ts";
 import { Connection, LIMIT_MS } from "./connection.ts";
 import { Dialer } from "./dialer.ts";
-import { failureOf, isTransient } from "./errors.ts";
+import { failureOf, isCancelled, isTransient } from "./errors.ts";
 import { ExecutorLink, forwardNotification } from "./executor-link.ts";
 import { channelOf } from "./executor-sql.ts";
+import { isHealthy } from "./health.ts";
 import type { Store } from "./install.ts";
 import { ensureStore, requireStore } from "./install.ts";
 import type { Entry, LaneOptions } from "./lane.ts";
@@ -361,6 +362,12 @@ class Postgres implements keyspace.Keyspace {
 
   connectionError(): QuorateError | undefined {
     return this.#connectionError;
+  }
+
+  async checkHealth(): Promise<boolean> {
+    // A wait for a lock becomes a fault after 3 s. That is an outage, whichever session holds it.
+    if (isCancelled(this.#commits.fault)) return false;
+    return await isHealthy(this.schema, this.#readConnection, this.#commitConnection);
   }
 
   async close(): Promise<void> {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { encodeCalls } from "../../../src/backends/executor/calls.ts";
+import { NEVER } from "../../../src/backends/executor/role.ts";
 import { encodeArgs } from "../../../src/contract/json-data.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import { SCRIPT } from "../../support/executor/scripts.ts";
@@ -54,6 +55,22 @@ for (const role of ["alone", "the executor"] as const)
     }
     assert.ok(isDone);
   });
+
+test("[EXE-7] a stream of calls that time out on their way starves no other call, if their client posts", async () => {
+  const scene = new Scene();
+  await scene.addExecutor();
+  const caller = await scene.addCaller(NEVER);
+  scene.delayMs = () => 10;
+  caller.requests.length = 0;
+  let isDone = false;
+  for (let ms = 0; ms < 300 && !isDone; ms++) {
+    if (ms === 30) void scene.history.call(caller, UPDATE).then(() => (isDone = true));
+    void scene.history.call(caller, UPDATE, { timeoutMs: 8 });
+    await scene.run(1);
+  }
+  assert.ok(isDone);
+  assert.ok(!caller.requests.includes("commit"), "the executor has run the call");
+});
 
 test("[EXE-7] a post that its caller could not withdraw does not block the executor", async () => {
   const scene = new Scene();

@@ -1,6 +1,7 @@
 /** Tests the executor on a real PostgreSQL. Its rules are also tested in the simulator. */
 import assert from "node:assert/strict";
 import { describe, test as plainTest } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { NEVER } from "../../../src/backends/executor/role.ts";
 import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
@@ -16,6 +17,8 @@ import { onPostgres, quorate } from "./fixture.ts";
 import { withPooler } from "./pooler.ts";
 import { postgresMissing } from "./postgres-process.ts";
 import { CUTS } from "./proxy.ts";
+
+const OPEN = { rate: "5/h", onOutage: "open" } as const;
 
 const executorOf = async (q: Quorate): Promise<string | undefined> =>
   (await q.commitment.keyspace.call({ kind: "status" })).executor;
@@ -139,6 +142,68 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     assert.equal(await caller.counter("n").get(), 40);
   });
 
+  test("[PG-23] [LIM-19] a limit does not open while a change of executor outlasts its timeout", async (fixture) => {
+    const { pool, proxy, schema } = fixture;
+    const [executor, caller] = await servedClient(fixture);
+    // This session stands for a successor that is slow, and holds the commit lock.
+    const successor = await pool.connect();
+    await successor.query(`begin; select ${lockSql(schema)}`);
+    const posted = new Promise<void>((resolve) => {
+      proxy.onSent = (text) => void (/\.(post|sync|commit_round)\(/.test(text) && resolve());
+    });
+    const asked = caller.limit("api", OPEN).allow("ann");
+    await posted;
+    await Promise.all([executor.close(), sleep(1_500)]);
+    await successor.query("commit").finally(() => successor.release());
+    const result = await asked;
+    assert.ok(result.ok && !result.outage);
+  });
+
+  for (const [cause, statement] of [
+    ["a commit stalls in PostgreSQL", (schema: string) => `select ${lockSql(schema)}`],
+    ["an index is rebuilt", (schema: string) => `reindex table ${schema}.keys`],
+  ] as const)
+    test(`[LIM-19] a limit opens beside an executor while ${cause}`, async (fixture) => {
+      const { pool, schema, count } = fixture;
+      const [, caller] = await servedClient(fixture);
+      const stall = pool.query(`${statement(schema)}; select pg_sleep(60)`).catch(() => {});
+      const sleepers = `from pg_stat_activity where wait_event = 'PgSleep' and query ~ '${schema}\\M'`;
+      await until(
+        async () => (await count(`select count(*) ${sleepers}`)) > 0,
+        () => "the stall does not begin",
+      );
+      const result = await caller.limit("api", OPEN).allow("ann", { timeoutMs: 500 });
+      // After 3 s the client reports a fault. The limit must not wait for that.
+      const error = caller.commitment.keyspace.connectionError?.();
+      await Promise.all([pool.query(`select pg_cancel_backend(pid) ${sleepers}`), stall]);
+      assert.ok(result.ok && result.outage);
+      assert.equal(error, undefined);
+    });
+
+  test("[LIM-19] a limit opens if a session keeps the commit lock", async (fixture) => {
+    const q = await fixture.client();
+    const holder = await fixture.pool.connect();
+    await holder.query(`begin; select ${lockSql(fixture.schema)}`);
+    const asked = q.limit("api", OPEN).allow("ann");
+    const result = await asked.finally(() => holder.release(true));
+    assert.ok(result.ok && result.outage);
+  });
+
+  test("[LIM-19] a read-only database is not healthy", async ({ client, pool, schema, url }) => {
+    await pool.query(`create role ${schema} superuser login`);
+    const { keyspace } = (await client(url.replace("test@", `${schema}@`))).commitment;
+    assert.equal(await keyspace.checkHealth?.(), true);
+    await pool.query(`alter role ${schema} set default_transaction_read_only = on`);
+    await pool.query(
+      `select pg_terminate_backend(pid) from pg_stat_activity where usename = '${schema}'`,
+    );
+    await until(
+      async () => (await keyspace.call({ kind: "status" })) && !(await keyspace.checkHealth?.()),
+      () => "the check still passes",
+    );
+    assert.equal(await keyspace.checkHealth?.(), false);
+  });
+
   test("[PG-22] a client without watches gets no notices, and one with a watch misses no change", async ({
     client,
     proxy,
@@ -247,11 +312,7 @@ describe("a crowd of processes", { skip: postgresMissing }, () => {
     "[PG-23] no call is lost or applied twice while the executor is attacked and PostgreSQL crashes",
     async () => {
       const size = isLong ? { processes: 8, jobs: 10_000 } : { processes: 3, jobs: 0 };
-      const { violations, counts } = await runCrowd({
-        ...size,
-        betweenFaultsMs: 1_500,
-        limitTimeoutMs: 4_000,
-      });
+      const { violations, counts } = await runCrowd({ ...size, betweenFaultsMs: 1_500 });
       assert.deepEqual(violations, []);
       assert.ok((counts.get("add ok") ?? 0) > 100);
     },

@@ -33,7 +33,11 @@ const SHARED = new WeakMap<Keyspace, Shared>();
 function sharedBy({ keyspace, clock }: CommitmentLayer): Shared {
   let shared = SHARED.get(keyspace);
   if (shared === undefined) {
-    shared = { detector: new OutageDetector(clock), refusals: new Refusals(), logged: new Map() };
+    shared = {
+      detector: new OutageDetector(keyspace, clock),
+      refusals: new Refusals(),
+      logged: new Map(),
+    };
     SHARED.set(keyspace, shared);
   }
   return shared;

@@ -5,17 +5,23 @@
  * so a flood of requests would switch off the limit that should stop it. The detector measures
  * silence instead: how long this process has waited for the backend without any reply.
  *
+ * On some backends a call can also wait for another process, such as the executor on PostgreSQL. No
+ * timeout is long enough for that on a busy machine. So the detector asks such a backend for its
+ * health while the silence lasts.
+ *
  * Invariants:
- * - I1 A reply to any call ends the silence for all calls.
+ * - I1 A reply to any call ends the silence for all calls. So does a passed health check.
  * - I2 A blocked event loop adds at most two ticks to the silence, however long it is blocked. This
  *   holds for the first `BLOCKS_EXCUSED` blocks of one silence.
  * - I3 An outage is known only while a request is waiting to notice its end.
  * - I4 At most one probe is in flight. Probing stops when no more calls arrive.
+ * - I5 At most one health check is in flight. A backend that replies promptly gets none.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import { idle } from "../../../base/ports/clock.ts";
+import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { type Reply, unpackReply } from "./admission.ts";
 import type { TakeStep } from "./procedures.ts";
@@ -27,8 +33,10 @@ const TICK_MS = 10;
  * nothing arrives across this many blocks, the backend is the cause.
  */
 const BLOCKS_EXCUSED = 10;
-/** How much longer than its `timeoutMs` a call may be delayed in this process. */
+/** How much longer than its `timeoutMs` a call may wait for this process or for another one. */
 const DELAY_MS_MAX = 10_000;
+/** Health checks are this far apart, or a quarter of the shortest `timeoutMs` if that is less. */
+const CHECK_MS_MAX = 250;
 const PROBE_TIMEOUT_MS = 5_000;
 /** Calls are answered without the backend until a probe succeeds, so the pauses stay short. */
 const PROBE_BACKOFF = { minMs: 250, maxMs: 1_000 };
@@ -46,6 +54,7 @@ interface Group {
 }
 
 export class OutageDetector {
+  readonly #keyspace: Keyspace;
   readonly #clock: Clock;
   readonly #groups = new Map<number, Group>();
   /** A group that ended without giving up. Creating a signal costs more than a call does. */
@@ -54,10 +63,14 @@ export class OutageDetector {
   #blocks = 0;
   #countedAt = 0;
   #cancelTick: (() => void) | undefined;
+  /** The length of the silence when the last health check began. */
+  #checkedAtMs = 0;
+  #isChecking = false;
   #isProbing = false;
   #wantsProbe = false;
 
-  constructor(clock: Clock) {
+  constructor(keyspace: Keyspace, clock: Clock) {
+    this.#keyspace = keyspace;
     this.#clock = clock;
   }
 
@@ -124,6 +137,7 @@ export class OutageDetector {
       const isExcused = elapsedMs > 2 * TICK_MS && ++this.#blocks <= BLOCKS_EXCUSED;
       this.#silentMs += isExcused ? 2 * TICK_MS : elapsedMs;
       this.#scheduleTick();
+      void this.#checkHealthIfDue();
       for (const [timeoutMs, { giveUp }] of this.#groups) {
         if (this.#silentMs < timeoutMs) continue;
         this.#groups.delete(timeoutMs);
@@ -132,8 +146,17 @@ export class OutageDetector {
     });
   }
 
+  async #checkHealthIfDue(): Promise<void> {
+    const pauseMs = Math.min(CHECK_MS_MAX, Math.min(...this.#groups.keys()) / 4);
+    if (this.#isChecking || this.#silentMs - this.#checkedAtMs < pauseMs) return;
+    this.#checkedAtMs = this.#silentMs;
+    this.#isChecking = true;
+    if ((await this.#keyspace.checkHealth?.()) === true) this.#endSilence();
+    this.#isChecking = false;
+  }
+
   #endSilence(): void {
-    this.#silentMs = 0;
+    this.#silentMs = this.#checkedAtMs = 0;
     this.#blocks = 0;
     this.#countedAt = this.#clock.monotonicMs();
   }

@@ -15,7 +15,7 @@ import { connectWith } from "../executor-mode.ts";
 import { startPostgres } from "../postgres-process.ts";
 import { CUTS, PostgresProxy } from "../proxy.ts";
 import type { Findings, Strike } from "./journals.ts";
-import { checkJournals } from "./journals.ts";
+import { checkJournals, RECONNECT_MS } from "./journals.ts";
 import type { Order } from "./member.ts";
 
 export const FAULTS = ["kill", "pause", "block", ...CUTS, "swallow", "crash"] as const;
@@ -23,6 +23,8 @@ export type Fault = (typeof FAULTS)[number];
 
 /** Longer than a term, and than the timeout of a limit. */
 const STALL_MS = 1_500;
+/** These faults go on by themselves. A client gives up on a silent connection after 3.5 s. */
+const LASTS_MS: Partial<Record<Fault, number>> = { block: STALL_MS, swallow: 3_500 };
 const PATIENCE_MS = 120_000;
 
 export interface CrowdOptions {
@@ -30,15 +32,13 @@ export interface CrowdOptions {
   /** The run goes on until this many jobs were added and each fault has struck. */
   readonly jobs: number;
   readonly betweenFaultsMs: number;
-  /** Default: that of the limit. A busy machine needs longer to replace an executor. */
-  readonly limitTimeoutMs?: number;
   readonly onProgress?: (line: string) => void;
 }
 
 export async function runCrowd(options: CrowdOptions): Promise<Findings> {
   const server = await startPostgres({ durable: true });
   const proxy = await PostgresProxy.start(server.url);
-  const members = new Members(proxy.url, options.limitTimeoutMs);
+  const members = new Members(proxy.url);
   const observer = await connectWith(NEVER, server.url);
   const queue = observer.queue("crowd");
   const strikes: Strike[] = [];
@@ -66,14 +66,6 @@ export async function runCrowd(options: CrowdOptions): Promise<Findings> {
 
   try {
     for (let at = 0; at < options.processes; at++) members.start();
-    // Processes that start together can overload the machine. That is not the fault under test.
-    const isServed = (journal: string): boolean => /limit \S+ ok false/.test(journal);
-    await until(
-      () => [...members.journals().values()].filter(isServed).length === options.processes,
-      () => "some processes get no reply",
-      PATIENCE_MS,
-    );
-    await sleep(options.betweenFaultsMs);
     for (let added = 0; added < options.jobs || strikes.length < FAULTS.length;) {
       const fault = FAULTS[strikes.length % FAULTS.length] as Fault;
       const pid = await strike(fault);
@@ -81,8 +73,9 @@ export async function runCrowd(options: CrowdOptions): Promise<Findings> {
       if (fault === "crash") await server.restart();
       if (fault === "pause") await sleep(STALL_MS).then(() => process.kill(pid, "SIGCONT"));
       if (fault === "kill") members.start();
-      strikes.push({ fault, member: String(pid), from: at, until: Date.now() });
-      await sleep(options.betweenFaultsMs);
+      const endsAt = Date.now() + (LASTS_MS[fault] ?? 0);
+      strikes.push({ fault, member: String(pid), from: at, until: endsAt });
+      await sleep(Math.max(options.betweenFaultsMs, fault === "crash" ? RECONNECT_MS : 0));
       added = members.countAdded();
       options.onProgress?.(`${fault} of process ${pid}; ${added} jobs added`);
     }
@@ -107,21 +100,15 @@ export async function runCrowd(options: CrowdOptions): Promise<Findings> {
 
 class Members {
   readonly #url: string;
-  readonly #limitTimeout: string;
   readonly #directory = mkdtempSync(join(tmpdir(), "quorate-crowd-"));
   readonly #running = new Map<number, ChildProcess>();
 
-  constructor(url: string, limitTimeoutMs: number | undefined) {
-    this.#limitTimeout = String(limitTimeoutMs ?? "");
+  constructor(url: string) {
     this.#url = url;
   }
 
   start(): void {
-    const child = fork(join(import.meta.dirname, "member.js"), [
-      this.#url,
-      this.#directory,
-      this.#limitTimeout,
-    ]);
+    const child = fork(join(import.meta.dirname, "member.js"), [this.#url, this.#directory]);
     this.#running.set(child.pid ?? 0, child);
   }
 

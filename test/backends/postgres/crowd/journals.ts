@@ -23,8 +23,8 @@ interface Line {
   readonly value: string;
 }
 
-/** A process may need this long to notice that a connection is dead, and to replace it. */
-const RECONNECT_MS = 6_000;
+/** A client pauses for up to 1,500 ms before it connects. A limit checks the backend every 250 ms. */
+export const RECONNECT_MS = 2_000;
 
 export function checkJournals(
   journals: ReadonlyMap<string, string>,
@@ -85,13 +85,20 @@ function* checkLock(select: Select): Generator<string> {
   }
 }
 
-/** Once the faults begin, a limit may open only while PostgreSQL is down, or in the victim. */
+/**
+ * A limit may open only during a fault and the reconnection after it, and only in the struck process.
+ * A crash of PostgreSQL strikes every process. No fault excuses anything after the next has begun.
+ */
 function* checkLimit(select: Select, strikes: readonly Strike[]): Generator<string> {
   for (const { member, at, id, value } of select("limit", "ok")) {
-    if (value !== "true" || at < (strikes[0]?.from ?? Infinity)) continue;
-    const recent = strikes.filter(({ from, until }) => at >= from && at <= until + RECONNECT_MS);
-    if (recent.some((strike) => strike.fault === "crash" || strike.member === member)) continue;
+    if (value !== "true") continue;
     const last = strikes.findLast(({ from }) => from <= at);
-    yield `limit call ${id} opened ${at - (last?.from ?? at)} ms after the fault "${last?.fault}"`;
+    if (last === undefined) {
+      yield `limit call ${id} opened before the first fault`;
+      continue;
+    }
+    const isStruck = last.fault === "crash" || last.member === member;
+    if (!isStruck || at > last.until + RECONNECT_MS)
+      yield `limit call ${id} opened ${at - last.from} ms after the fault "${last.fault}", which took ${last.until - last.from} ms`;
   }
 }

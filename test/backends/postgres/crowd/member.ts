@@ -2,7 +2,7 @@
  * One process of a crowd. It adds and works jobs, increments a counter, takes a lock and asks a
  * limit. It writes each step to its journal before it goes on, so a kill loses no record.
  *
- * Arguments: the URL, the directory for the journal, and optionally the limit's timeout in ms.
+ * Arguments: the URL, and the directory for the journal.
  */
 import { openSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,7 +15,7 @@ const ADDERS = 8;
 const HASTY_SHARE = 0.03;
 const HASTY_MS = 40;
 
-const [url = "", directory = "", limitTimeout] = process.argv.slice(2);
+const [url = "", directory = ""] = process.argv.slice(2);
 const journal = openSync(`${directory}/${process.pid}`, "a");
 const note = (...words: readonly unknown[]): void =>
   void writeSync(journal, `${Date.now()} ${words.join(" ")}\n`);
@@ -50,7 +50,7 @@ async function repeat(step: () => Promise<void>, pauseMs: number): Promise<void>
 const add = async (id: string): Promise<string> => (await queue.add(id, callOptions())).id;
 const count = async (): Promise<unknown> => (await q.counter("crowd").add(1, callOptions())).value;
 const ask = async (): Promise<boolean> => {
-  const result = await limit.allow("all", limitTimeout ? { timeoutMs: Number(limitTimeout) } : {});
+  const result = await limit.allow("all");
   return result.ok && result.outage;
 };
 const hold = (id: string): Promise<number> =>

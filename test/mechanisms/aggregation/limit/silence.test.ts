@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { sleep } from "../../../../src/base/ports/clock.ts";
+import type { CommitmentLayer } from "../../../../src/contract/layer.ts";
 import { Refusals } from "../../../../src/mechanisms/aggregation/limit/refusals.ts";
 import { limit } from "../../../../src/sdk/aggregation.ts";
 import { virtual } from "../../../../src/testing/index.ts";
@@ -66,6 +67,50 @@ test("[LIM-15] calls that queue behind other calls see no outage", async (t) => 
   backend.latencyMs = 600;
   assert.equal(await clock.runUntil(flood(300)), 5);
   assert.deepEqual(lines, []);
+});
+
+/** Gives the backend a health check, which takes 5 ms. */
+function addHealthCheck({ keyspace, clock }: CommitmentLayer) {
+  const health = { isGood: true, checks: 0 };
+  keyspace.checkHealth = async () => {
+    health.checks++;
+    await sleep(clock, 5);
+    return health.isGood;
+  };
+  return health;
+}
+
+for (const timeoutMs of [50, 1_000])
+  test(`[LIM-19] a call with a timeout of ${timeoutMs} ms waits while the backend is healthy`, async (t) => {
+    const { layer, backend, lines, ask } = await setUp(t);
+    const health = addHealthCheck(layer);
+    assert.equal(await ask("ann", { timeoutMs }), "counted");
+    assert.equal(health.checks, 0);
+    backend.latencyMs = 3_000;
+    assert.equal(await ask("ann", { timeoutMs }), "counted");
+    assert.ok(health.checks <= (4 * 3_000) / timeoutMs);
+    assert.deepEqual(lines, []);
+  });
+
+test("[LIM-19] a call that a healthy backend never decides is refused 10 s after its timeout", async (t) => {
+  const { clock, layer, backend, ask } = await setUp(t);
+  addHealthCheck(layer);
+  backend.isHung = true;
+  const from = clock.elapsedMs;
+  assert.equal(await ask("ann"), "outage");
+  assert.equal(Math.round(clock.elapsedMs - from), 11_000);
+});
+
+test("[LIM-19] a failed health check does not delay an outage, and a passed one ends it", async (t) => {
+  const { clock, layer, backend, ask } = await setUp(t);
+  const health = addHealthCheck(layer);
+  [health.isGood, backend.latencyMs] = [false, 3_000];
+  const from = clock.elapsedMs;
+  assert.equal(await ask("ann"), "open");
+  assert.ok(clock.elapsedMs - from <= 1_010);
+  health.isGood = true;
+  await clock.advance(300);
+  assert.equal(await ask("ann"), "counted");
 });
 
 test("[LIM-16] a refused key stays refused during an outage, until its time", async (t) => {
