@@ -1,36 +1,52 @@
 /**
  * Finds out why calls are slow: because of PostgreSQL, or because they wait for another client.
  *
- * A call waits for another client while the executor changes, and while the holder of the commit
- * lock is slow or frozen. PostgreSQL itself is the cause in these cases:
+ * A call waits for another client while the executor changes, and while clients queue for the commit
+ * lock. PostgreSQL itself is the cause in these cases:
  * - It refuses a connection, does not serve a read, or is read-only.
- * - The holder of the commit lock waits for the disk, a standby or another lock.
- *
- * PostgreSQL hides what the sessions of other roles wait for. Their commits never count as stalled.
+ * - No client has committed lately, and the holder of the commit lock waits inside PostgreSQL: for
+ *   the disk, a standby or another lock.
+ * - No client has committed lately, and this client's commits keep reaching their time limit. This
+ *   covers the sessions of other roles, whose waits PostgreSQL hides.
  */
 import { isCommitLockSql } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";
+import { isCancelled } from "./errors.ts";
 
-/** Every commit waits for the disk. It counts as stalled once it has run for this long. */
-const STALL_MS = 100;
+/** A commit that is at most this old shows that PostgreSQL makes progress. */
+const RECENT_MS = 500;
+
+interface HealthOptions {
+  readonly schema: string;
+  readonly reading: Connection;
+  readonly committing: Connection;
+  /** The fault of the lane for commits. */
+  readonly fault: unknown;
+}
 
 /** Returns false if PostgreSQL is the cause. Sends one message, on `reading`. Never rejects. */
-export async function isHealthy(
-  schema: string,
-  reading: Connection,
-  committing: Connection,
-): Promise<boolean> {
-  // The first statement waits like any read while the table or one of its indexes is locked.
-  const text = `select from ${schema}.keys limit 0;
-    select true as is_healthy where current_setting('transaction_read_only') = 'off' and not exists (
-      select from pg_locks join pg_stat_activity using (pid)
-      where granted and ${isCommitLockSql(schema)} and datname = current_database()
-        and wait_event_type <> 'Client' and query_start < clock_timestamp() - interval '${STALL_MS} ms')`;
+export async function isHealthy(options: HealthOptions): Promise<boolean> {
+  const { schema, reading, committing, fault } = options;
   try {
-    const rows = await reading.query(text);
+    const [row] = await reading.query(healthSql(schema));
     await committing.open();
-    return rows.length > 0;
+    const isStalled = row?.["commits"] === "stalled" || isCancelled(fault);
+    return row !== undefined && (row["commits"] === "recent" || !isStalled);
   } catch {
     return false;
   }
 }
+
+/**
+ * Returns no row if the database is read-only. The first statement waits like any read while the
+ * table or one of its indexes is locked. A session that has just got the commit lock still shows
+ * the wait "advisory" until it runs.
+ */
+const healthSql = (schema: string): string => `select from ${schema}.keys limit 0;
+select case
+  when at - (select at from ${schema}.history order by revision desc limit 1) <= ${RECENT_MS} then 'recent'
+  when exists (select from pg_locks join pg_stat_activity using (pid)
+    where granted and ${isCommitLockSql(schema)} and datname = current_database()
+      and wait_event_type <> 'Client' and wait_event <> 'advisory') then 'stalled'
+  end as commits
+from ${schema}.present where current_setting('transaction_read_only') = 'off'`;

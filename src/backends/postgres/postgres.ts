@@ -41,7 +41,7 @@ import type { Executed, Reader, Result } from "./commands.ts";
 import { addPage, Command } from "./commands.ts";
 import { Connection, LIMIT_MS } from "./connection.ts";
 import { Dialer } from "./dialer.ts";
-import { failureOf, isCancelled, isTransient } from "./errors.ts";
+import { failureOf, isTransient } from "./errors.ts";
 import { ExecutorLink, forwardNotification } from "./executor-link.ts";
 import { channelOf } from "./executor-sql.ts";
 import { isHealthy } from "./health.ts";
@@ -364,10 +364,13 @@ class Postgres implements keyspace.Keyspace {
     return this.#connectionError;
   }
 
-  async checkHealth(): Promise<boolean> {
-    // A wait for a lock becomes a fault after 3 s. That is an outage, whichever session holds it.
-    if (isCancelled(this.#commits.fault)) return false;
-    return await isHealthy(this.schema, this.#readConnection, this.#commitConnection);
+  checkHealth(): Promise<boolean> {
+    return isHealthy({
+      schema: this.schema,
+      reading: this.#readConnection,
+      committing: this.#commitConnection,
+      fault: this.#commits.fault,
+    });
   }
 
   async close(): Promise<void> {

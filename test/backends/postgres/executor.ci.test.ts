@@ -20,6 +20,9 @@ import { CUTS } from "./proxy.ts";
 
 const OPEN = { rate: "5/h", onOutage: "open" } as const;
 
+const sleepersIn = (schema: string): string =>
+  `from pg_stat_activity where wait_event = 'PgSleep' and query ~ '${schema}\\M'`;
+
 const executorOf = async (q: Quorate): Promise<string | undefined> =>
   (await q.commitment.keyspace.call({ kind: "status" })).executor;
 
@@ -167,7 +170,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
       const { pool, schema, count } = fixture;
       const [, caller] = await servedClient(fixture);
       const stall = pool.query(`${statement(schema)}; select pg_sleep(60)`).catch(() => {});
-      const sleepers = `from pg_stat_activity where wait_event = 'PgSleep' and query ~ '${schema}\\M'`;
+      const sleepers = sleepersIn(schema);
       await until(
         async () => (await count(`select count(*) ${sleepers}`)) > 0,
         () => "the stall does not begin",
@@ -187,6 +190,21 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     const asked = q.limit("api", OPEN).allow("ann");
     const result = await asked.finally(() => holder.release(true));
     assert.ok(result.ok && result.outage);
+  });
+
+  test("[LIM-19] a commit that waits inside PostgreSQL is no stall just after another has committed", async (fixture) => {
+    const { pool, schema, count } = fixture;
+    const { keyspace } = (await fixture.client()).commitment;
+    const stall = pool.query(`select ${lockSql(schema)}; select pg_sleep(60)`).catch(() => {});
+    await until(
+      async () => (await count(`select count(*) ${sleepersIn(schema)}`)) > 0,
+      () => "the commit does not wait",
+    );
+    // The last commit stays recent, however slow this test is.
+    await pool.query(`update ${schema}.history set at = ${Date.now() + 60_000}`);
+    const isHealthy = await keyspace.checkHealth?.();
+    await Promise.all([pool.query(`select pg_cancel_backend(pid) ${sleepersIn(schema)}`), stall]);
+    assert.equal(isHealthy, true);
   });
 
   test("[LIM-19] a read-only database is not healthy", async ({ client, pool, schema, url }) => {
