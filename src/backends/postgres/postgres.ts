@@ -44,6 +44,7 @@ import { Dialer } from "./dialer.ts";
 import { failureOf, isTransient } from "./errors.ts";
 import { ExecutorLink, forwardNotification } from "./executor-link.ts";
 import { channelOf } from "./executor-sql.ts";
+import { isHealthy } from "./health.ts";
 import type { Store } from "./install.ts";
 import { ensureStore, requireStore } from "./install.ts";
 import type { Entry, LaneOptions } from "./lane.ts";
@@ -361,6 +362,15 @@ class Postgres implements keyspace.Keyspace {
 
   connectionError(): QuorateError | undefined {
     return this.#connectionError;
+  }
+
+  checkHealth(): Promise<boolean> {
+    return isHealthy({
+      schema: this.schema,
+      reading: this.#readConnection,
+      committing: this.#commitConnection,
+      fault: this.#commits.fault,
+    });
   }
 
   async close(): Promise<void> {
