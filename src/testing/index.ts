@@ -10,3 +10,5 @@ export type { Faults, Incarnation, Process, ProcessOptions, World } from "./worl
 export type { Effect, Resource, Writer, Written } from "./simulator/resource.ts";
 export type { Ending, Recorder, Invocation } from "./simulator/recorder.ts";
 export type { FaultKind } from "./simulator/plan.ts";
+export { checkSaga, SagaCheckError } from "./check-saga.ts";
+export type { CheckSagaOptions, SagaSetup } from "./check-saga.ts";

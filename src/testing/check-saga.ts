@@ -1,0 +1,114 @@
+/** `checkSaga()` runs a user's saga with a fault at every step, and checks their invariant. */
+import { fail } from "../base/errors.ts";
+import { requireCallback, requireKnownOptions } from "../contract/call-options.ts";
+import type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
+import type { RunResult } from "../mechanisms/agreement/saga/run-info.ts";
+import type { StepList, Steps } from "../mechanisms/agreement/saga/steps.ts";
+import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
+import type { Quorate } from "../sdk/quorate.ts";
+import { type Fault, type Reached, scenariosOf, scenarioText } from "./saga-faults.ts";
+import { SagaTrial } from "./saga-trial.ts";
+import { virtual } from "./virtual.ts";
+
+/** A saga's steps, bound to fakes that no other scenario has used. */
+export interface SagaSetup<Out = unknown, R = object, S extends SignalSchemas = SignalSchemas> {
+  readonly steps: Steps<Out, R, S>;
+  /**
+   * Checks the fakes after the run has ended. `result.ok` is true if the run is done, and false if
+   * it is compensated. The check fails if this throws or returns false.
+   */
+  readonly invariant: (result: RunResult) => unknown;
+  /** The value of each signal. They are sent when the run starts. */
+  readonly signals?:
+    | { readonly [N in keyof S]?: S[N] extends StandardSchema<infer In, unknown> ? In : never }
+    | undefined;
+}
+
+export interface CheckSagaOptions<In, Out, R, S extends SignalSchemas> {
+  /** The input of the run. Only the steps that this input reaches are checked. */
+  readonly input: In;
+  /** Called once for each scenario. `q` is a connection to that scenario's empty backend. */
+  readonly setup: (q: Quorate) => SagaSetup<Out, R, S> | PromiseLike<SagaSetup<Out, R, S>>;
+  /**
+   * Whether each step also arrives after its compensation. Only a receiver that remembers the
+   * compensated keys passes that. Default: true.
+   */
+  readonly lateSteps?: boolean | undefined;
+}
+
+/** Thrown by `checkSaga`. `cause` is what the invariant threw. */
+export class SagaCheckError extends Error {
+  override readonly name = "SagaCheckError";
+  /** The faults that were injected, in plain words. */
+  readonly scenario: string;
+  /** The calls of steps and compensations in order, with the faults between them. */
+  readonly calls: readonly string[];
+
+  /** @internal */
+  constructor(problem: string, scenario: string, calls: readonly string[], cause?: unknown) {
+    const lines = calls.map((call, at) => `    ${at + 1}. ${call}`);
+    const message = [problem, `  scenario: ${scenario}`, "  calls:", ...lines].join("\n");
+    super(message, cause === undefined ? undefined : { cause });
+    [this.scenario, this.calls] = [scenario, calls];
+  }
+}
+
+/**
+ * Runs a saga without faults, and then once for each fault at each step that it has reached. Steps
+ * and compensations fail, lose their replies and crash. The run is cancelled, signals time out, and
+ * steps arrive late. A run that needs attention is retried once. Returns the scenarios that ran.
+ *
+ * It needs no server, and runs in virtual time. Sleeps and the time limits of waits are cut to one
+ * second. Time stands still while your functions run, so they may use real I/O but must return.
+ *
+ * Throws `SagaCheckError` for the first scenario in which the invariant does not hold, or the run
+ * does not end. Throws INVALID for invalid arguments. Cost: up to 10 runs for each step.
+ */
+export async function checkSaga<In, Out, R, S extends SignalSchemas>(
+  definition: SagaDefinition<In, Out, S>,
+  options: CheckSagaOptions<NoInfer<In>, NoInfer<Out>, R, NoInfer<S>>,
+): Promise<{ readonly scenarios: readonly string[] }> {
+  requireKnownOptions("checkSaga", options, { input: 0, setup: 0, lateSteps: 0 });
+  requireCallback("checkSaga, setup", options?.setup);
+  const { input, setup, lateSteps = true } = options;
+
+  const check = async (faults: readonly Fault[]): Promise<readonly Reached[]> => {
+    await using backend = await virtual();
+    const given = await setup(backend.q);
+    const trial = new SagaTrial(backend, stepsOf(definition, given), faults);
+    const result = await trial.run(input, given.signals ?? {});
+    const failed = (problem: string, cause?: unknown): Error =>
+      new SagaCheckError(
+        `saga ${definition.name}: ${problem}`,
+        scenarioText(faults),
+        trial.log,
+        cause,
+      );
+    if (!result.ok && result.reason !== "compensated")
+      throw failed(`the run does not end, although the faults have stopped: ${result.why}`);
+    const broken = `the run is ${result.ok ? "done" : "compensated"}, and the invariant does not hold`;
+    let holds: unknown;
+    try {
+      holds = await given.invariant(result);
+    } catch (error) {
+      throw failed(`${broken}: ${error instanceof Error ? error.message : String(error)}`, error);
+    }
+    if (holds === false) throw failed(broken);
+    return trial.reached;
+  };
+
+  const scenarios = scenariosOf(await check([]), lateSteps);
+  for (const faults of scenarios) await check(faults);
+  return { scenarios: [[], ...scenarios].map(scenarioText) };
+}
+
+function stepsOf(definition: { readonly name: string }, setup: unknown): StepList {
+  const { steps, invariant } = (setup ?? {}) as { steps?: StepList; invariant?: unknown };
+  const isOfSaga = steps?.definition !== undefined && steps.definition.name === definition?.name;
+  if (isOfSaga && typeof invariant === "function") return steps;
+  throw fail("INVALID", {
+    object: "checkSaga",
+    what: "setup did not return the steps of this saga and an invariant",
+    remedy: "Return { steps: steps(definition).step(…), invariant: (result) => … }.",
+  });
+}
