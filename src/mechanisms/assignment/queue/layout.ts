@@ -339,8 +339,12 @@ export function retryDelay(
   attempt: number,
   [, minMs = 0, maxMs = 0]: readonly number[],
 ): number {
-  // Each job has a fixed jitter factor from 0.5 to 1, so jobs that fail together do not retry
-  // together.
-  const jitter = 0.5 + ((jobNumber(name) * 0.618_033_988_749_895) % 1) / 2;
+  // Each job has a fixed jitter factor, so jobs that fail together do not retry together.
+  const jitter = jitterOf(jobNumber(name));
   return Math.ceil(Math.min(maxMs, minMs * 2 ** Math.min(attempt - 1, 64)) * jitter);
+}
+
+/** Returns a factor from 0.5 to 1. The factors of different seeds spread evenly. */
+export function jitterOf(seed: number): number {
+  return 0.5 + ((Math.abs(seed) * 0.618_033_988_749_895) % 1) / 2;
 }

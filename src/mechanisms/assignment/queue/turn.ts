@@ -29,6 +29,8 @@ import type { Job, Tries, WorkerRecord } from "./layout.ts";
 import {
   addFields,
   claimText,
+  jitterOf,
+  jobNumber,
   jobRecord,
   linesSchema,
   LOG_LINES_MAX,
@@ -371,7 +373,9 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
     jobs.put(`y${name}`, "");
     const isFinal = now - refusedAt >= REFUSED_MS;
     const refused = { ...uncounted, error, refusedAt };
-    return endAttempt(jobs, name, job, refused, isFinal, now + REFUSED_RETRY_MS);
+    // Idle workers take turns. After a fixed delay, a job could meet the same one every time.
+    const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + now - refusedAt);
+    return endAttempt(jobs, name, job, refused, isFinal, now + Math.ceil(delayMs));
   }
   if (tries.refusedAt !== undefined) jobs.delete(`y${name}`);
   const ended = { ...withEnded(jobs, tries, by, error, stack), refusedAt: undefined };

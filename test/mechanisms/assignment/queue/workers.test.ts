@@ -14,6 +14,28 @@ import { checkQueue } from "./invariants.ts";
 const never = new Promise<never>(() => {});
 
 describe("queue workers", () => {
+  test("[WRK-8] two workers that each refuse the other's job do not swap them for ever", async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const handled: unknown[] = [];
+    for (const own of ["old", "new"]) {
+      const validate = (value: unknown) =>
+        value === own ? { value } : { issues: [{ message: "another version" }] };
+      const payload = { "~standard": { version: 1, vendor: "test", validate } } as const;
+      const worker = await world.another(own);
+      worker.q.queue(define.queue("mixed", { payload })).work((job) => handled.push(job.payload));
+      await clock.advance(1_000);
+    }
+    // The worker that has been idle longest is woken, so each job first meets the wrong one.
+    for (const payload of ["new", "old"]) {
+      await q.queue("mixed").add(payload);
+      await clock.advance(1_000);
+    }
+    assert.deepEqual(handled, []);
+    await clock.advance(60_000);
+    assert.deepEqual(new Set(handled), new Set(["old", "new"]));
+  });
+
   test("[QUE-2] another worker retries the jobs of a killed worker when their claims expire", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
