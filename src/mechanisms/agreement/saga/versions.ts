@@ -4,7 +4,8 @@
  *
  * Invariants:
  * - I1 Only the workers of the newest version that has a worker begin runs.
- * - I2 A restarted worker of an older version does not make that version the newest.
+ * - I2 A restarted worker of an older version does not make that version the newest. `V` therefore
+ *   outlives all workers.
  */
 import type { Jobs } from "../../assignment/queue/jobs.ts";
 import { workerOf } from "../../assignment/queue/layout.ts";
@@ -44,7 +45,6 @@ export function registerVersion(
 /** Call this when a worker may have left. It may have kept older workers from beginning runs. */
 export function workerLeft(jobs: Jobs): void {
   if (jobs.scan("w", 1).length > 0) jobs.wakeIfReady();
-  else if (jobs.get("V") !== undefined) jobs.delete("V");
 }
 
 /** The workers that have one list of steps. */
