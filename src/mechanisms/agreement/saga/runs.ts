@@ -10,7 +10,7 @@
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { Deadlines, End, JobOwner, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { Jobs, retentionTimerAt } from "../../assignment/queue/jobs.ts";
-import type { Job, Tries } from "../../assignment/queue/layout.ts";
+import { type Job, jobRecord, type Tries } from "../../assignment/queue/layout.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
 import { actionOf, entryOf, type PlannedStep, type Run, runId, runRecord } from "./layout.ts";
 import { stageAt, type Step, type StepAction } from "./layout.ts";
@@ -80,7 +80,12 @@ export class Runs implements JobOwner {
   }
 
   refused(name: string, job: Job): void {
-    this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
+    this.#changeStep(name, job, (machine, step) => {
+      machine.countClaim(step, -1);
+      // Older workers pass over a run's first job, and they may be the only ones with its step.
+      if (job.priority === undefined)
+        this.jobs.put(`j${name}`, jobRecord.encode({ ...job, priority: BEGUN_PRIORITY }));
+    });
   }
 
   /** Records a claim. A run that has not begun takes the steps of the worker, `plan`. */

@@ -92,6 +92,17 @@ test("[SAG-13] after steps are reordered, an open run goes on and turns back in 
   assert.deepEqual(["on", "back"].map(callsOf), ["a 1, b 1, c 2", "a 1, b 1, undo b, undo a"]);
 });
 
+test("[SAG-14] after the first step is renamed, an old worker still retries it for an open run", async (t) => {
+  const { clock, logged, deploy, startAll, results, callsOf } = await open(t);
+  const failsOnce = logged(1, ({ attempt }) => assert.ok(attempt > 1));
+  await deploy(none.step("hold", failsOnce));
+  await startAll(["open"]);
+  await clock.settle();
+  await deploy(none.step("reserve", logged(2)));
+  assert.deepEqual(await results(["open"], 60_000), [{ ok: true, results: {} }]);
+  assert.equal(callsOf("open"), "hold 1, hold 1");
+});
+
 for (const worker of ["a worker", "no worker", "a worker that is killed once it has the signal"])
   test(`[SAG-11] no signal that follows start at once is missed, with ${worker}`, async (t) => {
     const { clock, runs, deploy, results } = await open(t);
