@@ -56,6 +56,8 @@ export const LOCKS_MAX = 4;
 /** The limit for the input, the results and the signals of a run together, as JSON. */
 export const DATA_BYTES_MAX = 262_144;
 export const HISTORY_MAX = 32;
+/** The limit for each error and stack in a run, as JSON. The whole record then fits in 512 KiB. */
+const TEXT_BYTES_MAX = 1_024;
 
 /** What a run remembers of a step's code. Its functions and policies stay with the workers. */
 export interface PlannedStep {
@@ -237,6 +239,13 @@ export function stuckSteps({ steps, cause }: Run): readonly Step[] {
 
 export function jsonBytes(value: unknown): number {
   return utf8(JSON.stringify(value) ?? "").length;
+}
+
+/** Shortens a text for a run's record. JSON needs up to six bytes for one character. */
+export function shortened(text: string): string {
+  let kept = text;
+  while (jsonBytes(kept) > TEXT_BYTES_MAX) kept = kept.slice(0, Math.floor(kept.length * 0.75));
+  return kept;
 }
 
 /** Says why data does not fit into a run that has `usedBytes`. Returns undefined if it fits. */

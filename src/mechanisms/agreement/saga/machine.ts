@@ -16,7 +16,7 @@ import type { End } from "../../assignment/queue/jobs.ts";
 import type { Tries } from "../../assignment/queue/layout.ts";
 import type { Lock, PlannedStep, Run, RunState, Step } from "./layout.ts";
 import { actionOf, HISTORY_MAX, isWait, jsonBytes, preparationSchema } from "./layout.ts";
-import { sizeProblem, stageAt } from "./layout.ts";
+import { shortened, sizeProblem, stageAt } from "./layout.ts";
 
 /** What a run does outside its own record. */
 export interface Effects {
@@ -74,12 +74,18 @@ export class Machine {
     if (actionOf(step) === "run") step.claims = Math.max(0, (step.claims ?? 0) + by);
   }
 
-  jobEnded(step: Step, { history = [], error = "its job has ended" }: Tries, end: End): void {
+  jobEnded(step: Step, tries: Tries, end: End): void {
     const [{ run }, action] = [this, actionOf(step)];
-    const all = [
-      ...(run.history ?? []),
-      ...history.map((a) => ({ ...a, step: step.name, action })),
-    ];
+    const error = shortened(tries.error ?? "its job has ended");
+    const attempts = (tries.history ?? []).map((each) => ({
+      ...each,
+      by: shortened(each.by),
+      error: each.error && shortened(each.error),
+      stack: each.stack && shortened(each.stack),
+      step: step.name,
+      action,
+    }));
+    const all = [...(run.history ?? []), ...attempts];
     // The first attempts often show the real cause, so a long history loses its middle.
     run.history = all.toSpliced(HISTORY_MAX / 2, Math.max(0, all.length - HISTORY_MAX));
     step.job = undefined;
