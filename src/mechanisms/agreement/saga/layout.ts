@@ -153,8 +153,19 @@ const plannedFields: is.FieldsOf<PlannedStep> = {
   isParallel: isSet,
 };
 
+/** A deadline may have to start or cancel a whole stage, so a larger one could fail it for ever. */
+function stepsSchema<S extends PlannedStep>(step: is.Schema<S>): is.Schema<readonly S[]> {
+  const what = `up to ${STEPS_MAX} steps, of which up to ${PARALLEL_MAX} plain ones are side by side`;
+  return is.where(is.list(step, STEPS_MAX), what, (steps) =>
+    steps.every(({ kind }, at) => {
+      const [from, to] = stageAt(steps, at);
+      return to - from <= (kind === undefined ? PARALLEL_MAX : 1);
+    }),
+  );
+}
+
 export const planSchema: is.Schema<readonly PlannedStep[]> = is.where(
-  is.list(is.struct<PlannedStep>(plannedFields), STEPS_MAX),
+  stepsSchema(is.struct<PlannedStep>(plannedFields)),
   "at least one step",
   ({ length }) => length > 0,
 );
@@ -196,7 +207,7 @@ export const runRecord: StoredRecord<Run> = record(
     keepMs: is.durationMs,
     bytes: is.count,
     firstJob: is.optional(is.key),
-    steps: is.list(stepSchema, STEPS_MAX),
+    steps: stepsSchema(stepSchema),
     signals: is.optional(
       is.list(is.struct<Signal>({ name: stepName, value: is.optional(is.json) }), STEPS_MAX),
     ),

@@ -183,3 +183,11 @@ test("[SAG-25] a turn reports on one run with 256 KiB of data, and claims a step
     Array(2).fill("compensating"),
   );
 });
+
+test("[SAG-25] a worker cannot give a run a stage that no deadline could start", () => {
+  const beside = { ...LOCK, isParallel: true } as const;
+  for (const steps of [stage("a", PARALLEL_MAX + 1), [...stage("a", 1), beside]]) {
+    const store = new SagaStore([{ name: "nap", kind: "sleep" }, ...steps]);
+    assert.throws(() => store.claim(), { code: "INVALID" });
+  }
+});
