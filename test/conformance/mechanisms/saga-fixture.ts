@@ -1,5 +1,8 @@
 /** Fixture for the saga tests. It defines sagas, records their calls and stops their workers. */
 import assert from "node:assert/strict";
+import { SAGA } from "../../../src/mechanisms/agreement/saga/definition.ts";
+import { sagaTurns } from "../../../src/mechanisms/agreement/saga/procedures.ts";
+import { objectOf } from "../../../src/mechanisms/kit/object.ts";
 import type { RunInfo, RunState, SagaDefinition, SagaHandle } from "../../../src/sdk/agreement.ts";
 import type { SagaOptions, StepContext, Steps } from "../../../src/sdk/agreement.ts";
 import { define, JobError, steps } from "../../../src/sdk/index.ts";
@@ -74,6 +77,15 @@ export class TestSaga {
     const stop = (): Promise<void> => (stopping.abort(), done);
     this.#stops.push(stop);
     return stop;
+  }
+
+  /** Acts as a worker with these steps that claims one action for 100 ms, and never reports. */
+  async claimAndGoSilent(...names: readonly string[]): Promise<void> {
+    const on = objectOf(this.#sessions.b, SAGA, this.definition.name);
+    const plan = names.map((name) => ({ name, hasCompensation: true as const }));
+    const turn = { worker: "silent", by: "silent", turn: 1, claimMs: 100, want: 1, reports: [] };
+    const reply = await on.step(sagaTurns, { do: "turn", prefix: on.prefix, plan, ...turn }, {});
+    assert.equal(reply.is === "claimed" && reply.jobs.length, 1);
   }
 
   /** Starts a run, and returns `done` or the reason of its result. */

@@ -227,4 +227,15 @@ export function deploymentCases(test: SagaTest): void {
     saga.work(first.step("b", { run: ({ key }) => keys.push(key) }));
     assert.deepEqual([await saga.end("1"), saga.log, keys[1]], ["done", ["a"], keys[0]]);
   });
+
+  for (const isCancelled of [false, true])
+    test(`[SAG-16] the step of a worker that goes silent is ${isCancelled ? "compensated after a cancellation" : "repeated"}`, async (make) => {
+      const saga = make();
+      await saga.runs.start(null, { id: "1" });
+      await saga.claimAndGoSilent("a");
+      if (isCancelled) await saga.runs.cancel("1");
+      saga.work(saga.steps.step("a", saga.logged()));
+      const expected = isCancelled ? ["compensated", "undo a"] : ["done", "a"];
+      assert.deepEqual([await saga.end("1"), ...saga.log], expected);
+    });
 }
