@@ -1,10 +1,12 @@
 /** Runs a simulation with an injected bug, seed after seed, until a check fails. */
 import { AssertionFailure } from "../../../src/base/assert.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
+import { SimulationError } from "../../../src/testing/index.ts";
 import { runCluster } from "../cluster/run.ts";
 import { runExecutors } from "../executor/swarm.ts";
 import { Violation } from "../raft/safety.ts";
 import { simulate } from "../raft/sim-cluster.ts";
+import { runSagas } from "../saga-simulation.ts";
 import type { InjectedBug } from "./table.ts";
 
 export interface Finding {
@@ -26,9 +28,10 @@ export async function searchForBug(
     try {
       if (bug.swarm === "raft") simulate({ seed, rules: { ...RULES, ...bug.rules } });
       else if (bug.swarm === "executors") await runExecutors(seed, bug.safeguards);
+      else if (bug.swarm === "sagas") await runSagas(seed, bug.rules);
       else await runCluster({ seed, injection: bug.injection });
     } catch (error) {
-      if (!(error instanceof AssertionFailure) && !(error instanceof Violation)) throw error;
+      if (!isFailedCheck(error)) throw error;
       await checkWithoutBug(bug, seed);
       return { seed, violation: error.message.split("\n")[0] ?? "" };
     }
@@ -36,10 +39,15 @@ export async function searchForBug(
   return undefined;
 }
 
+function isFailedCheck(error: unknown): error is Error {
+  return [AssertionFailure, Violation, SimulationError].some((kind) => error instanceof kind);
+}
+
 async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<void> {
   try {
     if (swarm === "raft") simulate({ seed });
     else if (swarm === "executors") await runExecutors(seed);
+    else if (swarm === "sagas") await runSagas(seed);
     else await runCluster({ seed });
   } catch (cause) {
     throw new Error(`seed ${seed} of the ${swarm} simulation fails without a bug`, { cause });

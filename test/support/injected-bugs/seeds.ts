@@ -65,4 +65,6 @@ export const SEEDS: Readonly<Record<string, number>> = {
   X6: 2,
   X7: 14,
   X8: 1,
+  S1: 3,
+  S2: 1,
 };

@@ -3,8 +3,9 @@
  * them.
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
- * clocks, K leases and locks, W watches, D storage, X the executor.
+ * clocks, K leases and locks, W watches, D storage, X the executor, S sagas.
  */
+import type { SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import type { Injection } from "../cluster/injection.ts";
 import type { Safeguards } from "../executor/store.ts";
@@ -17,6 +18,7 @@ export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "clusters"; readonly injection: Injection }
   | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
   | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
+  | { readonly swarm: "sagas"; readonly rules: Partial<SagaRules> }
 );
 
 /** Defines a bug for the simulation of whole servers and their clients. */
@@ -32,6 +34,11 @@ function inRaft(id: string, title: string, rules: Partial<Rules>): InjectedBug {
 /** Defines a bug in the model store on which the executor's simulation runs. */
 function inExecutor(id: string, title: string, safeguards: Partial<Safeguards>): InjectedBug {
   return { id, title, swarm: "executors", safeguards };
+}
+
+/** Defines a bug in the state machine of a saga's run. */
+function inSaga(id: string, title: string, rules: Partial<SagaRules>): InjectedBug {
+  return { id, title, swarm: "sagas", rules };
 }
 
 export const INJECTED_BUGS: readonly InjectedBug[] = [
@@ -201,4 +208,10 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   }),
   inExecutor("X7", "a message takes effect after its calls have timed out", { checksUntil: false }),
   inExecutor("X8", "a round attaches a key to a lease that has ended", { checksLeases: false }),
+  inSaga("S1", "a step that was aborted is not compensated", {
+    mayHaveRun: ({ claims = 0, state }) => claims > 0 && state !== "cancelled",
+  }),
+  inSaga("S2", "a pivot counts only once it has been reported as done", {
+    mayHaveRun: ({ claims = 0, kind, state }) => (kind === "pivot" ? state === "done" : claims > 0),
+  }),
 ];
