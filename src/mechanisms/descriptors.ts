@@ -1,7 +1,9 @@
 /** The descriptors of all primitives, in display order. */
 import { counterDescriptor } from "./aggregation/counter/descriptor.ts";
 import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
+import { configDescriptor } from "./agreement/config/descriptor.ts";
 import { sagaDescriptor } from "./agreement/saga/descriptor.ts";
+import { twoPhaseDescriptor } from "./agreement/two-phase/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";
 import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
@@ -34,10 +36,12 @@ export const descriptors: readonly Descriptor[] = [
   waitingRoomDescriptor,
   dispatchDescriptor,
   sagaDescriptor,
+  twoPhaseDescriptor,
   queueDescriptor,
   scheduleDescriptor,
   limitDescriptor,
   counterDescriptor,
+  configDescriptor,
   onceDescriptor,
   outboxDescriptor,
 ];

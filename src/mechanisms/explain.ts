@@ -9,7 +9,9 @@ import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import type { CounterExplanation } from "./aggregation/counter/counter.ts";
 import type { LimitSummary } from "./aggregation/limit/limit.ts";
+import type { ConfigExplanation } from "./agreement/config/document.ts";
 import type { SagaSummary } from "./agreement/saga/saga.ts";
+import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
 import type { QueueSummary } from "./assignment/queue/queue.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/status.ts";
 import { descriptors } from "./descriptors.ts";
@@ -38,10 +40,12 @@ export type Explained =
   | Named<"waiting-room", WaitingRoomExplanation>
   | Named<"dispatch", DispatchExplanation>
   | Named<"saga", SagaSummary>
+  | Named<"two-phase", TwoPhaseExplanation>
   | Named<"queue" | "outbox", QueueSummary>
   | Named<"schedule", ScheduleExplanation>
   | Named<"limit", LimitSummary>
   | Named<"counter", CounterExplanation>
+  | Named<"config", ConfigExplanation>
   | Named<"once", OnceExplanation>;
 
 export type Primitive = Explained["primitive"];

@@ -9,8 +9,10 @@
 import type { Procedure } from "../contract/procedure.ts";
 import * as counter from "./aggregation/counter/procedures.ts";
 import * as limit from "./aggregation/limit/procedures.ts";
+import * as config from "./agreement/config/procedures.ts";
 import * as saga from "./agreement/saga/procedures.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
+import { twoPhaseSteps } from "./agreement/two-phase/procedures.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import { checkAwaited } from "./kit/idle-workers.ts";
@@ -63,9 +65,11 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   saga.wake,
   saga.expire,
   saga.purge,
+  twoPhaseSteps,
   once.onceSteps,
   once.sweep,
   counter.add,
+  config.write,
   limit.take,
   limit.sweep,
   schedule.scheduleSteps,

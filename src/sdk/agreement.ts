@@ -1,5 +1,18 @@
 /** The entry point `quorate/agreement`. */
 export { define } from "./define.ts";
+export { config } from "../mechanisms/agreement/config/config.ts";
+export type {
+  ConfigHandle,
+  ConfigWriteOptions,
+  ConfigWritten,
+} from "../mechanisms/agreement/config/config.ts";
+export type { ConfigDefinition, ConfigOptions } from "../mechanisms/agreement/config/definition.ts";
+export type {
+  ConfigExplanation,
+  ConfigValue,
+  ConfigVersion,
+} from "../mechanisms/agreement/config/document.ts";
+export type { LiveConfig } from "../mechanisms/agreement/config/live.ts";
 export { saga } from "../mechanisms/agreement/saga/saga.ts";
 export type {
   RunCancelled,
@@ -39,3 +52,24 @@ export type {
 } from "../mechanisms/agreement/saga/steps.ts";
 export type { WorkerVersion } from "../mechanisms/agreement/saga/versions.ts";
 export { JobError } from "../mechanisms/kit/outcome.ts";
+export { transact } from "../mechanisms/agreement/transact/transact.ts";
+export type { Transacted, TransactOptions } from "../mechanisms/agreement/transact/transact.ts";
+export type {
+  Transaction,
+  TransactionEntry,
+  TransactionPage,
+} from "../mechanisms/agreement/transact/transaction.ts";
+export type { TwoPhaseResult } from "../mechanisms/agreement/two-phase/coordinate.ts";
+export type { InDoubt, TwoPhaseExplanation } from "../mechanisms/agreement/two-phase/in-doubt.ts";
+export type {
+  Participant,
+  ParticipantCall,
+  Participants,
+  WorkOf,
+} from "../mechanisms/agreement/two-phase/participant.ts";
+export type { Recovered, RecoveryOptions } from "../mechanisms/agreement/two-phase/recover.ts";
+export { twoPhase } from "../mechanisms/agreement/two-phase/two-phase.ts";
+export type {
+  TwoPhaseHandle,
+  TwoPhaseOptions,
+} from "../mechanisms/agreement/two-phase/two-phase.ts";

@@ -2,6 +2,7 @@
  * `define` creates reusable definitions of queues, sagas and other primitives. A definition is a
  * plain value and needs no connection.
  */
+import { defineConfig } from "../mechanisms/agreement/config/definition.ts";
 import { defineSaga } from "../mechanisms/agreement/saga/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
@@ -10,6 +11,13 @@ import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 export const define: {
   readonly queue: typeof defineQueue;
   readonly inventory: typeof defineInventory;
+  readonly config: typeof defineConfig;
   readonly outbox: typeof defineOutbox;
   readonly saga: typeof defineSaga;
-} = { queue: defineQueue, inventory: defineInventory, outbox: defineOutbox, saga: defineSaga };
+} = {
+  queue: defineQueue,
+  inventory: defineInventory,
+  outbox: defineOutbox,
+  config: defineConfig,
+  saga: defineSaga,
+};

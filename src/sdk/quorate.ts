@@ -3,16 +3,35 @@
  * Creating a handle is synchronous and acquires nothing.
  */
 import type { Bytes } from "../base/bytes.ts";
-import type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
+import type {
+  SagaDefinition,
+  SagaOptions,
+  SignalSchemas,
+} from "../mechanisms/agreement/saga/definition.ts";
 import { saga, type SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
 import type { CounterHandle, CounterOptions } from "../mechanisms/aggregation/counter/counter.ts";
 import { counter } from "../mechanisms/aggregation/counter/counter.ts";
+import { config, type ConfigHandle } from "../mechanisms/agreement/config/config.ts";
+import type {
+  ConfigDefinition,
+  ConfigOptions,
+  OptionsWithSchema,
+} from "../mechanisms/agreement/config/definition.ts";
 import type { LimitHandle } from "../mechanisms/aggregation/limit/limit.ts";
 import { limit } from "../mechanisms/aggregation/limit/limit.ts";
 import type { LimitOptions } from "../mechanisms/aggregation/limit/policy.ts";
+import type { Transacted, TransactOptions } from "../mechanisms/agreement/transact/transact.ts";
+import { transact } from "../mechanisms/agreement/transact/transact.ts";
+import type { Transaction } from "../mechanisms/agreement/transact/transaction.ts";
+import type { Participants } from "../mechanisms/agreement/two-phase/participant.ts";
+import type {
+  TwoPhaseHandle,
+  TwoPhaseOptions,
+} from "../mechanisms/agreement/two-phase/two-phase.ts";
+import { twoPhase } from "../mechanisms/agreement/two-phase/two-phase.ts";
 import type { ScheduleOptions } from "../mechanisms/assignment/schedule/plan.ts";
 import type { ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 import { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
@@ -157,6 +176,23 @@ export class Primitives implements OnCommitment {
     return kv(this);
   }
   /**
+   * Reads and writes several keys of `kv` in one serializable step. Calls `work` again after a
+   * conflict, so `work` must have no other effects. See `transact` for the cost and the errors.
+   */
+  transact<T>(
+    work: (tx: Transaction) => T | Promise<T>,
+    options?: TransactOptions,
+  ): Promise<Transacted<T>> {
+    return transact(this, work, options);
+  }
+  /**
+   * Returns a coordinator of two-phase commit, which changes several databases or services, all or
+   * none. You can omit `options` if you only inspect its transactions.
+   */
+  twoPhase<P extends Participants>(name: Name, options?: TwoPhaseOptions<P>): TwoPhaseHandle<P> {
+    return twoPhase(this, name, options);
+  }
+  /**
    * Returns a handle that runs work once per idempotency key. Repeated calls get the stored result.
    */
   once(name: Name, options: OnceOptions): OnceHandle {
@@ -182,12 +218,21 @@ export class Primitives implements OnCommitment {
   /** Returns a saga, which runs steps in other systems and undoes them if a run cannot finish. */
   saga<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas>(
     given: SagaDefinition<In, Out, S> | Name,
+    options?: SagaOptions<S>,
   ): SagaHandle<In, Out, S> {
-    return saga(this, given);
+    return saga(this, given, options);
   }
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {
     return counter(this, name, options);
+  }
+  /** Returns a config: a JSON document with compare-and-set, a history and a live value. */
+  config<In, Out>(definition: ConfigDefinition<In, Out>): ConfigHandle<In, Out>;
+  config<In, Out = In>(name: Name, options: OptionsWithSchema<In, Out>): ConfigHandle<In, Out>;
+  config<T>(name: Name, options: { readonly default: T }): ConfigHandle<T, JsonOf<T>>;
+  config(name: Name): ConfigHandle;
+  config(given: ConfigDefinition | Name, options?: ConfigOptions<unknown>): ConfigHandle {
+    return config(this, given as Name, options);
   }
   /** Returns a rate limit that all processes share. */
   limit(name: Name, options: LimitOptions): LimitHandle {

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { descriptors } from "../../src/mechanisms/descriptors.ts";
-import type { Quorate } from "../../src/sdk/index.ts";
+import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
+import { MemoryParticipant } from "../support/agreement/participant.ts";
 import { faultyConnection } from "./faulty-connection.ts";
 
 type Act = (q: Quorate) => unknown;
@@ -40,13 +41,17 @@ const CHANGES: Readonly<Record<string, Act>> = {
   inventory: (q) => q.inventory("a").stock(["A1"]),
   "waiting-room": (q) => q.waitingRoom("a", ROOM).enter("ann"),
   dispatch: (q) => q.dispatch("a").offer("job", START),
+  "two-phase": (q) =>
+    q.twoPhase("a", { participants: { db: new MemoryParticipant() } }).run({ db: "" }),
   queue: (q) => q.queue("a").add(1),
+  saga: (q) => q.saga("a").start(1),
   schedule: async (q) => {
     await q.schedule("a", { delayMs: 3_600_000 }).addTo("later", 1);
     await q.schedule("a").pause();
   },
   limit: (q) => q.limit("a", LIMIT).allow("ann"),
   counter: (q) => q.counter("a").add(1),
+  config: (q) => q.config("a").set(1),
   once: (q) => q.once("a", { keepMs: 3_600_000, onUnknown: "hold" }).run("k", () => 1),
   outbox: (q) => q.outbox("a").publish(1),
 };
@@ -56,6 +61,14 @@ const STREAMS: Readonly<Record<string, readonly [Act, Stream, Act | undefined]>>
   "election observe": [() => {}, (q) => q.election("a").observe(), CHANGES["election"]],
   "inventory watchUnits": [() => {}, (q) => q.inventory("a").watchUnits(), CHANGES["inventory"]],
   "limit follow": [() => {}, (q) => q.limit("a", LIMIT).follow("ann"), CHANGES["limit"]],
+  "config follow": [
+    () => {},
+    async function* (q) {
+      await using live = await q.config("a").follow();
+      yield* live;
+    },
+    CHANGES["config"],
+  ],
   "dispatch follow": [
     (q) => q.dispatch("a").offer("job", START),
     (q) => q.dispatch("a").follow("job"),
@@ -65,6 +78,11 @@ const STREAMS: Readonly<Record<string, readonly [Act, Stream, Act | undefined]>>
     (q) => q.dispatch("a").offer("job", START),
     (q) => q.dispatch("a").offersFor("ann"),
     (q) => q.dispatch("a").accept("job", "ann"),
+  ],
+  "saga follow": [
+    (q) => q.saga("a").start(1, { id: "run" }),
+    (q) => q.saga("a").follow("run"),
+    (q) => q.saga("a").signal("run", "go", true),
   ],
   "queue follow": [
     (q) => q.queue("a").add(1, { id: "job" }),
@@ -178,6 +196,14 @@ const WAITS: Readonly<Record<string, readonly [Block, Wait]>> = {
       return () => q.inventory("a").void(hold.id);
     },
     (q, options) => q.inventory("a").hold(["A1"], { for: "bob", waitMs: 600_000, ...options }),
+  ],
+  "saga result": [
+    async (q) => {
+      const definition = define.saga("a");
+      await q.saga(definition).start(1, { id: "run" });
+      return async () => q.saga(definition).work(steps(definition).step("a", { run: () => {} }));
+    },
+    (q, options) => q.saga("a").result("run", options),
   ],
   "dispatch offer": [
     offered,

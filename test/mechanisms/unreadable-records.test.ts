@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../src/base/assert.ts";
 import { utf8 } from "../../src/base/bytes.ts";
-import type { Quorate } from "../../src/sdk/index.ts";
+import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 
 const later = (value: string): string => value.replace('"layout":1', '"layout":2');
@@ -43,6 +43,37 @@ test("[INPUT-3] [INPUT-7] a schedule with a negative interval hangs nothing and 
 });
 
 for (const damage of [later, junk]) {
+  test(`[INPUT-6] a run with a ${damage.name} record stops no other run, and delete frees its lock`, async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const definition = define.saga<string>("s");
+    const runs = q.saga(definition);
+    runs.work(
+      steps(definition)
+        .lock("lock", { names: ({ input }) => [input] })
+        .signal("go")
+        .step("a", { run: () => {} }),
+    );
+    await runs.start("x", { id: "damaged" });
+    await clock.advance(1_000);
+    const value = await rewrite(q, "saga/s/Rdamaged", damage);
+    for (const id of ["x", "y"]) {
+      await runs.start(id, { id });
+      await runs.signal(id, "go", true);
+    }
+    await clock.advance(1_000);
+    const states = async (): Promise<string[]> =>
+      (await all(runs.list())).map(({ state }) => state);
+    assert.deepEqual(await states(), ["waiting", "done"]);
+    await assert.rejects(runs.cancel("damaged"), { code: "LAYOUT" });
+    assert.equal(await valueOf(q, "saga/s/Rdamaged"), value);
+    assert.ok((await runs.delete("damaged")).ok);
+    // Any call that changes a waiter finds that the holder is gone.
+    await runs.retry("x");
+    await clock.advance(1_000);
+    assert.deepEqual([await states(), (await runs.explain()).waiting], [["done", "done"], 0]);
+  });
+
   test(`[INPUT-6] a worker passes over a job with a ${damage.name} record, and cancelAll deletes it`, async () => {
     await using world = await virtual();
     const { q, clock } = world;
@@ -160,6 +191,27 @@ test("[INPUT-7] a dispatch skips an unreadable taker, and cancels an unreadable 
   assert.ok((await rides.cancel("2")).ok);
   assert.equal((await rides.explain()).taken, 0);
 });
+
+for (const damage of [later, junk])
+  test(`[CFG-9] a config passes over a ${damage.name} past version, and keeps a ${damage.name} current one until delete`, async () => {
+    await using world = await virtual();
+    const { q } = world;
+    const flags = q.config("c");
+    for (const value of [1, 2, 3]) await flags.set(value);
+    const [, second = 0] = (await all(flags.history())).map(({ revision }) => revision);
+    await rewrite(q, `config/c/past/${second}`, damage);
+    assert.deepEqual(
+      (await all(flags.history())).map(({ value }) => value),
+      [3, 1],
+    );
+    await assert.rejects(flags.rollback(second), { code: "LAYOUT" });
+    const value = await rewrite(q, "config/c/current", damage);
+    await assert.rejects(flags.get(), { code: "LAYOUT" });
+    await assert.rejects(flags.set(4), { code: "LAYOUT", outcome: "definite" });
+    assert.equal(await valueOf(q, "config/c/current"), value);
+    assert.ok((await flags.delete()).ok);
+    assert.deepEqual((await q.kv.range({ prefix: "config/" })).entries, []);
+  });
 
 test("[INPUT-8] the key of a session's hold cannot be released or extended as a lease", async () => {
   await using world = await virtual();

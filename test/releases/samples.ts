@@ -6,7 +6,9 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
+import { define, steps } from "../../src/sdk/index.ts";
 import type { Primitives } from "../../src/sdk/quorate.ts";
+import { failing, MemoryParticipant } from "../support/agreement/participant.ts";
 
 export const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -46,6 +48,24 @@ async function take(
   };
   await start(handler, { signal: stop.signal }).done;
   return payloads;
+}
+
+/** Runs a worker of a saga that locks, sleeps for an hour and waits for a signal, until `holds`. */
+async function workOnSaga(
+  q: Primitives,
+  name: string,
+  holds: () => Promise<boolean>,
+): Promise<void> {
+  const [definition, stop] = [define.saga(name), new AbortController()];
+  const list = steps(definition)
+    .lock("lock", { names: () => ["account"] })
+    .step("first", { run: ({ input }) => input, compensate: () => {} })
+    .sleep("sleep", { delayMs: HOUR_MS })
+    .signal("go");
+  const { done } = q.saga(definition).work(list, { signal: stop.signal });
+  await eventually(holds);
+  stop.abort();
+  await done;
 }
 
 export const SAMPLES: Readonly<Record<string, Sample>> = {
@@ -144,6 +164,16 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       assert.equal((await q.dispatch(name).accept("ride", "bob")).ok, true);
     },
   },
+  "two-phase": {
+    async write(q, name) {
+      const db = Object.assign(new MemoryParticipant(), { before: failing("commit") });
+      await q.twoPhase(name, { participants: { db } }).run({ db: "" });
+    },
+    async check(q, name) {
+      const bank = q.twoPhase(name, { participants: { db: new MemoryParticipant() } });
+      assert.deepEqual(await bank.recover(), { committed: 1, aborted: 0 });
+    },
+  },
   queue: {
     async write(q, name) {
       const jobs = q.queue(name, { keepResultMs: DAY_MS });
@@ -157,6 +187,21 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       assert.equal((await jobs.get("done"))?.state, "done");
       const payloads = await take(2, (handler, options) => jobs.work(handler, options));
       assert.deepEqual(payloads, ["ready", "delayed"]);
+    },
+  },
+  saga: {
+    async write(q, name) {
+      await q.saga(name).start("input", { id: "run" });
+      await q.saga(name).signal("run", "go", true);
+      await workOnSaga(
+        q,
+        name,
+        async () => (await q.saga(name).get("run"))?.steps[2]?.state === "waiting",
+      );
+    },
+    async check(q, name) {
+      const results = { first: "input", go: true };
+      assert.deepEqual(await q.saga(name).result("run"), { ok: true, results });
     },
   },
   schedule: {
@@ -178,6 +223,18 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
   counter: {
     write: (q, name) => q.counter(name).add(41),
     check: async (q, name) => assert.equal((await q.counter(name).add(1)).value, 42),
+  },
+  config: {
+    async write(q, name) {
+      for (const value of ["first", "second"]) await q.config(name).set(value);
+    },
+    async check(q, name) {
+      const revisions = [];
+      for await (const { revision } of q.config(name).history()) revisions.push(revision);
+      const [ifRevision = 0, first = 0] = revisions;
+      assert.ok((await q.config(name).rollback(first, { ifRevision })).ok);
+      assert.equal((await q.config(name).get()).value, "first");
+    },
   },
   once: {
     write: (q, name) => q.once(name, ONCE).run("order", () => "first"),

@@ -1,8 +1,9 @@
 /** How each primitive fills a store, and how its data goes away again. */
 import assert from "node:assert/strict";
 import { fail } from "../../../src/base/errors.ts";
-import type { Quorate } from "../../../src/sdk/index.ts";
+import { define, type Quorate, steps } from "../../../src/sdk/index.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-time.ts";
+import { failing, MemoryParticipant } from "../../support/agreement/participant.ts";
 import { forEach } from "./small-store.ts";
 
 /** Every retention time below is at most this long. */
@@ -66,6 +67,7 @@ export async function workOff(
 const ONCE = { keepMs: KEEP_MS, onUnknown: "rerun" } as const;
 const SEATS = { holdMs: KEEP_MS, keepMs: KEEP_MS };
 const ROOM = { admit: "1/s", inside: 1, stayMs: KEEP_MS, awayMs: KEEP_MS } as const;
+const ORDERS = define.saga("orders", { keepMs: KEEP_MS });
 const HOURLY = { everyMs: HOUR_MS };
 
 export const FILLERS: Readonly<Record<string, Filler>> = {
@@ -114,6 +116,11 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
     finish: async (q) => assert.equal((await q.counter(idOf(0)).add(1_000)).ok, true),
     remove: async (q, id) => (await q.counter(id).reset()) >= 9,
   },
+  config: {
+    add: (q, id) => q.config(id).set(0),
+    finish: async (q) => assert.ok((await q.config(idOf(0)).set("x".repeat(1_000))).ok),
+    remove: async (q, id) => (await q.config(id).delete()).ok,
+  },
   inventory: {
     add: async (q, id) => {
       const seats = q.inventory("seats", SEATS);
@@ -148,6 +155,16 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
         assert.ok((await rides.complete(id, id)).ok);
       }),
   },
+  "two-phase": {
+    add: (q) => {
+      const db = Object.assign(new MemoryParticipant(), { before: failing("commit") });
+      return q.twoPhase("bank", { participants: { db } }).run({ db: "" });
+    },
+    finish: async (q, { length }) => {
+      const bank = q.twoPhase("bank", { participants: { db: new MemoryParticipant() } });
+      assert.deepEqual(await bank.recover(), { committed: length, aborted: 0 });
+    },
+  },
   queue: {
     add: (q) => q.queue("emails").add(0),
     finish: (q, { length }) => workOff(length, (...all) => q.queue("emails").work(...all)),
@@ -155,6 +172,18 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
   outbox: {
     add: (q) => q.outbox("hooks").publish(0),
     finish: (q, { length }) => workOff(length, (...all) => q.outbox("hooks").relay(...all)),
+  },
+  saga: {
+    add: (q, id) => q.saga(ORDERS).start(0, { id }),
+    finish: (q, { length }) =>
+      workOff(length, (run, options) =>
+        q.saga(ORDERS).work(
+          steps(ORDERS)
+            .step("first", { run: () => 1 })
+            .step("last", { run }),
+          options,
+        ),
+      ),
   },
   schedule: {
     add: (q, id) => q.schedule(id, HOURLY).addTo("reports", 0),

@@ -2,11 +2,13 @@
 import { AssertionFailure } from "../../../src/base/assert.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 import { SimulationError } from "../../../src/testing/index.ts";
+import { runSagas } from "../agreement/saga-simulation.ts";
+import { simulateTransact } from "../agreement/transact-simulation.ts";
+import { simulateTwoPhase } from "../agreement/two-phase-simulation.ts";
 import { runCluster } from "../cluster/run.ts";
 import { runExecutors } from "../executor/swarm.ts";
 import { Violation } from "../raft/safety.ts";
 import { simulate } from "../raft/sim-cluster.ts";
-import { runSagas } from "../saga-simulation.ts";
 import type { InjectedBug } from "./table.ts";
 
 export interface Finding {
@@ -28,10 +30,12 @@ export async function searchForBug(
     try {
       if (bug.swarm === "raft") simulate({ seed, rules: { ...RULES, ...bug.rules } });
       else if (bug.swarm === "executors") await runExecutors(seed, bug.safeguards);
+      else if (bug.swarm === "clusters") await runCluster({ seed, injection: bug.injection });
       else if (bug.swarm === "sagas") await runSagas(seed, bug.rules);
-      else await runCluster({ seed, injection: bug.injection });
+      else if (bug.swarm === "transact") await simulateTransact(seed, bug.wrap);
+      else await simulateTwoPhase(seed, bug.wrap);
     } catch (error) {
-      if (!isFailedCheck(error)) throw error;
+      if (!isViolation(error)) throw error;
       await checkWithoutBug(bug, seed);
       return { seed, violation: error.message.split("\n")[0] ?? "" };
     }
@@ -39,8 +43,8 @@ export async function searchForBug(
   return undefined;
 }
 
-function isFailedCheck(error: unknown): error is Error {
-  return [AssertionFailure, Violation, SimulationError].some((kind) => error instanceof kind);
+function isViolation(error: unknown): error is Error {
+  return [AssertionFailure, Violation, SimulationError].some((type) => error instanceof type);
 }
 
 async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<void> {
@@ -48,6 +52,8 @@ async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<vo
     if (swarm === "raft") simulate({ seed });
     else if (swarm === "executors") await runExecutors(seed);
     else if (swarm === "sagas") await runSagas(seed);
+    else if (swarm === "transact") await simulateTransact(seed);
+    else if (swarm === "two-phase") await simulateTwoPhase(seed);
     else await runCluster({ seed });
   } catch (cause) {
     throw new Error(`seed ${seed} of the ${swarm} simulation fails without a bug`, { cause });

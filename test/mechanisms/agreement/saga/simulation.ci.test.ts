@@ -5,7 +5,7 @@ import { EFFORT_FACTOR, seeds } from "../../../support/effort.ts";
 import { searchForBug } from "../../../support/injected-bugs/search.ts";
 import { SEEDS } from "../../../support/injected-bugs/seeds.ts";
 import { INJECTED_BUGS } from "../../../support/injected-bugs/table.ts";
-import { runSagas } from "../../../support/saga-simulation.ts";
+import { runSagas } from "../../../support/agreement/saga-simulation.ts";
 
 test("[SAG-23] every run ends whole or compensated despite kills, pauses and partitions", async (t) => {
   const sum = { seeds: 0, faults: 0, done: 0, compensated: 0 };

@@ -4,12 +4,12 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import type { Bytes } from "../../src/base/bytes.ts";
-import { QuorateError } from "../../src/base/errors.ts";
-import { RULES, type SagaRules } from "../../src/mechanisms/agreement/saga/machine.ts";
-import type { SagaHandle, StepContext, Steps } from "../../src/sdk/agreement.ts";
-import { define, JobError, steps } from "../../src/sdk/index.ts";
-import { type Incarnation, simulate, type World } from "../../src/testing/index.ts";
+import type { Bytes } from "../../../src/base/bytes.ts";
+import { QuorateError } from "../../../src/base/errors.ts";
+import { RULES, type SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
+import type { SagaHandle, StepContext, Steps } from "../../../src/sdk/agreement.ts";
+import { define, JobError, steps } from "../../../src/sdk/index.ts";
+import { type Incarnation, simulate, type World } from "../../../src/testing/index.ts";
 import { type Order, SagaHistory } from "./saga-history.ts";
 
 const HOUR_MS = 3_600_000;
