@@ -2,6 +2,7 @@
 import { AssertionFailure } from "../../../src/base/assert.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
 import { SimulationError } from "../../../src/testing/index.ts";
+import { runSagas } from "../agreement/saga-simulation.ts";
 import { simulateTransact } from "../agreement/transact-simulation.ts";
 import { simulateTwoPhase } from "../agreement/two-phase-simulation.ts";
 import { runCluster } from "../cluster/run.ts";
@@ -30,6 +31,7 @@ export async function searchForBug(
       if (bug.swarm === "raft") simulate({ seed, rules: { ...RULES, ...bug.rules } });
       else if (bug.swarm === "executors") await runExecutors(seed, bug.safeguards);
       else if (bug.swarm === "clusters") await runCluster({ seed, injection: bug.injection });
+      else if (bug.swarm === "sagas") await runSagas(seed, bug.rules);
       else if (bug.swarm === "transact") await simulateTransact(seed, bug.wrap);
       else await simulateTwoPhase(seed, bug.wrap);
     } catch (error) {
@@ -49,6 +51,7 @@ async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<vo
   try {
     if (swarm === "raft") simulate({ seed });
     else if (swarm === "executors") await runExecutors(seed);
+    else if (swarm === "sagas") await runSagas(seed);
     else if (swarm === "transact") await simulateTransact(seed);
     else if (swarm === "two-phase") await simulateTwoPhase(seed);
     else await runCluster({ seed });

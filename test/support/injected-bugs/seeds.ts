@@ -73,4 +73,6 @@ export const SEEDS: Readonly<Record<string, number>> = {
   P2: 1,
   P3: 15,
   P4: 1,
+  S1: 3,
+  S2: 1,
 };

@@ -3,8 +3,10 @@
  * them.
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
- * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit.
+ * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
+ * S sagas.
  */
+import type { SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import type { Wrap } from "../agreement/wrapped.ts";
 import type { Injection } from "../cluster/injection.ts";
@@ -20,6 +22,7 @@ export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
   | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
   | { readonly swarm: "transact" | "two-phase"; readonly wrap: Wrap }
+  | { readonly swarm: "sagas"; readonly rules: Partial<SagaRules> }
 );
 
 /** Defines a bug for the simulation of whole servers and their clients. */
@@ -45,6 +48,11 @@ function inTransact(id: string, title: string, wrap: Wrap): InjectedBug {
 /** Defines a bug in the clients of the simulation of two-phase commit. */
 function inTwoPhase(id: string, title: string, wrap: Wrap): InjectedBug {
   return { id, title, swarm: "two-phase", wrap };
+}
+
+/** Defines a bug in the state machine of a saga's run. */
+function inSaga(id: string, title: string, rules: Partial<SagaRules>): InjectedBug {
+  return { id, title, swarm: "sagas", rules };
 }
 
 export const INJECTED_BUGS: readonly InjectedBug[] = [
@@ -230,4 +238,10 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
     agreement.ignoresLostRace,
   ),
   inTwoPhase("P4", "recovery ignores prepared work that has no record", agreement.needsRecord),
+  inSaga("S1", "a step that was aborted is not compensated", {
+    mayHaveRun: ({ claims = 0, state }) => claims > 0 && state !== "cancelled",
+  }),
+  inSaga("S2", "a pivot counts only once it has been reported as done", {
+    mayHaveRun: ({ claims = 0, kind, state }) => (kind === "pivot" ? state === "done" : claims > 0),
+  }),
 ];

@@ -56,6 +56,8 @@ export const LOCKS_MAX = 4;
 /** The limit for the input, the results and the signals of a run together, as JSON. */
 export const DATA_BYTES_MAX = 262_144;
 export const HISTORY_MAX = 32;
+/** The limit for each error and stack in a run, as JSON. The whole record then fits in 512 KiB. */
+const TEXT_BYTES_MAX = 1_024;
 
 /** What a run remembers of a step's code. Its functions and policies stay with the workers. */
 export interface PlannedStep {
@@ -151,8 +153,19 @@ const plannedFields: is.FieldsOf<PlannedStep> = {
   isParallel: isSet,
 };
 
+/** A deadline may have to start or cancel a whole stage, so a larger one could fail it for ever. */
+function stepsSchema<S extends PlannedStep>(step: is.Schema<S>): is.Schema<readonly S[]> {
+  const what = `up to ${STEPS_MAX} steps, of which up to ${PARALLEL_MAX} plain ones are side by side`;
+  return is.where(is.list(step, STEPS_MAX), what, (steps) =>
+    steps.every(({ kind }, at) => {
+      const [from, to] = stageAt(steps, at);
+      return to - from <= (kind === undefined ? PARALLEL_MAX : 1);
+    }),
+  );
+}
+
 export const planSchema: is.Schema<readonly PlannedStep[]> = is.where(
-  is.list(is.struct<PlannedStep>(plannedFields), STEPS_MAX),
+  stepsSchema(is.struct<PlannedStep>(plannedFields)),
   "at least one step",
   ({ length }) => length > 0,
 );
@@ -194,7 +207,7 @@ export const runRecord: StoredRecord<Run> = record(
     keepMs: is.durationMs,
     bytes: is.count,
     firstJob: is.optional(is.key),
-    steps: is.list(stepSchema, STEPS_MAX),
+    steps: stepsSchema(stepSchema),
     signals: is.optional(
       is.list(is.struct<Signal>({ name: stepName, value: is.optional(is.json) }), STEPS_MAX),
     ),
@@ -237,6 +250,13 @@ export function stuckSteps({ steps, cause }: Run): readonly Step[] {
 
 export function jsonBytes(value: unknown): number {
   return utf8(JSON.stringify(value) ?? "").length;
+}
+
+/** Shortens a text for a run's record. JSON needs up to six bytes for one character. */
+export function shortened(text: string): string {
+  let kept = text;
+  while (jsonBytes(kept) > TEXT_BYTES_MAX) kept = kept.slice(0, Math.floor(kept.length * 0.75));
+  return kept;
 }
 
 /** Says why data does not fit into a run that has `usedBytes`. Returns undefined if it fits. */
