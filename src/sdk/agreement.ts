@@ -38,4 +38,11 @@ export type {
   Steps,
 } from "../mechanisms/agreement/saga/steps.ts";
 export type { WorkerVersion } from "../mechanisms/agreement/saga/versions.ts";
+export { sagaGuard } from "../mechanisms/agreement/saga-guard/saga-guard.ts";
+export type {
+  GuardedCall,
+  GuardedStep,
+  SagaGuardHandle,
+  SagaGuardOptions,
+} from "../mechanisms/agreement/saga-guard/saga-guard.ts";
 export { JobError } from "../mechanisms/kit/outcome.ts";

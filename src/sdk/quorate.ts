@@ -5,6 +5,11 @@
 import type { Bytes } from "../base/bytes.ts";
 import type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
 import { saga, type SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
+import {
+  sagaGuard,
+  type SagaGuardHandle,
+  type SagaGuardOptions,
+} from "../mechanisms/agreement/saga-guard/saga-guard.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
@@ -184,6 +189,10 @@ export class Primitives implements OnCommitment {
     given: SagaDefinition<In, Out, S> | Name,
   ): SagaHandle<In, Out, S> {
     return saga(this, given);
+  }
+  /** Returns a guard for a receiver of saga steps. It refuses a step that arrives after its compensation. */
+  sagaGuard<T = unknown>(name: Name, options: SagaGuardOptions): SagaGuardHandle<T> {
+    return sagaGuard(this, name, options);
   }
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {

@@ -27,6 +27,7 @@ test("[API-13] a numeric option rejects a numeric string", async () => {
     () => q.once("a", { keepMs: text, onUnknown: "hold" }),
     () => q.once("a", { keepMs: 1, claimMs: text, onUnknown: "hold" }),
     () => q.inbox("a", { keepMs: text }),
+    () => q.sagaGuard("a", { keepMs: text }),
     () => q.dispatch("a", { keepMs: text }),
     () => q.counter("a", { max: text }),
     () => q.waitingRoom("a", { admit: "1/s", inside: 1, stayMs: text }),

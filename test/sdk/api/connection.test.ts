@@ -323,7 +323,8 @@ describe("connection", { timeout: 120_000 }, () => {
 
   test("[API-7] every primitive has a descriptor (its API metadata) with no empty descriptions", () => {
     // An inbox has no keys of its own. The descriptor of the outbox covers it.
-    const others = new Set(["constructor", "explain", "kv", "namespace", "inbox"]);
+    // A saga guard keeps its records in a `once`.
+    const others = new Set(["constructor", "explain", "kv", "namespace", "inbox", "sagaGuard"]);
     const methods = Object.getOwnPropertyNames(Primitives.prototype);
     const camel = (name: string): string =>
       name.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());

@@ -51,6 +51,8 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
       "run:k:work get:k list watch resolve:k:rerun",
     ],
     [q, "inbox:a outbox:a queue:a inventory:a"],
+    [q, "sagaGuard:a"],
+    [q.sagaGuard("g", { keepMs: 1_000 }), "run:k:work compensate:k:work"],
     [q.outbox("t"), "publish:1"],
     [q.outbox("t"), "relay:work get:k explain"],
     [q, "schedule:a"],

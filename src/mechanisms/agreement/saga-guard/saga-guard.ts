@@ -1,0 +1,211 @@
+/**
+ * Saga guard: lets a service take the steps and compensations of sagas in any order, any number of
+ * times.
+ *
+ * Each key has two records in a `once`. The step and its compensation compete for the first record.
+ * The compensation alone uses the second.
+ *
+ * Invariants:
+ * - I1 A step runs only under the first claim on its record.
+ * - I2 A compensation runs only after the step's record is final.
+ * - I3 A compensation is left out only if it had the first claim on the step's record.
+ *
+ * Source: the sub-transaction barrier of DTM; the TCC fence of Apache Seata.
+ */
+import { QuorateError } from "../../../base/errors.ts";
+import { formatValue, requireCallback } from "../../../contract/call-options.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
+import type { JsonOf } from "../../../contract/json-data.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import type { Name } from "../../kit/name.ts";
+import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import type { Accepted } from "../../kit/results.ts";
+import type { TxOptions } from "../../kit/sql-transaction.ts";
+import { ONCE, once, type OnceAttempt, type OnceHandle } from "../../suppression/once/once.ts";
+
+const SAGA_GUARD: Kind = { name: "saga guard", requires: ONCE.requires };
+
+export interface SagaGuardOptions {
+  /**
+   * How long a key is remembered after its step. It must exceed the longest run, including the time
+   * that it needs attention. After that, a step runs again and a compensation does nothing.
+   */
+  readonly keepMs: number;
+  /** Without `tx`: how long a compensation waits for an unresponsive step. Default: 10,000. */
+  readonly claimMs?: number | undefined;
+}
+
+/** The argument of a guarded step or compensation. */
+export interface GuardedCall {
+  /** Aborts when this process has lost its claim on the key (LOST), or the connection closes. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * "compensated": the compensation has arrived, so this call ran nothing. The other reasons occur only
+ * without `tx`. "unknown": an earlier call threw or died during the step, and this call ran nothing.
+ * "lost": this call ran the step, but lost its claim, so the compensation may have overtaken it.
+ */
+export type GuardedStep<T> =
+  | (Accepted & { readonly value: T })
+  | Refused<"compensated" | "unknown" | "lost">;
+
+/**
+ * `T` is the result of the steps. With `tx`, the guard's records commit together with your writes.
+ * Pass `tx` to all calls of a guard or to none. Mixing them throws INVALID (definite).
+ */
+export interface SagaGuardHandle<T = unknown> {
+  readonly name: string;
+  /**
+   * Runs `step`, unless a step or a compensation with this key has arrived before. A duplicate waits
+   * for the first call, and gets its result in JSON form. Rethrows any error from `step`. With `tx`,
+   * a step that was rolled back can run again. After `step` has begun, every error is indefinite.
+   *
+   * Cost: two round trips and two flushes, or two statements in `tx`.
+   */
+  run(
+    key: string,
+    step: (call: GuardedCall) => T | Promise<T>,
+    options?: TxOptions,
+  ): Promise<GuardedStep<JsonOf<T>>>;
+  /**
+   * Waits for a step in flight, and refuses all later ones. Then calls `undo`, unless the step never
+   * began or is undone already. Without `tx`, `result` is undefined if the step threw or died, so it
+   * may have had any part of its effect.
+   *
+   * Rethrows any error from `undo`, and the next call runs it again. A definite error means that this
+   * call has not run `undo`. It may have barred the step.
+   *
+   * Cost: three round trips and two flushes, or three statements in `tx`.
+   */
+  compensate(
+    key: string,
+    undo: (call: GuardedCall & { readonly result: JsonOf<T> | undefined }) => unknown,
+    options?: TxOptions,
+  ): Promise<Accepted>;
+}
+
+/** What became of a step. It is "barred" if its compensation came first. */
+interface Fate {
+  readonly is: "done" | "unknown" | "barred";
+  readonly value?: unknown;
+}
+
+/** Returns the guard called `name`. Its records are in the `once` named `["saga-guard", name]`. */
+export function sagaGuard<T = unknown>(
+  on: OnCommitment,
+  name: Name,
+  options: SagaGuardOptions,
+): SagaGuardHandle<T> {
+  const object = objectOf(on, SAGA_GUARD, name);
+  requireKnownOptions(object.object, options, { keepMs: true, claimMs: true });
+  object.requireCount("keepMs", options?.keepMs);
+  const records = once(on, ["saga-guard", object.name], { ...options, onUnknown: "rerun" });
+  return new SagaGuard(object, records) as SagaGuardHandle<T>;
+}
+
+class SagaGuard implements SagaGuardHandle {
+  readonly name: string;
+  readonly #on: PrimitiveObject;
+  readonly #records: OnceHandle;
+
+  constructor(on: PrimitiveObject, records: OnceHandle) {
+    [this.name, this.#on, this.#records] = [on.name, on, records];
+  }
+
+  async run(
+    key: string,
+    step: (call: GuardedCall) => unknown,
+    options: TxOptions = {},
+  ): ReturnType<SagaGuardHandle["run"]> {
+    const call = this.#begin(key, step, options);
+    let hasRun = false;
+    const fate = await this.#decide(key, call(), async ({ signal }) => {
+      hasRun = true;
+      return { is: "done", value: await step({ signal }) };
+    });
+    if (hasRun && fate?.is === "done") return { ok: true, duplicate: false, value: fate.value };
+    if (hasRun) return refusal("lost", `the step ${key} ran, but its claim was lost meanwhile`);
+    if (fate?.is === "barred" || (await this.#hasCompensation(key, call())))
+      return refusal("compensated", `the step ${key} arrived after its compensation`);
+    if (fate?.is === "done") return { ok: true, duplicate: true, value: fate.value };
+    return refusal("unknown", `the step ${key} has begun before, and left no result`);
+  }
+
+  async compensate(
+    key: string,
+    undo: Parameters<SagaGuardHandle["compensate"]>[1],
+    options: TxOptions = {},
+  ): Promise<Accepted> {
+    const call = this.#begin(key, undo, options);
+    let [fate, isFirst] = [undefined as Fate | undefined, false];
+    const bar = (): Fate => ((isFirst = true), { is: "barred" });
+    while (fate === undefined) fate = await this.#decide(key, call(), bar).catch(unlessUnstorable);
+    if (fate.is === "barred") return { ok: true, duplicate: !isFirst };
+    const result = fate.value;
+    let hasRun = false;
+    const work = async ({ signal }: OnceAttempt): Promise<void> => {
+      hasRun = true;
+      await undo({ signal, result });
+    };
+    await this.#record(`undo/${key}`, work, call());
+    return { ok: true, duplicate: !hasRun };
+  }
+
+  /**
+   * Returns the fate of a step. The first claim decides it with `first`. A later claim means that the
+   * first has failed, so the fate is unknown. Returns undefined if this call has lost its claim.
+   */
+  async #decide(
+    key: string,
+    options: TxOptions,
+    first: (claim: OnceAttempt) => Fate | Promise<Fate>,
+  ): Promise<Fate | undefined> {
+    const work = (claim: OnceAttempt): unknown =>
+      claim.attempt === 1 ? first(claim) : ({ is: "unknown" } satisfies Fate);
+    return (await this.#record(`step/${key}`, work, options)) as Fate | undefined;
+  }
+
+  async #hasCompensation(key: string, options: TxOptions): Promise<boolean> {
+    if (options.tx === undefined)
+      return (await this.#records.get(`undo/${key}`, options)) !== undefined;
+    // Records in SQL can be read only by claiming them.
+    let isFree = false;
+    await this.#record(`undo/${key}`, ({ forget }) => ((isFree = true), forget()), options);
+    return !isFree;
+  }
+
+  /** Returns the result in a record. `work` makes it, if the record has none. */
+  async #record(
+    key: string,
+    work: (claim: OnceAttempt) => unknown,
+    options: TxOptions,
+  ): Promise<unknown> {
+    const result = await this.#records.run(key, work, options);
+    if (result.ok) return result.value;
+    if (result.reason === "unknown") return undefined;
+    throw this.#on.invalid(`this transaction is already running ${key}`, "Do not nest the calls.");
+  }
+
+  /** Checks the arguments. Returns a function that gives the options with the time that is left. */
+  #begin(key: string, work: unknown, options: TxOptions): () => TxOptions {
+    const [on, { clock }] = [this.#on, this.#on.layer];
+    if (typeof key !== "string" || key === "")
+      throw on.invalid(`the key is ${formatValue(key)}`, "Give the key of the saga's step.");
+    requireCallback(on.object, work);
+    requireCallOptions(on.object, options, { tx: true });
+    if (options.timeoutMs === undefined) return () => options;
+    const endsAt = clock.monotonicMs() + options.timeoutMs;
+    return () => ({ ...options, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) });
+  }
+}
+
+/** `once` throws for a step whose result could not be stored. That step still needs compensation. */
+function unlessUnstorable(error: unknown): Fate {
+  if (QuorateError.is(error, "INVALID") && error.outcome === "indefinite") return { is: "unknown" };
+  throw error;
+}
+
+function refusal<R extends string>(reason: R, why: string): Refused<R> {
+  return { ok: false, reason, why };
+}
