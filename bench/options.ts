@@ -12,6 +12,7 @@ export interface BenchOptions {
   readonly keys: number;
   readonly json: string | undefined;
   readonly postgres: PostgresOptions;
+  readonly saga: SagaOptions;
 }
 
 /** The `postgres` benchmark has many cells, so it has its own defaults for rounds and seconds. */
@@ -24,6 +25,16 @@ export interface PostgresOptions {
   readonly seconds: number;
 }
 
+export interface SagaOptions {
+  readonly rows: readonly (typeof SAGA_ROWS)[number][];
+  readonly inFlight: readonly number[];
+  readonly processes: readonly number[];
+  readonly sleepers: number;
+  readonly rounds: number;
+  readonly seconds: number;
+}
+
+const SAGA_ROWS = ["postgres", "server", "sleeping"] as const;
 const ROW_NAMES = Object.keys(ROWS) as RowName[];
 
 const USAGE = `npm run bench -- [NAME…] [options]
@@ -34,6 +45,7 @@ const USAGE = `npm run bench -- [NAME…] [options]
   queue            jobs on a durable server, against BullMQ and pg-boss; needs Node 22
   postgres         a queue, a limit, once and locks on PostgreSQL with more and more processes,
                    against pg-boss, graphile-worker and plain SQL; pg-boss needs Node 22
+  saga             runs of three steps, against DBOS on PostgreSQL and Restate; needs Node 22
   tx               jobs added in the application's transactions on PostgreSQL, against a plain insert
   etcd-put etcd-range etcd-lock
                    put, get and lock through the etcd API, with the same driver for both servers
@@ -62,39 +74,60 @@ Options of \`postgres\`, where the defaults are 1 round of 2 seconds:
                      (locks: one for each caller; lock: one for all)
   --products LIST    default ${PRODUCTS.join()}
   --processes LIST   default 2,8,16. They share 64 callers, but each has at least 4
-  --latency LIST     0 connects directly, 1 through a proxy that adds about 1 ms; default 0,1`;
+  --latency LIST     0 connects directly, 1 through a proxy that adds about 1 ms; default 0,1
+
+Options of \`saga\`, where the defaults are 3 rounds of 2 seconds:
+  --rows LIST        default ${SAGA_ROWS.join()}
+  --in-flight LIST   runs in flight in all processes, default 1,256. With 1, the row shows the latency
+  --processes LIST   processes on PostgreSQL, default 1,8
+  --keys N           sleeping runs, default 100000`;
 
 export function readOptions(): BenchOptions {
   const given = {
-    "in-flight": { type: "string", default: "1,64,256" },
+    "in-flight": { type: "string" },
     rounds: { type: "string" },
     seconds: { type: "string" },
     driver: { type: "string" },
-    keys: { type: "string", default: "1000000" },
+    keys: { type: "string" },
     json: { type: "string" },
-    rows: { type: "string", default: ROW_NAMES.join() },
+    rows: { type: "string" },
     products: { type: "string", default: PRODUCTS.join() },
-    processes: { type: "string", default: "2,8,16" },
+    processes: { type: "string" },
     latency: { type: "string", default: LATENCIES.join() },
   } as const;
   const { values, positionals } = parseCommandLine(USAGE, given, true);
+  // Each benchmark has its own rows.
+  const rowsOf = <T extends string>(bench: string, rows: readonly T[]): T[] =>
+    positionals.includes(bench) ? parseChoices("rows", values.rows ?? rows.join(), rows) : [];
   return {
     names: positionals.length === 0 ? ["put", "get", "lock", "startup"] : positionals,
-    inFlight: values["in-flight"].split(",").map((each) => parsePositiveInteger("in-flight", each)),
+    inFlight: parseIntegers("in-flight", values["in-flight"] ?? "1,64,256"),
     rounds: parsePositiveInteger("rounds", values.rounds ?? "5"),
     seconds: parsePositiveInteger("seconds", values.seconds ?? "4"),
     driver: values.driver,
-    keys: parsePositiveInteger("keys", values.keys),
+    keys: parsePositiveInteger("keys", values.keys ?? "1000000"),
     json: values.json,
     postgres: {
-      rows: parseChoices("rows", values.rows, ROW_NAMES),
+      rows: rowsOf("postgres", ROW_NAMES),
       products: parseChoices("products", values.products, PRODUCTS),
-      processes: values.processes.split(",").map((each) => parsePositiveInteger("processes", each)),
+      processes: parseIntegers("processes", values.processes ?? "2,8,16"),
       latencies: parseChoices("latency", values.latency, LATENCIES).map(Number),
       rounds: parsePositiveInteger("rounds", values.rounds ?? "1"),
       seconds: parsePositiveInteger("seconds", values.seconds ?? "2"),
     },
+    saga: {
+      rows: rowsOf("saga", SAGA_ROWS),
+      inFlight: parseIntegers("in-flight", values["in-flight"] ?? "1,256"),
+      processes: parseIntegers("processes", values.processes ?? "1,8"),
+      sleepers: parsePositiveInteger("keys", values.keys ?? "100000"),
+      rounds: parsePositiveInteger("rounds", values.rounds ?? "3"),
+      seconds: parsePositiveInteger("seconds", values.seconds ?? "2"),
+    },
   };
+}
+
+function parseIntegers(flag: string, given: string): number[] {
+  return given.split(",").map((each) => parsePositiveInteger(flag, each));
 }
 
 /** Parses the comma-separated value of `--flag`. Exits unless each item is among `choices`. */

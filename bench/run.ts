@@ -16,6 +16,7 @@ import { queueBench } from "./queue.ts";
 import { requestsBench } from "./redis-comparison.ts";
 import type { Row } from "./rows.ts";
 import { printRow } from "./rows.ts";
+import { sagaBench } from "./saga/bench.ts";
 import { BENCH_DIRECTORY } from "./servers.ts";
 import { startupBench } from "./startup.ts";
 import { structuresBench } from "./structures.ts";
@@ -34,6 +35,7 @@ const BENCHES: Readonly<Record<string, Bench>> = {
   once: (options, report) => requestsBench("once", options, report),
   queue: queueBench,
   postgres: postgresBench,
+  saga: sagaBench,
   tx: transactionsBench,
   "etcd-put": (options, report) => etcdApiBench("put", options, report),
   "etcd-range": (options, report) => etcdApiBench("get", options, report),

@@ -6,6 +6,7 @@
 import type { ChildProcess } from "node:child_process";
 import { spawn, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
 import { connect } from "node:net";
 import { join, resolve } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
@@ -90,6 +91,35 @@ export async function startRedis(
   return server;
 }
 
+/** Starts Restate, which flushes before it replies. `port` is that of its ingress. */
+export async function startRestate(): Promise<BenchServer & { readonly adminPort: number }> {
+  const directory = scratchDirectory("restate");
+  const [port = 0, adminPort = 0, nodePort = 0] = await freePorts(3);
+  // The package's own command is a wrapper, whose child would survive SIGKILL.
+  const program = `@restatedev/restate-server-${process.platform}-${process.arch}/bin/restate-server`;
+  const child = spawn(
+    createRequire(import.meta.url).resolve(program),
+    [
+      ["--bind-ip", "127.0.0.1", "--advertised-host", "127.0.0.1", "--listen-mode", "tcp"],
+      ["--bind-port", String(nodePort), "--base-dir", directory],
+    ].flat(),
+    {
+      stdio: "ignore",
+      env: {
+        RESTATE_DISABLE_TELEMETRY: "true",
+        RESTATE_LOG_FILTER: "error",
+        RESTATE_INGRESS__BIND_PORT: String(port),
+        RESTATE_ADMIN__BIND_PORT: String(adminPort),
+        // On few cores, one partition is faster than the default of 24, because it batches more.
+        RESTATE_DEFAULT_NUM_PARTITIONS: "1",
+      },
+    },
+  );
+  const server = wrapProcess("restate", child, port, directory);
+  await waitUntilReady(child, async () => (await isListening(port)) && isListening(adminPort));
+  return { ...server, adminPort };
+}
+
 /** Options of a Quorate server under test. */
 export interface QuorateServerOptions {
   /** An existing data directory. The default is a new directory. */
@@ -136,11 +166,12 @@ export async function startQuorate(options: QuorateServerOptions = {}): Promise<
 /** Exits on SIGTERM, so that the exit handlers kill the servers. */
 const exitOnSignal = (): void => process.exit(143);
 
-type Program = "etcd" | "quorate" | "redis";
+type Program = "etcd" | "quorate" | "redis" | "restate";
 
-/** The metrics that count each server's flushes. Redis has none. */
+/** The metrics that count each server's flushes. Those of Redis and Restate are not counted. */
 const FLUSH_COUNTERS: Readonly<Record<Program, readonly string[]>> = {
   redis: [],
+  restate: [],
   etcd: [
     "etcd_disk_wal_fsync_duration_seconds_count",
     "etcd_disk_backend_commit_duration_seconds_count",
@@ -149,7 +180,7 @@ const FLUSH_COUNTERS: Readonly<Record<Program, readonly string[]>> = {
 };
 
 export async function flushesOf(program: Program, port: number): Promise<number> {
-  if (program === "redis") return Number.NaN;
+  if (FLUSH_COUNTERS[program].length === 0) return Number.NaN;
   const metrics = await fetchText(port, "/metrics");
   return FLUSH_COUNTERS[program].reduce((sum, counter) => sum + parseMetric(metrics, counter), 0);
 }

@@ -16,7 +16,7 @@ interface Child {
   stop(): void;
 }
 
-async function startChild(program: string, args: readonly number[]): Promise<Child> {
+export async function startChild(program: string, args: readonly number[]): Promise<Child> {
   const child = fork(join(import.meta.dirname, "..", "clients", program), args.map(String));
   child.once("exit", (code, signal) => {
     if (!child.killed) exitWithError(`${program} exited with ${code ?? signal}`);

@@ -37,3 +37,17 @@ test(
     assert.ok(figure(sql, "proxy's delay, ms") >= 0.5, out);
   },
 );
+
+test(
+  "[BENCH-3] the saga benchmark reports the latency beside DBOS, and the size of a sleeping run",
+  { skip: postgresMissing },
+  () => {
+    const options =
+      "--rows postgres,sleeping --processes 1 --in-flight 1 --keys 200 --rounds 1 --seconds 1";
+    const out = execFileSync(process.execPath, [RUN, "saga", ...options.split(" ")], {
+      encoding: "utf8",
+    });
+    assert.match(out, /from start to result on PostgreSQL .*: [\d.]+ ms, DBOS [\d.]+: /);
+    assert.match(out, /store for each of 200 sleeping runs: [\d,]+ bytes/);
+  },
+);

@@ -1,0 +1,64 @@
+/** The processes that run one product in the `saga` benchmark. */
+import assert from "node:assert/strict";
+import type { Commands } from "../clients/saga.ts";
+import { median } from "../drivers.ts";
+import { startChild } from "../postgres/processes.ts";
+import { type ProductName, STEPS } from "./product.ts";
+
+export interface SagaProcess {
+  readonly pid: number;
+  request<Name extends keyof Commands>(
+    command: [Name, ...Parameters<Commands[Name]>],
+  ): ReturnType<Commands[Name]>;
+}
+
+export interface Figures {
+  readonly perSecond: number;
+  readonly latencyMs: number;
+}
+
+/** Starts the processes, passes them to `use`, and kills them. */
+export async function withProcesses<T>(
+  product: ProductName,
+  { url, processes }: { readonly url: string; readonly processes: number },
+  use: (all: readonly SagaProcess[]) => Promise<T>,
+): Promise<T> {
+  const all = await Promise.all(Array.from({ length: processes }, () => startChild("saga.js", [])));
+  try {
+    const open = (at: number): unknown =>
+      all[at]?.request(["open", product, { url, at, processes }]);
+    // The first process creates the schema.
+    await open(0);
+    await Promise.all(all.slice(1).map((_, at) => open(at + 1)));
+    return await use(all as SagaProcess[]);
+  } finally {
+    for (const each of all) each.stop();
+  }
+}
+
+/**
+ * Returns the medians over `rounds`, after one more round as a warm-up. A round lasts until its last
+ * run has returned. Fails unless each step has run exactly once.
+ */
+export async function measure(
+  all: readonly SagaProcess[],
+  inFlight: number,
+  { rounds, seconds }: { readonly rounds: number; readonly seconds: number },
+): Promise<Figures> {
+  const callers = Math.ceil(inFlight / all.length);
+  const measured: Figures[] = [];
+  for (let round = 0; round <= rounds; round++) {
+    const began = performance.now();
+    const calls = await Promise.all(all.map((p) => p.request(["call", callers, seconds * 1_000])));
+    const runs = calls.reduce((sum, each) => sum + each.runs, 0);
+    const perSecond = (1_000 * runs) / (performance.now() - began);
+    if (round > 0) measured.push({ perSecond, latencyMs: median(calls.map((c) => c.latencyMs)) });
+  }
+  const tallies = await Promise.all(all.map((each) => each.request(["tally"])));
+  const extraSteps = tallies.reduce((sum, { runs, steps }) => sum + steps - STEPS * runs, 0);
+  assert.equal(extraSteps, 0, `${extraSteps} steps ran more than once`);
+  return {
+    perSecond: median(measured.map((each) => each.perSecond)),
+    latencyMs: median(measured.map((each) => each.latencyMs)),
+  };
+}
