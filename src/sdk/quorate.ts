@@ -9,6 +9,11 @@ import type {
   SignalSchemas,
 } from "../mechanisms/agreement/saga/definition.ts";
 import { saga, type SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
+import {
+  sagaGuard,
+  type SagaGuardHandle,
+  type SagaGuardOptions,
+} from "../mechanisms/agreement/saga-guard/saga-guard.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
@@ -221,6 +226,10 @@ export class Primitives implements OnCommitment {
     options?: SagaOptions<S>,
   ): SagaHandle<In, Out, S> {
     return saga(this, given, options);
+  }
+  /** Returns a guard for a receiver of saga steps. It refuses a step that arrives after its compensation. */
+  sagaGuard<T = unknown>(name: Name, options: SagaGuardOptions): SagaGuardHandle<T> {
+    return sagaGuard(this, name, options);
   }
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {

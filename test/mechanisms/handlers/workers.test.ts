@@ -49,6 +49,24 @@ test("[WRK-4] short synchronous jobs run once each, although together they outla
   assert.ok(Math.max(...claimed) <= 8, `a busy worker held ${claimed.join()} jobs`);
 });
 
+for (const limit of [
+  { rate: "3/d" },
+  { key: () => "k", perKey: { rate: "3/d", concurrency: 3 } },
+] as const)
+  test(`[WRK-4] a busy worker keeps the jobs that have used up the ${"key" in limit ? "key's" : "queue's"} rate`, async () => {
+    await using q = await connect("memory:");
+    const jobs = q.queue("mails", limit);
+    for (const n of [1, 2, 3]) await jobs.add(n);
+    let runs = 0;
+    const block = (): unknown => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 260);
+    jobs.work(() => ++runs === 1 && block(), { concurrency: 3 });
+    await until(
+      () => runs === 3,
+      () => `${runs} runs`,
+      20_000,
+    );
+  });
+
 test("[WRK-5] a job that kills its process fails alone", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
