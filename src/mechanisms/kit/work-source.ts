@@ -75,6 +75,8 @@ export interface Prepared<J, D> {
 
 export interface WorkSource<T extends Task, J, D> {
   readonly claimMs: number;
+  /** Set if a claim uses up a rate. A busy worker then keeps its tasks, instead of returning them. */
+  readonly keepsTasks?: boolean | undefined;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */

@@ -332,7 +332,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       elapsedMs = this.#clock.monotonicMs() - beganAt;
     }
     this.#startLimit = Math.max(1, Math.floor((started * START_MS) / Math.max(1, elapsedMs)));
-    this.#releaseWaiting(this.#startLimit);
+    if (this.#context.source.keepsTasks !== true) this.#releaseWaiting(this.#startLimit);
   }
 
   #releaseWaiting(keep = 0): void {

@@ -179,6 +179,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 }
 
 export class QueueSource<T> extends JobSource<RunningJob<T>> {
+  readonly keepsTasks: boolean;
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition<unknown, T>;
 
@@ -189,6 +190,7 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
   ) {
     super(on, policyOf(definition).claimMs, events);
     [this.#on, this.#definition] = [on, definition];
+    this.keepsTasks = (definition.rate ?? definition.perKey?.rate) !== undefined;
   }
 
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
