@@ -27,16 +27,13 @@ export async function runSagas(
   seed: number,
   rules: Partial<SagaRules> = {},
 ): Promise<{ readonly faults: number; readonly done: number; readonly compensated: number }> {
-  const [history, correct] = [new SagaHistory(), { ...RULES }];
+  const correct = { ...RULES };
   const options = { seed, faultsMs: 12_000, calmMs: 600_000, smallerRuns: 0 };
-  let first = true;
+  let history = new SagaHistory();
   Object.assign(RULES, rules);
   try {
-    // `simulate` repeats a seed that has failed.
-    const { faults } = await simulate(options, (world) => {
-      scenario(world, first ? history : new SagaHistory());
-      first = false;
-    });
+    // `simulate` repeats a seed that has failed, and each repetition needs its own history.
+    const { faults } = await simulate(options, (w) => scenario(w, (history = new SagaHistory())));
     const done = history.ends.filter(({ state }) => state === "done").length;
     return { faults, done, compensated: history.ends.length - done };
   } finally {
@@ -44,7 +41,7 @@ export async function runSagas(
   }
 }
 
-function scenario(world: World, history: SagaHistory): void {
+async function scenario(world: World, history: SagaHistory): Promise<void> {
   let isOver = false;
   const worker =
     (list: Steps<Order>, fromMs: number) =>
@@ -75,6 +72,8 @@ function scenario(world: World, history: SagaHistory): void {
     assert.deepEqual(await strayKeys(q), [], "keys are left at rest");
   });
   world.check("the history of the saga", () => history.check());
+  // Simulated servers send snapshots in tiny chunks. With all history, one would take 30 s.
+  for (; !isOver; await setTimeout(2_000)) world.fault.compact({ left: 20 });
 }
 
 /** The new version renames the first step, drops one, and moves the lock and `reserve`. */
