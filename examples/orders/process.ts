@@ -52,9 +52,13 @@ async function place(order: Order): Promise<Outcome | undefined> {
   return reason === "compensated" || reason === "needs-attention" ? reason : undefined;
 }
 
-/** What an operator does when the services work again. */
+/**
+ * What an operator does when the services work again. A refusal after a lost reply does not show that
+ * nothing was shipped. This service repeats its first reply, so the operator can trust "declined".
+ */
 async function retryAll(): Promise<void> {
-  for await (const { id } of orders.list({ state: "needs-attention" })) await orders.retry(id);
+  for await (const { id, why } of orders.list({ state: "needs-attention" }))
+    await (why.endsWith("declined") ? orders.compensate(id) : orders.retry(id));
 }
 
 const app = express();

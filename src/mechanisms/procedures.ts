@@ -59,7 +59,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   barrier.depart,
   barrier.leaveGeneration,
   barrier.survey,
-  saga.sagaSteps,
+  saga.sagaRequests,
   saga.sagaTurns,
   saga.survey,
   saga.wake,

@@ -62,7 +62,7 @@ export class SagaCheckError extends Error {
  * second. Time stands still while your functions run, so they may use real I/O but must return.
  *
  * Throws `SagaCheckError` for the first scenario in which the invariant does not hold, or the run
- * does not end. Throws INVALID for invalid arguments. Cost: up to 10 runs for each step.
+ * does not end. The run without faults must end done. Throws INVALID for invalid arguments. Cost: up to 10 runs for each step.
  */
 export async function checkSaga<In, Out, R, S extends SignalSchemas>(
   definition: SagaDefinition<In, Out, S>,
@@ -86,6 +86,8 @@ export async function checkSaga<In, Out, R, S extends SignalSchemas>(
       );
     if (!result.ok && result.reason !== "compensated")
       throw failed(`the run does not end, although the faults have stopped: ${result.why}`);
+    // Otherwise the check would pass without reaching the later steps.
+    if (!result.ok && faults.length === 0) throw failed(`the run fails by itself: ${result.why}`);
     const broken = `the run is ${result.ok ? "done" : "compensated"}, and the invariant does not hold`;
     let holds: unknown;
     try {

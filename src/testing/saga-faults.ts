@@ -1,4 +1,5 @@
 /** The faults that `checkSaga` injects, and the words in which it reports them. */
+import { actionText } from "../mechanisms/agreement/saga/layout.ts";
 
 /** A call of the user's code. A sleep, a signal or a lock counts as a "wait". */
 export interface Site {
@@ -13,7 +14,7 @@ const FAULT_TEXTS = {
   "replies-lost": "takes effect, but no reply arrives, so it fails for good",
   crash: "takes effect, and its process crashes before it can report that",
   late: "times out, and reaches its receiver only after the run has ended",
-  cancel: "is in progress when the run is cancelled",
+  cancel: "has not been reported when the run is cancelled",
   silence: "times out, because its signal does not arrive",
 } as const;
 
@@ -54,7 +55,7 @@ export function scenariosOf(
 }
 
 export function siteText({ step, action }: Site): string {
-  return `${action === "compensate" ? "the compensation of" : "step"} ${step}`;
+  return actionText(action, step);
 }
 
 export function scenarioText(faults: readonly Fault[]): string {

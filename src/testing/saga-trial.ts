@@ -16,7 +16,7 @@ import { type Fault, type Reached, type Site, siteText } from "./saga-faults.ts"
 import type { Virtual, VirtualProcess } from "./virtual.ts";
 
 const ID = "checked";
-/** Longer waits are cut to this, because even idle virtual days take real seconds. */
+/** Every wait with a time limit lasts this long, because even idle virtual days take real seconds. */
 const WAIT_MS_MAX = 1_000;
 /** A run is stuck if it calls none of the user's code for this long after a claim can expire. */
 const STUCK_MS = 3_600_000;

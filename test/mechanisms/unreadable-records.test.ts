@@ -68,8 +68,6 @@ for (const damage of [later, junk]) {
     await assert.rejects(runs.cancel("damaged"), { code: "LAYOUT" });
     assert.equal(await valueOf(q, "saga/s/Rdamaged"), value);
     assert.ok((await runs.delete("damaged")).ok);
-    // Any call that changes a waiter finds that the holder is gone.
-    await runs.retry("x");
     await clock.advance(1_000);
     assert.deepEqual([await states(), (await runs.explain()).waiting], [["done", "done"], 0]);
   });

@@ -12,7 +12,7 @@ import { LOST_ERROR } from "./attempt-history.ts";
 import { type Claim, HandlerSignal } from "./claim.ts";
 import { errorText, warn } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
-import { failureOf, isAbortBy, type Outcome } from "./outcome.ts";
+import { failureOf, isAbortBy, type Outcome, UNSTARTED } from "./outcome.ts";
 import type { Task, WorkSource } from "./work-source.ts";
 
 /** Receives the error of a failed attempt. `isFinal` is true if no attempt follows. */
@@ -64,7 +64,7 @@ export class Attempt<T extends Task, J, D> {
     const prepared = await source
       .prepare(this.task, () => this.#signal.get())
       .catch((error: unknown) => ({ problem: `the worker's schema threw: ${errorText(error)}` }));
-    if (!claim.isHeld() || this.#signal.reason !== undefined) return this.end({ is: "release" });
+    if (!claim.isHeld() || this.#signal.reason !== undefined) return this.end(UNSTARTED);
     if ("problem" in prepared) return this.#refuse(prepared.problem);
     this.#argument = prepared.argument;
     let hasReturned = false;

@@ -14,7 +14,9 @@ export type Outcome<D> =
   /** The handler stopped because its claim was lost. */
   | { readonly is: "lost" }
   /** The handler never began, or stopped for a shutdown. The attempt does not count. */
-  | { readonly is: "release" };
+  | { readonly is: "release"; readonly isUnstarted?: true | undefined };
+
+export const UNSTARTED: Outcome<never> = { is: "release", isUnstarted: true };
 
 /** An error that a handler can throw to override the retry policy. */
 export class JobError extends Error {

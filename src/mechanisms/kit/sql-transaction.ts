@@ -59,13 +59,14 @@ export async function waitForStaged(on: PrimitiveObject, call: CallOptions): Pro
  * Calls `attempt`, and tries once more if it finds nothing. Before the retry, waits for the calls
  * deferred by committed SQL transactions, because one of them may create the missing item.
  */
-export async function retryAfterStaged<A extends { readonly is: string }>(
+export async function retryAfterStaged<A extends object>(
   on: PrimitiveObject,
   attempt: () => Promise<A>,
   options: CallOptions | undefined,
+  isMissing = (result: A): boolean => "is" in result && result.is === "none",
 ): Promise<A> {
   const result = await attempt();
-  if (result.is !== "none") return result;
+  if (!isMissing(result)) return result;
   const sql = await on.layer.keyspace.sql?.();
   if (sql === undefined) return result;
   await sql.awaitStaged(options);

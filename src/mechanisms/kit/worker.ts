@@ -23,7 +23,7 @@ import { outageGraceMs } from "./attempt-history.ts";
 import { Claim, RENEW_SHARE } from "./claim.ts";
 import { warn } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
-import type { Outcome } from "./outcome.ts";
+import { type Outcome, UNSTARTED } from "./outcome.ts";
 import { PendingOutcomes } from "./pending-outcomes.ts";
 import { isTransient } from "./transient.ts";
 import { WakeUps } from "./wake-ups.ts";
@@ -337,7 +337,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   #releaseWaiting(keep = 0): void {
     if (this.#waiting.size <= keep) return;
-    for (const attempt of [...this.#waiting].slice(keep)) attempt.end({ is: "release" });
+    for (const attempt of [...this.#waiting].slice(keep)) attempt.end(UNSTARTED);
   }
 
   #stop(): void {
@@ -367,7 +367,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #interrupt(attempts: readonly Attempt<T, J, D>[], reason: QuorateError): void {
     for (const attempt of attempts)
       if (attempt.hasStarted) attempt.abort(reason);
-      else attempt.end({ is: "release" });
+      else attempt.end(UNSTARTED);
   }
 
   /** Restarts a watch whenever it fails. The turns report the backend's errors. */

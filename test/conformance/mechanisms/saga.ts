@@ -94,6 +94,16 @@ export function stepCases(test: SagaTest): void {
     assert.deepEqual(saga.log, ["a", "a", "a", "mail", "a", "undo a"]);
   });
 
+  test("[SAG-3] a pivot that is refused after an attempt in doubt needs attention", async (make) => {
+    const saga = make({ retry: { attempts: 2, minMs: 1 } });
+    saga.work(
+      saga.steps
+        .step("a", saga.logged())
+        .pivot("ship", { run: ({ attempt }) => (attempt === 1 ? fails() : rejects()) }),
+    );
+    assert.deepEqual([await saga.run("1"), saga.log], ["needs-attention", ["a"]]);
+  });
+
   test("[SAG-4] start is idempotent by id, and refuses another input", async (make) => {
     const saga = make();
     const keys = new Set<string>();

@@ -5,6 +5,7 @@
  * - `R<id>`: a run.
  * - `S<state><id>`: an open run, by state.
  * - `S<state><instant><id>`: a finished run, which is kept until the instant.
+ * - `L<id>`: the semantic locks of a run. See `locks.ts`.
  * - `V`: the versions of the workers' code. See `versions.ts`.
  */
 import { utf8 } from "../../../base/bytes.ts";
@@ -153,7 +154,7 @@ const plannedFields: is.FieldsOf<PlannedStep> = {
   isParallel: isSet,
 };
 
-/** A deadline may have to start or cancel a whole stage, so a larger one could fail it for ever. */
+/** One transaction must start or cancel a whole stage, so a stage has at most 8 steps. */
 function stepsSchema<S extends PlannedStep>(step: is.Schema<S>): is.Schema<readonly S[]> {
   const what = `up to ${STEPS_MAX} steps, of which up to ${PARALLEL_MAX} plain ones are side by side`;
   return is.where(is.list(step, STEPS_MAX), what, (steps) =>
@@ -168,6 +169,11 @@ export const planSchema: is.Schema<readonly PlannedStep[]> = is.where(
   stepsSchema(is.struct<PlannedStep>(plannedFields)),
   "at least one step",
   ({ length }) => length > 0,
+);
+
+export const locksSchema: is.Schema<readonly Lock[]> = is.list(
+  is.struct<Lock>({ name: lockName, ticket: is.optional(is.positive) }),
+  LOCKS_MAX,
 );
 
 export const preparationSchema: is.Schema<Preparation> = is.struct({
@@ -211,13 +217,21 @@ export const runRecord: StoredRecord<Run> = record(
     signals: is.optional(
       is.list(is.struct<Signal>({ name: stepName, value: is.optional(is.json) }), STEPS_MAX),
     ),
-    locks: is.optional(
-      is.list(is.struct<Lock>({ name: lockName, ticket: is.optional(is.positive) }), LOCKS_MAX),
-    ),
+    locks: is.optional(locksSchema),
     cause: is.optional(is.shape({ step: is.optional(stepName), error: is.text })),
     history: is.optional(is.list(attemptSchema, HISTORY_MAX)),
   }),
 );
+
+/** Returns the key of a run's record. */
+export function runPart(id: string): string {
+  return `R${id}`;
+}
+
+/** Names an action in messages, such as `step charge`. */
+export function actionText(action: string, step: string): string {
+  return `${action === "compensate" ? "the compensation of" : "step"} ${step}`;
+}
 
 /** Returns the key of a run's index entry. */
 export function entryOf(id: string, { state, endedAt, keepMs }: Run): string {

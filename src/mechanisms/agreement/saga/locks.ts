@@ -2,7 +2,8 @@
  * Semantic locks. A run holds one until it has finished, however many workers it outlives. All
  * sagas of a namespace share them.
  *
- * Each holder or waiter has the key `saga-lock/<name>/<ticket>`, whose value names the run.
+ * Each holder or waiter has the key `saga-lock/<name>/<ticket>`, whose value names the run. Each
+ * run lists its tickets in the key `L<id>` of its saga.
  *
  * Invariants:
  * - I1 The run with the lowest ticket holds the lock. A new ticket is higher than all others.
@@ -15,7 +16,7 @@ import { jobName, jobNumber } from "../../assignment/queue/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { readJson } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
-import { type Lock, runId } from "./layout.ts";
+import { type Lock, locksSchema, runId, runPart } from "./layout.ts";
 
 /** Names a run of any saga. */
 export interface RunRef {
@@ -38,25 +39,41 @@ export class Locks {
   /** Takes the locks in order, and queues for the first that is held. Returns true if it has all. */
   acquire(locks: readonly Lock[]): boolean {
     return locks.every((lock) => {
-      if (!this.#hasTicket(lock)) this.#takeTicket(lock);
+      if (!this.#hasTicket(lock)) {
+        this.#takeTicket(lock);
+        this.#tx.put(this.#listKey, utf8(JSON.stringify(locks)));
+      }
       const first = this.#end(lock, false);
       if (first === undefined || first.key === keyOf(lock)) return first !== undefined;
-      // An unreadable run cannot release its locks when it is deleted.
-      const holder = readJson(first.value, runRefSchema);
-      if (holder === undefined || !this.#tx.get(`${holder.prefix}R${holder.id}` as Bytes))
-        this.#remove(lock, first.key);
+      if (this.#isAbandoned(first)) this.#remove(lock, first.key);
       return false;
     });
   }
 
-  release(locks: readonly Lock[]): void {
-    for (const lock of locks) if (this.#hasTicket(lock)) this.#remove(lock, keyOf(lock));
+  /** Releases all locks. It needs nothing from the run's record, which may be unreadable. */
+  release(): void {
+    const kv = this.#tx.get(this.#listKey);
+    if (kv === undefined) return;
+    this.#tx.delete(kv.key);
+    for (const lock of readJson(kv.value, locksSchema) ?? [])
+      if (this.#hasTicket(lock)) this.#remove(lock, keyOf(lock));
   }
 
   /** Returns the run that holds the lock. */
   holderOf(lock: Lock): RunRef | undefined {
     const first = this.#end(lock, false);
     return first && readJson(first.value, runRefSchema);
+  }
+
+  get #listKey(): Bytes {
+    return `${this.#run.prefix}L${this.#run.id}` as Bytes;
+  }
+
+  /** Reports whether another ticket belongs to a run whose keys were deleted by hand. */
+  #isAbandoned({ value }: KeyValue): boolean {
+    const run = readJson(value, runRefSchema);
+    if (run === undefined || value === this.#value()) return true;
+    return this.#tx.get((run.prefix + runPart(run.id)) as Bytes) === undefined;
   }
 
   #hasTicket(lock: Lock): boolean {

@@ -29,7 +29,7 @@ export interface Effects {
   cancelTimer(atMs: number): void;
   /** Takes the locks, or queues for the first that is held. Returns true if it has all. */
   acquire(locks: readonly Lock[]): boolean;
-  release(locks: readonly Lock[]): void;
+  release(): void;
 }
 
 /** Functions that tests replace to inject bugs. */
@@ -69,7 +69,7 @@ export class Machine {
     );
   }
 
-  /** Counts a claim on a step's job, or with -1 takes back one whose handler never began. */
+  /** Counts a claim on a step's job, or with -1 takes back one that certainly had no effect. */
   countClaim(step: Step, by: 1 | -1): void {
     if (actionOf(step) === "run") step.claims = Math.max(0, (step.claims ?? 0) + by);
   }
@@ -93,8 +93,8 @@ export class Machine {
       step.state = end.is === "done" ? "compensated" : "compensation-failed";
       if (end.is !== "done") step.error = error;
     } else if (end.is === "failed") {
-      // The receiver has refused the pivot, so it has certainly not happened.
-      if (step.kind === "pivot" && end.isRejected === true) step.claims = 0;
+      // A refusal says that this attempt had no effect. An earlier one may still have had.
+      if (step.kind === "pivot" && end.isRejected === true) this.countClaim(step, -1);
       this.#fail(step, error);
     } else if (end.is === "cancelled") {
       if (action === "run") this.setResult(step, end.result);
@@ -233,7 +233,7 @@ export class Machine {
   }
 
   #releaseLocks(): void {
-    this.#effects.release(this.run.locks ?? []);
+    if (this.run.locks !== undefined) this.#effects.release();
     this.run.locks = undefined;
   }
 }

@@ -23,11 +23,11 @@ import {
   stepName,
   STEPS_MAX,
 } from "./layout.ts";
-import { stuckSteps } from "./layout.ts";
+import { isWait, runPart, stuckSteps } from "./layout.ts";
 import { type RunRef, runRefSchema } from "./locks.ts";
 import type { Machine } from "./machine.ts";
 import { BEGUN_PRIORITY, Runs } from "./runs.ts";
-import { liveVersions, registerVersion, workerLeft, type WorkerVersion } from "./versions.ts";
+import { liveVersions, registerVersion, type WorkerVersion } from "./versions.ts";
 
 export type RunRequest =
   | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs">)
@@ -69,14 +69,14 @@ export type RunReply =
   | { readonly is: "refused"; readonly reason: string; readonly why: string };
 
 /** Applies a batch of requests about single runs. */
-export const sagaSteps: BatchProcedure<RunRef & RunRequest, RunReply> = batchProcedure(
-  "agreement/saga/steps@1",
+export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batchProcedure(
+  "agreement/saga/requests@1",
   requestSchema,
   (tx, request) => {
     const [runs, { id }] = [runsOf(tx, request.prefix), request];
     if (request.do !== "start") tx.useReserve("work");
     if (request.do === "delete") return remove(runs, id);
-    const run = runs.get(id);
+    const run = runs.decode(id);
     if (request.do === "start") {
       if (run !== undefined) return { is: "exists", value: run.input };
       const [{ input, nonce, keepMs }, bytes] = [request, jsonBytes(request.input)];
@@ -117,11 +117,10 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
     const { version, isNewest } = registerVersion(jobs, step.plan);
     const priority = isNewest ? undefined : BEGUN_PRIORITY;
     const turn = takeTurn(jobs, { ...step, version, priority });
-    if (step.leaves === true || turn.is === "lost") workerLeft(jobs);
-    const lastJob = jobs.get("n")?.value;
+    const { lastNumber } = jobs;
     const result = withAssignments(turn, (name, id) => runs.claim(name, id, step.plan));
     // A run that begins with parallel steps has added jobs. The worker comes back for them at once.
-    return jobs.get("n")?.value === lastJob ? result : { ...result, idleSince: undefined };
+    return jobs.lastNumber === lastNumber ? result : { ...result, idleSince: undefined };
   },
 );
 
@@ -131,8 +130,8 @@ export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
   is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const { jobs } = runsOf(tx, prefix);
-    const [first] = jobs.scan("y", 1);
-    const reply = first && inspect(jobs, first.rest);
+    const name = jobs.firstRefused();
+    const reply = name === undefined ? undefined : inspect(jobs, name);
     return {
       versions: liveVersions(jobs),
       refused: reply?.is === "found" ? reply.found : undefined,
@@ -165,7 +164,8 @@ export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
     const { jobs } = runsOf(tx, args.prefix);
     // The end of one step can start or cancel all steps of a stage, which fills a transaction.
     expireWorker(jobs, args, 1);
-    if (jobs.get(`w${args.worker}`) === undefined) workerLeft(jobs);
+    // Older workers may begin runs once the last newer one has left.
+    if (!jobs.hasWorker(args.worker)) jobs.wakeIfReady();
   },
   ({ prefix }) => prefix,
 );
@@ -187,7 +187,7 @@ export const purge: Procedure<QueueArgs, void> = deadlineProcedure(
         const id = afterInstant(rest);
         const run = runs.read(id);
         jobs.delete(part + rest);
-        if (run !== undefined && entryOf(id, run) === part + rest) jobs.delete(`R${id}`);
+        if (run !== undefined && entryOf(id, run) === part + rest) jobs.delete(runPart(id));
         if (--left === 0 || jobs.isPageFull) return again();
       }
   },
@@ -254,11 +254,11 @@ function resolve(runs: Runs, machine: Machine, request: RunRequest): RunReply {
   if (stuck.length === 0 || run.steps.some(({ job }) => job !== undefined))
     return refuse("not-stuck", `does not need attention: it is ${run.state}`);
   if (request.do === "skip") {
-    if (request.result !== undefined && (stuck.length > 1 || run.cause !== undefined))
+    if (request.result !== undefined && (stuck.length > 1 || stuck.some(isWait) || run.cause))
       throw fail("INVALID", {
         object: "saga",
-        what: "a result can stand in only for a single failed step",
-        remedy: "Skip without a result, or retry.",
+        what: "a result can stand in only for a single failed step that is not a wait",
+        remedy: "Skip without a result, or retry. For a signal, send it before you retry.",
       });
     for (const step of stuck) {
       requireFits("saga", machine.setResult(step, request.result));
@@ -289,12 +289,12 @@ function failUnrunnable({ jobs }: Runs, machine: Machine): void {
 
 function remove(runs: Runs, id: string): RunReply {
   const [{ jobs }, run] = [runs, runs.read(id)];
-  if (jobs.get(`R${id}`) === undefined) return { is: "none" };
+  if (jobs.get(runPart(id)) === undefined) return { is: "none" };
   if (run !== undefined && run.endedAt === undefined && run.state !== "needs-attention")
     return refuse("open", `is ${run.state}: cancel it first`);
-  jobs.delete(`R${id}`);
+  jobs.delete(runPart(id));
   if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);
   else jobs.delete(entryOf(id, run));
-  runs.locksOf(id).release(run?.locks ?? []);
+  runs.locksOf(id).release();
   return { is: "ok" };
 }

@@ -5,7 +5,14 @@ import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import type { Refused } from "../../kit/object.ts";
-import { actionOf, type Run, type RunState, type Step, type StepAction } from "./layout.ts";
+import {
+  actionOf,
+  actionText,
+  type Run,
+  type RunState,
+  type Step,
+  type StepAction,
+} from "./layout.ts";
 import { type StepKind, type StepState, stuckSteps } from "./layout.ts";
 import type { FoundRun } from "./procedures.ts";
 
@@ -103,8 +110,10 @@ function whyOf(found: FoundRun): string {
   const turnedBack = `${cause?.step === undefined ? "" : `at ${cause.step}: `}${cause?.error}`;
   if (state === "compensated") return `turned back ${turnedBack}`;
   if (state === "needs-attention") {
-    const what = cause === undefined ? "step" : "the compensation of";
-    const failures = stuckSteps(run).map(({ name, error }) => `${what} ${name} failed: ${error}`);
+    const action = cause === undefined ? "run" : "compensate";
+    const failures = stuckSteps(run).map(
+      ({ name, error }) => `${actionText(action, name)} failed: ${error}`,
+    );
     return failures.join("; ");
   }
   const doing = steps.flatMap((step) => {
@@ -115,7 +124,7 @@ function whyOf(found: FoundRun): string {
 }
 
 function describeJob(step: Step, job: FoundJob | undefined): string {
-  const what = `${actionOf(step) === "compensate" ? "the compensation of" : "step"} ${step.name}`;
+  const what = actionText(actionOf(step), step.name);
   if (job === undefined) return `${what} is in progress`;
   const { state, by, tries } = job;
   if (state === "running") return `${what} is running on ${by}, attempt ${tries.count}`;

@@ -10,10 +10,10 @@
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { Deadlines, End, JobOwner, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { Jobs, retentionTimerAt } from "../../assignment/queue/jobs.ts";
-import { type Job, jobRecord, type Tries } from "../../assignment/queue/layout.ts";
+import type { Job, Tries } from "../../assignment/queue/layout.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
 import { actionOf, entryOf, type PlannedStep, type Run, runId, runRecord } from "./layout.ts";
-import { stageAt, type Step, type StepAction } from "./layout.ts";
+import { runPart, stageAt, type Step, type StepAction } from "./layout.ts";
 import { Locks, type RunRef } from "./locks.ts";
 import { type Effects, Machine } from "./machine.ts";
 
@@ -48,14 +48,14 @@ export class Runs implements JobOwner {
   }
 
   /** Throws LAYOUT if the run is unreadable. */
-  get(id: string): Run | undefined {
-    const kv = this.jobs.get(`R${id}`);
+  decode(id: string): Run | undefined {
+    const kv = this.jobs.get(runPart(id));
     return kv && runRecord.decode(kv);
   }
 
   /** Returns undefined if the run is unreadable. */
   read(id: string): Run | undefined {
-    const kv = this.jobs.get(`R${id}`);
+    const kv = this.jobs.get(runPart(id));
     return kv && runRecord.read(kv);
   }
 
@@ -79,13 +79,8 @@ export class Runs implements JobOwner {
     this.#changeStep(name, job, (machine, step) => machine.jobEnded(step, tries, end));
   }
 
-  refused(name: string, job: Job): void {
-    this.#changeStep(name, job, (machine, step) => {
-      machine.countClaim(step, -1);
-      // Older workers pass over a run's first job, and they may be the only ones with its step.
-      if (job.priority === undefined)
-        this.jobs.put(`j${name}`, jobRecord.encode({ ...job, priority: BEGUN_PRIORITY }));
-    });
+  returned(name: string, job: Job): void {
+    this.#changeStep(name, job, (machine, step) => machine.countClaim(step, -1));
   }
 
   /** Records a claim. A run that has not begun takes the steps of the worker, `plan`. */
@@ -93,7 +88,11 @@ export class Runs implements JobOwner {
     const { id, run } = this.#runOf(payload);
     if (run === undefined) return undefined;
     return this.change(id, run, (machine) => {
-      if (run.firstJob === name) machine.bind(plan);
+      if (run.firstJob === name) {
+        machine.bind(plan);
+        // Older workers pass over new runs, and they may soon be the only ones with this step.
+        this.jobs.setPriority(name, BEGUN_PRIORITY);
+      }
       const step = run.steps.find(({ job }) => job === name);
       if (step !== undefined) machine.countClaim(step, 1);
       return assignmentOf(id, run, name);
@@ -129,7 +128,7 @@ export class Runs implements JobOwner {
 
   #store(id: string, run: Run, oldEntry: string | undefined): void {
     const [{ jobs }, entry] = [this, entryOf(id, run)];
-    jobs.put(`R${id}`, runRecord.encode(run));
+    jobs.put(runPart(id), runRecord.encode(run));
     if (entry === oldEntry) return;
     if (oldEntry !== undefined) jobs.delete(oldEntry);
     jobs.put(entry, "");
@@ -153,10 +152,10 @@ export class Runs implements JobOwner {
         if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
         return !jobs.isCancelled(name);
       },
-      setTimer: (atMs) => tx.due(atMs, `${prefix}R${id}`, this.#deadlines.wake, { prefix, id }),
-      cancelTimer: (atMs) => tx.cancelDue(atMs, `${prefix}R${id}`),
+      setTimer: (atMs) => tx.due(atMs, prefix + runPart(id), this.#deadlines.wake, { prefix, id }),
+      cancelTimer: (atMs) => tx.cancelDue(atMs, prefix + runPart(id)),
       acquire: (locks) => this.locksOf(id).acquire(locks),
-      release: (locks) => this.locksOf(id).release(locks),
+      release: () => this.locksOf(id).release(),
     };
   }
 }

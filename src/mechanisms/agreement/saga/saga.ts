@@ -14,7 +14,7 @@ import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
-import { afterInstant } from "../../assignment/queue/layout.ts";
+import { afterInstant, REFUSED_PART } from "../../assignment/queue/layout.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
@@ -31,8 +31,8 @@ import type { Work, WorkOptions } from "../../kit/worker.ts";
 import { defineSaga, SAGA, type SagaDefinition, signalSchema } from "./definition.ts";
 import type { SagaOptions, SignalSchemas } from "./definition.ts";
 import { jsonBytes, requireFits, RUN_STATES, runRecord, type RunState } from "./layout.ts";
-import { sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
-import { type RunReply, type RunRequest, sagaSteps, survey } from "./procedures.ts";
+import { runPart, sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
+import { type RunReply, type RunRequest, sagaRequests, survey } from "./procedures.ts";
 import { infoOf, resultOf, type RunInfo, type RunResult } from "./run-info.ts";
 import type { StepContext, StepList, Steps } from "./steps.ts";
 import type { WorkerVersion } from "./versions.ts";
@@ -163,7 +163,7 @@ class Saga implements SagaHandle {
     const request = { do: "start", input, nonce, keepMs } as const;
     const result: StartedRun["result"] = (wait) => this.result(id, wait);
     if (tx !== undefined) {
-      const deferred = sagaSteps.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
+      const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
       await (await joinTransaction(on, options)).stage(deferred);
       return { ok: true, duplicate: false, id, result };
     }
@@ -184,18 +184,17 @@ class Saga implements SagaHandle {
   }
 
   async result(id: string, options: WaitOptions = {}): Promise<RunResult> {
-    const wait = async (): Promise<{ readonly is: string; readonly end: RunResult }> => {
-      const end = await waitForKey(this.#on, this.#keyOf(id), options, (kv) =>
+    const wait = async (): Promise<RunResult> =>
+      (await waitForKey(this.#on, this.#keyOf(id), options, (kv) =>
         kv === undefined ? notFound(`run ${id}`) : resultOf(runRecord.decode(kv)),
-      );
-      const timeout = { ok: false, reason: "timeout", why: `run ${id} has not ended` } as const;
-      return {
-        is: end?.ok === false && end.reason === "not-found" ? "none" : "ok",
-        end: end ?? timeout,
-      };
-    };
+      )) ?? { ok: false, reason: "timeout", why: `run ${id} has not ended` };
     const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
-    return (await retryAfterStaged(this.#on, wait, call)).end;
+    return await retryAfterStaged(
+      this.#on,
+      wait,
+      call,
+      (end) => !end.ok && end.reason === "not-found",
+    );
   }
 
   async signal(id: string, name: string, given: unknown, call?: CallOptions): Promise<Signalled> {
@@ -251,7 +250,7 @@ class Saga implements SagaHandle {
     requireListOptions(on, options, RUN_STATES);
     const { state, signal, timeoutMs } = options;
     await waitForStaged(on, { signal, timeoutMs });
-    const part = state === undefined ? "R" : STATE_PARTS[state];
+    const part = state === undefined ? runPart("") : STATE_PARTS[state];
     const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
       const rest = key.slice(on.withNamespace(on.key(part)).length);
       const id = state === "done" || state === "compensated" ? afterInstant(rest) : rest;
@@ -275,7 +274,9 @@ class Saga implements SagaHandle {
     for await (const kv of watchKey(this.#on, this.#keyOf(id), options, (change) => change.kv)) {
       if (kv === undefined) return;
       const info = infoOf(id, { run: runRecord.decode(kv) });
-      if (last !== (last = JSON.stringify(info))) yield info;
+      const current = JSON.stringify(info);
+      if (current !== last) yield info;
+      last = current;
       if (info.endedAt !== undefined) return;
     }
   }
@@ -284,7 +285,7 @@ class Saga implements SagaHandle {
     const on = this.#on;
     requireCallOptions(on.object, options, {});
     const call = await waitForStaged(on, options);
-    const counts = await on.countEach({ ...STATE_PARTS, refused: "y" }, call);
+    const counts = await on.countEach({ ...STATE_PARTS, refused: REFUSED_PART }, call);
     const { versions, refused: job } = await on.step(survey, { prefix: on.prefix }, call);
     const { running, waiting, compensating, done, compensated, refused: steps } = counts;
     const needsAttention = counts["needs-attention"];
@@ -329,12 +330,12 @@ class Saga implements SagaHandle {
   }
 
   #keyOf(id: string): Bytes {
-    return `${this.#on.prefix}R${this.#idOf(id)}` as Bytes;
+    return (this.#on.prefix + runPart(this.#idOf(id))) as Bytes;
   }
 
   #send(id: string, request: RunRequest, options: CallOptions | undefined): Promise<RunReply> {
     const step = { ...request, prefix: this.#on.prefix, id: this.#idOf(id) };
-    return retryAfterStaged(this.#on, () => this.#on.step(sagaSteps, step, options), options);
+    return retryAfterStaged(this.#on, () => this.#on.step(sagaRequests, step, options), options);
   }
 }
 

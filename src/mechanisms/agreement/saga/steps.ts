@@ -107,8 +107,8 @@ export interface Steps<I, R = object, S extends SignalSchemas = SignalSchemas> {
     options: StepOptions<I, R, T>,
   ): Steps<I, With<R, N, JsonOf<T> | undefined>, S>;
   /**
-   * Adds the step that cannot be undone. If it throws `new JobError(…, { retry: false })`, it has
-   * not happened, and the run is compensated. After any other failure it may have happened, so the
+   * Adds the step that cannot be undone. If its first attempt throws a `JobError` with
+   * `retry: false`, the run is compensated. After any other failure it may have happened, so the
    * run needs attention. The same holds for any failure of a later step.
    */
   pivot<N extends string, T>(

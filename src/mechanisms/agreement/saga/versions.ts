@@ -8,8 +8,7 @@
  *   outlives all workers.
  */
 import type { Jobs } from "../../assignment/queue/jobs.ts";
-import { workerOf } from "../../assignment/queue/layout.ts";
-import { WORKERS_MAX } from "../../assignment/queue/turn.ts";
+import { workersOf } from "../../assignment/queue/turn.ts";
 import * as is from "../../kit/schema.ts";
 import type { PlannedStep } from "./layout.ts";
 
@@ -17,11 +16,17 @@ interface Version {
   readonly number: number;
   /** The names of the steps, separated by spaces. */
   readonly steps: string;
+  /** Set after a rollback, so that older workers need not look for its workers in each turn. */
+  readonly isUnused?: boolean | undefined;
 }
 
 const VERSIONS_MAX = 8;
 const versionsSchema = is.list(
-  is.struct<Version>({ number: is.integerBetween(0, 2 ** 32), steps: is.text }),
+  is.struct<Version>({
+    number: is.integerBetween(0, 2 ** 32),
+    steps: is.text,
+    isUnused: is.optional(is.flag),
+  }),
   VERSIONS_MAX,
 );
 
@@ -33,18 +38,18 @@ export function registerVersion(
   const steps = plan.map(({ name }) => name).join(" ");
   const all = jobs.getJson("V", versionsSchema) ?? [];
   const at = all.findIndex((each) => each.steps === steps);
-  const version = all[at]?.number ?? (all.at(-1)?.number ?? 0) + 1;
-  if (at < 0) jobs.putJson("V", [...all, { number: version, steps }].slice(-VERSIONS_MAX));
-  if (at < 0 || at === all.length - 1) return { version, isNewest: true };
-  const isOutdated = workersOf(jobs).some((each) => each > version);
-  // After a rollback, forget the later versions. That saves reading all workers in each turn.
-  if (!isOutdated) jobs.putJson("V", all.slice(0, at + 1));
-  return { version, isNewest: !isOutdated };
-}
-
-/** Call this when a worker may have left. It may have kept older workers from beginning runs. */
-export function workerLeft(jobs: Jobs): void {
-  if (jobs.scan("w", 1).length > 0) jobs.wakeIfReady();
+  const own = all[at] ?? { number: (all.at(-1)?.number ?? 0) + 1, steps };
+  if (at < 0) {
+    jobs.putJson("V", [...all, own].slice(-VERSIONS_MAX));
+    return { version: own.number, isNewest: true };
+  }
+  const hasLater = all.slice(at + 1).some((each) => each.isUnused !== true);
+  const isNewest = !hasLater || workersOf(jobs).every(({ version = 0 }) => version <= own.number);
+  if (own.isUnused === true || (hasLater && isNewest)) {
+    const later = all.slice(at + 1).map((each) => (isNewest ? { ...each, isUnused: true } : each));
+    jobs.putJson("V", [...all.slice(0, at), { ...own, isUnused: undefined }, ...later]);
+  }
+  return { version: own.number, isNewest };
 }
 
 /** The workers that have one list of steps. */
@@ -59,13 +64,8 @@ export function liveVersions(jobs: Jobs): readonly WorkerVersion[] {
   return (jobs.getJson("V", versionsSchema) ?? [])
     .map(({ number, steps }) => ({
       steps: steps.split(" "),
-      workers: workers.filter((each) => each === number).length,
+      workers: workers.filter(({ version }) => version === number).length,
     }))
     .filter((each) => each.workers > 0)
     .toReversed();
-}
-
-/** Returns the version of each worker. */
-function workersOf(jobs: Jobs): readonly number[] {
-  return jobs.scan("w", WORKERS_MAX).map((each) => workerOf(each)?.version ?? 0);
 }

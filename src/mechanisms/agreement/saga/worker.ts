@@ -20,7 +20,7 @@ import { fencingToken } from "../../kit/token.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
 import { signalSchema } from "./definition.ts";
-import { isWait, jsonBytes, type PlannedStep, sizeProblem } from "./layout.ts";
+import { actionText, isWait, jsonBytes, type PlannedStep, sizeProblem } from "./layout.ts";
 import { sagaTurns } from "./procedures.ts";
 import type { Assignment } from "./runs.ts";
 import type { StepCode, StepContext, StepList } from "./steps.ts";
@@ -79,11 +79,10 @@ class SagaSource extends JobSource<Call> {
     const { id, action, step } = assignment;
     const code = this.#code.get(step.name);
     const retry = (action === "run" && code?.retry) || policyOf(this.#definition, "saga").retry;
-    const what = action === "compensate" ? "the compensation of" : "step";
     return {
       ...task,
       retry,
-      label: `${what} ${step.name} of run ${text(id as Bytes)}`,
+      label: `${actionText(action, step.name)} of run ${text(id as Bytes)}`,
       lastAttempt: retry[0] + (task.lost ?? 0),
       timeoutMs: code?.timeoutMs ?? this.#definition.timeoutMs,
     };

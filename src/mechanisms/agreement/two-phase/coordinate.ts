@@ -12,6 +12,7 @@ import { must } from "../../../base/assert.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import { processName } from "../../kit/attempt-history.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { asDefinite, TimeLimit } from "../time-limit.ts";
@@ -83,13 +84,12 @@ async function begin(
   branches: readonly Branch[],
   { call }: TimeLimit,
 ): Promise<string> {
-  const { identity, entropy } = on.layer;
   const step = {
     do: "begin",
     prefix: on.prefix,
-    random: randomId(entropy),
+    random: randomId(on.layer.entropy),
     participants: branches.map(({ name }) => name),
-    coordinator: `${identity.service}@${identity.host}`,
+    coordinator: processName(on),
     timeoutMs: call.timeoutMs,
   } as const;
   try {

@@ -29,6 +29,7 @@ import {
   jobRecord,
   priorityText,
   readJob,
+  REFUSED_PART,
   SET_ASIDE,
   STATE_LETTERS,
   triesOf,
@@ -138,8 +139,8 @@ export interface ExpireArgs extends QueueArgs {
  */
 export interface JobOwner {
   ended(name: string, job: Job, tries: Tries, end: End): void;
-  /** A worker has claimed the job and returned it, because it cannot run it. */
-  refused(name: string, job: Job): void;
+  /** A worker has claimed the job, and returned it without starting its handler. */
+  returned(name: string, job: Job): void;
 }
 
 /** The procedures that `Jobs` schedules to run later. */
@@ -228,6 +229,27 @@ export class Jobs {
     this.put(`x${name}`, utf8(reason));
   }
 
+  hasWorker(worker: string): boolean {
+    return this.get(`w${worker}`) !== undefined;
+  }
+
+  /** Returns the name of a job that workers refuse. */
+  firstRefused(): string | undefined {
+    return this.scan(REFUSED_PART, 1)[0]?.rest;
+  }
+
+  /** The number of the latest job. Not a valid number if its key is damaged. */
+  get lastNumber(): number {
+    return Number(this.get("n")?.value ?? 0);
+  }
+
+  /** Changes the priority of a claimed job. It applies when the job becomes ready again. */
+  setPriority(name: string, priority: number): void {
+    const job = this.job(name);
+    if (job === undefined || job.isUnreadable === true) return;
+    this.put(`j${name}`, jobRecord.encode({ ...job, priority }));
+  }
+
   /** Returns the name of the job that has this id. */
   ownerOf(id: string): string | undefined {
     return this.get(`u${id}`)?.value;
@@ -270,7 +292,7 @@ export class Jobs {
   /** Creates a job and returns its name. */
   create(given: NewJob, { atMs, delayMs }: Start): string {
     const runAt = atMs ?? this.tx.now + delayMs;
-    const number = Number(this.get("n")?.value ?? 0) + 1;
+    const number = this.lastNumber + 1;
     if (count.read(number) === undefined)
       throw fail("LAYOUT", {
         object: `queue ${text(this.prefix as Bytes)}n`,

@@ -52,6 +52,7 @@ export const STATE_LETTERS = {
 export type JobState = keyof typeof STATE_LETTERS;
 
 export const IDLE_PART = "b";
+export const REFUSED_PART = "y";
 
 export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"] as const;
 export type ChildPolicy = (typeof CHILD_POLICIES)[number];

@@ -46,6 +46,7 @@ import {
   jobName,
   jobRecord,
   type JobState,
+  REFUSED_PART,
   SET_ASIDE,
   STATE_LETTERS,
 } from "./layout.ts";
@@ -405,7 +406,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
       workers: "w",
       pauses: "q",
       unreadable: SET_ASIDE,
-      refused: "y",
+      refused: REFUSED_PART,
     };
     const { done: _, ...counted } = parts;
     const counts = await on.countEach(counted, await waitForStaged(on, options));

@@ -61,6 +61,7 @@ export interface Report extends Failure {
   /** The worker's name when it claimed the job, if it has a new name now. */
   readonly worker?: string | undefined;
   readonly is: "done" | "failed" | "refused" | "lost" | "release" | "progress";
+  readonly isUnstarted?: boolean | undefined;
   readonly value?: unknown;
   readonly changes?: readonly Change[] | undefined;
   /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
@@ -136,6 +137,7 @@ const reportSchema = is.struct<Report>({
   claim: is.count,
   worker: is.optional(workerId),
   is: is.oneOf("done", "failed", "refused", "lost", "release", "progress"),
+  isUnstarted: is.optional(is.flag),
   value: is.optional(is.json),
   changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
   retry: is.optional(is.list(is.durationMs, 3)),
@@ -360,7 +362,7 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   // Most jobs succeed and are not kept, so they need no history.
   if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0 && jobs.owner === undefined)
     return succeed(jobs, job, tries, report, true);
-  if (outcome === "refused") jobs.owner?.refused(name, job);
+  if (outcome === "refused" || report.isUnstarted === true) jobs.owner?.returned(name, job);
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
   if (isCancelled) return jobs.end(name, job, uncounted, { is: "cancelled", result: report.value });
   if (outcome === "release") return endAttempt(jobs, name, job, uncounted, false);
@@ -442,6 +444,11 @@ function storeNotes(jobs: Jobs, job: Job, { job: name, claim, value, lines = [] 
   jobs.putJson(`l${name}`, { claim, progress, earlier, lines });
   if (old === undefined && job.isUnreadable !== true)
     jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
+}
+
+/** Returns the readable records of the workers. */
+export function workersOf(jobs: Jobs): readonly WorkerRecord[] {
+  return jobs.scan("w", WORKERS_MAX).flatMap((each) => workerOf(each) ?? []);
 }
 
 /** Lists the jobs that a worker has claimed, except those in `knows`. Writes nothing. */

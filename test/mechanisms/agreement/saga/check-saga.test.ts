@@ -112,6 +112,11 @@ test("[SAG-21] a missing compensation is found, and the report lists the calls",
   );
 });
 
+test("[SAG-21] a saga that cannot succeed is found, although its invariant holds", async () => {
+  const { message } = await failureOf(checkCharge({ run: () => assert.fail("a typo") }));
+  assert.match(message, /the run fails by itself: .*a typo/);
+});
+
 test("[SAG-21] a step that is not idempotent is found", async () => {
   const run: Charge["run"] = (bank, key) => (bank.applied.delete(key), bank.apply(key, 500));
   const { scenario, calls } = await failureOf(checkCharge({ run }));

@@ -11,6 +11,8 @@ export interface ModelStep extends PlannedStep {
   /** The action that a worker has to do. It is claimed, or can be claimed from `readyAt`. */
   todo?: { action: StepAction; readyAt: number; isClaimed: boolean; lost: number } | undefined;
   mayHaveRun?: boolean;
+  /** Whether the step may have run before its latest claim. */
+  mayHaveRunEarlier?: boolean;
   result?: unknown;
   until?: number | undefined;
   isOptional?: boolean | undefined;
@@ -93,7 +95,9 @@ export class Model {
   claim(run: ModelRun, step: ModelStep): void {
     run.hasBegun = true;
     if (step.todo !== undefined) step.todo.isClaimed = true;
-    if (step.todo?.action === "run") step.mayHaveRun = true;
+    if (step.todo?.action !== "run") return;
+    step.mayHaveRunEarlier = step.mayHaveRun === true;
+    step.mayHaveRun = true;
   }
 
   /** Ends the claim on a step's action. */
@@ -109,7 +113,8 @@ export class Model {
       step.state = ending.is === "done" ? "compensated" : "compensation-failed";
     else if (ending.is !== "done") {
       step.state = "failed";
-      if (ending.is === "rejected" && step.kind === "pivot") step.mayHaveRun &&= false;
+      if (ending.is === "rejected" && step.kind === "pivot")
+        step.mayHaveRun &&= step.mayHaveRunEarlier === true;
     } else if (todo?.action === "run") step.state = "done";
     else {
       const { isSkipped, delayMs, isOptional, locks = [] } = ending.value as Preparation;

@@ -10,7 +10,7 @@ import { REQUEST_BYTES_MAX } from "../../../../src/contract/validate.ts";
 import type { PlannedStep, Run } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import { runRecord } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import type { RunRequest } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
-import { sagaSteps, sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
+import { sagaRequests, sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
 import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.ts";
 import type { Report } from "../../../../src/mechanisms/assignment/queue/turn.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
@@ -66,7 +66,7 @@ export class SagaStore extends ProcedureStore {
 
   /** Returns "ok", or the reason of a refusal. */
   request(id: string, request: RunRequest): string {
-    const reply = unwrapStep(this.run(sagaSteps, [{ ...request, prefix: PREFIX, id }])[0]);
+    const reply = unwrapStep(this.run(sagaRequests, [{ ...request, prefix: PREFIX, id }])[0]);
     return reply.is === "refused" ? reply.reason : reply.is;
   }
 
