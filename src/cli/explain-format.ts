@@ -214,9 +214,12 @@ export function formatAttempt({
   endedAt,
   error,
   stack,
-}: AttemptInfo): string {
+  step,
+  action = "run",
+}: AttemptInfo & { readonly step?: string; readonly action?: string }): string {
   const took = formatDuration(endedAt.getTime() - startedAt.getTime());
-  const line = `  attempt ${attempt}, ${startedAt.toISOString()}, ${took} on ${by}: ${error ?? "done"}`;
+  const what = step === undefined ? "" : `${action} ${step}, `;
+  const line = `  ${what}attempt ${attempt}, ${startedAt.toISOString()}, ${took} on ${by}: ${error ?? "done"}`;
   const frames = stack?.split("\n").map((frame) => `      ${frame}`) ?? [];
   return [line, ...frames].map(escapeText).join("\n");
 }

@@ -256,7 +256,8 @@ function backendOf(url: string | Backend, options: ConnectOptions): Backend {
     open,
   });
   if (url === "") {
-    const how = "Give one, or set QUORATE_URL and call connect() without an argument";
+    const how =
+      "Give one, such as process.env.QUORATE_URL, or set QUORATE_URL and call connect() without an argument";
     return native(() => Promise.reject(missingUrlError(how)));
   }
   switch (/^(memory:|file:|[a-z]+:\/\/)/.exec(url)?.[1]) {

@@ -22,7 +22,7 @@ import type {
 
 /** The subset of `pg.PoolClient` that the participant uses. */
 interface PooledClient {
-  query(text: string): Promise<{ readonly command: string; readonly rows: readonly unknown[] }>;
+  query(text: string): Promise<{ readonly rows: readonly unknown[] }>;
   on(event: "error", listener: () => void): unknown;
   off(event: "error", listener: () => void): unknown;
   release(destroy?: boolean): void;
@@ -36,7 +36,7 @@ interface Pool<Client> {
 
 /**
  * Runs statements on `client`, which is inside a transaction. It must not end that transaction or
- * release the client. To refuse, throw.
+ * release the client. A COMMIT fails. To refuse, throw.
  */
 export type PostgresWork<Client> = (client: Client) => unknown;
 
@@ -44,7 +44,12 @@ const OBJECT = "PostgreSQL participant";
 const UNDEFINED_OBJECT = "42704";
 /** Among other causes: prepared transactions are disabled, or another session is finishing one. */
 const NOT_IN_PREREQUISITE_STATE = "55000";
+const INVALID_CURSOR = "34000";
+const IN_FAILED_TRANSACTION = "25P02";
 const BUSY_RETRY_MS = 20;
+/** COMMIT evaluates a held cursor. This one then fails, so the transaction rolls back instead. */
+const FORBID_COMMIT = `declare quorate_guard cursor with hold for
+  select current_setting('the work of a two-phase transaction must not commit')`;
 
 /**
  * Returns a participant for `q.twoPhase` that works on the database of `pool`, a `pg.Pool`. The
@@ -103,17 +108,12 @@ async function prepare(
 ): Promise<void> {
   const limitMs = Math.ceil(timeoutMs);
   await client.query(`begin; set local lock_timeout = ${limitMs};
-    set local idle_in_transaction_session_timeout = ${limitMs}`);
+    set local idle_in_transaction_session_timeout = ${limitMs}; ${FORBID_COMMIT}`);
   await work(client);
-  const { command } = await client
-    .query(`prepare transaction ${literal(id)}`)
+  // PREPARE alone reports no error after a failed statement, or outside a transaction. CLOSE does.
+  await client
+    .query(`close quorate_guard; prepare transaction ${literal(id)}`)
     .catch((error: unknown) => Promise.reject(explainPrepareError(error)));
-  // After a failed statement, and outside a transaction, PostgreSQL reports ROLLBACK and no error.
-  if (command !== "PREPARE")
-    throw invalid(
-      "could not prepare, because a statement had failed or the work had ended the transaction",
-      "Let the errors of statements propagate, and do not commit or roll back in the work.",
-    );
 }
 
 /** Commits or rolls back. If another session is doing so, waits until that one is done. */
@@ -130,6 +130,14 @@ async function finishPrepared(client: PooledClient, statement: string): Promise<
 }
 
 function explainPrepareError(error: unknown): unknown {
+  if (sqlState(error) === IN_FAILED_TRANSACTION)
+    return invalid("could not prepare, because a statement had failed", "Let its error propagate.");
+  if (sqlState(error) === INVALID_CURSOR) {
+    const what = "the work has ended its transaction, so its later statements may be committed";
+    const remedy =
+      "Check this database. All other participants abort. Remove COMMIT and ROLLBACK from the work.";
+    return fail("INVALID", { object: OBJECT, what, remedy, outcome: "indefinite" }, error);
+  }
   const { hint = "" } = error as { readonly hint?: string };
   if (sqlState(error) !== NOT_IN_PREREQUISITE_STATE || !hint.includes("max_prepared_transactions"))
     return error;

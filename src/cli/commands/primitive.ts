@@ -25,6 +25,13 @@ import { showProgress } from "../progress.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
+/** The fields of a result that take one line for each item. A table leaves them out. */
+interface Details {
+  readonly steps?: readonly Fields[];
+  readonly history?: readonly AttemptInfo[];
+}
+const DETAILS = ["steps", "history"];
+
 export function createHandler(descriptor: Descriptor): CommandHandler {
   return async (context, [name = "", word = "", ...values], flags) => {
     if (descriptor.lists === true && name === "list" && word === "")
@@ -227,7 +234,7 @@ async function print(
     else if (found.length === 0) terminal.note("there are none");
     else {
       const heading = [...new Set(found.flatMap((each) => Object.keys(each)))].filter(
-        (name) => name !== "cursor" && name !== "history",
+        (name) => name !== "cursor" && !DETAILS.includes(name),
       );
       terminal.line(
         await table(
@@ -272,7 +279,8 @@ function formatResult(method: ResultSpec, result: unknown): string {
   const facts = Object.entries(result).filter(
     ([name, value]) =>
       name !== "ok" &&
-      name !== "history" &&
+      !DETAILS.includes(name) &&
+      typeof value !== "function" &&
       (name !== "duplicate" || value === true) &&
       value !== undefined &&
       (named.length === 0 || named.includes(name)),
@@ -281,9 +289,16 @@ function formatResult(method: ResultSpec, result: unknown): string {
   if (only === undefined) return "done";
   if (more.length === 0 && only[0] === "duplicate") return "already done";
   if (more.length === 0 && ["value", "summary"].includes(only[0])) return formatValue(only[1]);
-  const { history = [] } = result as { readonly history?: readonly AttemptInfo[] };
-  const line = facts.map(([name, value]) => `${name} ${formatValue(value)}`).join(", ");
-  return [line, ...history.map(formatAttempt)].join("\n");
+  const { steps = [], history = [] } = result as Details;
+  const stepLines = steps.map(
+    ({ name, kind, ...more }) =>
+      `  ${formatValue(kind)} ${formatValue(name)}: ${formatFacts(Object.entries(more))}`,
+  );
+  return [formatFacts(facts), ...stepLines, ...history.map(formatAttempt)].join("\n");
+}
+
+function formatFacts(facts: readonly (readonly [string, unknown])[]): string {
+  return facts.map(([name, value]) => `${name} ${formatValue(value)}`).join(", ");
 }
 
 function fieldsOf(result: Schema<unknown>): Fields {

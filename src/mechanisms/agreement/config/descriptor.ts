@@ -2,8 +2,8 @@
 import { changeResult, type Descriptor, readMethod } from "../../kit/descriptor.ts";
 import { streamMethod, writeMethod } from "../../kit/descriptor.ts";
 import { flag, integer, json, oneOf, optional, shape, text, withHelp } from "../../kit/schema.ts";
-import { config } from "./config.ts";
 import { CONFIG } from "./document.ts";
+import { withoutSchema } from "./without-schema.ts";
 
 const ifRevision = withHelp(
   "write only if this is the current revision; 0 if nothing is stored",
@@ -32,7 +32,7 @@ export const configDescriptor: Descriptor = {
     "of several writes with the same ifRevision at most one succeeds; revisions never repeat",
   failureModes: [
     "processes see a change at slightly different times, and keep the old value during an outage",
-    "the CLI has no schema: followers keep their last value if their schema refuses a new one, and new followers fail to start",
+    "the CLI has no schema, and checks only that the fields keep their types: followers keep their last value if their schema refuses a new one, and new followers fail to start",
     "only the last 50 versions are kept, and delete removes them all",
   ],
   layout: [
@@ -47,7 +47,14 @@ export const configDescriptor: Descriptor = {
     set: writeMethod(
       "replace the value",
       written,
-      { value: json, ifRevision },
+      {
+        value: json,
+        ifRevision,
+        changeTypes: withHelp(
+          "allow a value that removes a field or changes its type",
+          optional(flag),
+        ),
+      },
       { positional: ["value"] },
     ),
     rollback: writeMethod(
@@ -68,6 +75,6 @@ export const configDescriptor: Descriptor = {
   },
   examples: [`flags set '{"checkout":true}' --if-revision 0`, "flags get", "flags history"],
   lists: true,
-  handle: config,
+  handle: withoutSchema,
   inspectOptions: {},
 };

@@ -120,6 +120,7 @@ export const sagaDescriptor: Descriptor = {
     "orders list --state needs-attention",
     "orders cancel order-7 --reason duplicate --yes",
   ],
+  lists: true,
   handle: saga,
   inspectOptions: {},
 };

@@ -177,7 +177,7 @@ class Saga implements SagaHandle {
     const steps = given as StepList | undefined;
     if (steps?.definition?.name !== this.name || steps.list.length === 0)
       throw this.#on.invalid(
-        "work was not given the steps of this saga",
+        "work needs a list of steps of this saga, with at least one step",
         "Give steps(definition).step(name, { run }), with the definition of this saga.",
       );
     return startSagaWorker(this.#on, steps, options);
@@ -202,7 +202,9 @@ class Saga implements SagaHandle {
     if (stepName.read(name) === undefined || (signals !== undefined && schema === undefined))
       throw this.#on.invalid(
         `the signal's name is ${formatValue(name)}`,
-        `Give ${signals === undefined ? stepName.accepts : Object.keys(signals).join(" or ")}.`,
+        signals === undefined
+          ? `Give ${stepName.accepts}.`
+          : `The signals of this saga are: ${Object.keys(signals).join(", ")}.`,
       );
     const value = await this.#storable("signal", given, schema);
     if (value === undefined)

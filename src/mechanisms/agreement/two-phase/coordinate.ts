@@ -60,6 +60,8 @@ export async function coordinate(
         await finish("abort");
         if (interruption !== undefined) throw interruption;
         if (QuorateError.is(error, "CONFIG")) throw error;
+        // The work has escaped its transaction, so a refusal would promise too much.
+        if (QuorateError.is(error, "INVALID") && error.outcome === "indefinite") throw error;
         const why = `participant ${name} refused: ${errorText(error)}`;
         return { ok: false, reason: "refused", why, participant: name, error };
       }

@@ -1,6 +1,7 @@
 /** Tests the config with schemas, faults and slow readers, in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { withoutSchema } from "../../../../src/mechanisms/agreement/config/without-schema.ts";
 import type { ConfigValue, LiveConfig } from "../../../../src/sdk/agreement.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
@@ -233,3 +234,19 @@ test(
     assert.equal(await recipe.run("idle.mjs", {}).waitForExit(), "2\n");
   },
 );
+
+test("[CFG-11] without a schema, set refuses a value whose fields have other types", async () => {
+  await using world = await virtual();
+  const flags = withoutSchema(world.q, "flags");
+  await flags.set({ open: true, limits: { max: 1 } });
+  await assert.rejects(
+    flags.set({ open: "false", limits: { max: 1 } }),
+    /open would change from boolean to string/,
+  );
+  await assert.rejects(
+    flags.set({ open: false, limits: { maxx: 1 } }),
+    /limits\.max would be removed/,
+  );
+  assert.ok((await flags.set({ open: false, limits: { max: 2 }, added: 1 })).ok);
+  assert.ok((await flags.set("other", { changeTypes: true } as never)).ok);
+});

@@ -55,13 +55,20 @@ describe("two databases of one server", { skip: postgresMissing, timeout: 120_00
     for (const [west, why] of [
       [(db: pg.PoolClient) => db.query("select 1/0"), /division by zero/],
       [(db: pg.PoolClient) => db.query("select 1/0").catch(() => {}), /a statement had failed/],
-      [(db: pg.PoolClient) => db.query("rollback"), /had ended the transaction/],
+      [
+        async (db: pg.PoolClient) => (await transfer("b", 1, 1, 5).west(db), db.query("commit")),
+        /must not commit/,
+      ],
       [(db: pg.PoolClient) => db.query("select pg_terminate_backend(pg_backend_pid())"), /termin/],
     ] as const) {
       const result = await opened.bank.run({ ...transfer("b", 1, 1, 5), west });
       assert.match(result.ok ? "" : result.why, why);
       await assertBalances(opened, 1, 0);
     }
+    const west = (db: pg.PoolClient): unknown => db.query("rollback");
+    const escaped = opened.bank.run({ ...transfer("b", 1, 1, 5), west });
+    await assert.rejects(escaped, { code: "INVALID", outcome: "indefinite" });
+    await assertBalances(opened, 1, 0);
   });
 
   test("[TPC-10] work that hangs loses its connection and its locks", async () => {
