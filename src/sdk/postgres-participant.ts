@@ -55,7 +55,7 @@ const FORBID_COMMIT = `declare quorate_guard cursor with hold for
  * Returns a participant for `q.twoPhase` that works on the database of `pool`, a `pg.Pool`. The
  * server needs `max_prepared_transactions` above 0. Otherwise `run` throws CONFIG (definite).
  *
- * The transaction's time limit becomes its `lock_timeout` and `idle_in_transaction_session_timeout`.
+ * The transaction's time limit becomes its `statement_timeout` and `idle_in_transaction_session_timeout`.
  * So a paused coordinator cannot keep the locks of work that it has not prepared.
  *
  * Cost: one connection, and three round trips besides the work. Does no I/O until it is used.
@@ -107,13 +107,32 @@ async function prepare(
   { timeoutMs }: ParticipantCall,
 ): Promise<void> {
   const limitMs = Math.ceil(timeoutMs);
-  await client.query(`begin; set local lock_timeout = ${limitMs};
+  await client.query(`begin; set local statement_timeout = ${limitMs};
     set local idle_in_transaction_session_timeout = ${limitMs}; ${FORBID_COMMIT}`);
-  await work(client);
+  await lend(client, work);
   // PREPARE alone reports no error after a failed statement, or outside a transaction. CLOSE does.
   await client
     .query(`close quorate_guard; prepare transaction ${literal(id)}`)
     .catch((error: unknown) => Promise.reject(explainPrepareError(error)));
+}
+
+/**
+ * Calls `work` with a client that refuses statements once `work` has ended. A statement that it has
+ * not awaited would otherwise run outside the transaction, and commit by itself.
+ */
+async function lend(client: PooledClient, work: PostgresWork<PooledClient>): Promise<void> {
+  let hasEnded = false;
+  const query = (...given: Parameters<PooledClient["query"]>): ReturnType<PooledClient["query"]> =>
+    hasEnded
+      ? Promise.reject(invalid("was used after its work had ended", "Await every statement."))
+      : client.query(...given);
+  const get = (target: PooledClient, name: keyof PooledClient): unknown =>
+    name === "query" ? query : target[name];
+  try {
+    await work(new Proxy(client, { get }));
+  } finally {
+    hasEnded = true;
+  }
 }
 
 /** Commits or rolls back. If another session is doing so, waits until that one is done. */

@@ -5,11 +5,12 @@
  * - I1 If the watch ends, the state is read again, so the latest state is never missed.
  * - I2 Following continues across backend restarts. A retryable error is thrown only by the first
  *   read.
+ * - I3 If the backend returns with a lower revision, as after a restore, the state is read again.
  */
 import { after, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
-import type { CallOptions, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
+import type { CallOptions, WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -103,7 +104,7 @@ export async function* readAndWatch<S extends { readonly revision: number }>(
   range: WatchRequest,
   { signal, after: known }: FollowOptions,
 ): AsyncGenerator<Update<S>, void> {
-  const { keyspace, closing } = on.layer;
+  const { closing } = on.layer;
   const isStopped = (): boolean => signal?.aborted === true;
   const backoff = new Backoff(on.layer);
   let from = known;
@@ -118,7 +119,7 @@ export async function* readAndWatch<S extends { readonly revision: number }>(
       }
       const request = { ...range, startRevision: from + 1 };
       from = undefined;
-      for await (const { events, revision } of keyspace.watch(request, { signal })) {
+      for await (const { events, revision } of watchUntilRewound(on, request, signal)) {
         backoff.reset();
         if (events.length > 0) yield { kind: "changes", revision, events };
       }
@@ -129,6 +130,37 @@ export async function* readAndWatch<S extends { readonly revision: number }>(
       if (isFirst || !isTemporary(error)) throw attachObjectName(on, error);
       await backoff.pause(signal);
     }
+  }
+}
+
+/** Ends the watch if the backend has lost revisions. It would otherwise wait for them in silence. */
+async function* watchUntilRewound(
+  { layer }: PrimitiveObject,
+  request: WatchRequest & { readonly startRevision: number },
+  given: AbortSignal | undefined,
+): AsyncGenerator<WatchBatch, void> {
+  const rewound = new AbortController();
+  const { signal, stop } = layer.anySignal([given, rewound.signal]);
+  let [seen, wasAway] = [request.startRevision - 1, false];
+  const check = async (known: number): Promise<void> => {
+    const read = { kind: "range", key: request.key, countOnly: true } as const;
+    if ((await layer.keyspace.call(read, { signal })).revision < known) rewound.abort();
+  };
+  const stopObserving = layer.keyspace.observe((state) => {
+    // If the read fails, the connection is usually lost again, and the next return checks.
+    if (state === "connected" && wasAway) check(seen).catch(() => {});
+    wasAway = state !== "connected";
+  });
+  try {
+    for await (const batch of layer.keyspace.watch(request, { signal })) {
+      seen = Math.max(seen, batch.revision);
+      yield batch;
+    }
+  } catch (error) {
+    if (!rewound.signal.aborted) throw error;
+  } finally {
+    stopObserving();
+    stop();
   }
 }
 

@@ -208,6 +208,23 @@ export function deploymentCases(test: SagaTest): void {
     assert.deepEqual([await saga.end("1"), saga.log], ["compensated", []]);
   });
 
+  test("[SAG-14] a compensation that a later release has added is not skipped by an old worker", async (make) => {
+    const saga = make();
+    const release = (pay: Parameters<typeof saga.steps.step>[1]) =>
+      saga.steps.signal("go").step("pay", pay).signal("never");
+    let stop = saga.work(release({ run: () => {} }));
+    await saga.runs.start(null, { id: "1" });
+    await saga.waitFor("1", /signal go/);
+    await stop();
+    stop = saga.work(release(saga.logged()));
+    await saga.runs.signal("1", "go", true);
+    await saga.waitFor("1", /signal never/);
+    await stop();
+    saga.work(release({ run: () => {} }));
+    await saga.runs.cancel("1");
+    await saga.waitFor("1", /the worker has no compensation for the step pay/);
+  });
+
   test("[SAG-16] another worker repeats a step whose worker was shut down, with the same key", async (make) => {
     const saga = make();
     const [started, keys] = [gate(), [] as string[]];

@@ -104,6 +104,27 @@ export function stepCases(test: SagaTest): void {
     assert.deepEqual([await saga.run("1"), saga.log], ["needs-attention", ["a"]]);
   });
 
+  test("[SAG-3] [SAG-9] a failure after a skipped pivot needs attention, and retryAll retries such runs", async (make) => {
+    const saga = make();
+    let isBroken = true;
+    saga.work(
+      saga.steps
+        .step("a", saga.logged())
+        .pivot("b", { when: () => false, run: fails })
+        .step("c", { run: () => isBroken && fails() }),
+    );
+    assert.deepEqual(
+      [await saga.run("1"), await saga.run("2")],
+      ["needs-attention", "needs-attention"],
+    );
+    isBroken = false;
+    assert.equal(await saga.runs.retryAll(), 2);
+    assert.deepEqual(
+      [await saga.end("1"), await saga.end("2"), saga.log],
+      ["done", "done", ["a", "a"]],
+    );
+  });
+
   test("[SAG-4] start is idempotent by id, and refuses another input", async (make) => {
     const saga = make();
     const keys = new Set<string>();
@@ -169,7 +190,7 @@ export function stepCases(test: SagaTest): void {
       },
       ({ result }) => results.push(result),
     );
-    const others = Object.fromEntries([..."abcdefg"].map((name) => [name, slow]));
+    const others = Object.fromEntries("abcdefg".split("").map((name) => [name, slow]));
     const last = saga.logged(async () => {
       if (saga.log.length < 8) await started.opened;
       fails();
@@ -178,7 +199,7 @@ export function stepCases(test: SagaTest): void {
     assert.equal(await saga.run("1"), "compensated");
     assert.deepEqual(
       saga.log.slice(8),
-      [..."hgfedcba"].map((name) => `undo ${name}`),
+      "hgfedcba".split("").map((name) => `undo ${name}`),
     );
     assert.deepEqual(results, Array(7).fill("CANCELLED"));
   });

@@ -183,3 +183,10 @@ test("[FULL-8] cancelAll changes each page before it reads the next, and skips l
     assert.equal((await readyThen[0])?.ready, 68);
     assert.equal((await jobs.explain()).ready, 1);
   }));
+
+test("[FULL-1] the history of a large config cannot use up the reserve for work", () =>
+  withSmallStore(QUOTA, async ({ connect, usedBytes }) => {
+    const { q } = await connect();
+    await fill(() => q.config("large").set("x".repeat(QUOTA / 50)));
+    assert.ok((await usedBytes()) < 0.86 * QUOTA);
+  }));

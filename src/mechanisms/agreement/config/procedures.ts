@@ -19,6 +19,9 @@ export const VERSIONS_MAX = 50;
 /** One write stores two values, and must fit into one request to etcd. */
 const VALUE_BYTES_MAX = 262_144;
 
+/** The history of a larger config could use up the reserve that workers need. */
+const SMALL_BYTES = 4_096;
+
 export interface Version {
   readonly value: unknown;
   readonly by: string;
@@ -74,7 +77,7 @@ export const write: Procedure<WriteArgs, WriteReply> = procedure(
     // Taken first, so that even a refused call shares no commit with an earlier write. In a shared
     // commit on etcd, it would not know the revision of that write.
     const { commitRevision } = tx;
-    requireSize(value);
+    const bytes = requireSize(value);
     const kv = tx.get(currentKey(prefix));
     const current = kv && currentVersion.decode(kv);
     const revision = kv?.modRevision ?? 0;
@@ -84,7 +87,7 @@ export const write: Procedure<WriteArgs, WriteReply> = procedure(
       return { is: "conflict", revision, value: current?.value };
     if (current !== undefined) {
       // A full store must not keep an operator from turning a feature off.
-      tx.useReserve("work");
+      if (Math.max(bytes, kv?.value.length ?? 0) <= SMALL_BYTES) tx.useReserve("work");
       const { past: _, ...replaced } = current;
       tx.put(pastKey(prefix, revision), pastVersion.encode(replaced));
     }
@@ -95,10 +98,10 @@ export const write: Procedure<WriteArgs, WriteReply> = procedure(
   ({ prefix }) => prefix,
 );
 
-/** Throws TOO_LARGE (definite) unless the JSON of `value` has at most `VALUE_BYTES_MAX` bytes. */
-function requireSize(value: unknown): void {
+/** Returns the size of the JSON of `value`. Throws TOO_LARGE (definite) above `VALUE_BYTES_MAX`. */
+function requireSize(value: unknown): number {
   const { length } = utf8(JSON.stringify(value));
-  if (length <= VALUE_BYTES_MAX) return;
+  if (length <= VALUE_BYTES_MAX) return length;
   throw fail("TOO_LARGE", {
     object: "config",
     what: `the value has ${length} bytes, and the limit is ${VALUE_BYTES_MAX}`,

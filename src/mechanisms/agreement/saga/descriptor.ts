@@ -94,6 +94,12 @@ export const sagaDescriptor: Descriptor = {
       { id: text },
       one,
     ),
+    retryAll: writeMethod(
+      "retry all runs that need attention",
+      integer,
+      {},
+      { cost: "2 round trips for 32 runs", isBulk: true, preview: "explain" },
+    ),
     skip: writeMethod(
       "continue a run that needs attention without its failed step",
       changeResult,

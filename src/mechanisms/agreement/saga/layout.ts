@@ -73,6 +73,8 @@ export interface PlannedStep {
 
 export interface Step extends PlannedStep {
   state: StepState;
+  /** Also set when a worker with a compensation claims the step. */
+  hasCompensation?: true | undefined;
   /** The job that is working on the step. */
   job?: string | undefined;
   isPrepared?: true | undefined;

@@ -47,8 +47,10 @@ export class Machine {
     [this.run, this.#effects] = [run, effects];
   }
 
+  /** A skipped pivot counts too, because the steps after it need not have compensations. */
   get isPastPivot(): boolean {
-    return this.run.steps.some((step) => step.kind === "pivot" && RULES.mayHaveRun(step));
+    const pivot = this.run.steps.find(({ kind }) => kind === "pivot");
+    return pivot !== undefined && (pivot.state === "skipped" || RULES.mayHaveRun(pivot));
   }
 
   advance(): void {

@@ -23,7 +23,7 @@ import {
   stepName,
   STEPS_MAX,
 } from "./layout.ts";
-import { isWait, runPart, stuckSteps } from "./layout.ts";
+import { isWait, runPart, type Step, stuckSteps } from "./layout.ts";
 import { type RunRef, runRefSchema } from "./locks.ts";
 import type { Machine } from "./machine.ts";
 import { BEGUN_PRIORITY, Runs } from "./runs.ts";
@@ -89,7 +89,8 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
     return runs.change(id, run, (machine) => {
       // A timeout that has passed counts, even if its deadline has not fired yet.
       machine.advance();
-      if (request.do === "signal") return signal(machine, request.name, request.value ?? null);
+      if (request.do === "signal")
+        return signal(runs, machine, request.name, request.value ?? null);
       if (request.do === "cancel") return cancelRun(machine, request.reason);
       return resolve(runs, machine, request);
     });
@@ -221,13 +222,20 @@ function look(runs: Runs, id: string, run: Run): RunReply {
   return { is: "found", run, jobs, lock };
 }
 
-function signal(machine: Machine, name: string, value: unknown): RunReply {
+function signal(runs: Runs, machine: Machine, name: string, value: unknown): RunReply {
   const { run } = machine;
   const { steps, signals = [] } = run;
   const step = steps.find((each) => each.kind === "signal" && each.name === name);
   const earlier = signals.find((each) => each.name === name)?.value;
   if (earlier !== undefined) return { is: "exists", value: earlier };
-  if (step?.state === "done") return { is: "exists", value: step.result };
+  if (step?.state === "done") {
+    // The workers' schema may refuse the value. No step has seen it then, so it can be corrected.
+    const isUnseen = steps.slice(steps.indexOf(step) + 1).every(isUntouched);
+    if (!isUnseen || run.cause !== undefined || unrunnable(runs, run).length === 0)
+      return { is: "exists", value: step.result };
+    requireFits("saga", machine.setResult(step, value));
+    return { is: "ok" };
+  }
   if (run.endedAt !== undefined || run.cause !== undefined)
     return refuse("late", `takes no more signals, because it is ${run.state}`);
   if (step === undefined && (steps.length > 0 || signals.length >= STEPS_MAX))
@@ -236,6 +244,10 @@ function signal(machine: Machine, name: string, value: unknown): RunReply {
   requireFits("saga", machine.addData(`the signal ${name}`, value));
   run.signals = [...signals, { name, value }];
   return { is: "ok" };
+}
+
+function isUntouched({ claims = 0, isPrepared }: Step): boolean {
+  return claims === 0 && isPrepared === undefined;
 }
 
 function cancelRun(machine: Machine, reason: string): RunReply {
@@ -249,7 +261,11 @@ function cancelRun(machine: Machine, reason: string): RunReply {
 /** Applies an operator's decision to a run that is stuck. */
 function resolve(runs: Runs, machine: Machine, request: RunRequest): RunReply {
   const { run } = machine;
-  if (run.state !== "needs-attention") failUnrunnable(runs, machine);
+  // An operator need not wait for these steps to fail by themselves.
+  for (const { step, job, found } of unrunnable(runs, run)) {
+    cancel(runs.jobs, job, "");
+    machine.jobEnded(step, found?.tries ?? { count: 0 }, { is: "failed" });
+  }
   const stuck = stuckSteps(run);
   if (stuck.length === 0 || run.steps.some(({ job }) => job !== undefined))
     return refuse("not-stuck", `does not need attention: it is ${run.state}`);
@@ -270,21 +286,18 @@ function resolve(runs: Runs, machine: Machine, request: RunRequest): RunReply {
   return { is: "ok" };
 }
 
-/**
- * Fails the run's steps now if none of them can run: workers refuse them, or their jobs are damaged.
- * An operator then need not wait until the run needs attention.
- */
-function failUnrunnable({ jobs }: Runs, machine: Machine): void {
-  const active = machine.run.steps.flatMap((step) =>
+/** Returns the steps in progress if none can run, because it is refused or its job is damaged. */
+function unrunnable(
+  { jobs }: Runs,
+  { steps }: Run,
+): readonly { readonly step: Step; readonly job: string; readonly found: FoundJob | undefined }[] {
+  const active = steps.flatMap((step) =>
     step.job === undefined ? [] : { step, job: step.job, found: jobs.find(step.job) },
   );
-  const isUnrunnable = ({ found }: (typeof active)[number]): boolean =>
-    found === undefined || found.state === "failed" || found.tries.refusedAt !== undefined;
-  if (!active.every(isUnrunnable)) return;
-  for (const { step, job, found } of active) {
-    cancel(jobs, job, "");
-    machine.jobEnded(step, found?.tries ?? { count: 0 }, { is: "failed" });
-  }
+  const isStuck = active.every(
+    ({ found }) => !found || found.state === "failed" || found.tries.refusedAt !== undefined,
+  );
+  return isStuck ? active : [];
 }
 
 function remove(runs: Runs, id: string): RunReply {

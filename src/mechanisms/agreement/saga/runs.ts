@@ -94,7 +94,10 @@ export class Runs implements JobOwner {
         this.jobs.setPriority(name, BEGUN_PRIORITY);
       }
       const step = run.steps.find(({ job }) => job === name);
-      if (step !== undefined) machine.countClaim(step, 1);
+      if (step === undefined) return undefined;
+      machine.countClaim(step, 1);
+      // This worker's code may have an effect that the code of the run's first worker had not.
+      step.hasCompensation ??= plan.find((each) => each.name === step.name)?.hasCompensation;
       return assignmentOf(id, run, name);
     });
   }

@@ -9,13 +9,18 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import {
+  formatValue,
+  requireCallback,
+  requireCallOptions,
+} from "../../../contract/call-options.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
 import { afterInstant, REFUSED_PART } from "../../assignment/queue/layout.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
+import type { BulkOptions } from "../../assignment/queue/queue.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
@@ -23,6 +28,7 @@ import { pollChanges, waitForKey, type WaitOptions, watchKey } from "../../kit/f
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import { readPages } from "../../kit/pages.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import { joinTransaction, retryAfterStaged } from "../../kit/sql-transaction.ts";
 import { type TxOptions, waitForStaged } from "../../kit/sql-transaction.ts";
@@ -98,7 +104,8 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
   result(id: string, options?: WaitOptions): Promise<RunResult>;
   /**
    * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
-   * TOO_LARGE (both definite) for a value that cannot be stored.
+   * TOO_LARGE (both definite) for a value that cannot be stored. While workers refuse the next step, a
+   * second value replaces the first.
    */
   signal<N extends keyof S & string>(
     id: string,
@@ -113,6 +120,11 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
    * `skip` and `compensate`, it also applies to a run whose step the workers refuse.
    */
   retry(id: string, options?: CallOptions): Promise<RunResolved>;
+  /**
+   * Retries every run that needs attention, and returns their count. It is not atomic. Cost: two
+   * round trips and one flush per 32 runs.
+   */
+  retryAll(options?: BulkOptions): Promise<number>;
   /** Continues without the failed step or compensation. Later steps see `result` as the step's. */
   skip(id: string, options?: CallOptions & { readonly result?: unknown }): Promise<RunResolved>;
   /** Compensates a run that needs attention, even after its pivot. The pivot itself stays. */
@@ -231,6 +243,25 @@ class Saga implements SagaHandle {
     return toResult(id, await this.#send(id, { do: "retry" }, options));
   }
 
+  async retryAll(options: BulkOptions = {}): Promise<number> {
+    const [on, part] = [this.#on, STATE_PARTS["needs-attention"]];
+    requireCallOptions(on.object, options, { onProgress: true });
+    const { onProgress, ...call } = options;
+    if (onProgress !== undefined) requireCallback(on.object, onProgress);
+    const { length } = on.withNamespace(on.key(part));
+    let count = 0;
+    for await (const { kvs } of readPages(on, part, call, PAGING)) {
+      const retries = kvs.map(({ key }) =>
+        this.retry(text(key.slice(length) as Bytes), call).catch((error: unknown) =>
+          this.#passOver(key, error),
+        ),
+      );
+      count += (await Promise.all(retries)).filter((each) => each?.ok).length;
+      onProgress?.(count);
+    }
+    return count;
+  }
+
   async skip(id: string, options: Parameters<SagaHandle["skip"]>[1] = {}): Promise<RunResolved> {
     requireCallOptions(this.#on.object, options, { result: true });
     const { result: given, ...call } = options;
@@ -256,10 +287,9 @@ class Saga implements SagaHandle {
     const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
       const rest = key.slice(on.withNamespace(on.key(part)).length);
       const id = state === "done" || state === "compensated" ? afterInstant(rest) : rest;
-      return await this.get(text(id as Bytes), call).catch((error: unknown) => {
-        if (!QuorateError.is(error, "LAYOUT") && !QuorateError.is(error, "INVALID")) throw error;
-        return void warn(on, "skipped a record that this version cannot read", text(key as Bytes));
-      });
+      return await this.get(text(id as Bytes), call).catch((error: unknown) =>
+        this.#passOver(key, error),
+      );
     };
     yield* listItems(on, options, {
       states: RUN_STATES,
@@ -301,6 +331,13 @@ class Saga implements SagaHandle {
   watch(options: CallOptions = {}): AsyncGenerator<SagaSummary, void> {
     requireCallOptions(this.#on.object, options, {});
     return pollChanges(this.#on, options.signal, () => this.explain(options), JSON.stringify);
+  }
+
+  /** Logs an unreadable run, so that a call on many runs can go on. Rethrows other errors. */
+  #passOver(key: string, error: unknown): undefined {
+    if (!QuorateError.is(error, "LAYOUT") && !QuorateError.is(error, "INVALID")) throw error;
+    warn(this.#on, "skipped a record that this version cannot read", text(key as Bytes));
+    return undefined;
   }
 
   async #turnBack<R extends string>(

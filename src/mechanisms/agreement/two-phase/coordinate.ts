@@ -46,8 +46,12 @@ export async function coordinate(
     const id = await begin(on, branches, limit);
     /** The participants that may have prepared. */
     const asked: Branch[] = [];
-    const finish = (decision: Decision): Promise<readonly string[]> =>
-      applyDecision(on, { id, decision, branches, asked }, options.timeoutMs);
+    const finish = (decision: Decision, failed?: string): Promise<readonly string[]> =>
+      applyDecision(
+        on,
+        { id, decision, branches, asked, failedToPrepare: failed },
+        options.timeoutMs,
+      );
     for (const branch of branches) {
       const { name, participant, work } = branch;
       try {
@@ -57,7 +61,7 @@ export async function coordinate(
         );
       } catch (error) {
         const interruption: unknown = limit.signal.reason;
-        await finish("abort");
+        await finish("abort", name);
         if (interruption !== undefined) throw interruption;
         if (QuorateError.is(error, "CONFIG")) throw error;
         // The work has escaped its transaction, so a refusal would promise too much.
@@ -106,6 +110,7 @@ interface Decided {
   readonly decision: Decision;
   readonly branches: readonly Branch[];
   readonly asked: readonly Branch[];
+  readonly failedToPrepare: string | undefined;
 }
 
 /**
@@ -114,7 +119,7 @@ interface Decided {
  */
 async function applyDecision(
   on: PrimitiveObject,
-  { id, decision, branches, asked }: Decided,
+  { id, decision, branches, asked, failedToPrepare }: Decided,
   timeoutMs: number | undefined,
 ): Promise<readonly string[]> {
   const failed = new Set<string>();
@@ -122,7 +127,9 @@ async function applyDecision(
     TimeLimit.run(on, { timeoutMs }, (limit) =>
       callParticipant(limit, name, (call) => participant[decision](branchId(id, name), call)),
     ).catch((error: unknown) => {
-      failed.add(name);
+      // A participant that is down would otherwise leave a record for every call. If it has
+      // prepared after all, recovery finds that without a record.
+      if (name !== failedToPrepare) failed.add(name);
       warn(on, `left it to recovery to ${decision} ${branchId(id, name)}`, error);
     });
   await Promise.all(asked.map(apply));

@@ -6,7 +6,7 @@
  *
  * Invariants:
  * - I1 Only a record in the state `preparing` can be decided, so a decision never changes.
- * - I2 A record is deleted only when every participant has applied its decision.
+ * - I2 A record is deleted only when every participant that has voted yes has applied the decision.
  * - I3 By I1 and I2, work that is prepared without a record can never commit. It is presumed aborted.
  * - I4 I3 holds only in the store that began the transaction. So an id starts with a scope, and no
  *   step decides a transaction of another scope.

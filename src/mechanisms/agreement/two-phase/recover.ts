@@ -20,6 +20,9 @@ import type { Participant, ParticipantCall, Participants } from "./participant.t
 import { branchId, callParticipant, transactionOf } from "./participant.ts";
 import { type Decision, transactionId, twoPhaseSteps } from "./procedures.ts";
 
+/** Recovery shares a participant's connections with the user's own work. */
+const AT_ONCE = 4;
+
 /** How many commits and aborts recovery sent to participants. */
 export interface Recovered {
   readonly committed: number;
@@ -104,8 +107,13 @@ class Recovery {
       ...waiting.map(({ id }) => id),
     ];
     const valid = new Set(ids.flatMap((id) => transactionId.read(id) ?? []));
-    const finishing = Array.from(valid, (id) => this.#finish(id));
-    await Promise.allSettled(finishing);
+    const all = [...valid];
+    const finishing: Promise<Decision | undefined>[] = [];
+    for (let at = 0; at < all.length; at += AT_ONCE) {
+      const some = all.slice(at, at + AT_ONCE).map((id) => this.#finish(id));
+      finishing.push(...some);
+      await Promise.allSettled(some);
+    }
     return (await Promise.all(finishing)).filter((decision) => decision !== undefined);
   }
 

@@ -201,5 +201,7 @@ function isWait({ kind }: ModelStep): boolean {
 }
 
 function isPastPivot({ steps }: ModelRun): boolean {
-  return steps.some(({ kind, mayHaveRun }) => kind === "pivot" && mayHaveRun);
+  return steps.some(
+    ({ kind, state, mayHaveRun }) => kind === "pivot" && (mayHaveRun || state === "skipped"),
+  );
 }

@@ -1,6 +1,7 @@
 /** Tests how runs depend on which workers exist, and on what those return. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { connect, define, JobError, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
@@ -50,4 +51,22 @@ test("[SAG-9] a result of skip cannot stand in for a signal, whose schema it wou
   await orders.signal(run.id, "receipt", 2);
   await orders.retry(run.id);
   assert.deepEqual(await world.clock.runUntil(run.result()), { ok: true, results: { receipt: 2 } });
+});
+
+test("[SAG-14] a signal that the workers' schema refuses can be replaced, and a valid one cannot", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const Typed = define.saga("typed", { signals: { go: z.number() } });
+  q.saga(Typed).work(
+    steps(Typed)
+      .signal("go")
+      .step("use", { run: ({ results }) => results.go + 1 }),
+  );
+  const unchecked = q.saga("typed");
+  const run = await unchecked.start(null);
+  await unchecked.signal(run.id, "go", "one");
+  await clock.advance(100);
+  assert.deepEqual(await unchecked.signal(run.id, "go", 1), { ok: true, duplicate: false });
+  assert.deepEqual(await clock.runUntil(run.result()), { ok: true, results: { go: 1, use: 2 } });
+  assert.equal((await unchecked.signal(run.id, "go", 5)).ok, false);
 });

@@ -71,6 +71,32 @@ describe("two databases of one server", { skip: postgresMissing, timeout: 120_00
     await assertBalances(opened, 1, 0);
   });
 
+  test("[TPC-10] a statement that follows the failure of its work is refused", async () => {
+    await using q = await connect("memory:");
+    await using opened = openBank(q, urls, 1);
+    const work = transfer("late", 1, 1, 5);
+    let lent: pg.PoolClient | undefined;
+    const west = (db: pg.PoolClient): never => ((lent = db), assert.fail("refused"));
+    assert.equal((await opened.bank.run({ ...work, west })).ok, false);
+    await assert.rejects(
+      async () => await work.west(lent as pg.PoolClient),
+      /after its work had ended/,
+    );
+    await assertBalances(opened, 1, 0);
+  });
+
+  test("[TPC-10] PostgreSQL ends a statement whose transaction has timed out", async () => {
+    await using q = await connect("memory:");
+    await using opened = openBank(q, urls, 1);
+    const work = transfer("slow", 1, 1, 0);
+    const west = async (db: pg.PoolClient): Promise<unknown> => (
+      await work.west(db),
+      db.query("select pg_sleep(600)")
+    );
+    await opened.bank.run({ ...work, west }, { timeoutMs: 500 }).catch(() => {});
+    assert.ok((await opened.bank.run(transfer("next", 1, 1, 0))).ok);
+  });
+
   test("[TPC-10] work that hangs loses its connection and its locks", async () => {
     await using q = await connect("memory:");
     await using opened = openBank(q, urls, 1);

@@ -284,3 +284,17 @@ test("[TPC-1] invalid participants and work are refused before anything is store
     await assert.rejects(async () => await call(), { code: "INVALID" }, String(call));
   assert.deepEqual(await q.explain("bank"), []);
 });
+
+test("[TPC-4] a participant that is down leaves no records, and recovery finds what it has prepared", async () => {
+  await using world = await virtual();
+  const participants = pair();
+  const bank = world.q.twoPhase("bank", { participants });
+  [participants.west.after, participants.west.before] = [failing("prepare"), failing("abort")];
+  for (let count = 0; count < 10; count++) assert.equal((await bank.run(WORK)).ok, false);
+  assert.deepEqual([(await bank.explain()).aborting, participants.west.held.size], [0, 10]);
+  let [inside, most] = [0, 0];
+  participants.west.before = async () => void (most = Math.max(most, ++inside));
+  participants.west.after = async () => void inside--;
+  assert.deepEqual(await bank.recover(), { committed: 0, aborted: 10 });
+  assert.ok(most <= 4, `${most} calls at once`);
+});
