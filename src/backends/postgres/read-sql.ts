@@ -154,16 +154,18 @@ begin
   return json_build_object('rows', kept || changed, 'count', total + cardinality(changed), 'next', encode(next, 'escape'));
 end $$;
 
--- Returns the changes to a range after a revision.
+-- Returns the changes to a range after a revision. If the step has keys, only theirs.
 create or replace function ${schema}.changes(step jsonb, head bigint) returns json language plpgsql stable as $$
 declare
   low bytea := bytes(step->>'key');
   high bytea := bound(step->>'end');
   since bigint := step->>'after';
+  wanted bytea[] := array(select bytes(jsonb_array_elements_text(step->'keys')));
   upto bigint := coalesce((select revision from (
       select revision, count(*) over earlier as changes,
         sum(coalesce(length((after).value), 0) + coalesce(length((before).value), 0)) over earlier as bytes
       from history where revision > since and key >= low and key < high
+        and (wanted = '{}' or key = any (wanted))
       window earlier as (order by revision rows unbounded preceding)
     ) sized where changes > ${CHANGES_AT_ONCE} or bytes >= ${PAGE_BYTES} limit 1), head);
 begin
@@ -171,6 +173,7 @@ begin
     select json_build_array(revision, encode(key, 'escape'), shown(after),
       case when (step->'before')::boolean then shown(before) end)
     from history where revision > since and revision <= upto and key >= low and key < high
+      and (wanted = '{}' or key = any (wanted))
     order by revision, ordinal));
 end $$;
 `;

@@ -9,10 +9,10 @@
  *
  * Cost: one round trip to read the changes, shared by all watches. If the notification lists the
  * changed keys, only puts whose values a watch wants need that read. If it names ranges of keys, only
- * the watches that overlap them do.
+ * the watches that overlap them do. Watches of single keys share one scan of the history.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { EMPTY } from "../../base/bytes.ts";
+import { after as following, EMPTY } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { asFailure } from "../../base/errors.ts";
 import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
@@ -24,13 +24,14 @@ import { Command, int64 } from "./commands.ts";
 import type { Notice, Noticed } from "./notices.ts";
 import { decodeNotice } from "./notices.ts";
 import type { Row } from "./rows.ts";
-import { bounds, keyValue, unescapeBytes } from "./rows.ts";
+import { bounds, escapeBytes, keyValue, unescapeBytes } from "./rows.ts";
 
 /**
  * The number of recent revisions whose notifications are cached. The cache helps because a new
  * watch usually starts a few revisions back.
  */
 const CACHED_REVISIONS_MAX = 1_024;
+const SHARED_KEYS_MAX = 256;
 const PROGRESS_MS = 1_000;
 
 type Change = readonly [revision: number, key: string, after: Row | null, before: Row | null];
@@ -46,11 +47,24 @@ interface Watcher {
   isPaused: boolean;
 }
 
+interface Changes {
+  readonly upTo: number;
+  readonly events: readonly WatchEvent[];
+}
+
+/** One read of the history for several single keys. */
+interface SharedRead {
+  readonly keys: Bytes[];
+  readonly changes: Promise<Changes>;
+}
+
 export class Watches {
   readonly #clock: Clock;
   readonly #read: (command: Command) => Promise<Executed>;
   readonly #watchers = new Set<Watcher>();
   readonly #noticed = new Map<number, Noticed>();
+  /** The shared reads that have not been sent, by position and `prevKv`. */
+  readonly #shared = new Map<string, SharedRead>();
   /** The newest revision that is known to exist. */
   #head = 0;
 
@@ -141,14 +155,43 @@ export class Watches {
 
   async #catchUp(watcher: Watcher): Promise<void> {
     const { request, position } = watcher;
+    const { upTo, events } = await (request.end === undefined
+      ? this.#readShared(request, position)
+      : this.#readChanges(request, position));
+    const wanted = events.filter(({ kind, kv }) => wants(request, kv.key, kind === "delete"));
+    if (this.#watchers.has(watcher)) this.#deliver(watcher, wanted, upTo);
+  }
+
+  /** Joins the read of the other single keys that need one in this tick. */
+  #readShared({ key, prevKv }: WatchRequest, position: number): Promise<Changes> {
+    const name = `${position} ${prevKv === true}`;
+    let shared = this.#shared.get(name);
+    if (shared === undefined || shared.keys.length === SHARED_KEYS_MAX) {
+      const keys: Bytes[] = [];
+      const changes = Promise.resolve().then(() => {
+        this.#shared.delete(name);
+        keys.sort();
+        const range = { key: keys[0] as Bytes, end: following(keys.at(-1) as Bytes), prevKv };
+        return this.#readChanges(range, position, keys);
+      });
+      this.#shared.set(name, (shared = { keys, changes }));
+    }
+    shared.keys.push(key);
+    return shared.changes;
+  }
+
+  async #readChanges(
+    range: WatchRequest,
+    position: number,
+    keys: readonly Bytes[] = [],
+  ): Promise<Changes> {
     const command = new Command();
-    const before = request.prevKv === true;
-    command.step("changes", { ...bounds(request), after: int64(position), before });
-    command.needRevision(request.key, position + 1);
+    const fields = { after: int64(position), before: range.prevKv === true };
+    command.step("changes", { ...bounds(range), ...fields, keys: keys.map(escapeBytes) });
+    command.needRevision(range.key, position + 1);
     const { answers } = await this.#read(command);
     const { upTo, changes } = answers[0] as { upTo: number; changes: Change[] };
-    const events = changes.map(eventOf).filter(({ kind }) => kind !== request.without);
-    if (this.#watchers.has(watcher)) this.#deliver(watcher, events, upTo);
+    return { upTo, events: changes.map(eventOf) };
   }
 
   async #awaitRead(watcher: Watcher, read: Promise<void>): Promise<void> {

@@ -83,6 +83,21 @@ for (const variant of variants)
       assert.deepEqual(seen, ["w/2=new", "-w/1"]);
     });
 
+    test("[PLAIN-4] each of 300 watches of single keys gets the changes of its own key", async ({
+      a,
+      b,
+    }) => {
+      const { revision } = await a.kv.range({ prefix: "many/" });
+      const keys = Array.from({ length: 300 }, (_, at) => `many/é\\${at}`);
+      await Promise.all(keys.map((key) => a.kv.put(key, key)));
+      const first = async (key: string): Promise<unknown> => {
+        for await (const change of b.kv.watch(key, { fromRevision: revision + 1 }))
+          return change.kind === "put" && change.value;
+        return undefined;
+      };
+      assert.deepEqual(await Promise.all(keys.map(first)), keys);
+    });
+
     test("[PLAIN-4] a watch without fromRevision first yields the existing keys", async ({
       a,
       b,

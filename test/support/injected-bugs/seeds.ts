@@ -71,8 +71,8 @@ export const SEEDS: Readonly<Record<string, number>> = {
   T4: 1,
   P1: 1,
   P2: 1,
-  P3: 15,
+  P3: 7,
   P4: 1,
   S1: 3,
-  S2: 1,
+  S2: 2,
 };

@@ -41,6 +41,8 @@ export class Runs implements JobOwner {
   readonly #deadlines: SagaDeadlines;
   /** True while a run is being changed. The jobs that it cancels then need no report. */
   #isChanging = false;
+  /** A turn ends one step of a run and claims the next. This saves decoding the run twice. */
+  readonly #stored = new Map<string, Run>();
 
   constructor(tx: Tx, prefix: string, deadlines: SagaDeadlines) {
     this.jobs = new Jobs(tx, prefix, deadlines, this);
@@ -55,6 +57,7 @@ export class Runs implements JobOwner {
 
   /** Returns undefined if the run is unreadable. */
   read(id: string): Run | undefined {
+    if (this.#stored.has(id)) return this.#stored.get(id);
     const kv = this.jobs.get(runPart(id));
     return kv && runRecord.read(kv);
   }
@@ -132,6 +135,7 @@ export class Runs implements JobOwner {
   #store(id: string, run: Run, oldEntry: string | undefined): void {
     const [{ jobs }, entry] = [this, entryOf(id, run)];
     jobs.put(runPart(id), runRecord.encode(run));
+    this.#stored.set(id, run);
     if (entry === oldEntry) return;
     if (oldEntry !== undefined) jobs.delete(oldEntry);
     jobs.put(entry, "");
