@@ -364,8 +364,10 @@ export class Link {
     const { credentials } = this.#options;
     if (credentials !== undefined) this.send({ kind: "authenticate", ...credentials });
     this.#startLivenessCheck();
-    if (before === undefined) this.#setState("connected");
+    // Resend before the listeners run. A request of theirs would otherwise be sent twice, and its
+    // second reply would answer the next request with the same id.
     this.#events.connected();
+    if (before === undefined) this.#setState("connected");
   }
 
   /**

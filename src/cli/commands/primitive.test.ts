@@ -117,6 +117,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       dispatch: (name) => q.dispatch(name).cancel("job"),
       "two-phase": (name) =>
         q.twoPhase(name, { participants: { db: new MemoryParticipant() } }).run({ db: "" }),
+      saga: (name) => q.saga(name).start(1),
       queue: (name) => q.queue(name).add(1),
       schedule: (name) => q.schedule(name, { delayMs: 3_600_000 }).addTo("later", 1),
       limit: (name) => q.limit(name, { rate: "1/h", onOutage: "closed" }).allow("ann"),

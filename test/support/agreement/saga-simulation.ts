@@ -158,7 +158,9 @@ async function finishAll(runs: SagaHandle<Order>, history: SagaHistory): Promise
     const open = history.ends.filter(({ endedAt }) => endedAt === undefined);
     if (open.length === 0) return;
     for (const { id, state, why } of open) {
-      if (state === "needs-attention") await runs.retry(id);
+      // A pivot that was refused after an attempt in doubt is refused at each retry too.
+      const isRefused = why === "step ship failed: JobError: no";
+      if (state === "needs-attention") await (isRefused ? runs.compensate(id) : runs.retry(id));
       // Only a signal that was never accepted is sent again. A lost one leaves its run waiting.
       const isSent = history.signals.some((each) => each.id === id && each.name === "confirmed");
       if (why.includes("signal confirmed") && !isSent) await send(runs, history, id, "confirmed");

@@ -122,7 +122,6 @@ export const sagaDescriptor: Descriptor = {
   examples: [
     "orders start '{\"cents\":500}' --id order-7",
     "orders signal order-7 approved true",
-    "orders get order-7",
     "orders list --state needs-attention",
     "orders cancel order-7 --reason duplicate --yes",
   ],
