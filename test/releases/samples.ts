@@ -200,6 +200,7 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       );
     },
     async check(q, name) {
+      await workOnSaga(q, name, async () => (await q.saga(name).get("run"))?.state === "done");
       const results = { first: "input", go: true };
       assert.deepEqual(await q.saga(name).result("run"), { ok: true, results });
     },
