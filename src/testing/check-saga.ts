@@ -59,7 +59,7 @@ export class SagaCheckError extends Error {
  * steps arrive late. A run that needs attention is retried once. Returns the scenarios that ran.
  *
  * It needs no server, and runs in virtual time. Sleeps and the time limits of waits are cut to one
- * second. Time stands still while your functions run, so they may use real I/O but must return.
+ * second. The clock stops while your functions run. They may use real I/O, but must return.
  *
  * Throws `SagaCheckError` for the first scenario in which the invariant does not hold, or the run
  * does not end. The run without faults must end done. Throws INVALID for invalid arguments. Cost: up to 10 runs for each step.

@@ -3,7 +3,7 @@
  * in a process that can be killed.
  *
  * Invariants:
- * - I1 Virtual time stands still while the user's code runs, so real I/O cannot time out.
+ * - I1 Virtual time does not advance while user code runs, so real I/O cannot time out.
  * - I2 Each fault strikes once. A run that needs attention is retried after that.
  */
 import { QuorateError } from "../base/errors.ts";
