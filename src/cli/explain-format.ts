@@ -40,7 +40,7 @@ export function partiesOf(explained: Explained): {
  * Returns a summary such as `lock orders/42 is held by billing@pod-7 (pid 12) for 41 s; 2 waiting`.
  */
 export function summarize(explained: Explained): string {
-  const object = escapeText(explained.object);
+  const object = escapeText(`${explained.primitive} ${explained.name}`);
   switch (explained.primitive) {
     case "latch": {
       const { count, of } = explained;
@@ -141,7 +141,9 @@ export function heldRows(
   const rows = all.flatMap((explained) => {
     const { holders, waiters } = partiesOf(explained);
     const isStateOnly = !("holders" in explained || "inside" in explained);
-    const state = isStateOnly ? summarize(explained).slice(explained.object.length) : "";
+    const state = isStateOnly
+      ? summarize(explained).slice(`${explained.primitive} ${explained.name}`.length)
+      : "";
     const isShown = isStateOnly || waiters.length > 0;
     const nobody: readonly Party[] = isShown ? [{ who: isStateOnly ? "" : "nobody" }] : [];
     return (holders.length === 0 ? nobody : holders).map((party) => ({

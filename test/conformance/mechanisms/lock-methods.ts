@@ -330,7 +330,7 @@ export function lockMethodConformance(variant: Variant): void {
       const found = await b.explain("job");
       assert.deepEqual(
         found.map((each) => [
-          each.object,
+          `${each.primitive} ${each.name}`,
           ...("holders" in each ? [each.holders.length, each.waiters.length] : []),
         ]),
         [

@@ -5,6 +5,7 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { watchKey, waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type Refused } from "../../kit/object.ts";
@@ -23,8 +24,7 @@ export type Opened =
   | { readonly ok: true }
   | (Refused<"timeout" | "deleted"> & { readonly count: number });
 
-export interface LatchExplanation {
-  readonly object: string;
+export interface LatchExplanation extends Explanation<"latch"> {
   /** The remaining count. The latch is open at 0. */
   readonly count: number;
   readonly of: number;
@@ -64,7 +64,8 @@ export function latch(on: OnCommitment, name: Name, options: LatchOptions): Latc
   const explain: LatchHandle["explain"] = async (options) => {
     const { kv } = await object.read(key, options);
     const { count, of: first } = kv === undefined ? { count: of, of } : state.decode(kv);
-    return { object: object.object, count, of: first };
+    const summary = count === 0 ? "open" : `closed, ${count} of ${first} are missing`;
+    return { ...explanationOf("latch", object, summary), count, of: first };
   };
   return {
     name: object.name,

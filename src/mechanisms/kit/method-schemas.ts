@@ -1,0 +1,98 @@
+/** The schemas that the methods of all primitives share. */
+import * as z from "zod";
+import { dateOf } from "./date-of.ts";
+import { date } from "./schema.ts";
+
+type Strict<Shape extends z.ZodRawShape> = z.ZodObject<Shape, z.core.$strict>;
+type Optional<S extends z.ZodType> = z.ZodOptional<S>;
+
+/** An object that refuses unknown fields, so that a misspelt option is never ignored. */
+export function object<Shape extends z.ZodRawShape>(fields: Shape): Strict<Shape> {
+  return z.strictObject(fields) as Strict<Shape>;
+}
+
+/** A value of the user, such as a payload. Lists shorten it, and `redact` hides its fields. */
+export const userValue: z.ZodUnknown = z.unknown().meta({ "x-user-value": true });
+
+/** A `Date`, which is ISO 8601 text in JSON. */
+export const instant: z.ZodCodec<z.ZodString, z.ZodDate> = z.codec(
+  z
+    .string()
+    .refine((text) => date.read(text) !== undefined, `expected ${date.accepts}`)
+    .meta({ format: "date-time" }),
+  z.date(),
+  { decode: (text) => date.read(text) ?? dateOf(0), encode: (at) => at.toISOString() },
+);
+
+export const count: z.ZodNumber = z.int().min(0);
+export const positive: z.ZodNumber = z.int().min(1);
+export const durationMs: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
+/** Text that is not empty, such as an id or a key. */
+export const word: z.ZodString = z.string().min(1);
+
+/** The input field of a method that waits. If it is absent, the method waits without a limit. */
+export const waitMs: Optional<z.ZodNumber> = durationMs
+  .optional()
+  .describe("how long to wait for other processes");
+
+/** A result with `ok: true`. */
+export function ok<Shape extends z.ZodRawShape = Record<never, never>>(
+  fields?: Shape,
+): Strict<{ ok: z.ZodLiteral<true> } & Shape> {
+  return object({ ok: z.literal(true), ...(fields as Shape) });
+}
+
+/** A result with `ok: false`. */
+export function refused<
+  const Reason extends string,
+  Shape extends z.ZodRawShape = Record<never, never>,
+>(
+  reasons: readonly Reason[],
+  fields?: Shape,
+): Strict<
+  { ok: z.ZodLiteral<false>; reason: z.ZodEnum<{ [R in Reason]: R }>; why: z.ZodString } & Shape
+> {
+  const reason = z.enum(reasons) as unknown as z.ZodEnum<{ [R in Reason]: R }>;
+  return object({ ok: z.literal(false), reason, why: z.string(), ...(fields as Shape) });
+}
+
+/** The result of a change that returns no data. */
+export const accepted: Strict<{ ok: z.ZodLiteral<true>; duplicate: z.ZodBoolean }> = ok({
+  duplicate: z.boolean().describe("an earlier call had already made this change"),
+});
+
+/** The fields of every holder and waiter. */
+export const party: {
+  readonly who: z.ZodString;
+  readonly sinceMs: Optional<z.ZodNumber>;
+  readonly expiresAt: Optional<typeof instant>;
+  readonly token: Optional<z.ZodNumber>;
+  readonly position: Optional<z.ZodNumber>;
+  readonly why: Optional<z.ZodString>;
+} = {
+  who: z.string(),
+  sinceMs: durationMs.optional(),
+  expiresAt: instant.optional(),
+  token: z.int().optional(),
+  position: positive.optional(),
+  why: z.string().optional(),
+};
+
+/** The fields of every explanation. */
+export const explanation: {
+  readonly kind: z.ZodString;
+  readonly name: z.ZodString;
+  readonly summary: z.ZodString;
+  readonly since: Optional<typeof instant>;
+  readonly trouble: Optional<z.ZodString>;
+  readonly holders: z.ZodArray<Strict<typeof party>>;
+  readonly waiters: z.ZodArray<Strict<typeof party>>;
+} = {
+  kind: z.string(),
+  name: z.string(),
+  summary: z.string().describe("the state in one line"),
+  since: instant.optional().describe("when the object entered this state"),
+  trouble: z.string().optional().describe("what needs a person; absent if nothing does"),
+  holders: z.array(object(party)),
+  waiters: z.array(object(party)),
+};

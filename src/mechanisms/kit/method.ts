@@ -1,0 +1,131 @@
+/**
+ * Describes the methods of a primitive as data. The HTTP protocol, its OpenAPI document, the CLI,
+ * the console and the reference are made from these descriptions. The SDK does not load them.
+ *
+ * Invariants:
+ * - I1 The input type of a schema is its JSON form. Its output type is the form in TypeScript.
+ * - I2 The compiler checks each `call` against the handle and against both schemas.
+ * - I3 A method keeps nothing in its process after it has returned.
+ */
+import type * as z from "zod";
+import type { CallOptions } from "../../contract/keyspace.ts";
+import type { OnCommitment } from "../../contract/layer.ts";
+import type { Descriptor } from "./descriptor.ts";
+import type { Explanation } from "./explanation.ts";
+import { object } from "./method-schemas.ts";
+
+/** The object that a method is called on. Pass it to a primitive as its connection. */
+export interface Target extends OnCommitment {
+  readonly name: string;
+  /** Pass these on to the handle. `signal` aborts when the caller has gone. */
+  readonly options: CallOptions;
+  /** Receives the number of items that a bulk method has changed so far. */
+  readonly onProgress?: ((count: number) => void) | undefined;
+}
+
+/** What a handle may return for a schema's output type `T`. */
+export type Returned<T> = unknown extends T
+  ? unknown
+  : T extends Date | string | number | boolean | null | undefined
+    ? T
+    : { readonly [K in keyof T]: Returned<T[K]> };
+
+interface Traits<Field extends string> {
+  /** A short phrase for the help text and for buttons, such as `add to the value`. */
+  readonly summary: string;
+  /** The fields that the CLI takes as operands. The others are flags. */
+  readonly positional?: readonly Field[] | undefined;
+  /** The cost in round trips and flushes. Default: 1 round trip, and 1 flush for a write. */
+  readonly cost?: string | undefined;
+  /** True if the method waits for other processes. Its input then has `waitMs`. */
+  readonly waits?: true | undefined;
+  /** True if the method cannot be undone. The CLI and the console ask first. */
+  readonly destructive?: true | undefined;
+  /** True if repeating the same call has no second effect. Every read is idempotent. */
+  readonly idempotent?: true | undefined;
+  /** True if the method can create the object. The CLI refuses other writes on an unknown name. */
+  readonly creates?: true | undefined;
+  /** True if the method works page by page and reports to `onProgress`. */
+  readonly bulk?: true | undefined;
+  /**
+   * A read method that shows what this method would change, or `explain`. It gets those fields of
+   * the input that it has too. The CLI and the console show its result, and then ask.
+   */
+  readonly preview?: string | undefined;
+}
+
+export interface Method extends Traits<string> {
+  readonly access: "read" | "write";
+  readonly cost: string;
+  /** Never has the fields `name` and `client`, which the protocol adds. */
+  readonly input: z.ZodObject;
+  /** An object with `ok`, or a union of such objects. */
+  readonly result: z.ZodType;
+  /** `input` must be an output of the schema `input`. */
+  call(target: Target, input: Readonly<Record<string, unknown>>): Promise<{ readonly ok: boolean }>;
+}
+
+interface Typed<Input extends z.ZodRawShape, Result extends z.ZodType> extends Traits<
+  NoInfer<keyof Input & string>
+> {
+  readonly input: Input;
+  readonly result: Result;
+  call(
+    target: Target,
+    input: z.output<z.ZodObject<Input>>,
+  ): Promise<NoInfer<Returned<z.output<Result>>>>;
+}
+
+type ResultSchema = z.ZodType<{ ok: boolean }>;
+
+/** Describes a method that changes nothing. It works for a user who may only read. */
+export function read<Input extends z.ZodRawShape, Result extends ResultSchema>(
+  method: Typed<Input, Result>,
+): Method {
+  const { cost = "1 round trip", input } = method;
+  return { ...method, access: "read", idempotent: true, cost, input: object(input) } as Method;
+}
+
+/** Describes a method that may change the store. */
+export function write<Input extends z.ZodRawShape, Result extends ResultSchema>(
+  method: Typed<Input, Result>,
+): Method {
+  const { cost = "1 round trip, 1 flush", input } = method;
+  return { ...method, access: "write", cost, input: object(input) } as Method;
+}
+
+/** A method that yields changes until it ends. Only the CLI has these. */
+export interface Stream extends Pick<Traits<string>, "summary" | "positional"> {
+  readonly cost: string;
+  readonly input: z.ZodObject;
+  call(target: Target, input: Readonly<Record<string, unknown>>): AsyncIterable<unknown>;
+}
+
+/** Describes a stream, such as `watch` or `follow`. */
+export function stream<Input extends z.ZodRawShape>(
+  method: Pick<Traits<NoInfer<keyof Input & string>>, "summary" | "positional" | "cost"> & {
+    readonly input: Input;
+    call(target: Target, input: z.output<z.ZodObject<Input>>): AsyncIterable<unknown>;
+  },
+): Stream {
+  const { cost = "1 round trip, 1 watch", input } = method;
+  return { ...method, cost, input: object(input) } as Stream;
+}
+
+/** All that a primitive offers outside the SDK. */
+export interface Api {
+  readonly descriptor: Descriptor;
+  /** The schema of the explanation. Absent if another primitive explains the same keys. */
+  readonly explanation?: z.ZodType | undefined;
+  readonly methods: Readonly<Record<string, Method>>;
+  readonly streams?: Readonly<Record<string, Stream>> | undefined;
+  /** Summary and cost of each method that only the SDK has, because it needs a session or code. */
+  readonly sdkOnly?: Readonly<Record<string, readonly [summary: string, cost: string]>> | undefined;
+}
+
+/** Returns `schema`. The compiler checks that it accepts every value of the type `T`. */
+export function explains<T extends Explanation>(): <S extends z.ZodType>(
+  schema: S & ([T] extends [Returned<z.output<S>>] ? unknown : never),
+) => z.ZodType {
+  return (schema) => schema;
+}
