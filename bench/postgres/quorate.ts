@@ -36,8 +36,7 @@ function loadOf(q: Quorate, context: LoadContext): Omit<Load, "close"> {
       const limit = q.limit("bench", { rate: "1/h", burst: LIMIT, onOutage: "closed" });
       return {
         call: async () => requireOk(await limit.allow("all", PATIENT)),
-        unfinished: async (operations) =>
-          operations - (LIMIT - (await limit.explain("all")).remaining),
+        unfinished: async (operations) => operations - (LIMIT - (await limit.get("all")).remaining),
       };
     }
     case "once": {

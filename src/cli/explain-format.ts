@@ -53,8 +53,13 @@ export function summarize(explained: Explained): string {
       const wait = waiting === 0 ? "" : `, the last for about ${formatDuration(etaMs)} more`;
       return `${object}: ${admitted} of ${capacity} inside, admits ${escapeText(admit)}; ${waiting} waiting${wait}`;
     }
+    case "saga":
+    case "two-phase":
     case "schedule":
-      return `${object}: ${escapeText(formatSchedule(explained))}`;
+    case "limit":
+    case "counter":
+    case "config":
+      return `${object}: ${escapeText(explained.summary)}`;
     case "guard":
       return `${object} accepted token ${explained.token} of ${escapeText(explained.holder ?? "nobody")} last`;
     case "barrier":
@@ -78,28 +83,6 @@ export function summarize(explained: Explained): string {
       return `${object} is ${verb} by ${escapeText(first.who)}${more}${since}${of}${waiting}`;
     }
   }
-}
-
-/**
- * Formats a schedule, such as `cron 0 2 * * * (UTC); adds to queue reports; next
- * 2026-03-02T02:00:00.000Z`.
- */
-function formatSchedule(schedule: Explained & { readonly primitive: "schedule" }): string {
-  const { times, queue, paused, next, running, last, added, skipped, backfill } = schedule;
-  const at = formatValue;
-  const facts = [
-    times && "cron" in times && `cron ${times.cron} (${times.timeZone})`,
-    times && "everyMs" in times && `every ${times.everyMs} ms`,
-    times && "at" in times && `once at ${at(times.at)}`,
-    queue && `adds to queue ${queue}`,
-    paused ? "paused" : `next ${at(next[0]?.plannedAt ?? "none")}`,
-    running && `${running.by} runs ${at(running.plannedAt)}, attempt ${running.attempt}`,
-    last && `last ${at(last.plannedAt)} ${last.ok ? "done" : `failed: ${last.error}`}`,
-    added && `last job ${added.id}`,
-    skipped && `skipped ${at(skipped.firstAt)} to ${at(skipped.lastAt)} (${skipped.why})`,
-    backfill && `backfill ${at(backfill.reachedAt ?? backfill.firstAt)} to ${at(backfill.lastAt)}`,
-  ];
-  return facts.filter(Boolean).join("; ");
 }
 
 const NAME_FIELDS: ReadonlySet<string> = new Set(["primitive", "namespace", "name", "object"]);

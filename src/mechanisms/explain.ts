@@ -8,12 +8,12 @@ import { requireCallOptions } from "../contract/call-options.ts";
 import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import type { CounterExplanation } from "./aggregation/counter/counter.ts";
-import type { LimitSummary } from "./aggregation/limit/limit.ts";
+import type { LimitExplanation } from "./aggregation/limit/limit.ts";
 import type { ConfigExplanation } from "./agreement/config/document.ts";
-import type { SagaSummary } from "./agreement/saga/saga.ts";
+import type { SagaExplanation } from "./agreement/saga/explanation.ts";
 import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
 import type { QueueSummary } from "./assignment/queue/queue.ts";
-import type { ScheduleExplanation } from "./assignment/schedule/status.ts";
+import type { ScheduleExplanation } from "./assignment/schedule/explanation.ts";
 import { descriptors } from "./descriptors.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
 import type { Name } from "./kit/name.ts";
@@ -39,11 +39,11 @@ export type Explained =
   | Named<"barrier" | "double-barrier", BarrierExplanation>
   | Named<"waiting-room", WaitingRoomExplanation>
   | Named<"dispatch", DispatchExplanation>
-  | Named<"saga", SagaSummary>
+  | Named<"saga", SagaExplanation>
   | Named<"two-phase", TwoPhaseExplanation>
   | Named<"queue" | "outbox", QueueSummary>
   | Named<"schedule", ScheduleExplanation>
-  | Named<"limit", LimitSummary>
+  | Named<"limit", LimitExplanation>
   | Named<"counter", CounterExplanation>
   | Named<"config", ConfigExplanation>
   | Named<"once", OnceExplanation>;

@@ -12,7 +12,7 @@ export type {
   CostOptions,
   LimitExplanation,
   LimitHandle,
-  LimitSummary,
+  LimitUsage,
   Reservation,
 } from "../mechanisms/aggregation/limit/limit.ts";
 export type { Rate } from "../mechanisms/kit/rate.ts";

@@ -18,7 +18,6 @@ export type {
   RunCancelled,
   RunResolved,
   SagaHandle,
-  SagaSummary,
   Signalled,
   StartedRun,
   StartOptions,
@@ -67,6 +66,7 @@ export type {
   TransactionPage,
 } from "../mechanisms/agreement/transact/transaction.ts";
 export type { TwoPhaseResult } from "../mechanisms/agreement/two-phase/coordinate.ts";
+export type { SagaExplanation } from "../mechanisms/agreement/saga/explanation.ts";
 export type { InDoubt, TwoPhaseExplanation } from "../mechanisms/agreement/two-phase/in-doubt.ts";
 export type {
   Participant,

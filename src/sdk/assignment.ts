@@ -1,12 +1,13 @@
 /** The entry point `quorate/assignment`. */
 export { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
-export type { Backfilled, ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
-export type { ScheduleOptions, ScheduleTimes } from "../mechanisms/assignment/schedule/plan.ts";
 export type {
-  ScheduleExplanation,
-  ScheduleRun,
-  ScheduleStatus,
-} from "../mechanisms/assignment/schedule/status.ts";
+  Backfilled,
+  RunRequested,
+  ScheduleHandle,
+} from "../mechanisms/assignment/schedule/schedule.ts";
+export type { ScheduleOptions, ScheduleTimes } from "../mechanisms/assignment/schedule/plan.ts";
+export type { ScheduleExplanation } from "../mechanisms/assignment/schedule/explanation.ts";
+export type { ScheduleRun, ScheduleStatus } from "../mechanisms/assignment/schedule/status.ts";
 export type { ScheduledRun, ScheduledWork } from "../mechanisms/assignment/schedule/worker.ts";
 export { define } from "./define.ts";
 export { queue } from "../mechanisms/assignment/queue/queue.ts";

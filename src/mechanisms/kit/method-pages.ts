@@ -25,6 +25,16 @@ export const paging: {
   after: z.string().optional().describe("continue after this cursor: `next` of the last page"),
 };
 
+/** Like `paging`, for a listing whose cursors are whole numbers, such as revisions. */
+export const numberPaging: typeof paging = {
+  ...paging,
+  after: z
+    .string()
+    .regex(/^-?\d{1,16}$/, "expected `next` of the last page")
+    .optional()
+    .describe(paging.after.description ?? ""),
+};
+
 export interface Page<T> {
   readonly ok: true;
   readonly items: readonly T[];

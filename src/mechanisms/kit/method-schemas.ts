@@ -78,6 +78,23 @@ export const party: {
   why: z.string().optional(),
 };
 
+/** The fields of an attempt that has ended. */
+export const attempt: {
+  readonly attempt: z.ZodNumber;
+  readonly by: z.ZodString;
+  readonly startedAt: typeof instant;
+  readonly endedAt: typeof instant;
+  readonly error: Optional<z.ZodString>;
+  readonly stack: Optional<z.ZodString>;
+} = {
+  attempt: count,
+  by: z.string().describe("the process that ran it"),
+  startedAt: instant,
+  endedAt: instant,
+  error: z.string().optional().describe("absent if the attempt succeeded"),
+  stack: z.string().optional(),
+};
+
 /** The fields of every explanation. */
 export const explanation: {
   readonly kind: z.ZodString;

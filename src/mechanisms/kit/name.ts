@@ -38,7 +38,8 @@ function describeObject(given: object): string {
   return typeof kind === "string" ? `the definition of ${kind} ${formatValue(name)}` : "an object";
 }
 
-function isPart(part: unknown): boolean {
+/** Reports whether `part` is non-empty text or a finite number. */
+export function isPart(part: unknown): boolean {
   if (typeof part !== "string") return Number.isFinite(part);
   // A lone surrogate has no UTF-8 encoding, so two different names could map to the same key.
   return part !== "" && !/\p{Surrogate}/u.test(part);

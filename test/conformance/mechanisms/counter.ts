@@ -46,7 +46,7 @@ export function counterConformance(variant: Variant): void {
       assert.deepEqual(await lower.add(-2), { ok: true, value: 8 });
       assert.deepEqual(await a.counter("bounds", { max: 12 }).add(4), { ok: true, value: 12 });
       assert.deepEqual(await lower.explain(), {
-        object: "counter bounds",
+        ...{ kind: "counter", name: "bounds", summary: "value 12", holders: [], waiters: [] },
         value: 12,
         min: undefined,
         max: 5,

@@ -81,7 +81,7 @@ export function limitConformance(variant: Variant): void {
       for (let at = 0; at < 5; at++) assert.ok((await one.allow(["acme", "ann"])).ok);
       expectLimited(await two.allow(["acme", "ann"]));
       assert.equal(
-        (await two.explain(["acme", "bob"])).remaining,
+        (await two.get(["acme", "bob"])).remaining,
         3,
         "a refused call consumes no quota",
       );
@@ -89,10 +89,10 @@ export function limitConformance(variant: Variant): void {
       assert.match(expectLimited(await one.allow(["acme", "bob"])).why, /the group of .* 8\/d/);
       // The call that the outer limit refused did not count against the inner limit.
       const alone = limitOf(a, "tenants", daily);
-      assert.equal((await alone.explain(["acme", "bob"])).remaining, 2);
+      assert.equal((await alone.get(["acme", "bob"])).remaining, 2);
       assert.ok((await one.allow(["other", "ann"])).ok);
       // A slash does not split a string key, so "acme/ann" is a different key from ["acme", "ann"].
-      assert.equal((await alone.explain("acme/ann")).remaining, 5);
+      assert.equal((await alone.get("acme/ann")).remaining, 5);
     });
 
     test("[LIM-4] a new rate applies immediately, and earlier calls count against it", async ({
@@ -124,7 +124,7 @@ export function limitConformance(variant: Variant): void {
         assert.ok((await two.allow("ann", { cost: 2 })).ok);
         expectLimited(await two.allow("ann"));
         await Promise.all([reservation.cancel(), reservation.cancel()]);
-        assert.equal((await two.explain("ann")).remaining, 3, algorithm);
+        assert.equal((await two.get("ann")).remaining, 3, algorithm);
       }
     });
 
@@ -156,11 +156,11 @@ export function limitConformance(variant: Variant): void {
     }) => {
       const api = limitOf(a, "abort", { ...daily, rate: "1/d" });
       assert.ok((await api.allow("ann")).ok);
-      const before = await api.explain("ann");
+      const before = await api.get("ann");
       const stop = new AbortController();
       const waiting = api.wait("ann", { signal: stop.signal });
       const isBooked = async (): Promise<boolean> =>
-        (await api.explain("ann")).resetMs > before.resetMs + 1_000;
+        (await api.get("ann")).resetMs > before.resetMs + 1_000;
       await until(isBooked, () => "no reservation was made");
       const reason = new Error("enough");
       stop.abort(reason);

@@ -9,6 +9,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
+import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { watchKey } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, Refused } from "../../kit/object.ts";
@@ -29,8 +30,7 @@ export type Counted =
   /** Nothing was added. `reason` is the violated bound, and `value` is the unchanged value. */
   | (Refused<"max" | "min"> & { readonly value: number });
 
-export interface CounterExplanation extends CounterOptions {
-  readonly object: string;
+export interface CounterExplanation extends Explanation<"counter">, CounterOptions {
   readonly value: number;
 }
 
@@ -95,6 +95,9 @@ export function counter(on: OnCommitment, name: Name, options?: CounterOptions):
     reset: async (options) => (await object.step(add, { key, ...bounds }, options)).before,
     watch: (options) =>
       watchKey(object, key, options, ({ kv, revision }) => ({ revision, value: valueOf(kv) })),
-    explain: async (options) => ({ object: object.object, value: await get(options), min, max }),
+    explain: async (options) => {
+      const value = await get(options);
+      return { ...explanationOf("counter", object, `value ${value}`), value, min, max };
+    },
   };
 }

@@ -14,10 +14,11 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
+import { type Explanation, explanationOf, stateOf } from "../../kit/explanation.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { keyPart, nameText } from "../../kit/name.ts";
+import { isPart, keyPart, nameText } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
@@ -53,8 +54,8 @@ export interface Reservation extends Admitted {
   cancel(): Promise<Accepted | Refused<"outage">>;
 }
 
-export interface LimitExplanation {
-  readonly object: string;
+/** What a key has left of its limit. */
+export interface LimitUsage {
   readonly key: string;
   readonly rate: string;
   readonly remaining: number;
@@ -62,8 +63,7 @@ export interface LimitExplanation {
   readonly resetMs: number;
 }
 
-export interface LimitSummary {
-  readonly object: string;
+export interface LimitExplanation extends Explanation<"limit"> {
   /** The number of keys with recorded usage. */
   readonly keys: number;
 }
@@ -90,13 +90,17 @@ export interface LimitHandle {
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /** Clears the usage and the block of `key`. The `within` limit and rates of other periods are unchanged. */
   reset(key: Name, options?: CallOptions): Promise<Deleted>;
-  /** Returns the remaining capacity of `key`. Without a key, returns the number of keys in use. */
-  explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
-  explain(options?: CallOptions): Promise<LimitSummary>;
-  /** Yields the result of `explain(key)` now and after each change, at most once a second. */
-  follow(key: Name, options?: CallOptions): AsyncGenerator<LimitExplanation, void>;
-  /** Yields the result of `explain()` now and after each change, at most once a second. */
-  watch(options?: CallOptions): AsyncGenerator<LimitSummary, void>;
+  /**
+   * Returns what `key` has left, and uses none of it. The `onOutage` policy does not apply, so an
+   * outage is an error. Cost: 1 round trip.
+   */
+  get(key: Name, options?: CallOptions): Promise<LimitUsage>;
+  /** Yields the result of `get` now and after each change, at most once a second. */
+  follow(key: Name, options?: CallOptions): AsyncGenerator<LimitUsage, void>;
+  /** Counts the keys in use. Cost: 1 round trip. */
+  explain(options?: CallOptions): Promise<LimitExplanation>;
+  /** Yields the result of `explain` now and after each change, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<LimitExplanation, void>;
 }
 
 /** Returns the limit called `name`. Does no I/O. Throws INVALID for an invalid name or option. */
@@ -200,52 +204,41 @@ class Limit implements LimitHandle {
     return deleteResult(`key ${nameText(key, "key")}`, existed);
   }
 
-  explain(key: Name, options?: CallOptions): Promise<LimitExplanation>;
-  explain(options?: CallOptions): Promise<LimitSummary>;
-  async explain(
-    key?: Name | CallOptions,
-    options?: CallOptions,
-  ): Promise<LimitExplanation | LimitSummary> {
-    if (typeof key === "object" && !Array.isArray(key))
-      return await this.#summary(key as CallOptions);
-    if (key === undefined) return await this.#summary({});
+  async get(key: Name, options?: CallOptions): Promise<LimitUsage> {
     const read = { ...this.#step(key), cost: 0 };
     const { left } = unpackReply(await this.#object.step(take, read, options));
     return {
-      ...{ object: this.#object.object, key: nameText(key, "key"), rate: this.#options.rate },
+      key: nameText(key, "key"),
+      rate: this.#options.rate,
       remaining: Math.min(...left.map(({ free }) => free)),
       resetMs: Math.max(...left.map(({ resetMs }) => resetMs)),
     };
   }
 
-  follow(key: Name, options: CallOptions = {}): AsyncGenerator<LimitExplanation, void> {
+  follow(key: Name, options: CallOptions = {}): AsyncGenerator<LimitUsage, void> {
     requireCallOptions(this.#object.object, options, {});
-    const read = (): Promise<LimitExplanation> => this.explain(key, options);
+    const read = (): Promise<LimitUsage> => this.get(key, options);
     return pollChanges(this.#object, options.signal, read, ({ remaining }) => `${remaining}`);
   }
 
-  watch(options: CallOptions = {}): AsyncGenerator<LimitSummary, void> {
-    requireCallOptions(this.#object.object, options, {});
-    return pollChanges(this.#object, options.signal, () => this.#summary(options), JSON.stringify);
-  }
-
-  async #summary(options: CallOptions): Promise<LimitSummary> {
+  async explain(options?: CallOptions): Promise<LimitExplanation> {
     const object = this.#object;
     // Count only keys that start with a lowercase letter. Keys with a capital letter belong to the
     // `within` limit, and the bare prefix marks a scheduled cleanup.
     const keys = await object.count(object.key("a"), object.key("{"), options);
-    return { object: object.object, keys };
+    const summary = `${keys} ${keys === 1 ? "key" : "keys"} in use`;
+    return { ...explanationOf("limit", object, summary), keys };
+  }
+
+  watch(options: CallOptions = {}): AsyncGenerator<LimitExplanation, void> {
+    requireCallOptions(this.#object.object, options, {});
+    return pollChanges(this.#object, options.signal, () => this.explain(options), stateOf);
   }
 
   #step(key: Name, call?: WaitOptions & CostOptions): TakeStep {
     const object = this.#object;
     const { cost = 1, waitMs = 0 } = call ?? {};
-    if (key === undefined || key === null)
-      throw object.invalid(
-        `the key is ${formatValue(key)}`,
-        "Give every call a key, such as the user id, or the address of a client that is not logged in.",
-      );
-    nameText(key, `key of ${object.object}`);
+    requireKey(object, key);
     object.requireCount("cost", cost);
     if (cost > this.#costMax)
       throw object.invalid(
@@ -278,4 +271,17 @@ class Limit implements LimitHandle {
   #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {
     return this.#results.of(key, reply, outage);
   }
+}
+
+/** Throws INVALID unless `key` is a valid name. */
+function requireKey(on: PrimitiveObject, key: Name): void {
+  if (typeof key === "string" && isPart(key)) return;
+  const parts: readonly unknown[] = Array.isArray(key) ? key : [];
+  const at = parts.findIndex((part) => !isPart(part));
+  if (parts.length > 0 && at < 0) return;
+  const [what, given] = at < 0 ? ["the key", key] : [`part ${at + 1} of the key`, parts[at]];
+  throw on.invalid(
+    `${what} is ${formatValue(given)}`,
+    'Give every call a key as text or as parts, such as "ann" or ["user", 42]. For a client that is not logged in, use its address.',
+  );
 }

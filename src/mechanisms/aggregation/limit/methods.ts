@@ -1,5 +1,142 @@
-/** The methods of the limit in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+/**
+ * The methods of the rate limit in the protocol and the CLI.
+ *
+ * There is no `onOutage` here: an outage is an error, and the caller applies its own policy. It
+ * needs one anyway, for the case that it cannot reach this process.
+ */
+import * as z from "zod";
+import { fail } from "../../../base/errors.ts";
+import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import type { Rate } from "../../kit/rate.ts";
 import { limitDescriptor } from "./descriptor.ts";
+import { limit, type LimitExplanation, type LimitHandle } from "./limit.ts";
+import type { LimitOptions } from "./policy.ts";
+import type { Admitted, NotAdmitted } from "./result.ts";
 
-export const limitApi: Api = { descriptor: limitDescriptor, methods: {} };
+const rate = z
+  .string()
+  .regex(/^[1-9]\d{0,14}\/([1-9]\d*)?(s|min|h|d)$/, "expected a rate such as 100/min or 5/15min")
+  .describe("calls per period, such as 100/min or 5/15min") as unknown as z.ZodType<Rate, string>;
+const burst = is.positive.optional().describe("calls allowed at once after an idle period");
+
+/** The rate is not stored, so each method needs it. Each period and algorithm counts apart. */
+const ofKey = {
+  key: z
+    .union([is.word, z.array(z.union([is.word, z.number()])).min(1)])
+    .describe("whose calls are counted: text, or a list of parts"),
+  rate,
+  burst,
+  algorithm: z
+    .enum(["token-bucket", "sliding-log", "sliding-counter", "fixed-window"])
+    .optional()
+    .describe("how calls are counted; default token-bucket"),
+  within: is
+    .object({ rate, burst })
+    .optional()
+    .describe("a second limit, shared by the keys that differ only in their last part"),
+};
+const ofCall = {
+  ...ofKey,
+  cost: is.positive.optional().describe("how many calls this call counts as; default 1"),
+  blockMs: is.positive.optional().describe("how long to refuse a key that has exceeded its rate"),
+};
+
+const remaining = is.count.describe("how many more calls would be admitted now");
+const headers = z.record(z.string(), z.string()).describe("RateLimit headers for your response");
+const retryAfterMs = is.durationMs.describe("when a retry is admitted, unless others come first");
+const admission = z.union([
+  is.ok({ remaining, headers }),
+  is.refused(["limited"], { retryAfterMs, remaining, headers }),
+]);
+
+const handle = (at: Target, options: Omit<LimitOptions, "onOutage">): LimitHandle =>
+  limit(at, at.name, { ...options, onOutage: "closed" });
+
+/** The handle's default of 1 s suits a policy for outages. It is too short for an error. */
+const patient = ({ options }: Target): Target["options"] => ({
+  ...options,
+  timeoutMs: options.timeoutMs ?? TIMEOUT_MS,
+});
+
+function admissionOf(at: Target, result: Admitted | NotAdmitted): z.output<typeof admission> {
+  if (result.ok) return { ok: true, remaining: result.remaining, headers: result.headers };
+  if (result.reason === "limited") return { ...result, reason: "limited" };
+  throw fail("UNAVAILABLE", {
+    object: `limit ${at.name}`,
+    what: "the backend did not answer in time, or is full",
+    remedy: "Admit or refuse the call by your own policy. It may have been counted.",
+    outcome: "indefinite",
+  });
+}
+
+export const limitApi: Api = {
+  descriptor: limitDescriptor,
+  explanation: explains<LimitExplanation>()(
+    is.object({ ...is.explanation, keys: is.count.describe("the keys with recorded usage") }),
+  ),
+  methods: {
+    allow: write({
+      summary: "admit a call now if the rate allows it",
+      creates: true,
+      positional: ["key"],
+      input: ofCall,
+      result: admission,
+      call: async (at, { key, cost, ...options }) =>
+        admissionOf(at, await handle(at, options).allow(key, { cost, ...patient(at) })),
+    }),
+    wait: write({
+      summary: "wait until the rate allows a call; refuse at once if that takes too long",
+      creates: true,
+      waits: true,
+      positional: ["key"],
+      input: { ...ofCall, waitMs: is.waitMs },
+      result: admission,
+      call: async (at, { key, cost, waitMs, ...options }) =>
+        admissionOf(at, await handle(at, options).wait(key, { cost, waitMs, ...patient(at) })),
+    }),
+    get: read({
+      summary: "show what a key has left, without using any of it",
+      positional: ["key"],
+      input: ofKey,
+      result: is.ok({
+        key: z.string(),
+        rate: z.string(),
+        remaining,
+        resetMs: is.durationMs.describe("when the full capacity is available again"),
+      }),
+      call: async (at, { key, ...options }) => ({
+        ok: true,
+        ...(await handle(at, options).get(key, at.options)),
+      }),
+    }),
+    reset: write({
+      summary: "clear the usage and the block of a key",
+      destructive: true,
+      preview: "get",
+      positional: ["key"],
+      input: ofKey,
+      result: z.union([is.ok(), is.refused(["not-found"])]),
+      call: (at, { key, ...options }) => handle(at, options).reset(key, at.options),
+    }),
+  },
+  streams: {
+    follow: stream({
+      summary: "show what a key has left, then each change",
+      cost: "1 round trip a second",
+      positional: ["key"],
+      input: ofKey,
+      call: (at, { key, ...options }) => handle(at, options).follow(key, at.options),
+    }),
+    watch: stream({
+      summary: "show the number of keys in use, then each change",
+      cost: "1 round trip a second",
+      input: {},
+      call: (at) => handle(at, { rate: "1/s" }).watch(at.options),
+    }),
+  },
+  sdkOnly: {
+    reserve: ["like allow, but the reservation can be cancelled", "1 round trip, 1 flush"],
+  },
+};

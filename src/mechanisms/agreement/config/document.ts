@@ -10,6 +10,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import { isReadable } from "../../kit/list.ts";
 import { type Kind, PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
@@ -34,9 +35,8 @@ export interface ConfigVersion extends ConfigValue<unknown> {
   readonly restores?: number | undefined;
 }
 
-/** The current version. While nothing is stored, it has only `object` and revision 0. */
-export interface ConfigExplanation extends Partial<ConfigVersion> {
-  readonly object: string;
+/** The current version. While nothing is stored, it has revision 0 and no value. */
+export interface ConfigExplanation extends Explanation<"config">, Partial<ConfigVersion> {
   readonly revision: number;
   /** Set if this process's schema refuses the value. */
   readonly problem?: string | undefined;
@@ -88,11 +88,19 @@ export class ConfigDocument<Out> extends PrimitiveObject {
   }
 
   async explain(kv: KeyValue | undefined): Promise<ConfigExplanation> {
-    const { object } = this;
-    if (kv === undefined) return { object, revision: 0 };
+    if (kv === undefined)
+      return { ...explanationOf("config", this, "nothing is stored"), revision: 0 };
     const version = versionOf(kv.modRevision, currentVersion.decode(kv));
+    const { revision, by, restores, writtenAt: since } = version;
+    const summary = joinFacts(
+      `revision ${revision}`,
+      `written by ${by}`,
+      restores !== undefined && `restores revision ${restores}`,
+    );
     const parsed = await this.#validate(version.value);
-    return { object, ...version, ...("problem" in parsed && parsed) };
+    const problem = "problem" in parsed ? parsed : undefined;
+    const trouble = problem && `this process's schema refuses the value: ${problem.problem}`;
+    return { ...explanationOf("config", this, summary, trouble), since, ...version, ...problem };
   }
 
   /** Returns the version with this revision, if it is kept. Cost: up to two round trips. */

@@ -1,15 +1,25 @@
 /**
- * The handle for the command line, which has no schema. A value that the followers' schema refuses
- * keeps new processes from starting, so `set` uses the current value as a stand-in for the schema.
+ * The handle for the protocol and the CLI, which have no schema. A value that
+ * the followers' schema refuses keeps new processes from starting. So `set` uses the current value
+ * as a stand-in for the schema.
  */
 import { fail } from "../../../base/errors.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";
-import { config, type ConfigHandle, type ConfigWriteOptions } from "./config.ts";
+import {
+  config,
+  type ConfigHandle,
+  type ConfigWriteOptions,
+  type ConfigWritten,
+} from "./config.ts";
 
 type SetOptions = ConfigWriteOptions & { readonly changeTypes?: boolean | undefined };
 
-export function withoutSchema(on: OnCommitment, name: Name): ConfigHandle {
+interface HandleWithoutSchema extends ConfigHandle {
+  set(value: unknown, options?: SetOptions): Promise<ConfigWritten<unknown>>;
+}
+
+export function withoutSchema(on: OnCommitment, name: Name): HandleWithoutSchema {
   const handle = config(on, name);
   return {
     ...handle,
@@ -18,7 +28,8 @@ export function withoutSchema(on: OnCommitment, name: Name): ConfigHandle {
       const current = changeTypes === true ? undefined : await handle.get({ signal, timeoutMs });
       const what = typeChange(current?.value, value, "value");
       if (what === undefined) return await handle.set(value, options);
-      const remedy = "Correct the value. If every process accepts it, give --change-types.";
+      const remedy =
+        "Correct the value. If every process accepts it, give changeTypes (--change-types).";
       throw fail("INVALID", { object: `config ${handle.name}`, what, remedy });
     },
   };

@@ -30,7 +30,7 @@ export const STATE_PARTS = {
 export type RunState = keyof typeof STATE_PARTS;
 export const RUN_STATES = Object.keys(STATE_PARTS) as readonly RunState[];
 
-const STEP_STATES = [
+export const STEP_STATES = [
   "pending",
   "running",
   "waiting",
@@ -85,6 +85,12 @@ export interface Step extends PlannedStep {
   /** When a wait ends. `isOptional` is set if the run then continues without the signal. */
   until?: number | undefined;
   isOptional?: boolean | undefined;
+  /** When the run reached the step and when the step ended. A retry clears the end. */
+  startedAt?: number | undefined;
+  endedAt?: number | undefined;
+  /** The same for the compensation. */
+  compensationStartedAt?: number | undefined;
+  compensationEndedAt?: number | undefined;
 }
 
 /** The result of the action "prepare". */
@@ -196,6 +202,10 @@ const stepSchema = is.struct<Step>({
   error: is.optional(is.text),
   until: is.optional(is.instantMs),
   isOptional: is.optional(is.flag),
+  startedAt: is.optional(is.instantMs),
+  endedAt: is.optional(is.instantMs),
+  compensationStartedAt: is.optional(is.instantMs),
+  compensationEndedAt: is.optional(is.instantMs),
 });
 
 const attemptSchema = is.struct<StepAttempt>({

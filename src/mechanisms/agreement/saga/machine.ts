@@ -57,6 +57,7 @@ export class Machine {
     const { run } = this;
     if (run.endedAt !== undefined) return;
     run.state = run.cause === undefined ? this.#forward() : this.#backward(run.cause.error);
+    for (const step of run.steps) recordTimes(step, Math.floor(this.#effects.now));
     if (run.state !== "done" && run.state !== "compensated") return;
     run.endedAt = this.#effects.now;
     this.#releaseLocks();
@@ -238,4 +239,18 @@ export class Machine {
     if (this.run.locks !== undefined) this.#effects.release();
     this.run.locks = undefined;
   }
+}
+
+/** Notes when a step or its compensation has begun or ended. The times decide nothing. */
+function recordTimes(step: Step, now: number): void {
+  const { state } = step;
+  if (state === "pending") return;
+  step.startedAt ??= now;
+  step.endedAt = state === "running" || state === "waiting" ? undefined : (step.endedAt ?? now);
+  if (state === "compensating")
+    [step.compensationStartedAt, step.compensationEndedAt] = [
+      step.compensationStartedAt ?? now,
+      undefined,
+    ];
+  else if (step.compensationStartedAt !== undefined) step.compensationEndedAt ??= now;
 }

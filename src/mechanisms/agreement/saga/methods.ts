@@ -1,5 +1,224 @@
-/** The methods of the saga in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+/** The methods of the saga in the protocol and the CLI. The steps need the SDK. */
+import * as z from "zod";
+import type { Listed, ListOptions } from "../../kit/list.ts";
+import { page, pageOf, paging } from "../../kit/method-pages.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import { notFound } from "../../kit/results.ts";
 import { sagaDescriptor } from "./descriptor.ts";
+import type { SagaExplanation } from "./explanation.ts";
+import { RUN_STATES, type RunState, STEP_STATES } from "./layout.ts";
+import type { RunInfo } from "./run-info.ts";
+import { saga, type SagaHandle } from "./saga.ts";
 
-export const sagaApi: Api = { descriptor: sagaDescriptor, methods: {} };
+const step = is.object({
+  name: z.string(),
+  kind: z.enum(["step", "pivot", "sleep", "signal", "lock"]),
+  state: z.enum(STEP_STATES),
+  isParallel: z.boolean().optional().describe("it runs beside the step before it"),
+  hasCompensation: z.boolean().optional(),
+  startedAt: is.instant.optional().describe("when the run reached the step"),
+  endedAt: is.instant.optional(),
+  compensationStartedAt: is.instant.optional(),
+  compensationEndedAt: is.instant.optional(),
+  result: is.userValue.optional(),
+  error: z.string().optional().describe("the latest error of the step or its compensation"),
+  by: z.string().optional().describe("the process that is running it"),
+  attempt: is.count.optional().describe("the number of the running attempt"),
+  attemptStartedAt: is.instant.optional(),
+  dueAt: is.instant.optional().describe("when a wait ends, or the next attempt starts"),
+});
+const stepAttempt = is.object({
+  ...is.attempt,
+  step: z.string(),
+  action: z.enum(["prepare", "run", "compensate"]),
+});
+const stepError = { step: z.string().optional(), error: z.string() };
+const runOutline = {
+  id: z.string(),
+  state: z.enum(RUN_STATES),
+  why: z.string().describe("what the run is doing or waiting for, or how it ended"),
+  input: is.userValue.optional(),
+  startedAt: is.instant,
+  endedAt: is.instant.optional(),
+  cause: is.object(stepError).optional().describe("why the run has turned back"),
+  signals: z.array(z.string()).optional().describe("the signals that no step has taken yet"),
+};
+const run = {
+  ...runOutline,
+  steps: z.array(step).describe("empty until a worker has begun the run"),
+  history: z.array(stepAttempt).describe("the attempts that have ended: the first and the latest"),
+};
+const runResult = z.union([
+  is.ok({ results: z.record(z.string(), is.userValue).describe("the result of each step") }),
+  is.refused(["compensated", "needs-attention"], stepError),
+  is.refused(["not-found", "timeout"]),
+]);
+const explanation = is.object({
+  ...is.explanation,
+  running: is.count,
+  waiting: is.count,
+  compensating: is.count,
+  needsAttention: is.count,
+  done: is.count,
+  compensated: is.count,
+  refused: is
+    .object({ steps: is.count, id: z.string(), why: z.string() })
+    .optional()
+    .describe("the steps that workers refuse, with one of their runs"),
+  workers: is.count,
+  versions: z
+    .array(is.object({ steps: z.array(z.string()), workers: is.count }))
+    .describe("the workers by their steps, newest first"),
+});
+
+const id = is.word.max(512).describe("the run's id");
+const reason = z.string().optional().describe("the reason, for the run's record");
+const resolved = z.union([is.accepted, is.refused(["not-found", "not-stuck"])]);
+const one = { positional: ["id"] } as const;
+/** These methods change a run for good, so the CLI and the console show it first. */
+const decisive = { ...one, destructive: true, preview: "get" } as const;
+
+const handle = (at: Target): SagaHandle => saga(at, at.name);
+
+async function* outlines(
+  at: Target,
+  options: ListOptions<RunState>,
+): AsyncGenerator<Listed<Omit<RunInfo, "steps" | "history">>> {
+  for await (const each of handle(at).list({ ...options, ...at.options })) {
+    const { steps: _steps, history: _history, ...outline } = each;
+    yield outline;
+  }
+}
+
+export const sagaApi: Api = {
+  descriptor: sagaDescriptor,
+  explanation: explains<SagaExplanation>()(explanation),
+  methods: {
+    start: write({
+      summary: "start a run; only the workers check its input",
+      creates: true,
+      positional: ["input"],
+      input: {
+        input: is.userValue.optional(),
+        id: id.optional().describe("start nothing if a run has this id; default: a random id"),
+        keepMs: is.durationMs
+          .min(1_000)
+          .optional()
+          .describe("how long to keep the finished run; default 24 hours"),
+      },
+      result: is.accepted.extend({ id }),
+      call: async (at, { input, id, keepMs }) => {
+        const started = await saga(at, at.name, { keepMs }).start(input, { id, ...at.options });
+        return { ok: true, duplicate: started.duplicate, id: started.id };
+      },
+    }),
+    list: read({
+      summary: "list runs, without their steps",
+      cost: "2 round trips for 32 runs",
+      input: {
+        state: runOutline.state.optional().describe("list only runs in this state"),
+        ...paging,
+      },
+      result: pageOf(runOutline),
+      call: (at, { limit, ...options }) => page(outlines(at, options), limit),
+    }),
+    get: read({
+      ...one,
+      summary: "show a run with its steps, compensations and attempts",
+      input: { id },
+      result: z.union([is.ok(run), is.refused(["not-found"])]),
+      call: async (at, { id }) => {
+        const found = await handle(at).get(id, at.options);
+        return found === undefined ? notFound(`run ${id}`) : { ok: true, ...found };
+      },
+    }),
+    result: read({
+      ...one,
+      summary: "wait until a run has finished or needs attention",
+      cost: "1 round trip, 1 watch",
+      waits: true,
+      input: { id, waitMs: is.waitMs },
+      result: runResult,
+      call: (at, { id, waitMs }) => handle(at).result(id, { waitMs, ...at.options }),
+    }),
+    signal: write({
+      summary: "send a signal to a run",
+      idempotent: true,
+      positional: ["id", "signal", "value"],
+      input: {
+        id,
+        signal: z
+          .string()
+          .regex(/^[a-zA-Z][\w-]{0,63}$/)
+          .describe("the name of the step that waits for it"),
+        value: is.userValue,
+      },
+      result: z.union([is.accepted, is.refused(["not-found", "conflict", "late", "no-step"])]),
+      call: (at, { id, signal, value }) => handle(at).signal(id, signal, value, at.options),
+    }),
+    cancel: write({
+      ...decisive,
+      summary: "compensate a run that has not reached its pivot",
+      idempotent: true,
+      input: { id, reason },
+      result: z.union([is.accepted, is.refused(["not-found", "done", "pivot"])]),
+      call: (at, { id, reason }) => handle(at).cancel(id, { reason, ...at.options }),
+    }),
+    retry: write({
+      ...one,
+      summary: "repeat the failed step of a run that needs attention",
+      input: { id },
+      result: resolved,
+      call: (at, { id }) => handle(at).retry(id, at.options),
+    }),
+    retryAll: write({
+      summary: "retry all runs that need attention",
+      cost: "2 round trips and 1 flush for 32 runs",
+      bulk: true,
+      preview: "explain",
+      input: {},
+      result: is.ok({ count: is.count.describe("how many runs were retried") }),
+      call: async (at) => ({
+        ok: true,
+        count: await handle(at).retryAll({ onProgress: at.onProgress, ...at.options }),
+      }),
+    }),
+    skip: write({
+      ...decisive,
+      summary: "continue a run that needs attention without its failed step",
+      input: { id, result: is.userValue.optional().describe("the result that later steps see") },
+      result: resolved,
+      call: (at, { id, result }) => handle(at).skip(id, { result, ...at.options }),
+    }),
+    compensate: write({
+      ...decisive,
+      summary: "undo a run that needs attention, even after its pivot",
+      input: { id, reason },
+      result: resolved,
+      call: (at, { id, reason }) => handle(at).compensate(id, { reason, ...at.options }),
+    }),
+    delete: write({
+      ...decisive,
+      summary: "delete a run that has finished or needs attention, without compensating it",
+      input: { id },
+      result: z.union([is.accepted, is.refused(["not-found", "open"])]),
+      call: (at, { id }) => handle(at).delete(id, at.options),
+    }),
+  },
+  streams: {
+    follow: stream({
+      ...one,
+      summary: "show a run until it has finished",
+      input: { id },
+      call: (at, { id }) => handle(at).follow(id, at.options),
+    }),
+    watch: stream({
+      summary: "show the number of runs in each state, then each change",
+      cost: "2 round trips a second",
+      input: {},
+      call: (at) => handle(at).watch(at.options),
+    }),
+  },
+  sdkOnly: { work: ["run the steps in this process", "1 round trip and 1 flush per step"] },
+};

@@ -20,11 +20,23 @@ export interface StepInfo {
   readonly name: string;
   readonly kind: StepKind;
   readonly state: StepState;
+  /** True if the step runs beside the one before it. */
+  readonly isParallel?: boolean | undefined;
+  readonly hasCompensation?: boolean | undefined;
+  /** When the run reached the step. Absent while it is pending. */
+  readonly startedAt?: Date | undefined;
+  /** When the step succeeded, failed for good, or was skipped or cancelled. */
+  readonly endedAt?: Date | undefined;
+  readonly compensationStartedAt?: Date | undefined;
+  readonly compensationEndedAt?: Date | undefined;
   readonly result?: unknown;
   /** The latest error of the step or of its compensation. */
   readonly error?: string | undefined;
   /** The process that is running the step, such as `billing@pod-7`. */
   readonly by?: string | undefined;
+  /** The number of the attempt that `by` is running, starting at 1. */
+  readonly attempt?: number | undefined;
+  readonly attemptStartedAt?: Date | undefined;
   /** When a wait ends, or when the next attempt starts. */
   readonly dueAt?: Date | undefined;
 }
@@ -38,11 +50,16 @@ export interface RunInfo {
   readonly input?: unknown;
   readonly startedAt: Date;
   readonly endedAt?: Date | undefined;
+  /** Why the run has turned back. `step` is absent if no worker had begun the run. */
+  readonly cause?: { readonly step?: string | undefined; readonly error: string } | undefined;
   /** Empty until a worker has begun the run. */
   readonly steps: readonly StepInfo[];
   /** The names of the signals that have arrived, and that no step has taken. */
   readonly signals?: readonly string[] | undefined;
-  /** Up to 32 attempts that have ended: the first and the latest. */
+  /**
+   * The attempts that have ended. The run keeps 32, the first and the latest. Those of the steps in
+   * progress follow them.
+   */
   readonly history: readonly StepAttemptInfo[];
 }
 
@@ -65,14 +82,23 @@ export type RunResult =
 
 export function infoOf(id: string, found: FoundRun): RunInfo {
   const { run, jobs = [] } = found;
-  const { state, input, startedAt, endedAt, signals = [], history = [] } = run;
+  const { state, input, startedAt, endedAt, cause, signals = [] } = run;
+  const inProgress = run.steps.flatMap((step) =>
+    (jobOf(step, jobs)?.tries.history ?? []).map((each) => ({
+      ...each,
+      step: step.name,
+      action: actionOf(step),
+    })),
+  );
+  const history = [...(run.history ?? []), ...inProgress];
   return withoutUndefined({
     id,
     state,
     why: whyOf(found),
     input,
     startedAt: dateOf(startedAt),
-    endedAt: endedAt === undefined ? undefined : dateOf(endedAt),
+    endedAt: optionalDate(endedAt),
+    cause,
     steps: run.steps.map((step) => stepInfoOf(step, jobOf(step, jobs))),
     signals: signals.length === 0 ? undefined : signals.map(({ name }) => name),
     history: history.map((each) => ({ ...each, ...attemptInfoOf(each) })),
@@ -97,10 +123,25 @@ function jobOf({ job }: Step, jobs: readonly FoundJob[]): FoundJob | undefined {
 }
 
 function stepInfoOf(step: Step, job: FoundJob | undefined): StepInfo {
-  const { name, kind = "step", state, result } = step;
-  const [error, dueAt] = [job?.tries.error ?? step.error, job?.runAt ?? step.until];
-  const at = dueAt === undefined ? undefined : dateOf(dueAt);
-  return withoutUndefined({ name, kind, state, result, error, by: job?.by, dueAt: at });
+  const { name, kind = "step", state, isParallel, hasCompensation, result } = step;
+  const running = job?.state === "running" ? job.tries : undefined;
+  return withoutUndefined({
+    ...{ name, kind, state, isParallel, hasCompensation },
+    startedAt: optionalDate(step.startedAt),
+    endedAt: optionalDate(step.endedAt),
+    compensationStartedAt: optionalDate(step.compensationStartedAt),
+    compensationEndedAt: optionalDate(step.compensationEndedAt),
+    result,
+    error: job?.tries.error ?? step.error,
+    by: job?.by,
+    attempt: running?.count,
+    attemptStartedAt: optionalDate(running?.startedAt),
+    dueAt: optionalDate(job?.runAt ?? step.until),
+  });
+}
+
+function optionalDate(ms: number | undefined): Date | undefined {
+  return ms === undefined ? undefined : dateOf(ms);
 }
 
 function whyOf(found: FoundRun): string {

@@ -18,11 +18,12 @@ import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
-import { afterInstant, REFUSED_PART } from "../../assignment/queue/layout.ts";
+import { afterInstant } from "../../assignment/queue/layout.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import type { BulkOptions } from "../../assignment/queue/queue.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
+import { stateOf } from "../../kit/explanation.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
 import { pollChanges, waitForKey, type WaitOptions, watchKey } from "../../kit/follow.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
@@ -36,12 +37,12 @@ import { type StandardSchema, validateWithSchema } from "../../kit/standard-sche
 import type { Work, WorkOptions } from "../../kit/worker.ts";
 import { defineSaga, SAGA, type SagaDefinition, signalSchema } from "./definition.ts";
 import type { SagaOptions, SignalSchemas } from "./definition.ts";
+import { explainSaga, type SagaExplanation } from "./explanation.ts";
 import { jsonBytes, requireFits, RUN_STATES, runRecord, type RunState } from "./layout.ts";
 import { runPart, sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
-import { type RunReply, type RunRequest, sagaRequests, survey } from "./procedures.ts";
+import { type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
 import { infoOf, resultOf, type RunInfo, type RunResult } from "./run-info.ts";
 import type { StepContext, StepList, Steps } from "./steps.ts";
-import type { WorkerVersion } from "./versions.ts";
 import { startSagaWorker } from "./worker.ts";
 
 /**
@@ -68,21 +69,6 @@ export type Signalled = Accepted | Refused<"not-found" | "conflict" | "late" | "
 /** "pivot": the pivot may have happened. `duplicate` is true if the run had turned back before. */
 export type RunCancelled = Accepted | Refused<"not-found" | "done" | "pivot">;
 export type RunResolved = Accepted | Refused<"not-found" | "not-stuck">;
-
-/** The number of runs in each state. */
-export interface SagaSummary {
-  readonly object: string;
-  readonly running: number;
-  readonly waiting: number;
-  readonly compensating: number;
-  readonly needsAttention: number;
-  readonly done: number;
-  readonly compensated: number;
-  /** The steps that a worker has refused, with one of their runs and the reason. Absent if none. */
-  readonly refused?: { readonly steps: number; readonly id: string; readonly why: string };
-  /** The workers by their steps. Only the first entry begins new runs. A dead one counts for 90 s. */
-  readonly versions: readonly WorkerVersion[];
-}
 
 type ReasonOptions = CallOptions & { readonly reason?: string | undefined };
 type InputOf<S> = S extends StandardSchema<infer In, unknown> ? In : never;
@@ -140,10 +126,10 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
    * shows the attempts of a step that is still in progress. Cost: one round trip and one watch.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo, void>;
-  /** Cost: two round trips. */
-  explain(options?: CallOptions): Promise<SagaSummary>;
-  /** Yields the summary now and after each change, at most once a second. */
-  watch(options?: CallOptions): AsyncGenerator<SagaSummary, void>;
+  /** Counts the runs in each state, and the workers. Cost: two round trips. */
+  explain(options?: CallOptions): Promise<SagaExplanation>;
+  /** Yields the explanation now and after each change, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<SagaExplanation, void>;
 }
 
 /** Returns the saga with this definition, or with this name and options. Does no I/O. */
@@ -313,24 +299,14 @@ class Saga implements SagaHandle {
     }
   }
 
-  async explain(options: CallOptions = {}): Promise<SagaSummary> {
-    const on = this.#on;
-    requireCallOptions(on.object, options, {});
-    const call = await waitForStaged(on, options);
-    const counts = await on.countEach({ ...STATE_PARTS, refused: REFUSED_PART }, call);
-    const { versions, refused: job } = await on.step(survey, { prefix: on.prefix }, call);
-    const { running, waiting, compensating, done, compensated, refused: steps } = counts;
-    const needsAttention = counts["needs-attention"];
-    const runs = { running, waiting, compensating, needsAttention, done, compensated };
-    if (job === undefined) return { object: on.object, ...runs, versions };
-    const why = job.tries.error ?? "a worker has just claimed it again";
-    const refused = { steps, id: text(String(job.job.payload) as Bytes), why };
-    return { object: on.object, ...runs, refused, versions };
+  async explain(options: CallOptions = {}): Promise<SagaExplanation> {
+    requireCallOptions(this.#on.object, options, {});
+    return await explainSaga(this.#on, await waitForStaged(this.#on, options));
   }
 
-  watch(options: CallOptions = {}): AsyncGenerator<SagaSummary, void> {
+  watch(options: CallOptions = {}): AsyncGenerator<SagaExplanation, void> {
     requireCallOptions(this.#on.object, options, {});
-    return pollChanges(this.#on, options.signal, () => this.explain(options), JSON.stringify);
+    return pollChanges(this.#on, options.signal, () => this.explain(options), stateOf);
   }
 
   /** Logs an unreadable run, so that a call on many runs can go on. Rethrows other errors. */

@@ -3,6 +3,12 @@ import { text } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import {
+  type Explanation,
+  explanationOf,
+  formatDuration,
+  joinFacts,
+} from "../../kit/explanation.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
@@ -22,18 +28,20 @@ export interface InDoubt {
   readonly recoverAt: Date;
 }
 
-export interface TwoPhaseExplanation extends Readonly<Record<State, number>> {
-  readonly object: string;
+export interface TwoPhaseExplanation
+  extends Explanation<"two-phase">, Readonly<Record<State, number>> {
   /** The start of the ids that recovery may abort. Undefined before the first transaction. */
-  readonly idPrefix: string | undefined;
+  readonly idPrefix?: string | undefined;
   /** The transaction that has been in doubt longest. */
-  readonly oldest: InDoubt | undefined;
+  readonly oldest?: InDoubt | undefined;
   /** The ids of records that this version cannot read, if any. Recovery does not touch them. */
   readonly unreadable?: readonly string[] | undefined;
 }
 
 /** Records come and go quickly, so a reader gains nothing from a snapshot. */
 const PAGING = { limit: 1_000, isSnapshot: false };
+/** Recovery runs every second by default. A transaction that is this long past `recoverAt` is stuck. */
+const STUCK_MS = 10_000;
 
 export function listInDoubt(
   on: PrimitiveObject,
@@ -65,15 +73,33 @@ export async function explainTwoPhase(
   const scope = await on.step(twoPhaseSteps, { do: "scope", prefix: on.prefix }, options);
   const { found, unreadable } = await readInDoubt(on, options);
   const count = (state: State): number => found.filter((each) => each.state === state).length;
+  const oldestFirst = found.toSorted((a, b) => Number(a.begunAt) - Number(b.begunAt));
+  const summary = joinFacts(
+    `${found.length || "nothing"} in doubt`,
+    ...STATES.map((state) => count(state) > 0 && `${count(state)} ${state}`),
+  );
+  const trouble = joinFacts(
+    describeStuck(oldestFirst, scope.now ?? 0),
+    unreadable.length > 0 && `${unreadable.length} unreadable`,
+  );
   return {
-    object: on.object,
+    ...explanationOf("two-phase", on, summary, trouble),
     idPrefix: scope.id,
     preparing: count("preparing"),
     committing: count("committing"),
     aborting: count("aborting"),
-    oldest: found.toSorted((a, b) => Number(a.begunAt) - Number(b.begunAt))[0],
+    oldest: oldestFirst[0],
     ...(unreadable.length > 0 && { unreadable }),
   };
+}
+
+/** Describes the transactions that recovery should have ended by now, if there are any. */
+function describeStuck(oldestFirst: readonly InDoubt[], now: number): string | undefined {
+  const stuck = oldestFirst.filter(({ recoverAt }) => now - Number(recoverAt) > STUCK_MS);
+  const [oldest] = stuck;
+  if (oldest === undefined) return undefined;
+  const age = formatDuration(now - Number(oldest.begunAt));
+  return `${stuck.length} in doubt and not recovered, the oldest has waited ${age} for ${oldest.waitingFor.join(" and ")}`;
 }
 
 function inDoubtOf(on: PrimitiveObject, kv: KeyValue): InDoubt {

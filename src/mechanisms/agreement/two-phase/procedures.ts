@@ -83,6 +83,8 @@ export interface StepResult {
   readonly id?: string | undefined;
   /** For `commit` and `recover`. If it is missing, recovery must leave the transaction alone. */
   readonly decision?: Decision | undefined;
+  /** For `scope`, the backend's time. */
+  readonly now?: number | undefined;
 }
 
 const step = is.variants<Step, "do", "prefix">(
@@ -106,7 +108,7 @@ export const twoPhaseSteps: BatchProcedure<Step, StepResult> = batchProcedure(
   "agreement/two-phase/steps@1",
   step,
   (tx, given): StepResult => {
-    if (given.do === "scope") return { id: scopeOf(tx, given.prefix) };
+    if (given.do === "scope") return { id: scopeOf(tx, given.prefix), now: tx.now };
     if (given.do === "begin") return { id: begin(tx, given) };
     tx.useReserve("work");
     const key = (given.prefix + RECORDS + given.id) as Bytes;

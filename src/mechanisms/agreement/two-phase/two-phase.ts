@@ -13,6 +13,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { requireHandlerTimeout } from "../../../contract/retry-options.ts";
 import { requireDuration } from "../../kit/arguments.ts";
+import { stateOf } from "../../kit/explanation.ts";
 import { keepingAlive, pollChanges } from "../../kit/follow.ts";
 import type { Listed, ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
@@ -117,7 +118,7 @@ export function twoPhase<P extends Participants>(
     explain: (call) => explainTwoPhase(object, call),
     watch: (call = {}) => {
       const read = (): Promise<TwoPhaseExplanation> => explainTwoPhase(object, call);
-      return keepingAlive(object.layer, pollChanges(object, call.signal, read, JSON.stringify));
+      return keepingAlive(object.layer, pollChanges(object, call.signal, read, stateOf));
     },
   };
 }

@@ -1,5 +1,159 @@
-/** The methods of the schedule in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+/** The methods of the schedule in the protocol and the CLI. Without the SDK, it adds jobs. */
+import * as z from "zod";
+import type { Listed } from "../../kit/list.ts";
+import { numberPaging, page, pageOf } from "../../kit/method-pages.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
 import { scheduleDescriptor } from "./descriptor.ts";
+import type { ScheduleExplanation } from "./explanation.ts";
+import type { ScheduleOptions } from "./plan.ts";
+import { schedule, type ScheduleHandle } from "./schedule.ts";
 
-export const scheduleApi: Api = { descriptor: scheduleDescriptor, methods: {} };
+const plannedAt = is.instant;
+const overlap = z
+  .enum(["skip", "wait", "allow"])
+  .optional()
+  .describe("what to do while the previous run or job has not ended; addTo's default is allow");
+const misfire = z
+  .enum(["latest", "all", "skip"])
+  .optional()
+  .describe("which missed times to run; default latest");
+const run = {
+  plannedAt,
+  startedAt: is.instant,
+  attempt: is.count,
+  by: z.string(),
+  error: z.string().optional(),
+  lostClaims: is.count.describe("the attempts whose process stopped responding"),
+  history: z.array(is.object(is.attempt)),
+};
+const range = { firstAt: is.instant, lastAt: is.instant };
+const explanation = is.object({
+  ...is.explanation,
+  times: z
+    .union([
+      is.object({ cron: z.string(), timeZone: z.string().optional() }),
+      is.object({ everyMs: is.positive }),
+      is.object({ at: is.instant }),
+    ])
+    .optional(),
+  overlap,
+  misfire,
+  queue: z.string().optional().describe("the queue that it adds jobs to"),
+  next: z.array(is.object({ plannedAt })).describe("the next five planned times"),
+  paused: z.boolean(),
+  running: is.object(run).optional(),
+  last: is.object({ ...run, endedAt: is.instant, ok: z.boolean() }).optional(),
+  skipped: is.object({ ...range, why: z.enum(["missed", "overlap", "paused"]) }).optional(),
+  added: is.object({ plannedAt, id: z.string() }).optional().describe("the job added last"),
+  backfill: is.object({ ...range, reachedAt: is.instant.optional() }).optional(),
+});
+
+const span = {
+  from: is.instant.describe("the start of the range, inclusive"),
+  to: is.instant.describe("the end of the range, inclusive"),
+};
+const toggled = z.union([is.accepted, is.refused(["not-found"])]);
+
+const handle = (at: Target): ScheduleHandle => schedule(at, at.name);
+
+async function* timesAfter(
+  times: AsyncIterable<{ readonly plannedAt: Date }>,
+  afterMs: number,
+): AsyncGenerator<Listed<{ readonly plannedAt: Date }>> {
+  for await (const { plannedAt } of times)
+    if (plannedAt.getTime() > afterMs) yield { plannedAt, cursor: String(plannedAt.getTime()) };
+}
+
+export const scheduleApi: Api = {
+  descriptor: scheduleDescriptor,
+  explanation: explains<ScheduleExplanation>()(explanation),
+  methods: {
+    addTo: write({
+      summary: "add a job to a queue at each planned time",
+      creates: true,
+      idempotent: true,
+      positional: ["queue", "payload"],
+      input: {
+        queue: is.word.describe("the queue's name; its jobs get the default options"),
+        payload: is.userValue.optional(),
+        cron: is.word.optional().describe("five fields, or six with seconds first"),
+        timeZone: is.word
+          .optional()
+          .describe("the zone of cron, such as Europe/Berlin; default UTC"),
+        everyMs: is.positive.optional().describe("instead of cron: a fixed interval"),
+        at: is.instant.optional().describe("instead of cron: once, at this time"),
+        delayMs: is.durationMs.optional().describe("instead of cron: once, after this delay"),
+        overlap,
+        misfire,
+      },
+      result: is.accepted,
+      // The handle checks that exactly one of the timing options is given.
+      call: (at, { queue, payload, ...options }) =>
+        schedule(at, at.name, options as ScheduleOptions).addTo(queue, payload, at.options),
+    }),
+    runNow: write({
+      summary: "run it once now, besides its planned times",
+      input: {},
+      result: z.union([
+        is.accepted.extend({ plannedAt }),
+        is.refused(["not-found", "paused", "busy"]),
+      ]),
+      call: (at) => handle(at).runNow(at.options),
+    }),
+    pause: write({
+      summary: "stop starting runs until it is resumed",
+      idempotent: true,
+      input: {},
+      result: toggled,
+      call: (at) => handle(at).pause(at.options),
+    }),
+    resume: write({
+      summary: "continue from the next planned time",
+      idempotent: true,
+      input: {},
+      result: toggled,
+      call: (at) => handle(at).resume(at.options),
+    }),
+    pastTimes: read({
+      summary: "list the planned times in a past time range",
+      positional: ["from", "to"],
+      input: { ...span, ...numberPaging },
+      result: pageOf({ plannedAt }),
+      call: (at, { from, to, limit, after }) =>
+        page(
+          timesAfter(handle(at).pastTimes(from, to, at.options), Number(after ?? -Infinity)),
+          limit,
+        ),
+    }),
+    backfill: write({
+      summary: "run the planned times in a past time range, even if they already ran",
+      cost: "2 round trips, 1 flush",
+      preview: "pastTimes",
+      positional: ["from", "to"],
+      input: span,
+      result: z.union([
+        is.accepted.extend({ count: is.count.describe("how many runs it covers") }),
+        is.refused(["not-found", "busy"]),
+      ]),
+      call: (at, { from, to }) => handle(at).backfill(from, to, at.options),
+    }),
+    delete: write({
+      summary: "delete it and stop its workers",
+      destructive: true,
+      input: {},
+      result: z.union([is.ok(), is.refused(["not-found"])]),
+      call: (at) => handle(at).delete(at.options),
+    }),
+  },
+  streams: {
+    watch: stream({
+      summary: "show the status, then each change",
+      input: {},
+      call: (at) => handle(at).watch(at.options),
+    }),
+  },
+  sdkOnly: {
+    work: ["run a function at each planned time", "2 flushes and about 5 round trips per run"],
+  },
+};

@@ -59,6 +59,7 @@ export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "pause" }
   | { readonly do: "resume" }
   | { readonly do: "backfill"; readonly from: number; readonly to: number }
+  | { readonly do: "run-now" }
   | { readonly do: "delete" }
 );
 
@@ -82,6 +83,7 @@ const scheduleStep = is.variants<ScheduleStep, "do", "key">(
     pause: {},
     resume: {},
     backfill: { from: is.instantMs, to: is.instantMs },
+    "run-now": {},
     delete: {},
   },
 );
@@ -210,7 +212,8 @@ function change(
   if (step.do === "pause") return paused ? undefined : { ...state, paused: true };
   if (step.do === "resume")
     return paused ? { ...state, paused: undefined, resumedAt: now } : undefined;
-  if (step.do === "backfill") return beginBackfill(state, step.from, step.to);
+  if (step.do === "backfill") return beginBackfill(now, state, step.from, step.to);
+  if (step.do === "run-now") return paused ? undefined : requestRun(Math.floor(now), state);
   if (step.do === "skip" || step.do === "claim") {
     if (state.last !== step.last || paused) return undefined;
     if (step.do === "claim") return claim(now, step, state);
@@ -247,10 +250,23 @@ function endAttempt(
 }
 
 /** Starts a backfill if none is in progress. Repeating the current backfill changes nothing. */
-function beginBackfill(state: ScheduleState, from: number, to: number): ScheduleState | undefined {
+function beginBackfill(
+  now: number,
+  state: ScheduleState,
+  from: number,
+  to: number,
+): ScheduleState | undefined {
   const { backfill } = state;
-  if (backfill === undefined) return { ...state, backfill: { from, to, last: from - 1 } };
+  if (backfill === undefined)
+    return { ...state, backfill: { from, to, last: from - 1, requestedAt: now } };
   return backfill.from === from && backfill.to === to ? state : undefined;
+}
+
+/** Requests a run for the instant `now`. If an earlier request has not started, nothing changes. */
+function requestRun(now: number, state: ScheduleState): ScheduleState | undefined {
+  const { backfill } = state;
+  const isRequested = backfill !== undefined && backfill.from === backfill.requestedAt;
+  return isRequested ? state : beginBackfill(now, state, now, now);
 }
 
 function claim(

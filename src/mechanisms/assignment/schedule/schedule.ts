@@ -21,13 +21,13 @@ import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/r
 import { instantMs } from "../../kit/when.ts";
 import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
+import { explainSchedule, type ScheduleExplanation } from "./explanation.ts";
 import type { ScheduleOptions } from "./plan.ts";
 import { planOf, requireCron } from "./plan.ts";
 import { scheduleSteps } from "./procedures.ts";
-import type { Plan } from "./state.ts";
+import type { Plan, ScheduleState } from "./state.ts";
 import { scheduleState } from "./state.ts";
-import type { ScheduleExplanation, ScheduleStatus } from "./status.ts";
-import { explanationOf, statusOf } from "./status.ts";
+import { type ScheduleStatus, statusOf } from "./status.ts";
 import { loadPlannedTimes } from "./times.ts";
 import { type ScheduledRun, type ScheduledWork, ScheduleSource } from "./worker.ts";
 
@@ -38,6 +38,12 @@ export type Backfilled =
   | (Accepted & { readonly count: number })
   /** "not-found": no such schedule is stored. "busy": another backfill is under way. */
   | Refused<"not-found" | "busy">;
+
+export type RunRequested =
+  /** `plannedAt` identifies the run. `duplicate` is true if an earlier request was still waiting. */
+  | (Accepted & { readonly plannedAt: Date })
+  /** "busy": a backfill is under way. */
+  | Refused<"not-found" | "paused" | "busy">;
 
 /** The maximum number of planned times in one backfill. */
 const BACKFILL_MAX = 10_000;
@@ -69,6 +75,16 @@ export interface ScheduleHandle {
     payload: NoInfer<In>,
     options?: CallOptions,
   ): Promise<Accepted>;
+  /**
+   * Requests one extra run, whose `plannedAt` is the backend's current time. Returns once the
+   * request is stored. The run waits for a run in progress, and the planned times do not change.
+   *
+   * After an indefinite error, use `explain` before you call again: once the run has started, a
+   * second call requests a second run.
+   *
+   * Cost: one round trip and flush.
+   */
+  runNow(options?: CallOptions): Promise<RunRequested>;
   /**
    * Runs each planned time between `from` and `to` inclusive, oldest first, even if it already ran.
    * Returns once the request is stored. Regular runs take priority, and the backfill waits while
@@ -111,8 +127,10 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
   const object = objectOf(on, SCHEDULE, name);
   const plan = options === undefined ? undefined : planOf(object, options);
   const key = object.key("state");
-  const step = async (what: "look" | "pause" | "resume" | "delete", call?: CallOptions) =>
-    await object.step(scheduleSteps, { do: what, key }, call);
+  const step = async (
+    what: "look" | "pause" | "resume" | "run-now" | "delete",
+    call?: CallOptions,
+  ) => await object.step(scheduleSteps, { do: what, key }, call);
   const toggle = async (what: "pause" | "resume", call?: CallOptions) => {
     const { ok, state } = await step(what, call);
     return state === undefined ? notFound(object.object) : { ok: true as const, duplicate: !ok };
@@ -153,6 +171,13 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       const stored = await object.step(scheduleSteps, { do: "define", key, plan: adding }, call);
       return { ok: true, duplicate: stored.duplicate === true };
     },
+    runNow: async (call) => {
+      const { ok, duplicate = false, state } = await step("run-now", call);
+      if (ok && state?.backfill !== undefined)
+        return { ok, duplicate, plannedAt: dateOf(state.backfill.to) };
+      if (state?.paused !== true) return busyOrMissing(object, state);
+      return { ok: false, reason: "paused", why: `${object.object} is paused: resume it first` };
+    },
     backfill: async (from, to, call) =>
       await backfill(object, await pastTimes(object, from, to, call), call),
     async *pastTimes(from, to, call) {
@@ -162,7 +187,7 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     pause: (call) => toggle("pause", call),
     resume: (call) => toggle("resume", call),
     delete: async (call) => deleteResult(object.object, (await step("delete", call)).ok),
-    explain: async (call) => await explanationOf(object, await step("look", call)),
+    explain: async (call) => await explainSchedule(object, await step("look", call)),
     watch: (call) =>
       watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),
   };
@@ -201,7 +226,13 @@ async function backfill(
   if (from === undefined || to === undefined) return { ok: true, duplicate: false, count: 0 };
   const step = { do: "backfill", key: on.key("state"), from, to } as const;
   const { ok, duplicate = false, state } = await on.step(scheduleSteps, step, call);
-  if (ok) return { ok, duplicate, count: times.length };
+  return ok ? { ok, duplicate, count: times.length } : busyOrMissing(on, state);
+}
+
+function busyOrMissing(
+  on: PrimitiveObject,
+  state: ScheduleState | undefined,
+): Refused<"not-found" | "busy"> {
   if (state?.backfill === undefined) return notFound(on.object);
   const why = `${on.object} has not finished its backfill up to ${dateOf(state.backfill.to).toISOString()}`;
   return { ok: false, reason: "busy", why };

@@ -36,11 +36,15 @@ export interface Target {
   readonly job: NewJob;
 }
 
-/** A range of past planned times to run, inclusive. The times up to `last` have been started. */
+/**
+ * A range of past planned times to run, inclusive. The times up to `last` have been started. `to`
+ * always runs, so `runNow` is the backfill of the instant `requestedAt`.
+ */
 export interface Backfill {
   readonly from: number;
   readonly to: number;
   readonly last: number;
+  readonly requestedAt: number;
 }
 
 interface AddedJob {
@@ -151,7 +155,14 @@ export const scheduleState: StoredRecord<ScheduleState> = record(
     skipped: is.optional(skippedSchema),
     paused: is.optional(is.flag),
     resumedAt: is.optional(is.instantMs),
-    backfill: is.optional(is.shape({ from: is.instantMs, to: is.instantMs, last: is.number })),
+    backfill: is.optional(
+      is.shape({
+        from: is.instantMs,
+        to: is.instantMs,
+        last: is.number,
+        requestedAt: is.instantMs,
+      }),
+    ),
     added: is.optional(
       is.shape({
         at: is.instantMs,

@@ -1,11 +1,8 @@
-/** The public view of a schedule, as returned by `explain` and `watch`. */
+/** The public view of a schedule's runs. `watch` yields it, and `explain` includes it. */
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import type { ScheduleTimes } from "./plan.ts";
-import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
-import { jobId, loadPlannedTimes, oneShotTime } from "./times.ts";
+import { jobId } from "./times.ts";
 
 /** A run that has begun. */
 export interface ScheduleRun {
@@ -36,44 +33,13 @@ export interface ScheduleStatus {
     | undefined;
   /** The most recently added job. `queue.get(id)` returns its state. */
   readonly added?: { readonly plannedAt: Date; readonly id: string } | undefined;
-  /** The backfill in progress. `reachedAt` is the planned time that it started most recently. */
+  /**
+   * The backfill in progress, or the run that `runNow` has requested. `reachedAt` is the planned time
+   * that it started most recently.
+   */
   readonly backfill?:
     | { readonly firstAt: Date; readonly lastAt: Date; readonly reachedAt?: Date | undefined }
     | undefined;
-}
-
-export interface ScheduleExplanation extends ScheduleStatus {
-  readonly object: string;
-  /** When the schedule runs, as stored in the backend. Undefined if the schedule does not exist. */
-  readonly times?: ScheduleTimes | undefined;
-  readonly overlap?: "skip" | "wait" | "allow" | undefined;
-  readonly misfire?: "latest" | "all" | "skip" | undefined;
-  /** The queue that the schedule adds jobs to. */
-  readonly queue?: string | undefined;
-  /** The next five planned times. Empty while the schedule is paused. */
-  readonly next: readonly { readonly plannedAt: Date }[];
-}
-
-export async function explanationOf(
-  on: PrimitiveObject,
-  { state, now }: ScheduleReply,
-): Promise<ScheduleExplanation> {
-  const times: Date[] = [];
-  if (state !== undefined && state.paused !== true) {
-    const next = await loadPlannedTimes(state.plan.times, state.since);
-    for (let at = next(now); at !== undefined && times.length < 5; at = next(at))
-      times.push(dateOf(at));
-  }
-  const plan = state?.plan;
-  return {
-    object: on.object,
-    times: state && timesOf(state),
-    overlap: plan?.overlap,
-    misfire: plan?.misfire,
-    queue: plan?.target?.queue,
-    next: times.map((plannedAt) => ({ plannedAt })),
-    ...statusOf(state),
-  };
 }
 
 export function statusOf(state: ScheduleState | undefined): ScheduleStatus {
@@ -100,11 +66,4 @@ export function statusOf(state: ScheduleState | undefined): ScheduleStatus {
       reachedAt: backfill.last < backfill.from ? undefined : dateOf(backfill.last),
     },
   };
-}
-
-function timesOf({ plan, since }: ScheduleState): ScheduleTimes {
-  const { cron, timeZone = "UTC", everyMs } = plan.times;
-  const at = oneShotTime(plan.times, since) ?? 0;
-  if (cron !== undefined) return { cron, timeZone };
-  return everyMs === undefined ? { at: dateOf(at) } : { everyMs };
 }

@@ -12,8 +12,8 @@ export type NextTime = (after: number) => number | undefined;
 
 type ReadCron = (cron: string, timeZone: string) => NextTime;
 
-/** With `misfire: "skip"`, a planned time is skipped if it is overdue by more than this. */
-const LATE_MS = 60_000;
+/** A planned time is overdue after this long. With `misfire: "skip"`, it is then skipped. */
+export const LATE_MS = 60_000;
 /** Enough to search all dates. The bound ends the search even if the times do not increase. */
 const HALVINGS_MAX = 64;
 

@@ -21,7 +21,7 @@ for (const algorithm of ["token-bucket", "sliding-log", "sliding-counter", "fixe
     await clock.advance(599_000);
     assert.equal(await attempt(logins), 1_000);
     assert.equal((await logins.wait("ann")).ok, false);
-    assert.equal((await logins.explain("ann")).remaining, 0);
+    assert.equal((await logins.get("ann")).remaining, 0);
     assert.equal(await attempt(logins, "bob"), true);
     await clock.advance(1_000);
     assert.equal(await attempt(logins), true);

@@ -122,10 +122,10 @@ describe("rate limits whose processes reserve capacity in advance", { timeout: 6
     await using made = await virtual();
     const api = made.q.limit("api", { ...shared, rate: "600/d", burst: 600 });
     for (let at = 0; at < 20; at++) assert.ok((await api.allow("ann")).ok);
-    assert.ok((await api.explain("ann")).remaining < 580, "the process should hold a share");
+    assert.ok((await api.get("ann")).remaining < 580, "the process should hold a share");
     // The capacity that the process reserved expires. The next call returns the unused part.
     await made.clock.advance(10_000);
     assert.ok((await api.allow("ann")).ok);
-    assert.equal((await api.explain("ann")).remaining, 579);
+    assert.equal((await api.get("ann")).remaining, 579);
   });
 });

@@ -52,7 +52,14 @@ test("[CFG-1] [CFG-8] the input of the schema is stored, and readers get its out
   await using world = await virtual();
   const limit = world.q.config(Limit);
   assert.deepEqual(await limit.get(), { value: { max: 0, unit: "s" }, revision: 0 });
-  assert.deepEqual(await limit.explain(), { object: "config limit", revision: 0 });
+  assert.deepEqual(await limit.explain(), {
+    kind: "config",
+    name: "limit",
+    summary: "nothing is stored",
+    holders: [],
+    waiters: [],
+    revision: 0,
+  });
   await assert.rejects(limit.set({ max: "1" } as never), /INVALID \(definite\).*max: .*number/);
   assert.deepEqual((await world.q.kv.range({ prefix: "" })).entries, []);
   const input: Parameters<typeof limit.set>[0] = { max: 1 };

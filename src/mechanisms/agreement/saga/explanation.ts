@@ -1,0 +1,59 @@
+/** Explains a saga: its runs by state, its workers, and what needs a person. */
+import { type Bytes, text } from "../../../base/bytes.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { REFUSED_PART } from "../../assignment/queue/layout.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { STATE_PARTS } from "./layout.ts";
+import { survey } from "./procedures.ts";
+import type { WorkerVersion } from "./versions.ts";
+
+/** The number of runs in each state, and the workers. */
+export interface SagaExplanation extends Explanation<"saga"> {
+  readonly running: number;
+  readonly waiting: number;
+  readonly compensating: number;
+  readonly needsAttention: number;
+  readonly done: number;
+  readonly compensated: number;
+  /** The steps that a worker has refused, with one of their runs and the reason. Absent if none. */
+  readonly refused?: { readonly steps: number; readonly id: string; readonly why: string };
+  /** The number of workers. A dead one counts for 90 s. */
+  readonly workers: number;
+  /** The workers by their steps. Only the first entry begins new runs. */
+  readonly versions: readonly WorkerVersion[];
+}
+
+export async function explainSaga(
+  on: PrimitiveObject,
+  call: CallOptions,
+): Promise<SagaExplanation> {
+  const counts = await on.countEach({ ...STATE_PARTS, refused: REFUSED_PART }, call);
+  const { versions, refused: job } = await on.step(survey, { prefix: on.prefix }, call);
+  const { "needs-attention": needsAttention, refused: steps, ...runs } = counts;
+  const workers = versions.reduce((sum, each) => sum + each.workers, 0);
+  const refused = job && {
+    steps,
+    id: text(String(job.job.payload) as Bytes),
+    why: job.tries.error ?? "a worker has just claimed it again",
+  };
+  const stuck =
+    needsAttention > 0 && `${counted(needsAttention, "run needs", "runs need")} attention`;
+  const states = Object.entries(runs).map(([state, count]) => count > 0 && `${count} ${state}`);
+  const summary = joinFacts(
+    joinFacts(stuck, ...states) || "no runs",
+    workers === 0 ? "no worker" : counted(workers, "worker", "workers"),
+  );
+  const active = runs.running + runs.compensating;
+  const trouble = joinFacts(
+    stuck,
+    workers === 0 && active > 0 && `${counted(active, "run has", "runs have")} no worker`,
+    refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
+  );
+  const shared = explanationOf("saga", on, summary, trouble);
+  return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
+}
+
+function counted(count: number, one: string, many: string): string {
+  return `${count} ${count === 1 ? one : many}`;
+}

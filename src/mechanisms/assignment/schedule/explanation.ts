@@ -1,0 +1,113 @@
+/** Explains a schedule: its times, its runs, and what needs a person. */
+import { dateOf } from "../../kit/date-of.ts";
+import {
+  type Explanation,
+  explanationOf,
+  formatDuration,
+  joinFacts,
+} from "../../kit/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import type { ScheduleTimes } from "./plan.ts";
+import type { ScheduleReply } from "./procedures.ts";
+import type { ScheduleState } from "./state.ts";
+import { type ScheduleStatus, statusOf } from "./status.ts";
+import { LATE_MS, loadPlannedTimes, type NextTime, oneShotTime } from "./times.ts";
+
+/** A delay is stored as the time at which it ends. */
+type StoredTimes = Exclude<ScheduleTimes, { readonly delayMs: number }>;
+
+/** The holder is the worker that has claimed the current run. */
+export interface ScheduleExplanation extends Explanation<"schedule">, ScheduleStatus {
+  /** When the schedule runs, as stored in the backend. Undefined if the schedule does not exist. */
+  readonly times?: StoredTimes | undefined;
+  readonly overlap?: "skip" | "wait" | "allow" | undefined;
+  readonly misfire?: "latest" | "all" | "skip" | undefined;
+  /** The queue that the schedule adds jobs to. */
+  readonly queue?: string | undefined;
+  /** The next five planned times. Empty while the schedule is paused. */
+  readonly next: readonly { readonly plannedAt: Date }[];
+}
+
+type Details = Omit<ScheduleExplanation, keyof Explanation>;
+
+export async function explainSchedule(
+  on: PrimitiveObject,
+  { state, now }: ScheduleReply,
+): Promise<ScheduleExplanation> {
+  const status = statusOf(state);
+  if (state === undefined)
+    return { ...explanationOf("schedule", on, "nothing is stored"), next: [], ...status };
+  const { plan, run, paused } = state;
+  const nextTime = await loadPlannedTimes(plan.times, state.since);
+  const next: { plannedAt: Date }[] = [];
+  for (let at = nextTime(now); !paused && at !== undefined && next.length < 5; at = nextTime(at))
+    next.push({ plannedAt: dateOf(at) });
+  const { overlap, misfire, target } = plan;
+  const details = {
+    times: timesOf(state),
+    overlap,
+    misfire,
+    queue: target?.queue,
+    next,
+    ...status,
+  };
+  const lateMs = now - dueSince(state, nextTime);
+  const cause = target === undefined ? "no worker has started the run" : "no job was added";
+  const trouble = joinFacts(
+    lateMs > LATE_MS && `overdue by ${formatDuration(lateMs)}: ${cause}`,
+    status.last?.ok === false && `the last run failed: ${status.last.error}`,
+  );
+  const shared = explanationOf("schedule", on, summarize(details), trouble);
+  if (run === undefined || run.claim === "") return { ...shared, ...details };
+  const holders = [{ who: run.by, sinceMs: Math.max(0, Math.round(now - run.claimedAt)) }];
+  return { ...shared, since: dateOf(run.startedAt), holders, ...details };
+}
+
+/** Returns the time from which the next run or attempt could have started. It may be Infinity. */
+function dueSince(state: ScheduleState, nextTime: NextTime): number {
+  const { paused, run, last, since, resumedAt = -Infinity, ended, added, backfill } = state;
+  if (paused === true) return Infinity;
+  const planned = nextTime(Math.max(last, resumedAt)) ?? Infinity;
+  const dueAt = run?.until ?? Math.min(planned, backfill?.requestedAt ?? Infinity);
+  // A schedule that is catching up is making progress.
+  return Math.max(dueAt, since, resumedAt, ended?.endedAt ?? 0, added?.addedAt ?? 0);
+}
+
+/** Returns a line such as `cron 0 2 * * * (UTC); adds to queue reports; next 2026-03-02T02:00:00.000Z`. */
+function summarize(details: Details): string {
+  const { times, queue, paused, next, running, last, added, skipped, backfill } = details;
+  const at = (date: Date | undefined): string => date?.toISOString() ?? "none";
+  const facts = [
+    times && "cron" in times && `cron ${times.cron} (${times.timeZone})`,
+    times && "everyMs" in times && `every ${formatInterval(times.everyMs)}`,
+    times && "at" in times && `once at ${at(times.at)}`,
+    queue && `adds to queue ${queue}`,
+    paused ? "paused" : `next ${at(next[0]?.plannedAt)}`,
+    running && `${running.by} runs ${at(running.plannedAt)}, attempt ${running.attempt}`,
+    last && `last ${at(last.plannedAt)} ${last.ok ? "done" : `failed: ${last.error}`}`,
+    added && `last job ${added.id}`,
+    skipped && `skipped ${at(skipped.firstAt)} to ${at(skipped.lastAt)} (${skipped.why})`,
+    backfill && `backfill ${at(backfill.reachedAt ?? backfill.firstAt)} to ${at(backfill.lastAt)}`,
+  ];
+  return facts.filter(Boolean).join("; ");
+}
+
+const UNITS = [
+  ["d", 86_400_000],
+  ["h", 3_600_000],
+  ["min", 60_000],
+  ["s", 1_000],
+] as const;
+
+/** Formats an interval without rounding it, such as `90 min` or `1500 ms`. */
+function formatInterval(ms: number): string {
+  const [unit, size] = UNITS.find(([, each]) => ms % each === 0) ?? ["ms", 1];
+  return `${ms / size} ${unit}`;
+}
+
+function timesOf({ plan, since }: ScheduleState): StoredTimes {
+  const { cron, timeZone = "UTC", everyMs } = plan.times;
+  const at = oneShotTime(plan.times, since) ?? 0;
+  if (cron !== undefined) return { cron, timeZone };
+  return everyMs === undefined ? { at: dateOf(at) } : { everyMs };
+}
