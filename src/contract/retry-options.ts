@@ -14,7 +14,10 @@ export interface RetryOptions {
 type RetryPolicy = Readonly<Record<keyof RetryOptions, number>>;
 
 const DAY_MS = 86_400_000;
-const CENTURY_MS = 36_525 * DAY_MS;
+/** The longest delay or retention period: 100 years. */
+export const DURATION_MS_MAX: number = 36_525 * DAY_MS;
+/** The longest time limit of a handler. A timer cannot measure more. */
+export const HANDLER_MS_MAX: number = 24 * DAY_MS;
 
 /** Fills in the defaults. Throws INVALID for an unknown option or an invalid value. */
 export function parseRetry(
@@ -36,12 +39,12 @@ export function parseRetry(
 /** Throws INVALID unless `timeoutMs` is undefined, or a time limit that a timer can measure. */
 export function requireHandlerTimeout(object: string, timeoutMs: unknown): void {
   if (timeoutMs === undefined) return;
-  if (isDuration(timeoutMs) && timeoutMs > 0 && timeoutMs <= 24 * DAY_MS) return;
+  if (isDuration(timeoutMs) && timeoutMs > 0 && timeoutMs <= HANDLER_MS_MAX) return;
   const remedy = "Give a positive duration in milliseconds, at most 24 days.";
   throw fail("INVALID", { object, what: `timeoutMs is ${formatValue(timeoutMs)}`, remedy });
 }
 
 /** Reports whether `given` is a duration in ms between 0 and 100 years. */
 export function isDuration(given: unknown): given is number {
-  return typeof given === "number" && given >= 0 && given <= CENTURY_MS;
+  return typeof given === "number" && given >= 0 && given <= DURATION_MS_MAX;
 }

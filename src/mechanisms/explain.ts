@@ -12,7 +12,7 @@ import type { LimitExplanation } from "./aggregation/limit/limit.ts";
 import type { ConfigExplanation } from "./agreement/config/document.ts";
 import type { SagaExplanation } from "./agreement/saga/explanation.ts";
 import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
-import type { QueueSummary } from "./assignment/queue/queue.ts";
+import type { QueueExplanation } from "./assignment/queue/explain.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/explanation.ts";
 import { descriptors } from "./descriptors.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
@@ -41,7 +41,7 @@ export type Explained =
   | Named<"dispatch", DispatchExplanation>
   | Named<"saga", SagaExplanation>
   | Named<"two-phase", TwoPhaseExplanation>
-  | Named<"queue" | "outbox", QueueSummary>
+  | Named<"queue" | "outbox", QueueExplanation<"queue" | "outbox">>
   | Named<"schedule", ScheduleExplanation>
   | Named<"limit", LimitExplanation>
   | Named<"counter", CounterExplanation>

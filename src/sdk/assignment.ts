@@ -18,10 +18,10 @@ export type {
   Cancelled,
   JobResult,
   QueueHandle,
-  QueueSummary,
   Retried,
 } from "../mechanisms/assignment/queue/queue.ts";
-export type { ChildJob } from "../mechanisms/assignment/queue/producer.ts";
+export type { JobHolder, QueueExplanation } from "../mechanisms/assignment/queue/explain.ts";
+export type { ChildJob, JobPolicy } from "../mechanisms/assignment/queue/producer.ts";
 export type { ChildPolicy, JobState } from "../mechanisms/assignment/queue/layout.ts";
 export type { ChildInfo, JobInfo } from "../mechanisms/assignment/queue/job-info.ts";
 export { JobError } from "../mechanisms/kit/outcome.ts";

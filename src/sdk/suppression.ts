@@ -25,6 +25,7 @@ export type { InboxHandle, InboxOptions } from "../mechanisms/suppression/inbox/
 export { outbox } from "../mechanisms/suppression/outbox/outbox.ts";
 export type {
   Message,
+  OutboxExplanation,
   OutboxHandle,
   PublishOptions,
 } from "../mechanisms/suppression/outbox/outbox.ts";

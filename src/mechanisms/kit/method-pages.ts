@@ -13,6 +13,9 @@ import { object, ok } from "./method-schemas.ts";
 const PAGE_BYTES = 150_000;
 const VALUE_LENGTH = 1_000;
 const ITEMS = 100;
+/** `scanPage` stops after it has passed over this many items, or has read this much JSON. */
+const SKIPPED_MAX = 400;
+const SCANNED_LENGTH_MAX = 1_000_000;
 /** A caller passes these fields to other methods, so they are never cut. */
 const IDENTIFIERS: ReadonlySet<string> = new Set(["id", "key", "name", "cursor"]);
 
@@ -67,6 +70,31 @@ export async function page<T extends { readonly cursor: string }>(
     next = cursor;
   }
   return { ok: true, items };
+}
+
+/**
+ * Like `page`, for a listing whose items may be large, or of which only some are wanted. It reads a
+ * bounded part of the listing, so a page can be short or empty and still have a `next`.
+ */
+export async function scanPage<T extends { readonly cursor: string }>(
+  listing: AsyncIterable<T>,
+  limit: number | undefined,
+  isWanted: (item: T) => boolean,
+): Promise<Page<Omit<T, "cursor">>> {
+  let stoppedAt: string | undefined;
+  async function* wanted(): AsyncGenerator<T, void> {
+    let [skipped, length] = [0, 0];
+    for await (const item of listing) {
+      if (isWanted(item)) yield item;
+      else skipped++;
+      length += JSON.stringify(item).length;
+      if (skipped < SKIPPED_MAX && length < SCANNED_LENGTH_MAX) continue;
+      stoppedAt = item.cursor;
+      return;
+    }
+  }
+  const found = await page(wanted(), limit);
+  return stoppedAt === undefined ? found : { ...found, next: stoppedAt };
 }
 
 /** Cuts the long fields of an item, and names them in `cut`. */

@@ -10,6 +10,8 @@ export interface Paging {
   readonly limit: number;
   /** Reads all pages at the revision of the first page. A slow reader may then get COMPACTED. */
   readonly isSnapshot: boolean;
+  /** Leaves out the values. */
+  readonly keysOnly?: boolean | undefined;
 }
 
 /**
@@ -20,7 +22,7 @@ export async function* readPages(
   on: PrimitiveObject,
   part: string,
   options: CallOptions,
-  { limit, isSnapshot }: Paging = { limit: 1_000, isSnapshot: true },
+  { limit, isSnapshot, keysOnly }: Paging = { limit: 1_000, isSnapshot: true },
   afterPart: string = part,
 ): AsyncGenerator<{ readonly kvs: readonly KeyValue[]; readonly revision: number }, void> {
   let last = on.withNamespace(on.key(afterPart));
@@ -33,6 +35,7 @@ export async function* readPages(
       end,
       limit,
       revision,
+      keysOnly,
       skipCount: true,
     };
     const page = await withObjectName(on, on.layer.keyspace.call(request, options));

@@ -18,7 +18,7 @@ import {
 } from "../../../contract/retry-options.ts";
 import { isDefinition } from "../../kit/definition.ts";
 
-export const QUEUE: Kind = {
+export const QUEUE: Kind & { readonly name: "queue" } = {
   name: "queue",
   keyPrefix: "q",
   itemName: "job",
@@ -83,6 +83,11 @@ export interface QueueDefinition<In = unknown, Out = In> extends QueueOptions<Ou
 const DAY_MS = 86_400_000;
 const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 };
 
+export const PER_KEY_OPTIONS: OptionNames<NonNullable<QueueOptions<never>["perKey"]>> = {
+  concurrency: true,
+  rate: true,
+};
+
 const NAMES: OptionNames<QueueOptions<never> & { readonly payload: unknown }> = {
   claimMs: true,
   keepResultMs: true,
@@ -111,6 +116,12 @@ export function defineQueue(name: Name, options: QueueOptions<never> = {}): obje
   const definition = { ...options, kind: "queue", name: nameText(name, "queue") } as const;
   requireKnownOptions(`queue ${definition.name}`, options, NAMES);
   policyOf(definition);
+  const needsOption = (name: string, remedy: string): Error =>
+    fail("INVALID", { object: `queue ${definition.name}`, what: `${name} is undefined`, remedy });
+  if (definition.perKey !== undefined && definition.key === undefined)
+    throw needsOption("key", "perKey needs a key, such as (payload) => payload.userId.");
+  if (definition.weight !== undefined && definition.fairBy === undefined)
+    throw needsOption("fairBy", "weight needs fairBy, such as (payload) => payload.tenant.");
   return definition;
 }
 
@@ -149,9 +160,10 @@ export function policyOf(definition: Named, kind = "queue"): QueuePolicy {
   return policy;
 }
 
-function readPolicy(definition: Named, label: string): QueuePolicy {
+/** Parses options. Throws INVALID for an invalid one. */
+export function readPolicy(definition: QueueOptions<never>, label: string): QueuePolicy {
   const { perKey = {}, concurrency, timeoutMs } = definition;
-  requireKnownOptions(`${label}, perKey`, perKey, { concurrency: true, rate: true });
+  requireKnownOptions(`${label}, perKey`, perKey, PER_KEY_OPTIONS);
   const { claimMs = 10_000, keepResultMs = 0, keepFailedMs = 14 * DAY_MS } = definition;
   const { attempts, minMs, maxMs } = parseRetry(label, RETRY, definition.retry);
   const invalid = (what: string, given: unknown, remedy: string): Error =>
@@ -177,10 +189,6 @@ function readPolicy(definition: Named, label: string): QueuePolicy {
   for (const what of ["key", "fairBy", "weight"] as const)
     if (!["function", "undefined"].includes(typeof definition[what]))
       throw invalid(what, definition[what], "Give a function.");
-  if (definition.perKey !== undefined && definition.key === undefined)
-    throw invalid("key", undefined, "perKey needs a key, such as (payload) => payload.userId.");
-  if (definition.weight !== undefined && definition.fairBy === undefined)
-    throw invalid("fairBy", undefined, "weight needs fairBy, such as (payload) => payload.tenant.");
   const [retry, keep] = [[attempts, minMs, maxMs] as const, [keepResultMs, keepFailedMs] as const];
   const rate = rateOf("rate", definition.rate);
   return { retry, keep, slots, keyRate, concurrency, rate, claimMs, timeoutMs };

@@ -269,6 +269,17 @@ const workerSchema = is.struct<WorkerRecord>({
   version: is.optional(is.count),
 });
 
+/**
+ * Callers of `claim` are stored as workers whose names start with these signs. Each job that they
+ * hold has a worker of its own, and so a deadline of its own. The signs sort after all other names.
+ */
+export const CALLER_SIGN = "|";
+export const HOLDER_SIGN = "~";
+
+export function isCaller(worker: string): boolean {
+  return worker.startsWith(CALLER_SIGN) || worker.startsWith(HOLDER_SIGN);
+}
+
 /** An unreadable worker counts as gone. */
 export function workerOf(kv: { readonly value: Bytes } | undefined): WorkerRecord | undefined {
   return kv && readJson(kv.value, workerSchema);

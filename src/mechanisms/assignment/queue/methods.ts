@@ -1,5 +1,120 @@
 /** The methods of the queue in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+import * as z from "zod";
+import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, read, type Target, write } from "../../kit/method.ts";
+import { durationMs, policyFields } from "./add-fields.ts";
 import { queueDescriptor } from "./descriptor.ts";
+import { CHILD_STATES } from "./job-info.ts";
+import { explanation, jobMethods, jobStreams } from "./job-methods.ts";
+import { CHILD_POLICIES, PRIORITY_MAX } from "./layout.ts";
+import type { ChildJob } from "./producer.ts";
+import { queue, type QueueHandle } from "./queue.ts";
 
-export const queueApi: Api = { descriptor: queueDescriptor, methods: {} };
+const handle = (at: Target): QueueHandle => queue(at, at.name);
+
+const jobs = {
+  item: "job",
+  handle,
+  missing: "finished jobs are deleted unless keepResultMs is set",
+  retryAll: "requeue all failed jobs",
+} as const;
+
+const id = is.word.describe("the id of a job, or a number such as '#17'");
+
+const jobFields = {
+  payload: is.userValue.optional(),
+  at: is.instant.optional().describe("the earliest start"),
+  delayMs: durationMs.optional().describe("the delay before the job may start"),
+  priority: z.int().min(-PRIORITY_MAX).max(PRIORITY_MAX).optional().describe("higher goes first"),
+  ...policyFields,
+};
+
+/** Returns the schema of a list of children that has at most `levels` levels. */
+function childrenOf(levels: number): z.ZodOptional<z.ZodType<readonly ChildJob[]>> {
+  const child = is.object({
+    queue: is.word.optional().describe("default: the parent's queue"),
+    onFailure: z.enum(CHILD_POLICIES).optional().describe("default: fail-parent"),
+    ...jobFields,
+    ...(levels > 1 && { children: childrenOf(levels - 1) }),
+  });
+  return (z.array(child) as z.ZodType<readonly ChildJob[]>)
+    .optional()
+    .describe(`jobs that must end before this one starts; levels: at most ${levels}`);
+}
+
+/** Many generators of clients cannot read a recursive schema, so each level is written out. */
+const CHILD_LEVELS = 4;
+
+export const queueApi: Api = {
+  descriptor: queueDescriptor,
+  explanation,
+  methods: {
+    add: write({
+      summary: "add a job",
+      creates: true,
+      positional: ["payload"],
+      input: {
+        ...jobFields,
+        id: is.word.optional().describe("add nothing if a job with this id is waiting or running"),
+        replace: z.boolean().optional().describe("replace the job that has this id"),
+        children: childrenOf(CHILD_LEVELS),
+      },
+      result: is.accepted.extend({ id: z.string() }),
+      call: (at, { payload, ...options }) => handle(at).add(payload, { ...options, ...at.options }),
+    }),
+    ...jobMethods(jobs),
+    result: read({
+      summary: "wait for the result of a job that was added with keepResultMs",
+      cost: "2 round trips, 1 watch",
+      waits: true,
+      positional: ["id"],
+      input: { id, waitMs: is.waitMs },
+      result: z.union([
+        is.ok({ value: is.userValue.optional() }),
+        is.refused(["failed", "not-found", "timeout"]),
+      ]),
+      // Each job has its own retention. The handle's only says that a missing job is no mistake.
+      call: (at, { id, waitMs }) =>
+        queue(at, at.name, { keepResultMs: 1 }).result(id, { waitMs, ...at.options }),
+    }),
+    children: read({
+      summary: "list the children of a job",
+      cost: "1 round trip, and 1 for 32 children",
+      positional: ["id"],
+      input: { id, state: z.enum(CHILD_STATES).optional(), ...paging },
+      result: pageOf({
+        queue: z.string(),
+        number: z.string(),
+        state: z.enum(CHILD_STATES),
+        result: is.userValue.optional(),
+        error: z.string().optional(),
+      }),
+      call: (at, { id, state, limit, after }) =>
+        scanPage(
+          handle(at).children(id, { after, ...at.options }),
+          limit,
+          (child) => child.state === (state ?? child.state),
+        ),
+    }),
+    cancelAll: write({
+      summary: "cancel all jobs in a state",
+      cost: "2 round trips and 1 flush for 32 jobs",
+      bulk: true,
+      destructive: true,
+      preview: "explain",
+      positional: ["state"],
+      input: { state: z.enum(["ready", "delayed", "parked", "blocked", "running", "failed"]) },
+      result: is.ok({ count: is.count }),
+      call: async (at, { state }) => ({
+        ok: true,
+        count: await handle(at).cancelAll(state, { onProgress: at.onProgress, ...at.options }),
+      }),
+    }),
+  },
+  streams: jobStreams(jobs),
+  sdkOnly: {
+    work: ["run a handler for each job", "1 round trip and 1 flush for many jobs"],
+    workBatches: ["run a handler for each batch of jobs", "1 round trip and 1 flush for many jobs"],
+  },
+};

@@ -6,7 +6,7 @@ import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
 import { definitionOf, QUEUE, type QueueDefinition } from "./definition.ts";
-import { type JobOptions, prepareJob } from "./producer.ts";
+import { JOB_OPTIONS, type JobOptions, prepareJob } from "./producer.ts";
 import { type Change, CHANGES_MAX } from "./turn.ts";
 
 /**
@@ -55,7 +55,7 @@ export class StagedChanges implements OnSuccess {
   ): Promise<void> {
     const definition = definitionOf(queue);
     const target = objectOf({ commitment: this.#on.layer }, QUEUE, definition.name);
-    requireKnownOptions(target.object, options, { at: true, delayMs: true, priority: true });
+    requireKnownOptions(target.object, options, JOB_OPTIONS);
     await this.#stage(async () => {
       const job = await prepareJob(target, definition, payload, options);
       return { do: "add", prefix: target.prefix, ...job };

@@ -297,12 +297,21 @@ export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   return { is: "ok", started: tries.count > 0 };
 }
 
-/** Requeues a failed job and resets its attempt count. Throws LAYOUT if it is unreadable. */
+/**
+ * Requeues a failed job and resets its attempt count, or ends the delay of a delayed job. Throws
+ * LAYOUT if the job is unreadable.
+ */
 function retry(jobs: Jobs, name: string): QueueReply {
   const kv = jobs.get(`j${name}`);
   if (kv === undefined) return { is: "none", exists: false };
   const job = jobRecord.decode(kv);
   const { end, ...fresh } = job;
+  const found = end === undefined ? jobs.find(name) : undefined;
+  if (found?.state === "delayed") {
+    jobs.removeEntry(found);
+    jobs.admit(name, job, found.tries);
+    return { is: "ok" };
+  }
   const isSetAside = jobs.get(SET_ASIDE + name) !== undefined;
   if (end === undefined ? !isSetAside : end.is !== "failed") return { is: "none", exists: true };
   const { id } = job;

@@ -4,20 +4,49 @@
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
-import { requireKnownOptions, formatValue } from "../../../contract/call-options.ts";
+import {
+  type OptionNames,
+  requireKnownOptions,
+  formatValue,
+} from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { parseRetry } from "../../../contract/retry-options.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
-import { definitionOf, policyOf, QUEUE, type QueueDefinition } from "./definition.ts";
+import {
+  definitionOf,
+  PER_KEY_OPTIONS,
+  policyOf,
+  QUEUE,
+  readPolicy,
+  type QueueDefinition,
+  type QueueOptions,
+  type QueuePolicy,
+} from "./definition.ts";
 import type { FlowPart } from "./flows.ts";
 import type { JobToAdd } from "./jobs.ts";
 import { CHILD_POLICIES, type ChildPolicy, type JobRef, PRIORITY_MAX } from "./layout.ts";
 import { type QueueReply, queueSteps } from "./procedures.ts";
 
-export interface JobOptions extends When {
+/** How one job is run. Each field replaces what the queue's definition computes or sets. */
+export interface JobPolicy extends Pick<
+  QueueOptions<unknown>,
+  "perKey" | "retry" | "keepResultMs" | "keepFailedMs"
+> {
+  /** The ordering key. Jobs with the same key start in the order they were added. */
+  readonly key?: string | undefined;
+  /** Tenants take turns. This replaces the result of `fairBy`. */
+  readonly tenant?: string | undefined;
+  /** The weight of the tenant, from 0.1 to 10,000. */
+  readonly weight?: number | undefined;
+  /** The timeout of one attempt. This replaces `timeoutMs` of the definition. */
+  readonly attemptTimeoutMs?: number | undefined;
+}
+
+export interface JobOptions extends When, JobPolicy {
   /** From -500 to 500. Jobs with a higher priority start first. Default: 0. */
   readonly priority?: number | undefined;
   /**
@@ -40,15 +69,20 @@ export interface ChildJob extends JobOptions {
   readonly onFailure?: ChildPolicy | undefined;
 }
 
-const CHILD_NAMES = {
-  queue: 0,
-  payload: 0,
-  onFailure: 0,
-  at: 0,
-  delayMs: 0,
-  priority: 0,
-  children: 0,
+export const JOB_OPTIONS: OptionNames<Omit<JobOptions, "children">> = {
+  at: true,
+  delayMs: true,
+  priority: true,
+  key: true,
+  perKey: true,
+  tenant: true,
+  weight: true,
+  retry: true,
+  attemptTimeoutMs: true,
+  keepResultMs: true,
+  keepFailedMs: true,
 };
+const CHILD_NAMES = { queue: 0, payload: 0, onFailure: 0, ...JOB_OPTIONS, children: 0 };
 const DEPTH_MAX = 100;
 const PARTS_MAX = 128;
 
@@ -79,11 +113,16 @@ export async function prepareJob<Out>(
       `the payload does not match the schema: ${parsed.problem}`,
       "Fix the payload or the schema.",
     );
-  const [key, tenant] = [definition.key?.(parsed.value), definition.fairBy?.(parsed.value)];
-  const weight = tenant === undefined ? undefined : definition.weight?.(tenant);
+  const { key = definition.key?.(parsed.value), tenant = definition.fairBy?.(parsed.value) } =
+    options;
+  const { weight = tenant === undefined ? undefined : definition.weight?.(tenant) } = options;
   if (weight !== undefined && !(typeof weight === "number" && weight >= 0.1 && weight <= 10_000))
-    throw on.invalid(`weight returned ${formatValue(weight)}`, "Return a number, 0.1 to 10,000.");
-  const { retry, keep, slots, keyRate, timeoutMs } = policyOf(definition);
+    throw on.invalid(`weight is ${formatValue(weight)}`, "Give a number, 0.1 to 10,000.");
+  if (weight !== undefined && tenant === undefined)
+    throw on.invalid("weight needs a tenant", "Give tenant, or define the queue with fairBy.");
+  if (options.perKey !== undefined && key === undefined)
+    throw on.invalid("perKey needs a key", "Give key, or define the queue with one.");
+  const { retry, keep, slots, keyRate, timeoutMs } = policyFor(on, definition, options);
   const job = {
     payload,
     retry,
@@ -92,11 +131,34 @@ export async function prepareJob<Out>(
     priority,
     weight,
     id: partOf(on, "id", id),
-    tenant: partOf(on, "the result of fairBy", tenant),
+    tenant: partOf(on, options.tenant === undefined ? "the result of fairBy" : "tenant", tenant),
     isParent: children.length > 0 || undefined,
   };
   if (key === undefined) return { job, ...start };
   return { job: { ...job, key: partOf(on, "key", key), slots, rate: keyRate }, ...start };
+}
+
+/** Returns the policy of the definition, with the fields of one job laid over it. */
+function policyFor(
+  on: PrimitiveObject,
+  definition: QueueOptions<never> & { readonly name: string },
+  { perKey, retry, attemptTimeoutMs, keepResultMs, keepFailedMs }: JobPolicy,
+): QueuePolicy {
+  const given = [perKey, retry, attemptTimeoutMs, keepResultMs, keepFailedMs];
+  if (given.every((each) => each === undefined)) return policyOf(definition);
+  if (perKey !== undefined) requireKnownOptions(`${on.object}, perKey`, perKey, PER_KEY_OPTIONS);
+  const [attempts, minMs, maxMs] = policyOf(definition).retry;
+  const options = {
+    perKey: {
+      concurrency: perKey?.concurrency ?? definition.perKey?.concurrency,
+      rate: perKey?.rate ?? definition.perKey?.rate,
+    },
+    retry: parseRetry(on.object, { attempts, minMs, maxMs }, retry),
+    timeoutMs: attemptTimeoutMs ?? definition.timeoutMs,
+    keepResultMs: keepResultMs ?? definition.keepResultMs,
+    keepFailedMs: keepFailedMs ?? definition.keepFailedMs,
+  };
+  return readPolicy(options, on.object);
 }
 
 /** Validates a user-supplied string and encodes it for use in a key. */

@@ -31,7 +31,14 @@ import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
-import { addFlow, type JobOptions, partOf, prepareJob, prepareParts } from "./producer.ts";
+import {
+  addFlow,
+  JOB_OPTIONS,
+  type JobOptions,
+  partOf,
+  prepareJob,
+  prepareParts,
+} from "./producer.ts";
 import { inBatches, type BatchHandler, type BatchOptions } from "./batches.ts";
 import {
   definitionOf,
@@ -46,10 +53,10 @@ import {
   jobName,
   jobRecord,
   type JobState,
-  REFUSED_PART,
-  SET_ASIDE,
   STATE_LETTERS,
 } from "./layout.ts";
+import { stateOf } from "../../kit/explanation.ts";
+import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
@@ -86,7 +93,10 @@ export type Added = Accepted & { readonly id: string };
  */
 export type Cancelled = (Accepted & { readonly started: boolean }) | Refused<"not-found" | "done">;
 
-const OLDEST_AMONG = 256;
+/** The jobs of a page are read at once, and each may have a large payload. */
+const LIST_PAGING = { limit: 16, isSnapshot: false, keysOnly: true };
+const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, children: 0, tx: 0 };
+const BULK_PAGING = { ...PAGING, keysOnly: true };
 
 export interface BulkOptions extends CallOptions {
   /** Called after each page of jobs, with the number of jobs changed so far. */
@@ -104,31 +114,6 @@ export type Retried =
   | { readonly ok: true }
   /** "taken": another job now has the id. "children": the job's children would fail it again. */
   | Refused<"not-found" | "not-failed" | "taken" | "children">;
-
-/** The number of jobs in each state. */
-export interface QueueSummary {
-  readonly object: string;
-  readonly ready: number;
-  readonly delayed: number;
-  /** Jobs that are waiting for earlier jobs with the same key. */
-  readonly parked: number;
-  /** Jobs that are waiting for their children. */
-  readonly blocked: number;
-  readonly running: number;
-  readonly failed: number;
-  /** How many of the failed jobs were set aside as unreadable. Absent if there are none. */
-  readonly unreadable?: number | undefined;
-  /** Jobs whose payload a worker's schema has refused. Absent if there are none. */
-  readonly refused?: number | undefined;
-  /**
-   * The oldest job that is ready or running. With many tenants or priorities, it is the oldest of the
-   * first 256 jobs in each of these states.
-   */
-  readonly oldest?: Pick<JobInfo, "id" | "state" | "addedAt" | "startedAt" | "by"> | undefined;
-  /** A worker that died while it was idle still counts for up to 90 s. */
-  readonly workers: number;
-  readonly paused: boolean;
-}
 
 /** Methods identify a job by the id given to `add`, or by its number, such as `#17`. */
 export interface QueueHandle<In = unknown, Out = In> {
@@ -161,7 +146,10 @@ export interface QueueHandle<In = unknown, Out = In> {
    * aborted, and ends as cancelled even if its handler returns. A failed job is deleted.
    */
   cancel(id: string, options?: CancelOptions): Promise<Cancelled>;
-  /** Requeues a failed job and resets its attempt count. Its history is kept. */
+  /**
+   * Requeues a failed job and resets its attempt count. Its history is kept. For a delayed job, ends
+   * the delay and keeps the attempt count.
+   */
   retry(id: string, options?: CallOptions): Promise<Retried>;
   /** Requeues all failed jobs and returns their count. Works page by page, so it is not atomic. */
   retryAll(options?: BulkOptions): Promise<number>;
@@ -172,7 +160,7 @@ export interface QueueHandle<In = unknown, Out = In> {
   cancelAll(state: Exclude<JobState, "done">, options?: BulkOptions): Promise<number>;
   /**
    * Lists jobs as an async iterable. A job that changes state during the listing may be missed.
-   * Cost: two round trips per 32 jobs.
+   * Cost: two round trips per 16 jobs.
    */
   list(options?: ListOptions<JobState>): AsyncGenerator<Listed<JobInfo>, void>;
   /** Lists the children of a job. Yields nothing once the job has been deleted. */
@@ -189,9 +177,9 @@ export interface QueueHandle<In = unknown, Out = In> {
   /** Stops all workers from starting jobs until `resume` is called. */
   pause(options?: CallOptions): Promise<Accepted>;
   resume(options?: CallOptions): Promise<Accepted>;
-  explain(options?: CallOptions): Promise<QueueSummary>;
-  /** Yields the summary now and after each change, at most once a second. */
-  watch(options?: CallOptions): AsyncGenerator<QueueSummary, void>;
+  explain(options?: CallOptions): Promise<QueueExplanation>;
+  /** Yields the explanation now and after each change, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<QueueExplanation, void>;
 }
 
 /** Returns the queue with this name or definition. Does no I/O. */
@@ -214,18 +202,24 @@ export function queue(
   given: QueueDefinition | Name,
   options?: QueueOptions<unknown>,
 ): QueueHandle {
-  return new Queue(on, definitionOf(given, options));
+  return new Queue(on, definitionOf(given, options), QUEUE);
 }
 
 /**
  * Implements `QueueHandle`. Other primitives, such as the outbox, reuse it with their own `kind`.
  */
-export class Queue<In, Out> implements QueueHandle<In, Out> {
+export class Queue<In, Out, K extends string> {
   readonly name: string;
+  readonly #kind: K;
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition<In, Out>;
 
-  constructor(on: OnCommitment, definition: QueueDefinition<In, Out>, kind: Kind = QUEUE) {
+  constructor(
+    on: OnCommitment,
+    definition: QueueDefinition<In, Out>,
+    kind: Kind & { readonly name: K },
+  ) {
+    this.#kind = kind.name;
     this.#on = objectOf(on, kind, definition.name);
     this.name = this.#on.name;
     this.#definition = definition;
@@ -234,8 +228,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
   async add(payload: In, options: AddOptions = {}, extra?: never): Promise<Added> {
     const on = this.#on;
     if (extra !== undefined) throw on.invalid("add got 3 arguments", "Call add(payload, options).");
-    const names = { id: 0, at: 0, delayMs: 0, priority: 0, replace: 0, children: 0, tx: 0 };
-    requireCallOptions(on.object, options, names);
+    requireCallOptions(on.object, options, ADD_OPTIONS);
     const { id, replace, children = [] } = options;
     if (replace === true && id === undefined)
       throw on.invalid("replace needs an id", "Give the id of the job to be replaced.");
@@ -255,7 +248,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     }
     let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
     const hasKeyedChild = parts && parts.some((p) => p !== "end" && p.job.key !== undefined);
-    if (this.#definition.key !== undefined || hasKeyedChild) call = await waitForStaged(on, call);
+    if (job.key !== undefined || hasKeyedChild) call = await waitForStaged(on, call);
     const reply = await (parts === false
       ? this.#step({ do: "add", job, ...start, replace }, call)
       : addFlow(on, { job, ...start }, parts, call));
@@ -324,7 +317,11 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     if (reply.is === "children") return { ok: false, reason: "children", why: reply.why };
     if (reply.is === "none" && reply.exists !== true) return notFound(`${this.#on.itemName} ${id}`);
     if (reply.is !== "taken")
-      return { ok: false, reason: "not-failed", why: `${this.#on.itemName} ${id} has not failed` };
+      return {
+        ok: false,
+        reason: "not-failed",
+        why: `${this.#on.itemName} ${id} is neither failed nor delayed`,
+      };
     return {
       ok: false,
       reason: "taken",
@@ -351,6 +348,11 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     return count;
   }
 
+  /** Ends the delay of all delayed jobs, and returns their count. */
+  retryDelayed(options: BulkOptions): Promise<number> {
+    return this.#changeAll("delayed", options, async (id, call) => (await this.retry(id, call)).ok);
+  }
+
   cancelAll(state: JobState, options: BulkOptions = {}): Promise<number> {
     return this.#changeAll(state, options, async (id, call) => (await this.cancel(id, call)).ok);
   }
@@ -362,7 +364,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     yield* listItems(this.#on, options, {
       states: Object.keys(STATE_LETTERS),
       part,
-      paging: PAGING,
+      paging: LIST_PAGING,
       read: (kvs, call) =>
         Promise.all(kvs.map(({ key }) => this.get(this.#numberAt(part, key), call))),
     });
@@ -398,43 +400,15 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     return toAccepted(await this.#step({ do: "resume" }, options));
   }
 
-  async explain(options: CallOptions = {}): Promise<QueueSummary> {
-    const on = this.#on;
-    requireCallOptions(on.object, options, {});
-    const parts = {
-      ...STATE_LETTERS,
-      workers: "w",
-      pauses: "q",
-      unreadable: SET_ASIDE,
-      refused: REFUSED_PART,
-    };
-    const { done: _, ...counted } = parts;
-    const counts = await on.countEach(counted, await waitForStaged(on, options));
-    const { ready, delayed, parked, blocked, running, failed } = counts;
-    const [{ workers, unreadable, refused }, paused] = [counts, counts.pauses === 1];
-    const jobs = { ready, delayed, parked, blocked, running, failed };
-    const oldest = ready + running > 0 ? await this.#oldest(options) : undefined;
-    const rare = { ...(unreadable > 0 && { unreadable }), ...(refused > 0 && { refused }) };
-    return { object: on.object, ...jobs, ...rare, ...(oldest && { oldest }), workers, paused };
-  }
-
-  async #oldest(call: CallOptions): Promise<QueueSummary["oldest"]> {
-    const numbers: number[] = [];
-    for (const letter of [STATE_LETTERS.ready, STATE_LETTERS.running]) {
-      const pages = readPages(this.#on, letter, call, { limit: OLDEST_AMONG, isSnapshot: false });
-      for (const { key } of (await pages.next()).value?.kvs ?? [])
-        numbers.push(Number(this.#numberAt(letter, key).slice(1)));
-    }
-    const valid = numbers.filter(Number.isSafeInteger);
-    const job = valid.length === 0 ? undefined : await this.get(`#${Math.min(...valid)}`, call);
-    if (job === undefined) return undefined;
-    const { id, state, addedAt, startedAt, by } = job;
-    return { id, state, addedAt, ...(startedAt && { startedAt, by }) };
-  }
-
-  watch(options: CallOptions = {}): AsyncGenerator<QueueSummary, void> {
+  async explain(options: CallOptions = {}): Promise<QueueExplanation<K>> {
     requireCallOptions(this.#on.object, options, {});
-    return pollChanges(this.#on, options.signal, () => this.explain(options), JSON.stringify);
+    const call = await waitForStaged(this.#on, options);
+    return await explainQueue(this.#kind, this.#on, (number) => this.get(number, options), call);
+  }
+
+  watch(options: CallOptions = {}): AsyncGenerator<QueueExplanation<K>, void> {
+    requireCallOptions(this.#on.object, options, {});
+    return pollChanges(this.#on, options.signal, () => this.explain(options), stateOf);
   }
 
   async #changeAll(
@@ -448,7 +422,7 @@ export class Queue<In, Out> implements QueueHandle<In, Out> {
     const letter = this.#letterOf(state);
     let began: number | undefined;
     let changed = 0;
-    for await (const { kvs, revision } of readPages(this.#on, letter, call, PAGING)) {
+    for await (const { kvs, revision } of readPages(this.#on, letter, call, BULK_PAGING)) {
       const last = (began ??= revision);
       // Skip jobs that entered the state later. Otherwise a failing job could be retried forever.
       const older = kvs.filter(({ createRevision }) => createRevision <= last);

@@ -35,6 +35,7 @@ export const onceDescriptor: Descriptor = {
     "o/<name>/<key>",
     'value: JSON {"layout":1,"print","claim","effect","attempt","until","keep","hold","done","result"}',
     "o/<name>/\\xff: a record of the same form, while the name is used with tx",
+    'o/<name>/\\xff<key>: the deadline of the claim, while a key with onUnknown "hold" is unfinished',
   ],
   options: shape({
     keepMs: number,

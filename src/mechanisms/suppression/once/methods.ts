@@ -1,5 +1,91 @@
-/** The methods of the once in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+/** The methods of `once` in the protocol and the CLI. */
+import * as z from "zod";
+import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import { notFound } from "../../kit/results.ts";
 import { onceDescriptor } from "./descriptor.ts";
+import type { OnceExplanation } from "./inspect.ts";
+import { once, type OnceHandle } from "./once.ts";
 
-export const onceApi: Api = { descriptor: onceDescriptor, methods: {} };
+/** Only a call that begins work applies a policy. */
+const handle = (at: Target): OnceHandle => once(at, at.name, { keepMs: 1, onUnknown: "hold" });
+
+const key = is.word.describe("the idempotency key");
+const state = z.enum(["running", "unknown", "done"]);
+const effectKey = z.string().describe("the same for all attempts; pass it on to other services");
+
+const record = {
+  key: z.string(),
+  state,
+  attempt: z.int(),
+  effectKey,
+  claimExpiresAt: is.instant.optional().describe("the deadline of the claim, until it is done"),
+  deleteAt: is.instant.optional().describe("absent while the key waits for resolve"),
+  result: is.userValue.optional(),
+  error: z.string().optional(),
+};
+
+export const onceApi: Api = {
+  descriptor: onceDescriptor,
+  explanation: explains<OnceExplanation>()(
+    is.object({
+      ...is.explanation,
+      keys: is.count,
+      unknown: is.count.describe("keys that wait for resolve; counted up to 1,000"),
+      unknownKeys: z.array(z.string()).describe("the first 20 of them"),
+    }),
+  ),
+  methods: {
+    get: read({
+      summary: "show one key",
+      positional: ["key"],
+      input: { key },
+      result: z.union([is.ok(record), is.refused(["not-found"])]),
+      call: async (at, { key }) => {
+        const found = await handle(at).get(key, at.options);
+        return found === undefined ? notFound(`key ${key}`) : { ok: true as const, ...found };
+      },
+    }),
+    list: read({
+      summary: "list the keys",
+      cost: "1 round trip for 32 keys",
+      input: {
+        state: state.optional().describe("only this state; an empty page can have a `next`"),
+        ...paging,
+      },
+      result: pageOf(record),
+      call: (at, { state, limit, after }) =>
+        scanPage(
+          handle(at).list({ after, ...at.options }),
+          limit,
+          (each) => each.state === (state ?? each.state),
+        ),
+    }),
+    resolve: write({
+      summary: "decide a key whose outcome is unknown",
+      cost: "2 round trips, 1 flush",
+      positional: ["key", "decision"],
+      idempotent: true,
+      destructive: true,
+      preview: "get",
+      input: {
+        key,
+        decision: z
+          .union([z.literal("rerun"), is.object({ result: is.userValue })])
+          .describe('"rerun" lets the work run again; {"result": …} stores its result'),
+      },
+      result: z.union([is.accepted, is.refused(["not-found", "conflict"])]),
+      call: (at, { key, decision }) => handle(at).resolve(key, decision, at.options),
+    }),
+  },
+  streams: {
+    watch: stream({
+      summary: "show the counts, then each change",
+      cost: "2 round trips a second",
+      input: {},
+      call: (at) => handle(at).watch(at.options),
+    }),
+  },
+  sdkOnly: { run: ["run work once for a key", "2 round trips, 2 flushes"] },
+};

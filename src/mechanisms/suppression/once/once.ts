@@ -10,7 +10,6 @@
  * Medical Condition" (2012).
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import { after, text } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
@@ -23,20 +22,27 @@ import {
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import type { KeyValue } from "../../../contract/requests.ts";
 import { pollChanges, waitForKey } from "../../kit/follow.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
-import { objectOf, withObjectName } from "../../kit/object.ts";
-import { dateOf } from "../../kit/date-of.ts";
-import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
+import { objectOf } from "../../kit/object.ts";
+import { stateOf } from "../../kit/explanation.ts";
+import type { Listed, ListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import { OUTAGE_MS, outageGraceMs } from "../../kit/attempt-history.ts";
-import { boundedKey } from "../../kit/bounded-key.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
 import { onceInTransaction } from "./in-transaction.ts";
+import {
+  backendTime,
+  explain,
+  get,
+  list,
+  type OnceExplanation,
+  type OnceRecord,
+  recordKey,
+} from "./inspect.ts";
 import {
   type Finished,
   type OnceAttempt,
@@ -45,10 +51,10 @@ import {
   releaseClaim,
   unstorableError,
 } from "./perform.ts";
-import { onceState, onceSteps, txMarkerKey } from "./procedures.ts";
+import { onceState, onceSteps } from "./procedures.ts";
 import { reserveForTx } from "./tx-marker.ts";
 
-export type { OnceAttempt };
+export type { OnceAttempt, OnceExplanation, OnceRecord };
 
 export const ONCE: Kind = {
   name: "once",
@@ -106,25 +112,6 @@ export type OnceResult<T> =
 /** "conflict" means that the work is running again, or the key already has a different result. */
 export type Resolved = Accepted | Refused<"not-found" | "conflict">;
 
-/** The current state of one key. */
-export interface OnceRecord {
-  readonly key: string;
-  readonly state: "running" | "unknown" | "done";
-  readonly attempt: number;
-  readonly effectKey: string;
-  /** The deadline of the claim. */
-  readonly claimExpiresAt: Date;
-  readonly result?: unknown;
-  /** What the work threw, or why its result was not stored. */
-  readonly error?: string | undefined;
-}
-
-export interface OnceExplanation {
-  readonly object: string;
-  /** The number of stored keys. Use `list` to read them. */
-  readonly keys: number;
-}
-
 export interface OnceHandle {
   readonly name: string;
   /**
@@ -148,7 +135,7 @@ export interface OnceHandle {
     options?: OnceRunOptions,
   ): Promise<OnceResult<JsonOf<T>>>;
   get(key: string, options?: CallOptions): Promise<OnceRecord | undefined>;
-  /** Lists the keys in name order, optionally by state. Cost: one round trip per 1,000 keys. */
+  /** Lists the keys in name order, optionally by state. Cost: one round trip per 32 keys. */
   list(options?: ListOptions<OnceRecord["state"]>): AsyncGenerator<Listed<OnceRecord>, void>;
   /**
    * Resolves a key whose outcome is unknown. Either stores the given result, or lets the next call
@@ -169,7 +156,6 @@ const CLAIM_MS = 10_000;
 /** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
 const LATE_REPLIES_MAX = 10;
-const LIST_PAGE_SIZE = 1_000;
 
 /**
  * Returns the set of idempotency keys called `name`. Does no I/O. Throws INVALID for invalid
@@ -178,10 +164,6 @@ const LIST_PAGE_SIZE = 1_000;
 export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHandle {
   const object = objectOf(on, ONCE, name);
   requireOptions(object, options);
-  const explain: OnceHandle["explain"] = async (given) => {
-    const keys = await object.count(after(object.prefix), txMarkerKey(object.prefix), given);
-    return { object: object.object, keys };
-  };
   return {
     name: object.name,
     run: async <T>(
@@ -199,14 +181,11 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
         ended();
       }
     },
-    get: async (key, given) => {
-      const { kv } = await object.read(recordKey(object, key), given);
-      return kv === undefined ? undefined : toOnceRecord(object, kv, await backendTime(object));
-    },
+    get: (key, given) => get(object, key, given),
     list: (given) => list(object, given),
     resolve: (key, decision, given) => resolve(object, key, decision, given),
-    explain,
-    watch: (given) => pollChanges(object, given?.signal, () => explain(given), JSON.stringify),
+    explain: (given) => explain(object, given),
+    watch: (given) => pollChanges(object, given?.signal, () => explain(object, given), stateOf),
   };
 }
 
@@ -426,21 +405,6 @@ function refusal(
   return { ok: false, reason, why };
 }
 
-function list(on: PrimitiveObject, options: ListOptions = {}): ReturnType<OnceHandle["list"]> {
-  return listItems(on, options, {
-    states: ["running", "unknown", "done"],
-    part: "",
-    paging: { limit: LIST_PAGE_SIZE, isSnapshot: false },
-    read: async (kvs, call) => {
-      const time = await backendTime(on, call);
-      const marker = on.withNamespace(txMarkerKey(on.prefix));
-      return kvs.map((kv) =>
-        kv.key !== marker && isReadable(on, onceState, kv) ? toOnceRecord(on, kv, time) : undefined,
-      );
-    },
-  });
-}
-
 async function resolve(
   on: PrimitiveObject,
   name: string,
@@ -462,41 +426,6 @@ async function resolve(
   const { is } = await on.step(onceSteps, step, options);
   if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
-}
-
-async function backendTime(on: PrimitiveObject, options: CallOptions = {}): Promise<number> {
-  const { signal, timeoutMs } = options;
-  const status = on.layer.keyspace.call({ kind: "status" }, { signal, timeoutMs });
-  return (await withObjectName(on, status)).time;
-}
-
-function toOnceRecord(on: PrimitiveObject, kv: KeyValue, time: number): OnceRecord {
-  const {
-    attempt,
-    effect,
-    until: end,
-    done,
-    result,
-    problem,
-    error = problem,
-  } = onceState.decode(kv);
-  const state = done === true ? "done" : end > time ? "running" : "unknown";
-  const key = text(kv.key.slice(on.withNamespace(on.prefix).length) as Bytes);
-  return {
-    key,
-    state,
-    attempt,
-    effectKey: effect,
-    claimExpiresAt: dateOf(end),
-    result,
-    ...(error !== undefined && { error }),
-  };
-}
-
-function recordKey(on: PrimitiveObject, name: string): Bytes {
-  if (typeof name === "string" && name !== "") return on.key(boundedKey(name, on.layer.sha256));
-  const remedy = "Give a non-empty string.";
-  throw on.invalid(`was given ${formatValue(name).slice(0, 80)} as a key`, remedy);
 }
 
 function requireOptions(on: PrimitiveObject, options: OnceOptions): void {

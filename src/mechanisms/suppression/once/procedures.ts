@@ -7,8 +7,10 @@
  * Invariants:
  * - I1 Only the current claim can finish a record.
  * - I2 An expired record is deleted, unless it is waiting for `resolve`.
+ * - I3 A record has an index entry if and only if an unknown outcome would make it wait for
+ *   `resolve`. The entry holds the deadline of the claim, so `explain` need not read all records.
  *
- * Cost: each step reads one or two keys and writes at most two. One scheduled sweep per object
+ * Cost: each step reads one or two keys and writes at most three. One scheduled sweep per object
  * deletes expired records in pages.
  */
 import type { Bytes } from "../../../base/bytes.ts";
@@ -119,7 +121,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const key = step.key as Bytes;
     const kv = tx.get(key);
     const state = kv === undefined ? undefined : onceState.decode(kv);
-    const found = state === undefined || isExpired(state, tx.now) ? undefined : state;
+    const found = state === undefined || deleteTimeOf(state) <= tx.now ? undefined : state;
     if (found !== undefined) tx.useReserve("work");
     if (step.do === "begin") return begin(tx, key, step, found);
     if (found === undefined || found.claim !== step.claim) return { is: "lost" };
@@ -128,9 +130,11 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const put = (changed: Partial<OnceState>): void => {
       // Work can outlast `keepMs`, so the time counts from the latest change.
       const keep = (changed.until ?? tx.now) + (found.keepMs ?? 0);
+      const wasHeld = isHeld(found);
       // `found` belongs to this step. Changing it is much faster than spreading it into a copy.
       const value = onceState.encode(Object.assign(found, changed, { keep }));
       putSwept(tx, sweep, prefixOf(key), { key, value });
+      updateIndex(tx, key, wasHeld, found);
       // With `onUnknown: "hold"`, an unfinished record never expires, so its cleanup may not be
       // scheduled yet.
       if (found.hold === true) sweepLater(tx, sweep, prefixOf(key), keep);
@@ -149,7 +153,10 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         // An earlier attempt may have had an effect. Keep the record, so that the next attempt gets
         // the same `effectKey`.
         if (found.attempt > 1) put({ until: tx.now, rerun: true });
-        else tx.delete(key);
+        else {
+          tx.delete(key);
+          updateIndex(tx, key, isHeld(found), undefined);
+        }
         break;
       case "decide":
         if (found.until > tx.now) return { is: "lost" };
@@ -172,7 +179,9 @@ function begin(
     if (state.done === true) return { is: "done", result: state.result, problem: state.problem };
     // The same claim again renews it: the caller's work has not begun.
     if (state.claim === claim) {
-      tx.put(key, onceState.encode({ ...state, until: tx.now + claimMs }));
+      const renewed = { ...state, until: tx.now + claimMs };
+      tx.put(key, onceState.encode(renewed));
+      updateIndex(tx, key, isHeld(state), renewed);
       return { is: "yours", attempt: state.attempt, effect: state.effect };
     }
     if (state.until > tx.now) return { is: "running", leftMs: state.until - tx.now };
@@ -182,32 +191,40 @@ function begin(
   const { effect = claim, attempt = 0 } = state ?? {};
   const until = tx.now + claimMs;
   const keep = until + keepMs;
-  tx.put(
-    key,
-    onceState.encode({ print, claim, effect, attempt: attempt + 1, until, keep, keepMs, hold }),
-  );
+  const claimed = { print, claim, effect, attempt: attempt + 1, until, keep, keepMs, hold };
+  tx.put(key, onceState.encode(claimed));
+  updateIndex(tx, key, state !== undefined && isHeld(state), claimed);
   sweepLater(tx, sweep, prefixOf(key), tx.now + keepMs);
   return { is: "yours", attempt: attempt + 1, effect };
 }
 
-/**
- * Reports whether a record may be deleted. A record is kept while its work is running or while it
- * waits for `resolve`.
- */
-function isExpired({ keep, until, done, hold, rerun }: OnceState, now: number): boolean {
-  if (keep > now) return false;
-  return done === true || (until <= now && (hold !== true || rerun === true));
+/** Reports whether an unknown outcome makes the record wait for `resolve`. */
+function isHeld({ done, hold, rerun }: OnceState): boolean {
+  return hold === true && done !== true && rerun !== true;
 }
 
-/** Deletes expired records. A record that waits for `resolve` does not expire. */
+/** Keeps I3. The entries follow the marker for `tx`, so they sort after all records. */
+function updateIndex(tx: Tx, key: Bytes, wasHeld: boolean, state: OnceState | undefined): void {
+  const holds = state !== undefined && isHeld(state);
+  if (!holds && !wasHeld) return;
+  const prefix = prefixOf(key);
+  const entry = (txMarkerKey(prefix) + key.slice(prefix.length)) as Bytes;
+  if (holds) tx.put(entry, String(state.until) as Bytes);
+  else tx.delete(entry);
+}
+
+/** Returns when a record expires. It is kept while its work runs, and while it waits for `resolve`. */
+export function deleteTimeOf(state: OnceState): number {
+  if (state.done === true) return state.keep;
+  return isHeld(state) ? Infinity : Math.max(state.keep, state.until);
+}
+
+/** Deletes expired records. */
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "suppression/once/sweep@1",
   (kv) => {
     const state = onceState.read(kv);
-    if (state === undefined) return undefined;
-    const { keep, until, done, hold, rerun } = state;
-    if (done === true) return keep;
-    return hold === true && rerun !== true ? Infinity : Math.max(keep, until);
+    return state && deleteTimeOf(state);
   },
 );
 

@@ -7,7 +7,7 @@ import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 
-export const OUTBOX: Kind = {
+export const OUTBOX: Kind & { readonly name: "outbox" } = {
   name: "outbox",
   keyPrefix: "outbox",
   itemName: "message",

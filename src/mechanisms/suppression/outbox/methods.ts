@@ -1,5 +1,46 @@
 /** The methods of the outbox in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+import * as z from "zod";
+import { policyFields } from "../../assignment/queue/add-fields.ts";
+import { explanation, jobMethods, jobStreams } from "../../assignment/queue/job-methods.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, type Target, write } from "../../kit/method.ts";
 import { outboxDescriptor } from "./descriptor.ts";
+import { outbox, type OutboxHandle } from "./outbox.ts";
 
-export const outboxApi: Api = { descriptor: outboxDescriptor, methods: {} };
+const handle = (at: Target): OutboxHandle => outbox(at, at.name);
+
+const messages = {
+  item: "message",
+  handle,
+  missing: "delivered messages are deleted",
+  retryAll: "send all failed and delayed messages now",
+} as const;
+
+const { key, retry, attemptTimeoutMs } = policyFields;
+
+export const outboxApi: Api = {
+  descriptor: outboxDescriptor,
+  explanation,
+  methods: {
+    publish: write({
+      summary: "publish a message",
+      creates: true,
+      positional: ["payload"],
+      input: {
+        payload: is.userValue.optional(),
+        id: is.word
+          .optional()
+          .describe("the id by which receivers drop duplicates; default random"),
+        key,
+        retry,
+        attemptTimeoutMs,
+      },
+      result: is.accepted.extend({ id: z.string() }),
+      call: (at, { payload, ...options }) =>
+        handle(at).publish(payload, { ...options, ...at.options }),
+    }),
+    ...jobMethods(messages),
+  },
+  streams: jobStreams(messages),
+  sdkOnly: { relay: ["send each message", "1 round trip and 1 flush for many messages"] },
+};

@@ -15,7 +15,15 @@ import {
   requireCallback,
 } from "../../../contract/call-options.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { QueueExplanation } from "../../assignment/queue/explain.ts";
+import type { JobPolicy } from "../../assignment/queue/producer.ts";
+import {
+  type Added,
+  type BulkOptions,
+  Queue,
+  type QueueHandle,
+} from "../../assignment/queue/queue.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import type { RunningJob } from "../../assignment/queue/running-job.ts";
 import { type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
@@ -30,7 +38,9 @@ import { defineOutbox, OUTBOX, type OutboxDefinition, type OutboxOptions } from 
 /** `id` is identical for all attempts. Send it with the message so the receiver can deduplicate. */
 export type Message<T> = Pick<RunningJob<T>, "id" | "payload" | "attempt" | "token" | "signal">;
 
-export interface PublishOptions extends TxOptions {
+/** `key`, `retry` and `attemptTimeoutMs` replace the definition's policy for one message. */
+export interface PublishOptions
+  extends TxOptions, Pick<JobPolicy, "key" | "retry" | "attemptTimeoutMs"> {
   /**
    * The id that receivers use to deduplicate. Default: a random id. Set it to retry `publish`
    * safely after an indefinite error.
@@ -38,9 +48,13 @@ export interface PublishOptions extends TxOptions {
   readonly id?: string | undefined;
 }
 
-type Shared = "name" | "get" | "list" | "retry" | "cancel" | "explain" | "watch" | "follow";
+type Shared = "name" | "get" | "list" | "retry" | "cancel" | "follow" | "pause" | "resume";
 
-/** All methods except `publish` and `relay` behave as they do on a queue. */
+export type OutboxExplanation = QueueExplanation<"outbox">;
+
+const PUBLISH_OPTIONS = { id: true, tx: true, key: true, retry: true, attemptTimeoutMs: true };
+
+/** The inherited methods behave as they do on a queue. */
 export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, Shared> {
   /**
    * Publishes a message, unless an undelivered message has the same `id`. With `tx`, `duplicate` is
@@ -55,6 +69,14 @@ export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, 
    * `concurrency` is 16 by default.
    */
   relay(send: (message: Message<Out>) => unknown, options?: WorkOptions<Message<Out>>): Work;
+  /**
+   * Sends all failed messages again, and all that wait for a retry. Returns their count. Works page
+   * by page, so it is not atomic.
+   */
+  retryAll(options?: BulkOptions): Promise<number>;
+  explain(options?: CallOptions): Promise<OutboxExplanation>;
+  /** Yields the explanation now and after each change, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<OutboxExplanation, void>;
 }
 
 /** Returns the outbox with this name or definition. Does no I/O. */
@@ -85,7 +107,7 @@ export function outbox(
   return {
     name,
     publish: async (payload, options = {}) => {
-      requireCallOptions(`outbox ${name}`, options, { id: true, tx: true });
+      requireCallOptions(`outbox ${name}`, options, PUBLISH_OPTIONS);
       // The queue's default ids are not unique across outboxes and stores, so a receiver would drop
       // new messages as duplicates. Use a random id instead.
       const { id = randomId(on.commitment.entropy) } = options;
@@ -102,6 +124,13 @@ export function outbox(
     get: (id, options) => messages.get(id, options),
     list: (options) => messages.list(options),
     retry: (id, options) => messages.retry(id, options),
+    retryAll: async (options = {}) => {
+      const delayed = await messages.retryDelayed(options);
+      const onProgress = (failed: number): void => options.onProgress?.(delayed + failed);
+      return delayed + (await messages.retryAll({ ...options, onProgress }));
+    },
+    pause: (options) => messages.pause(options),
+    resume: (options) => messages.resume(options),
     cancel: (id, options) => messages.cancel(id, options),
     explain: (options) => messages.explain(options),
     follow: (id, options) => messages.follow(id, options),

@@ -1,0 +1,207 @@
+/**
+ * Explains a queue or an outbox. It writes nothing.
+ *
+ * Cost: two round trips. The first counts the state entries and reads a bounded sample of them. The
+ * second reads the oldest job.
+ */
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
+import {
+  type Explanation,
+  explanationOf,
+  formatDuration,
+  joinFacts,
+  type Party,
+} from "../../kit/explanation.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { count } from "../../kit/schema.ts";
+import type { JobInfo } from "./job-info.ts";
+import {
+  isCaller,
+  jobAt,
+  jobNumber,
+  REFUSED_PART,
+  SET_ASIDE,
+  STATE_LETTERS,
+  triesOf,
+  workerOf,
+} from "./layout.ts";
+
+/** A process that runs jobs. */
+export interface JobHolder extends Party {
+  /** The number of jobs that it has claimed. */
+  readonly jobs: number;
+}
+
+/** The number of jobs in each state. `holders` has up to 100 processes that run jobs. */
+export interface QueueExplanation<Kind extends string = "queue"> extends Explanation<
+  Kind,
+  JobHolder,
+  never
+> {
+  readonly ready: number;
+  readonly delayed: number;
+  /** Jobs that are waiting for earlier jobs with the same key. */
+  readonly parked: number;
+  /** Jobs that are waiting for their children. */
+  readonly blocked: number;
+  readonly running: number;
+  readonly failed: number;
+  /**
+   * The number of jobs ever added. Subtract the counts above to get the jobs that have succeeded,
+   * were cancelled, or have failed and were deleted.
+   */
+  readonly added: number;
+  /** How many of the failed jobs were set aside as unreadable. Absent if there are none. */
+  readonly unreadable?: number | undefined;
+  /** Jobs whose payload a worker's schema has refused. Absent if there are none. */
+  readonly refused?: number | undefined;
+  /**
+   * The oldest job that is ready or running. With many tenants or priorities, it is the oldest of the
+   * first 256 jobs in each of these states.
+   */
+  readonly oldest?: Pick<JobInfo, "id" | "state" | "addedAt" | "startedAt" | "by"> | undefined;
+  /**
+   * The calls of `work`, plus the processes that use `claim`. One that died while it was idle still
+   * counts for up to 90 s.
+   */
+  readonly workers: number;
+  readonly paused: boolean;
+}
+
+const OLDEST_AMONG = 256;
+const WORKERS_MAX = 1_000;
+const HOLDERS_MAX = 100;
+/** The number of delayed jobs that are checked for repeated failures. */
+const DELAYED_MAX = 8;
+/** A job that has failed this often is unlikely to succeed without help. */
+const STUCK_ATTEMPTS = 10;
+const ERROR_LENGTH_MAX = 200;
+
+type Range = Pick<RangeRequest, "limit" | "keysOnly" | "countOnly" | "skipCount">;
+const COUNT: Range = { countOnly: true };
+const OLDEST: Range = { limit: OLDEST_AMONG, keysOnly: true };
+
+const READS = {
+  ready: [STATE_LETTERS.ready, OLDEST],
+  running: [STATE_LETTERS.running, OLDEST],
+  delayed: [STATE_LETTERS.delayed, { limit: DELAYED_MAX }],
+  parked: [STATE_LETTERS.parked, COUNT],
+  blocked: [STATE_LETTERS.blocked, COUNT],
+  failed: [STATE_LETTERS.failed, COUNT],
+  unreadable: [SET_ASIDE, COUNT],
+  refused: [REFUSED_PART, COUNT],
+  pause: ["q", COUNT],
+  lastNumber: ["n", { limit: 1 }],
+  workers: ["w", { limit: WORKERS_MAX, skipCount: true }],
+} as const satisfies Record<string, readonly [part: string, Range]>;
+
+interface Found {
+  readonly count: number;
+  /** The entries that were read. `rest` is the key after the part that they share. */
+  readonly entries: readonly (Pick<KeyValue, "value"> & { readonly rest: string })[];
+}
+
+export async function explainQueue<Kind extends string>(
+  kind: Kind,
+  on: PrimitiveObject,
+  get: (number: string) => Promise<JobInfo | undefined>,
+  call: CallOptions,
+): Promise<QueueExplanation<Kind>> {
+  const found = await readAll(on, call);
+  const counts = {
+    ready: found.ready.count,
+    delayed: found.delayed.count,
+    parked: found.parked.count,
+    blocked: found.blocked.count,
+    running: found.running.count,
+    failed: found.failed.count,
+  };
+  const [unreadable, refused] = [found.unreadable.count, found.refused.count];
+  const paused = found.pause.count > 0;
+  const { workers, holders } = workersIn(found.workers);
+  const oldest = await findOldest(found, get);
+  const waitedMs = oldest?.state === "ready" && on.layer.clock.wallMs() - Number(oldest.addedAt);
+  const waits = waitedMs !== false && `oldest waits ${formatDuration(waitedMs)}`;
+  const worker = kind === "outbox" ? "relay" : "worker";
+  const states = Object.entries(counts).map(([state, jobs]) => jobs > 0 && `${jobs} ${state}`);
+  const summary = joinFacts(
+    joinFacts(...states) || "empty",
+    workers === 0 ? `no ${worker}` : `${workers} ${worker}${workers === 1 ? "" : "s"}`,
+    paused && "paused",
+  );
+  const failures = joinFacts(
+    counts.failed > 0 && `${counts.failed} failed`,
+    refused > 0 && `${refused} refused by a ${worker}'s schema`,
+    describeStuck(on, found.delayed),
+  );
+  const standstill = counts.ready > 0 && (paused ? "paused" : workers === 0 && `no ${worker}`);
+  const trouble =
+    failures !== "" || standstill ? joinFacts(failures || false, waits, standstill) : "";
+  return {
+    ...explanationOf(kind, on, summary, trouble),
+    holders,
+    ...counts,
+    added: count.read(Number(found.lastNumber.entries[0]?.value)) ?? 0,
+    ...(unreadable > 0 && { unreadable }),
+    ...(refused > 0 && { refused }),
+    ...(oldest && { oldest }),
+    workers,
+    paused,
+  };
+}
+
+/** Makes all `READS` at one revision. */
+async function readAll(
+  on: PrimitiveObject,
+  call: CallOptions,
+): Promise<Record<keyof typeof READS, Found>> {
+  const success = Object.values(READS).map(([part, range]): RangeRequest => {
+    const key = on.withNamespace(on.key(part));
+    return { kind: "range", key, end: prefixEnd(key), ...range };
+  });
+  const request = { kind: "txn", compare: [], success, failure: [] } as const;
+  const { responses } = await withObjectName(on, on.layer.keyspace.call(request, call));
+  const found = Object.keys(READS).map((name, at) => {
+    const [response, length] = [responses[at], success[at]?.key.length];
+    const { count = 0, kvs = [] } = response?.kind === "range" ? response : {};
+    const entries = kvs.map(({ key, value }) => ({ rest: key.slice(length), value }));
+    return [name, { count, entries }];
+  });
+  return Object.fromEntries(found) as Record<keyof typeof READS, Found>;
+}
+
+function workersIn({ entries }: Found): Pick<QueueExplanation, "workers" | "holders"> {
+  const [callers, held] = [new Set<string>(), new Map<string, number>()];
+  let loops = 0;
+  for (const entry of entries) {
+    const { by = "", claims = 0 } = workerOf(entry) ?? {};
+    if (isCaller(entry.rest)) callers.add(by);
+    else loops++;
+    if (claims > 0) held.set(by, (held.get(by) ?? 0) + claims);
+  }
+  const holders = [...held].slice(0, HOLDERS_MAX).map(([who, jobs]) => ({ who, jobs }));
+  return { workers: loops + callers.size, holders };
+}
+
+async function findOldest(
+  found: Record<"ready" | "running", Found>,
+  get: (number: string) => Promise<JobInfo | undefined>,
+): Promise<QueueExplanation["oldest"]> {
+  const numbers = (["ready", "running"] as const)
+    .flatMap((state) => found[state].entries.map(({ rest }) => jobAt(STATE_LETTERS[state], rest)))
+    .map(jobNumber)
+    .filter(Number.isSafeInteger);
+  const job = numbers.length === 0 ? undefined : await get(`#${Math.min(...numbers)}`);
+  if (job === undefined) return undefined;
+  const { id, state, addedAt, startedAt, by } = job;
+  return { id, state, addedAt, ...(startedAt && { startedAt, by }) };
+}
+
+/** An outbox retries without limit, so its messages would never show up as failed. */
+function describeStuck({ itemName }: PrimitiveObject, { entries }: Found): string | undefined {
+  const stuck = entries.map(({ value }) => triesOf(value)).find((t) => t.count >= STUCK_ATTEMPTS);
+  const error = stuck?.error?.slice(0, ERROR_LENGTH_MAX) ?? "no error";
+  return stuck && `a ${itemName} has failed ${stuck.count} times (${error})`;
+}

@@ -1,0 +1,199 @@
+/** The methods that the queue and the outbox share in the protocol and the CLI. */
+import * as z from "zod";
+import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import type { Refused } from "../../kit/object.ts";
+import type { QueueExplanation } from "./explain.ts";
+import type { JobInfo } from "./job-info.ts";
+import { type JobState, STATE_LETTERS } from "./layout.ts";
+import type { QueueHandle } from "./queue.ts";
+
+/** The methods of a queue that an outbox has too. */
+export type SharedMethods = Pick<
+  QueueHandle,
+  "get" | "list" | "retry" | "retryAll" | "cancel" | "follow" | "pause" | "resume"
+>;
+
+/** What differs between a queue and an outbox. */
+interface Jobs {
+  readonly item: "job" | "message";
+  readonly handle: (at: Target) => SharedMethods & {
+    watch(options: Target["options"]): AsyncIterable<unknown>;
+  };
+  /** Says why an item is missing. */
+  readonly missing: string;
+  readonly retryAll: string;
+}
+
+const STATES = Object.keys(STATE_LETTERS) as JobState[];
+const state = z.enum(STATES);
+const id = is.word.describe("the id, or a number such as '#17'");
+
+const attempt = is.object({
+  attempt: is.count,
+  by: z.string(),
+  startedAt: is.instant,
+  endedAt: is.instant,
+  error: z.string().optional(),
+  stack: z.string().optional(),
+});
+
+const job = {
+  id: z.string(),
+  number: z.string().describe("such as '#17'; unlike an id, it is never reused"),
+  state,
+  payload: is.userValue.optional(),
+  addedAt: is.instant,
+  plannedAt: is.instant.optional().describe("the planned time, if a schedule has added it"),
+  runAt: is.instant.optional().describe("when its delay ends"),
+  startedAt: is.instant.optional(),
+  by: z.string().optional().describe("the process that runs it"),
+  endedAt: is.instant.optional(),
+  key: z.string().optional(),
+  waitsFor: z.string().optional().describe("the number of the one ahead with the same key"),
+  attempts: is.count.describe("attempts started, including lost claims"),
+  lostClaims: is.count,
+  error: z.string().optional(),
+  history: z.array(attempt).optional().describe("the first attempt, and the latest nine"),
+  progress: is.userValue.optional(),
+  logs: z.array(z.string()).optional(),
+  parent: is.object({ queue: z.string(), number: z.string() }).optional(),
+  result: is.userValue.optional(),
+};
+
+export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
+  is.object({
+    ...is.explanation,
+    holders: z.array(is.object({ ...is.party, jobs: is.count })),
+    ready: is.count,
+    delayed: is.count,
+    parked: is.count.describe("waiting for earlier ones with the same key"),
+    blocked: is.count.describe("waiting for their children"),
+    running: is.count,
+    failed: is.count,
+    added: is.count.describe("ever added; less the other counts, it is the number that finished"),
+    unreadable: is.count.optional().describe("failed because this version cannot read them"),
+    refused: is.count.optional().describe("refused by the schema of a worker"),
+    oldest: is
+      .object(job)
+      .pick({ id: true, state: true, addedAt: true, startedAt: true, by: true })
+      .optional(),
+    workers: is.count,
+    paused: z.boolean(),
+  }),
+);
+
+export function jobMethods({ item, handle, missing, retryAll }: Jobs): Api["methods"] {
+  const notFound = (at: Target, id: string): Refused<"not-found"> => {
+    const why = `there is no ${item} ${id} in ${at.name}; ${missing}`;
+    return { ok: false, reason: "not-found", why };
+  };
+  return {
+    get: read({
+      summary: `show one ${item} with its attempts`,
+      positional: ["id"],
+      input: { id },
+      result: z.union([is.ok(job), is.refused(["not-found"])]),
+      call: async (at, { id }) => {
+        const found = await handle(at).get(id, at.options);
+        return found === undefined ? notFound(at, id) : { ok: true as const, ...found };
+      },
+    }),
+    list: read({
+      summary: `list the ${item}s`,
+      cost: `2 round trips for 16 ${item}s`,
+      input: {
+        state: state.optional(),
+        search: is.word
+          .optional()
+          .describe("text in the id, key, payload or error; an empty page can have a `next`"),
+        ...paging,
+      },
+      result: pageOf(job),
+      call: (at, { state, search, limit, after }) =>
+        scanPage(handle(at).list({ state, after, ...at.options }), limit, containing(search)),
+    }),
+    retry: write({
+      summary: `requeue a failed ${item}, or end the delay of a delayed one`,
+      positional: ["id"],
+      input: { id },
+      result: z.union([
+        is.ok(),
+        is.refused([
+          "not-found",
+          "not-failed",
+          "taken",
+          ...(item === "job" ? ["children" as const] : []),
+        ]),
+      ]),
+      call: (at, { id }) => handle(at).retry(id, at.options),
+    }),
+    retryAll: write({
+      summary: retryAll,
+      cost: `2 round trips and 1 flush for 32 ${item}s`,
+      bulk: true,
+      preview: "explain",
+      input: {},
+      result: is.ok({ count: is.count }),
+      call: async (at) => ({
+        ok: true,
+        count: await handle(at).retryAll({ onProgress: at.onProgress, ...at.options }),
+      }),
+    }),
+    cancel: write({
+      summary: `cancel a ${item}, or delete a failed one`,
+      positional: ["id"],
+      destructive: true,
+      preview: "get",
+      input: { id, reason: z.string().optional().describe("the text that its worker gets") },
+      result: z.union([
+        is.accepted.extend({ started: z.boolean().describe("a worker had claimed it") }),
+        is.refused(["not-found", ...(item === "job" ? ["done" as const] : [])]),
+      ]),
+      call: (at, { id, reason }) => handle(at).cancel(id, { reason, ...at.options }),
+    }),
+    pause: write({
+      summary: `start no more ${item}s`,
+      idempotent: true,
+      input: {},
+      result: is.accepted,
+      call: (at) => handle(at).pause(at.options),
+    }),
+    resume: write({
+      summary: `start ${item}s again`,
+      idempotent: true,
+      input: {},
+      result: is.accepted,
+      call: (at) => handle(at).resume(at.options),
+    }),
+  };
+}
+
+export function jobStreams({ item, handle }: Jobs): Api["streams"] {
+  return {
+    watch: stream({
+      summary: `show the ${item} counts, then each change`,
+      cost: "2 round trips a second",
+      input: {},
+      call: (at) => handle(at).watch(at.options),
+    }),
+    follow: stream({
+      summary: `show a ${item} until it has ended`,
+      cost: "1 round trip a second",
+      positional: ["id"],
+      input: { id },
+      call: (at, { id }) => handle(at).follow(id, at.options),
+    }),
+  };
+}
+
+/** Returns a test for jobs that contain `search`, in upper or lower case. */
+function containing(search = ""): (job: JobInfo) => boolean {
+  const wanted = search.toLowerCase();
+  return ({ id, number, key, error, payload }) =>
+    wanted === "" ||
+    [id, number, key, error, JSON.stringify(payload)].some((each) =>
+      each?.toLowerCase().includes(wanted),
+    );
+}

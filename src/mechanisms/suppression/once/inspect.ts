@@ -1,0 +1,139 @@
+/** Reads the keys of a `once` object. It writes nothing. */
+import { after, type Bytes, text } from "../../../base/bytes.ts";
+import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { boundedKey } from "../../kit/bounded-key.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { deleteTimeOf, type OnceState, onceState, txMarkerKey } from "./procedures.ts";
+
+/** The current state of one key. */
+export interface OnceRecord {
+  readonly key: string;
+  readonly state: "running" | "unknown" | "done";
+  readonly attempt: number;
+  readonly effectKey: string;
+  /** The deadline of the claim. Absent once the key is done. */
+  readonly claimExpiresAt?: Date | undefined;
+  /** When the record expires. Absent if an unknown outcome would keep it until `resolve`. */
+  readonly deleteAt?: Date | undefined;
+  readonly result?: unknown;
+  /** What the work threw, or why its result was not stored. */
+  readonly error?: string | undefined;
+}
+
+export interface OnceExplanation extends Explanation<"once", never, never> {
+  /** The number of stored keys. Use `list` to read them. */
+  readonly keys: number;
+  /**
+   * The number of keys that wait for `resolve`, among the first 1,000 unfinished keys with
+   * `onUnknown: "hold"`. If there are more, `summary` says "at least".
+   */
+  readonly unknown: number;
+  /** The first 20 of these keys. */
+  readonly unknownKeys: readonly string[];
+}
+
+/** A page stays small even if each of its keys has a large result. */
+const LIST_PAGE_SIZE = 32;
+const HELD_MAX = 1_000;
+const NAMED_MAX = 20;
+
+export async function explain(
+  on: PrimitiveObject,
+  options: CallOptions = {},
+): Promise<OnceExplanation> {
+  requireCallOptions(on.object, options, {});
+  const marker = on.withNamespace(txMarkerKey(on.prefix));
+  const range = { key: after(marker), end: prefixEnd(on.withNamespace(on.prefix)) };
+  const request = { kind: "range", ...range, limit: HELD_MAX, skipCount: true } as const;
+  const [keys, { kvs, more }] = await Promise.all([
+    on.count(after(on.prefix), txMarkerKey(on.prefix), options),
+    withObjectName(on, on.layer.keyspace.call(request, options)),
+  ]);
+  const time = kvs.length === 0 ? 0 : await backendTime(on, options);
+  const expired = kvs.filter(({ value }) => Number(value) <= time);
+  const unknown = expired.length;
+  const trouble = unknown > 0 && `${more ? "at least " : ""}${unknown} with an unknown outcome`;
+  const summary = joinFacts(`${keys} ${keys === 1 ? "key" : "keys"}`, trouble);
+  const unknownKeys = expired
+    .slice(0, NAMED_MAX)
+    .map(({ key }) => text(key.slice(marker.length) as Bytes));
+  return { ...explanationOf("once", on, summary, trouble || ""), keys, unknown, unknownKeys };
+}
+
+export async function get(
+  on: PrimitiveObject,
+  name: string,
+  options?: CallOptions,
+): Promise<OnceRecord | undefined> {
+  const { kv } = await on.read(recordKey(on, name), options);
+  return kv && (await recordsOf(on, [kv], options))[0];
+}
+
+export function list(
+  on: PrimitiveObject,
+  options: ListOptions = {},
+): AsyncGenerator<Listed<OnceRecord>, void> {
+  const marker = on.withNamespace(txMarkerKey(on.prefix));
+  return listItems(on, options, {
+    states: ["running", "unknown", "done"],
+    part: "",
+    paging: { limit: LIST_PAGE_SIZE, isSnapshot: false },
+    read: (kvs, call) => {
+      const isRecord = (kv: KeyValue): boolean => kv.key < marker && isReadable(on, onceState, kv);
+      return recordsOf(
+        on,
+        kvs.map((kv) => (isRecord(kv) ? kv : undefined)),
+        call,
+      );
+    },
+  });
+}
+
+/** Throws LAYOUT for an unreadable record. Asks for the time only if a state depends on it. */
+async function recordsOf(
+  on: PrimitiveObject,
+  kvs: readonly (KeyValue | undefined)[],
+  call: CallOptions | undefined,
+): Promise<readonly (OnceRecord | undefined)[]> {
+  const { length } = on.withNamespace(on.prefix);
+  const found = kvs.map(
+    (kv) => kv && { key: text(kv.key.slice(length) as Bytes), state: onceState.decode(kv) },
+  );
+  const isUnfinished = found.some((each) => each !== undefined && each.state.done !== true);
+  const time = isUnfinished ? await backendTime(on, call) : 0;
+  return found.map((each) => each && toRecord(each.key, each.state, time));
+}
+
+function toRecord(key: string, stored: OnceState, time: number): OnceRecord {
+  const { attempt, effect, until, done, result, problem, error = problem } = stored;
+  const deleteAt = deleteTimeOf(stored);
+  return {
+    key,
+    state: done === true ? "done" : until > time ? "running" : "unknown",
+    attempt,
+    effectKey: effect,
+    ...(done !== true && { claimExpiresAt: dateOf(until) }),
+    ...(deleteAt < Infinity && { deleteAt: dateOf(deleteAt) }),
+    result,
+    ...(error !== undefined && { error }),
+  };
+}
+
+export async function backendTime(on: PrimitiveObject, options: CallOptions = {}): Promise<number> {
+  const { signal, timeoutMs } = options;
+  const status = on.layer.keyspace.call({ kind: "status" }, { signal, timeoutMs });
+  return (await withObjectName(on, status)).time;
+}
+
+/** Returns the key of a record. Throws INVALID unless `name` is a non-empty string. */
+export function recordKey(on: PrimitiveObject, name: string): Bytes {
+  if (typeof name === "string" && name !== "") return on.key(boundedKey(name, on.layer.sha256));
+  const remedy = "Give a non-empty string.";
+  throw on.invalid(`was given ${formatValue(name).slice(0, 80)} as a key`, remedy);
+}
