@@ -57,6 +57,9 @@ export function summarize(explained: Explained): string {
     case "two-phase":
     case "schedule":
     case "limit":
+    case "queue":
+    case "outbox":
+    case "once":
     case "counter":
     case "config":
       return `${object}: ${escapeText(explained.summary)}`;

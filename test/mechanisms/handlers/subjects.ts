@@ -39,10 +39,7 @@ const retry = { attempts: 3, minMs: 1, maxMs: 1 };
 const onError = (): void => {};
 
 function queueLike(
-  open: (
-    q: Quorate,
-    settings: Settings,
-  ) => Pick<ReturnType<Quorate["queue"]>, "get" | "explain" | "cancel">,
+  open: (q: Quorate, settings: Settings) => ReturnType<typeof queueOf | typeof outboxOf>,
 ): Pick<Subject, "isReady" | "hasEnded" | "cancel" | "hasTimeout"> {
   return {
     isReady: async (q, settings) => (await open(q, settings).explain()).workers > 0,

@@ -30,15 +30,6 @@ const STATES = Object.keys(STATE_LETTERS) as JobState[];
 const state = z.enum(STATES);
 const id = is.word.describe("the id, or a number such as '#17'");
 
-const attempt = is.object({
-  attempt: is.count,
-  by: z.string(),
-  startedAt: is.instant,
-  endedAt: is.instant,
-  error: z.string().optional(),
-  stack: z.string().optional(),
-});
-
 const job = {
   id: z.string(),
   number: z.string().describe("such as '#17'; unlike an id, it is never reused"),
@@ -55,7 +46,10 @@ const job = {
   attempts: is.count.describe("attempts started, including lost claims"),
   lostClaims: is.count,
   error: z.string().optional(),
-  history: z.array(attempt).optional().describe("the first attempt, and the latest nine"),
+  history: z
+    .array(is.object(is.attempt))
+    .optional()
+    .describe("the first attempt, and the latest nine"),
   progress: is.userValue.optional(),
   logs: z.array(z.string()).optional(),
   parent: is.object({ queue: z.string(), number: z.string() }).optional(),
