@@ -11,6 +11,7 @@ import type { CallOptions, Keyspace } from "../contract/keyspace.ts";
 import { redactUrl } from "../sdk/address.ts";
 import type { Backend } from "../sdk/backend.ts";
 import type { Quorate, TlsConnectOptions } from "../sdk/index.ts";
+import type { Primitives } from "../sdk/quorate.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "./exit-codes.ts";
 import type { Flags } from "./flags.ts";
 import type { Terminal } from "./output.ts";
@@ -24,6 +25,8 @@ export interface Context {
   /** The user to authenticate as. */
   readonly credentials?: { readonly user: string; readonly password: string } | undefined;
   readonly timeoutMs: number;
+  /** The path of the namespace given with `--namespace`, outermost first. */
+  readonly namespace: readonly string[];
   /** Aborts at the first SIGINT or SIGTERM. */
   readonly interrupt: AbortSignal;
   readonly environment: Readonly<Record<string, string | undefined>>;
@@ -86,6 +89,17 @@ function connectTimeoutError({ url, timeoutMs }: Context, cause: Error): Quorate
   const what = `did not accept a connection within ${timeoutMs} ms`;
   const remedy = "Check that the server listens there, or raise --timeout-ms.";
   return fail("TIMEOUT", { object: redactUrl(url), what, remedy, outcome: "definite" }, cause);
+}
+
+/** Like `withConnection`, but passes the primitives of the chosen namespace to `use`. */
+export async function withPrimitives(
+  context: Context,
+  use: (q: Primitives) => Promise<ExitCode>,
+  options?: ConnectionOptions,
+): Promise<ExitCode> {
+  const enter = (q: Primitives): Primitives =>
+    context.namespace.reduce((outer, name) => outer.namespace(name), q);
+  return await withConnection(context, (q) => use(enter(q)), options);
 }
 
 /** Like `withConnection`, but passes only the keyspace to `use`. */

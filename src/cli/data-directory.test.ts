@@ -96,7 +96,14 @@ describe("data directory maintenance", () => {
       failure: silent,
     };
     const interrupt = new AbortController().signal;
-    const context = { terminal, interrupt, url: "", timeoutMs: 1000, environment: {} };
+    const context = {
+      terminal,
+      interrupt,
+      url: "",
+      timeoutMs: 1000,
+      namespace: [],
+      environment: {},
+    };
     const code = await inspect(context, [at(name)]);
     return { code, document: document ?? assert.fail("nothing was printed") };
   }

@@ -44,7 +44,7 @@ test("[CLI-2] suggest finds a word despite one missing or extra letter", () => {
 });
 
 test("[CLI-16] explain parses an optional KIND/ prefix before the name", () => {
-  assert.deepEqual(parseSubject("lock/orders/42"), { primitive: "lock", name: "orders/42" });
-  assert.deepEqual(parseSubject("orders/42"), { primitive: undefined, name: "orders/42" });
+  assert.deepEqual(parseSubject("lock/orders/42"), { kind: "lock", name: "orders/42" });
+  assert.deepEqual(parseSubject("orders/42"), { kind: undefined, name: "orders/42" });
   assert.equal(parseSubject("lock").name, "lock");
 });

@@ -2,17 +2,10 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { descriptors } from "../mechanisms/descriptors.ts";
-import { explainAll } from "../mechanisms/explain-all.ts";
-import { PRIMITIVES } from "../mechanisms/explain.ts";
+import { EXPLAINABLE, type Primitive } from "../mechanisms/explain.ts";
+import { type Explanation, formatDuration } from "../mechanisms/kit/explanation.ts";
 import { connect, type Quorate } from "../sdk/index.ts";
-import {
-  dropEmptyColumns,
-  HELD_HEADING,
-  heldRows,
-  partyRows,
-  summarize,
-  formatDuration,
-} from "./explain-format.ts";
+import { byUrgency, objectTable, partyTable, summarize } from "./explain-format.ts";
 
 const SERVICE = "billing";
 
@@ -30,9 +23,9 @@ describe("explain", { timeout: 60_000 }, () => {
   });
 
   /** Waits until the object's summary matches `pattern`. */
-  async function waitForSummary(kind: (typeof PRIMITIVES)[number], pattern: RegExp): Promise<void> {
+  async function waitForSummary(kind: Primitive, pattern: RegExp): Promise<void> {
     for (;;) {
-      const [found] = await q.explain("a/b", { primitive: kind });
+      const [found] = await q.explain("a/b", { kind });
       const sentence = found === undefined ? "" : summarize(found);
       if (pattern.test(sentence)) return;
       // Keep polling only if the mismatch could mean that a waiter has not queued yet. Otherwise
@@ -73,61 +66,44 @@ describe("explain", { timeout: 60_000 }, () => {
     await waitForSummary("once", /^once a\/b: keys 1$/);
   });
 
-  test("[CLI-16] without a name, explain lists the objects of all namespaces, longest held first", async () => {
-    await q.lock("job").lease({ ttlMs: 3_600_000 });
-    await q.namespace("acme/eu").namespace("b").lock("100%").acquire();
-    await q.namespace("acme/eu").namespace("b").counter("hits").add(2);
-    await q.waitingRoom("sale", { admit: "9/s", inside: 1 }).enter("ann");
-    await q.dispatch("rides").offer("ride", { to: ["ann"], respondMs: 600_000, waitMs: 0 });
-    await q.lock("free").run(() => {});
-    const all = await explainAll(q);
-    const rows = heldRows(all, Date.now());
-    const named = rows.map(([namespace, name, kind, , , left, waits, state]) =>
-      [namespace, name, kind, left, waits, state].join("|"),
-    );
-    assert.deepEqual(named.toSorted(), [
-      "acme/eu/b|100%|lock|||",
-      "acme/eu/b|hits|counter|||value 2",
-      "|a/b|barrier||1|",
-      "|a/b|counter|||value 5",
-      "|a/b|double-barrier|||",
-      "|a/b|election|||",
-      "|a/b|guard|||accepted token 7 of k last",
-      "|a/b|latch|||is closed: 2 of 3 are missing",
-      "|a/b|limit|||keys 1",
-      "|a/b|lock||1|",
-      "|a/b|once|||keys 1",
-      "|a/b|rwlock|||",
-      "|a/b|rwlock|||",
-      "|a/b|semaphore|||",
-      "|job|lock|60 min||",
-      "|rides|dispatch|||offered 1, taken 0",
-      "|sale|waiting-room|||1 of 1 inside, admits 9/s; 0 waiting",
-    ]);
-    const some = all.find(({ name }) => name === "job") ?? assert.fail("the lease was not found");
-    const ages = [5_000, 100_000, 1_000].map((sinceMs) => {
-      assert.ok(some.primitive === "lock");
-      return { ...some, holders: some.holders.map((party) => ({ ...party, sinceMs })) };
-    });
-    assert.deepEqual(
-      heldRows(ages, 0).map((row) => row[4]),
-      ["100 s", "5 s", "1 s"],
-    );
-    assert.ok(!dropEmptyColumns(HELD_HEADING, heldRows(ages, 0)).heading.includes("namespace"));
-  });
-
   test("[CLI-16] explain supports every primitive and escapes control characters", async () => {
     for (const { name } of descriptors)
       // `q.locks` holds one ordinary lock per name, so it has no kind of its own.
-      assert.ok(name === "locks" || PRIMITIVES.some((each) => each === name), name);
+      assert.ok(name === "locks" || EXPLAINABLE.some((each) => each.name === name), name);
     await q.election("red").campaign({ value: "\u001b[2J" });
     const [found] = await q.explain("red");
     assert.ok(found !== undefined);
-    assert.match(partyRows(found, 0).flat().join(), /\\x1b\[2J/);
+    assert.match(partyTable(found, 0).rows.flat().join(), /\\x1b\[2J/);
   });
 });
 
 test("[CLI-16] durations are rounded to seconds, minutes, hours or days", () => {
   const spans = [0, 41_000, 119_000, 300_000, 10_800_000, 432_000_000].map(formatDuration);
   assert.deepEqual(spans, ["0 s", "41 s", "119 s", "5 min", "3 h", "5 d"]);
+});
+
+test("[CLI-16] objects with trouble come first, and then the longest held", () => {
+  const object = (name: string, more: Partial<Explanation>): Explanation => ({
+    kind: "lock",
+    name,
+    summary: "",
+    holders: [],
+    waiters: [],
+    ...more,
+  });
+  const all = [
+    object("idle", {}),
+    object("new", { holders: [{ who: "a", sinceMs: 0, expiresAt: new Date(3_600_000) }] }),
+    object("stuck", { trouble: "no worker" }),
+    object("old", { holders: [{ who: "a", sinceMs: 5_000 }] }),
+  ];
+  assert.deepEqual(objectTable(all.toSorted(byUrgency), 0), {
+    heading: ["kind", "name", "needs attention", "time left"],
+    rows: [
+      ["lock", "stuck", "no worker", ""],
+      ["lock", "old", "", ""],
+      ["lock", "new", "", "60 min"],
+      ["lock", "idle", "", ""],
+    ],
+  });
 });

@@ -121,6 +121,7 @@ async function runCommand(
       tls: tlsOf(flags),
       credentials: credentialsOf(flags["user"] ?? environment["QUORATE_USER"]),
       timeoutMs,
+      namespace: (flags["namespace"] ?? []) as readonly string[],
       interrupt,
       environment,
     };

@@ -2,7 +2,6 @@
  * Explains all objects with a given name: their holders, waiters and stored state. It writes
  * nothing. A claim made with `q.locks` appears under the lock of each name.
  */
-import { must } from "../base/assert.ts";
 import { fail } from "../base/errors.ts";
 import { requireCallOptions } from "../contract/call-options.ts";
 import type { CallOptions } from "../contract/keyspace.ts";
@@ -16,9 +15,10 @@ import type { QueueExplanation } from "./assignment/queue/explain.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/explanation.ts";
 import { descriptors } from "./descriptors.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
+import type { Explanation as Common } from "./kit/explanation.ts";
 import type { Name } from "./kit/name.ts";
 import { prefixEnd } from "./kit/name.ts";
-import { objectOf } from "./kit/object.ts";
+import { objectOf, withObjectName } from "./kit/object.ts";
 import type { BarrierExplanation } from "./selection/barrier/arrival.ts";
 import type { Explanation } from "./selection/contention/explain.ts";
 import type { DispatchExplanation } from "./selection/dispatch/dispatch.ts";
@@ -28,10 +28,9 @@ import type { LatchExplanation } from "./selection/latch/latch.ts";
 import type { WaitingRoomExplanation } from "./selection/waiting-room/waiting-room.ts";
 import type { OnceExplanation } from "./suppression/once/once.ts";
 
-type Named<N extends string, E> = E & { readonly primitive: N; readonly name: string };
+type Named<N extends string, E> = N extends string ? Common<N> & Omit<E, "kind"> : never;
 
-/** The result of `explain()` on an object's handle, plus the object's primitive and name. */
-export type Explained =
+type AnyExplanation =
   | Named<"lock" | "rwlock" | "semaphore" | "election", Explanation>
   | Named<"guard", GuardExplanation>
   | Named<"inventory", InventorySummary>
@@ -48,79 +47,87 @@ export type Explained =
   | Named<"config", ConfigExplanation>
   | Named<"once", OnceExplanation>;
 
-export type Primitive = Explained["primitive"];
+/** The kind of an object, such as `queue`. */
+export type Primitive = AnyExplanation["kind"];
 
-/** The primitives that `explain` inspects, in the order of its results. */
+/** The result of `explain()` on the handle of an object. `kind` tells which fields it has. */
+export type Explained<K extends Primitive = Primitive> = AnyExplanation & { readonly kind: K };
+
+/** The primitives that have objects of their own, in the order of all listings. */
 export const EXPLAINABLE: readonly Descriptor[] = descriptors.filter(
   ({ inspectOptions }) => inspectOptions !== undefined,
 );
 
-export const PRIMITIVES: readonly Primitive[] = EXPLAINABLE.map(({ name }) => name as Primitive);
-
-export interface ExplainOptions extends CallOptions {
-  /** Restricts the result to this primitive. */
-  readonly primitive?: Primitive | undefined;
+export interface ExplainOptions<K extends Primitive = Primitive> extends CallOptions {
+  /** Explains only the object of this kind. Default: all kinds. */
+  readonly kind?: K | undefined;
 }
 
 /**
- * Explains the objects called `name`. Throws INVALID for an invalid name or an unknown primitive.
+ * Explains the objects called `name`. Throws INVALID for an invalid name or an unknown kind.
  *
- * Cost: one round trip per primitive, and one per object found.
+ * Cost: one round trip per kind, and one per object found.
  */
-export async function explain(
+export async function explain<K extends Primitive = Primitive>(
   on: OnCommitment,
   name: Name,
-  options: ExplainOptions = {},
-): Promise<readonly Explained[]> {
-  requireCallOptions(`explain ${String(name)}`, options, { primitive: true });
-  const { primitive, ...call } = options;
-  const wanted = EXPLAINABLE.filter((each) => primitive === undefined || each.name === primitive);
-  if (wanted.length === 0)
-    throw fail("INVALID", {
-      object: `explain ${String(name)}`,
-      what: `there is no primitive ${String(primitive)}`,
-      remedy: `Use ${PRIMITIVES.join(", ")}, or omit it to explain all primitives.`,
-    });
-  const found = await Promise.all(wanted.map((each) => explainOne(on, each, name, call)));
-  return found.filter((each) => each !== undefined);
+  options: ExplainOptions<K> = {},
+): Promise<readonly Explained<K>[]> {
+  requireCallOptions(`explain ${String(name)}`, options, { kind: true });
+  const { kind, ...call } = options;
+  const found = selectKinds(`explain ${String(name)}`, kind).map(async (each) =>
+    (await exists(on, each, name, call)) ? [await explainStored(on, each, name, call)] : [],
+  );
+  return (await Promise.all(found)).flat() as Explained<K>[];
 }
 
-/** Reports whether anything is stored for an object. */
+/** Explains one object. Returns undefined if it does not exist. Cost: two round trips. */
+export async function explainOne<K extends Primitive>(
+  on: OnCommitment,
+  kind: K,
+  name: Name,
+  options: CallOptions = {},
+): Promise<Explained<K> | undefined> {
+  return (await explain(on, name, { ...options, kind }))[0];
+}
+
+/** Returns the descriptor of `kind`, or all if it is undefined. Throws INVALID about `object`. */
+export function selectKinds(object: string, kind: string | undefined): readonly Descriptor[] {
+  const selected = EXPLAINABLE.filter(({ name }) => kind === undefined || name === kind);
+  if (selected.length > 0) return selected;
+  throw fail("INVALID", {
+    object,
+    what: `there is no kind ${String(kind)}`,
+    remedy: `Use ${EXPLAINABLE.map(({ name }) => name).join(", ")}, or omit it for all kinds.`,
+  });
+}
+
+/** Reports whether anything is stored for an object. Cost: one round trip. */
 export async function exists(
-  on: OnCommitment,
-  primitive: Primitive,
-  name: Name,
-  options: CallOptions,
-): Promise<boolean> {
-  const descriptor = must(
-    EXPLAINABLE.find((each) => each.name === primitive),
-    "every primitive has a descriptor",
-  );
-  const object = objectOf(on, descriptor, name);
-  return (
-    (await descriptor.exists?.(on, name, options)) ??
-    (await object.count(object.prefix, prefixEnd(object.prefix), options)) > 0
-  );
-}
-
-interface Explainable {
-  explain(options: CallOptions): Promise<object>;
-}
-
-/** Explains one object. Returns undefined if the object does not exist. */
-async function explainOne(
   on: OnCommitment,
   descriptor: Descriptor,
   name: Name,
   options: CallOptions,
-): Promise<Explained | undefined> {
+): Promise<boolean> {
   const object = objectOf(on, descriptor, name);
-  if (!(await exists(on, descriptor.name as Primitive, name, options))) return undefined;
-  const handle = descriptor.handle(
-    on,
-    name as never,
-    descriptor.inspectOptions as never,
-  ) as Explainable;
-  const found = await handle.explain(options);
-  return { ...found, primitive: descriptor.name, name: object.name } as Explained;
+  if (descriptor.exists !== undefined) return await descriptor.exists(on, name, options);
+  const key = object.withNamespace(object.prefix);
+  const range = { key, end: prefixEnd(key), limit: 1, keysOnly: true, skipCount: true };
+  const reply = object.layer.keyspace.call({ kind: "range", ...range }, options);
+  return (await withObjectName(object, reply)).kvs.length > 0;
+}
+
+/** Explains an object without checking that it exists. */
+export async function explainStored(
+  on: OnCommitment,
+  descriptor: Descriptor,
+  name: Name,
+  options: CallOptions,
+): Promise<Explained> {
+  const handle = descriptor.handle(on, name as never, descriptor.inspectOptions as never) as {
+    explain(options: CallOptions): Promise<object>;
+  };
+  const common = { summary: "", holders: [], waiters: [] };
+  const own = { kind: descriptor.name, name: objectOf(on, descriptor, name).name };
+  return { ...own, ...common, ...(await handle.explain(options)), ...own } as never;
 }

@@ -15,6 +15,7 @@ export type { JsonOf } from "../contract/json-data.ts";
 export { define } from "./define.ts";
 export { steps } from "../mechanisms/agreement/saga/steps.ts";
 export type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
+export type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 export type {
   KvEntry,
   KvKeys,

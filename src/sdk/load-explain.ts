@@ -1,11 +1,20 @@
 /**
- * Loads `explain` on first use, because it imports the descriptors of all primitives. A simulation
- * loads it in advance, because the timing of a dynamic import is not deterministic.
+ * Loads `explain` and `list` on first use, because they import the descriptors of all primitives. A
+ * simulation loads them in advance, because the timing of a dynamic import is not deterministic.
  */
 import type { explain } from "../mechanisms/explain.ts";
+import type { listObjects } from "../mechanisms/list-objects.ts";
 
-let loaded: { readonly explain: typeof explain } | undefined;
+interface Loaded {
+  readonly explain: typeof explain;
+  readonly listObjects: typeof listObjects;
+}
 
-export async function loadExplain(): Promise<{ readonly explain: typeof explain }> {
-  return (loaded ??= await import("../mechanisms/explain.ts"));
+let loaded: Loaded | undefined;
+
+export async function loadExplain(): Promise<Loaded> {
+  return (loaded ??= {
+    explain: (await import("../mechanisms/explain.ts")).explain,
+    listObjects: (await import("../mechanisms/list-objects.ts")).listObjects,
+  });
 }

@@ -50,7 +50,9 @@ import type {
 } from "../mechanisms/selection/inventory/definition.ts";
 import type { InventoryHandle } from "../mechanisms/selection/inventory/handle.ts";
 import { inventory } from "../mechanisms/selection/inventory/inventory.ts";
-import type { Explained, ExplainOptions } from "../mechanisms/explain.ts";
+import type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
+import type { Listed } from "../mechanisms/kit/list.ts";
+import type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 import type { Kv } from "../mechanisms/kv/kv.ts";
 import { kv } from "../mechanisms/kv/kv.ts";
 import { barrier } from "../mechanisms/selection/barrier/barrier.ts";
@@ -100,7 +102,7 @@ import { commitmentLayer } from "./layer.ts";
 import type { ConnectionState } from "./states.ts";
 import { states } from "./states.ts";
 import type { Name } from "../mechanisms/kit/name.ts";
-import { nameText, prefixOf } from "../mechanisms/kit/name.ts";
+import { NAMESPACES, nameText, prefixOf } from "../mechanisms/kit/name.ts";
 import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 
 /**
@@ -140,8 +142,20 @@ export class Primitives implements OnCommitment {
   /**
    * Describes every object called `name`, including its holders, its waiters and its stored state.
    */
-  async explain(name: Name, options?: ExplainOptions): Promise<readonly Explained[]> {
+  async explain<K extends Primitive = Primitive>(
+    name: Name,
+    options?: ExplainOptions<K>,
+  ): Promise<readonly Explained<K>[]> {
     return await (await loadExplain()).explain(this, name, options);
+  }
+  /**
+   * Explains the objects of this namespace, ordered by kind and name. It writes nothing, and is not
+   * a snapshot. Cost: one round trip per kind, and one or two per object that you read.
+   */
+  async *list<K extends Primitive = Primitive>(
+    options?: ListObjectsOptions<K>,
+  ): AsyncGenerator<Listed<Explained<K>>, void> {
+    yield* (await loadExplain()).listObjects(this, options);
   }
   /**
    * Returns a guard, which stores the highest fencing token that it has seen. It refuses stale
@@ -279,7 +293,7 @@ export class Primitives implements OnCommitment {
    */
   namespace(name: Name): Primitives {
     const { prefix } = this.commitment;
-    const nested = (prefix + prefixOf("ns", nameText(name, "namespace"))) as Bytes;
+    const nested = (prefix + prefixOf(NAMESPACES, nameText(name, "namespace"))) as Bytes;
     return new Primitives({ ...this.commitment, prefix: nested });
   }
 }

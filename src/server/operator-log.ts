@@ -13,7 +13,7 @@ import { SYSTEM } from "../contract/auth.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import type { Driver } from "../store/driver/api.ts";
 import type { PeerAddress } from "../store/driver/peers.ts";
-import { locateKey } from "../mechanisms/explain-all.ts";
+import { locateKey } from "../mechanisms/list-objects.ts";
 import { decodeRecord, describe } from "../mechanisms/selection/contention/layout.ts";
 import type { Bytes } from "../base/bytes.ts";
 import { text } from "../base/bytes.ts";
@@ -236,8 +236,8 @@ function nameOf({ name, peerUrls, id }: PeerAddress): string {
  * an application's own key.
  */
 function objectOf(key: Bytes): readonly string[] {
-  const place = locateKey("" as Bytes, key);
+  const place = locateKey(key);
   if (place === undefined) return [];
-  const { primitive, namespace, name } = place;
-  return [`${primitive} ${name}${namespace === "" ? "" : ` in namespace ${namespace}`}`];
+  const { kind, namespace, name } = place;
+  return [`${kind} ${name}${namespace.length === 0 ? "" : ` in namespace ${namespace.join("/")}`}`];
 }

@@ -1,127 +1,165 @@
 /**
- * `quorate explain [[KIND/]NAME]` shows an object's holders and waiters, or its stored state.
- * Without a name, it lists all objects. The command is read-only.
+ * `quorate explain [[KIND/]NAME]` shows an object's state, holders and waiters. Without a name, it
+ * lists all objects. `quorate KIND list` lists one page of one kind. These commands write nothing.
  */
-import { explainAll, namesInUse } from "../../mechanisms/explain-all.ts";
-import type { Explained, Primitive } from "../../mechanisms/explain.ts";
-import { exists, PRIMITIVES } from "../../mechanisms/explain.ts";
-import type { Quorate } from "../../sdk/index.ts";
-import { callOptions, withConnection, type Context } from "../context.ts";
+import {
+  EXPLAINABLE,
+  exists,
+  explain,
+  type Primitive,
+  selectKinds,
+} from "../../mechanisms/explain.ts";
+import type { Descriptor } from "../../mechanisms/kit/descriptor.ts";
+import { type ListNamesOptions, listNamespaces, scanNames } from "../../mechanisms/list-objects.ts";
+import type { Primitives } from "../../sdk/quorate.ts";
+import { callOptions, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import {
-  dropEmptyColumns,
+  byUrgency,
   escapeText,
-  HELD_HEADING,
-  heldRows,
-  PARTY_HEADING,
-  partyRows,
+  type Located,
+  objectTable,
+  partyTable,
   summarize,
 } from "../explain-format.ts";
 import { table } from "../output.ts";
+import { printRefusal } from "../result-format.ts";
 import { suggest } from "../suggest.ts";
 
-export async function run(context: Context, operands: readonly string[]): Promise<ExitCode> {
-  const [subject] = operands;
-  return await withConnection(context, (q) =>
+/** A misspelt name is compared with at most this many names. */
+const CANDIDATES = 2_000;
+
+interface Subject {
+  readonly kind: Primitive | undefined;
+  readonly name: string;
+}
+
+export async function run(context: Context, [subject]: readonly string[]): Promise<ExitCode> {
+  return await withPrimitives(context, (q) =>
     subject === undefined ? printAll(context, q) : printByName(context, q, parseSubject(subject)),
   );
 }
 
 /**
- * Runs `quorate KIND NAME explain`. The kind `locks` maps to `lock`, because `q.locks` holds one
- * ordinary lock per name.
+ * Parses `[KIND/]NAME`. `orders/42` matches every kind, and `lock/orders/42` matches only the lock.
  */
-export function explainObject(context: Context, kind: string, name: string): Promise<ExitCode> {
-  const primitive = (kind === "locks" ? "lock" : kind) as Primitive;
-  return withConnection(context, (q) => printByName(context, q, { primitive, name }));
+export function parseSubject(subject: string): Subject {
+  const kind = EXPLAINABLE.find(({ name }) => subject.startsWith(`${name}/`))?.name;
+  return { kind: kind as Primitive, name: subject.slice(kind === undefined ? 0 : kind.length + 1) };
 }
 
-/** Returns `EXIT.ok` if the object exists. Otherwise says so, and suggests the nearest name. */
-export function requireObject(context: Context, kind: string, name: string): Promise<ExitCode> {
-  const subject = { primitive: kind as Primitive, name };
-  return withConnection(context, async (q) => {
-    if (await exists(q, subject.primitive, name, callOptions(context))) return EXIT.ok;
-    const why = await missingText(context, q, subject);
-    if (context.terminal.format === "json")
-      context.terminal.json({ ok: false, reason: "not-found", why });
-    else context.terminal.note(why);
-    return EXIT.no;
-  });
-}
-
-async function missingText(
+/** Prints the objects called `name`. */
+export async function printByName(
   context: Context,
-  q: Quorate,
-  { primitive, name }: ReturnType<typeof parseSubject>,
-): Promise<string> {
-  // A user who may read only some keys cannot list the names, and gets no suggestion.
-  const names = await namesInUse(q.commitment, callOptions(context), primitive).catch(() => []);
-  const nearest = suggest(name, names);
-  const hint = nearest === undefined ? "" : `; did you mean ${escapeText(nearest)}?`;
-  const kind = primitive === undefined ? "" : `${primitive} `;
-  return `${kind}${escapeText(name)}: there is nothing of that name${hint}`;
-}
-
-/** Lists all objects of one primitive. */
-export function list(context: Context, primitive: string): Promise<ExitCode> {
-  return withConnection(context, (q) => printAll(context, q, primitive));
-}
-
-async function printAll(context: Context, q: Quorate, primitive?: string): Promise<ExitCode> {
+  q: Primitives,
+  { kind, name }: Subject,
+): Promise<ExitCode> {
   const { terminal } = context;
-  const all = await explainAll(q, callOptions(context), primitive);
+  const items = await explain(q, name, { kind, ...callOptions(context) });
+  if (items.length === 0) return await printMissing(context, q, { kind, name });
   if (terminal.format === "json") {
-    terminal.json({ found: all.map(toJson) });
+    terminal.json(kind === undefined ? { ok: true, items } : { ok: true, object: items[0] });
     return EXIT.ok;
   }
-  const { heading, rows } = dropEmptyColumns(
-    HELD_HEADING,
-    heldRows(all, await backendTime(context, q)),
-  );
-  if (rows.length === 0)
-    terminal.note(primitive === undefined ? "nothing is held or stored" : "there are none");
-  else terminal.line(await table(heading, rows));
+  const now = await backendTime(context, q);
+  for (const explained of items) {
+    terminal.line(summarize(explained));
+    const { heading, rows } = partyTable(explained, now);
+    if (rows.length > 0) terminal.line(await table(heading, rows));
+  }
   return EXIT.ok;
 }
 
-async function printByName(
+/** Returns `EXIT.ok` if the object exists. Otherwise says so, and suggests the nearest name. */
+export async function requireObject(
   context: Context,
-  q: Quorate,
-  subject: ReturnType<typeof parseSubject>,
+  q: Primitives,
+  descriptor: Descriptor,
+  name: string,
+): Promise<ExitCode> {
+  if (await exists(q, descriptor, name, callOptions(context))) return EXIT.ok;
+  return await printMissing(context, q, { kind: descriptor.name as Primitive, name });
+}
+
+async function printMissing(
+  context: Context,
+  q: Primitives,
+  { kind, name }: Subject,
+): Promise<ExitCode> {
+  const names: string[] = [];
+  try {
+    for await (const each of scanNames(q, selectKinds(name, kind), callOptions(context)))
+      if (names.push(each.name) === CANDIDATES) break;
+  } catch {
+    // A user who may read only some keys cannot list all names.
+  }
+  const nearest = suggest(name, names);
+  const hint = nearest === undefined ? "" : `; did you mean ${nearest}?`;
+  const why = `${kind === undefined ? "" : `${kind} `}${name}: there is nothing of that name${hint}`;
+  return printRefusal(context.terminal, { ok: false, reason: "not-found", why });
+}
+
+/** Prints the objects of one kind in one namespace. Without `limit`, it prints all. */
+export async function printKind(
+  context: Context,
+  q: Primitives,
+  kind: Primitive,
+  { limit, ...from }: ListNamesOptions,
 ): Promise<ExitCode> {
   const { terminal } = context;
-  const { primitive, name } = subject;
-  const found = await q.explain(name, { primitive, ...callOptions(context) });
-  if (terminal.format === "json") terminal.json({ name, found: found.map(toJson) });
-  else if (found.length === 0) terminal.note(await missingText(context, q, subject));
-  else {
-    const now = await backendTime(context, q);
-    for (const explained of found) {
-      terminal.line(summarize(explained));
-      const { heading, rows } = dropEmptyColumns(PARTY_HEADING, partyRows(explained, now));
-      if (rows.length > 0) terminal.line(await table(heading, rows));
-    }
+  const call = callOptions(context);
+  // One more object than asked for shows whether the listing goes on.
+  const found = await collect(q.list({ kind, ...from, limit: limit && limit + 1, ...call }));
+  const next = found.length > (limit ?? Infinity) ? found.at(-2)?.cursor : undefined;
+  const items = found.slice(0, limit).map(({ cursor: _, ...item }) => item);
+  if (terminal.format === "json") {
+    terminal.json({ ok: true, items, next });
+    return EXIT.ok;
   }
-  return found.length === 0 ? EXIT.no : EXIT.ok;
+  await printTable(context, q, items, "there are none");
+  if (next !== undefined) terminal.note(`to continue, give --after ${next}`);
+  const inner = await collect(listNamespaces(q, { limit: 1, ...call })).catch(() => []);
+  for (const { name } of inner)
+    terminal.note(
+      `namespaces are not included; try --namespace ${escapeText(name)}, or quorate explain`,
+    );
+  return EXIT.ok;
 }
 
-/**
- * Parses `[KIND/]NAME`. `orders/42` matches every kind, and `lock/orders/42` matches only the lock.
- */
-export function parseSubject(subject: string): {
-  readonly primitive: Primitive | undefined;
-  readonly name: string;
-} {
-  const cut = subject.indexOf("/");
-  const primitive = PRIMITIVES.find((each) => each === subject.slice(0, Math.max(0, cut)));
-  return { primitive, name: primitive === undefined ? subject : subject.slice(cut + 1) };
+/** Prints the objects of a namespace and of all namespaces in it. */
+async function printAll(context: Context, q: Primitives): Promise<ExitCode> {
+  const call = callOptions(context);
+  const found: Located[] = [];
+  const visit = async (scope: Primitives, namespace: readonly string[]): Promise<void> => {
+    for await (const { cursor: _, ...item } of scope.list(call)) found.push({ namespace, ...item });
+    for await (const { name } of listNamespaces(scope, call))
+      await visit(scope.namespace(name), [...namespace, name]);
+  };
+  await visit(q, context.namespace);
+  const items = found.toSorted(byUrgency);
+  if (context.terminal.format === "json") context.terminal.json({ ok: true, items });
+  else await printTable(context, q, items, "nothing is held or stored");
+  return EXIT.ok;
 }
 
-function toJson({ primitive: kind, ...rest }: Explained): Readonly<Record<string, unknown>> {
-  return { kind, ...rest };
+async function printTable(
+  context: Context,
+  q: Primitives,
+  items: readonly Located[],
+  ifEmpty: string,
+): Promise<void> {
+  if (items.length === 0) return context.terminal.note(ifEmpty);
+  const { heading, rows } = objectTable(items, await backendTime(context, q));
+  context.terminal.line(await table(heading, rows));
+}
+
+async function collect<T>(items: AsyncIterable<T>): Promise<readonly T[]> {
+  const all: T[] = [];
+  for await (const item of items) all.push(item);
+  return all;
 }
 
 /** Returns the backend's current time, against which deadlines are measured. */
-async function backendTime(context: Context, q: Quorate): Promise<number> {
+async function backendTime(context: Context, q: Primitives): Promise<number> {
   return (await q.commitment.keyspace.call({ kind: "status" }, callOptions(context))).time;
 }

@@ -9,7 +9,7 @@ import { must } from "../../base/assert.ts";
 import { fail } from "../../base/errors.ts";
 import { descriptors } from "../../mechanisms/descriptors.ts";
 import { flagOf, flagsOf, kebabCase, withoutHolding } from "../catalogue/primitives.ts";
-import type { Context } from "../context.ts";
+import { type Context, withConnection } from "../context.ts";
 import type { ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 
@@ -68,5 +68,6 @@ export async function runMethodForm(
       "list takes no values or flags",
       `To use the name list, write quorate ${command} -- list.`,
     );
-  return await (await import("./explain.ts")).list(context, kind);
+  const { printKind } = await import("./explain.ts");
+  return await withConnection(context, (q) => printKind(context, q, kind, {}));
 }

@@ -43,6 +43,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       },
       url: `file:${directory}`,
       timeoutMs: 10_000,
+      namespace: [],
       interrupt,
       environment: {},
     };

@@ -18,7 +18,9 @@ import type { Quorate } from "../../sdk/index.ts";
 import { needsConfirmation, EXPLAIN, flagOf, flagsOf, kebabCase } from "../catalogue/primitives.ts";
 import { callOptions, withConnection, type CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { escapeText, formatAttempt, formatValue } from "../explain-format.ts";
+import { escapeText, formatValue } from "../explain-format.ts";
+import { formatAttempt } from "../result-format.ts";
+import { printByName, printKind, requireObject } from "./explain.ts";
 import type { Flags } from "../flags.ts";
 import { table, type Terminal } from "../output.ts";
 import { showProgress } from "../progress.ts";
@@ -35,7 +37,9 @@ const DETAILS = ["steps", "history"];
 export function createHandler(descriptor: Descriptor): CommandHandler {
   return async (context, [name = "", word = "", ...values], flags) => {
     if (descriptor.lists === true && name === "list" && word === "")
-      return await (await import("./explain.ts")).list(context, descriptor.name);
+      return await withConnection(context, (q) =>
+        printKind(context, q, descriptor.name as never, {}),
+      );
     const explainsObject = word === "explain" && values.length === 0;
     const [methodName, method] = explainsObject ? [word, EXPLAIN] : methodOf(descriptor, word);
     const object = `${descriptor.name} ${name} ${word}`;
@@ -50,11 +54,13 @@ export function createHandler(descriptor: Descriptor): CommandHandler {
     if (isDryRun && !needsConfirmation(method))
       throw invalid(object, "takes no --dry-run", "Only methods that ask first have a dry run.");
     if (explainsObject)
-      return await (await import("./explain.ts")).explainObject(context, descriptor.name, name);
+      return await withConnection(context, (q) =>
+        printByName(context, q, { kind: descriptor.name.replace("locks", "lock") as never, name }),
+      );
     if (needsObject(descriptor, methodName, method)) {
-      const code = await (
-        await import("./explain.ts")
-      ).requireObject(context, descriptor.name, name);
+      const code = await withConnection(context, (q) =>
+        requireObject(context, q, descriptor, name),
+      );
       if (code !== EXIT.ok) return code;
     }
     const mustConfirm = needsConfirmation(method) && !isDryRun && !flags.on("yes");

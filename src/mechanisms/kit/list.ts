@@ -80,12 +80,12 @@ export async function* listItems<T extends { readonly state: string }>(
 }
 
 /** Encodes a key as hexadecimal between two markers. The last marker exposes a truncated cursor. */
-function encodeCursor(key: Bytes): string {
+export function encodeCursor(key: Bytes): string {
   return `c1_${key.replaceAll(/./gs, (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0"))}z`;
 }
 
 /** Returns the key in a cursor, or undefined if `cursor` is not a cursor. */
-function decodeCursor(cursor: unknown): string | undefined {
+export function decodeCursor(cursor: unknown): string | undefined {
   const hex = typeof cursor === "string" ? /^c1_((?:[0-9a-f]{2})*)z$/.exec(cursor)?.[1] : undefined;
   if (hex === undefined) return undefined;
   return text(

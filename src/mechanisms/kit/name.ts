@@ -10,6 +10,9 @@ import { formatValue } from "../../contract/call-options.ts";
  */
 export type Name = string | readonly (string | number)[];
 
+/** The first key segment of every namespace. */
+export const NAMESPACES = "ns";
+
 /**
  * Returns the name as a string. Throws INVALID unless each part is a non-empty string or a finite
  * number.

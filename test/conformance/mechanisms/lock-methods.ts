@@ -330,8 +330,9 @@ export function lockMethodConformance(variant: Variant): void {
       const found = await b.explain("job");
       assert.deepEqual(
         found.map((each) => [
-          `${each.primitive} ${each.name}`,
-          ...("holders" in each ? [each.holders.length, each.waiters.length] : []),
+          `${each.kind} ${each.name}`,
+          each.holders.length,
+          each.waiters.length,
         ]),
         [
           ["lock job", 1, 1],
@@ -340,15 +341,12 @@ export function lockMethodConformance(variant: Variant): void {
       );
       assert.ok(found[1] !== undefined && "permits" in found[1] && found[1].permits === 2);
       assert.deepEqual(
-        (await b.explain("job", { primitive: "semaphore" })).map(({ primitive, name }) => [
-          primitive,
-          name,
-        ]),
+        (await b.explain("job", { kind: "semaphore" })).map(({ kind, name }) => [kind, name]),
         [["semaphore", "job"]],
       );
       assert.deepEqual(await b.namespace("elsewhere").explain("job"), []);
       await assert.rejects(
-        b.explain("job", { primitive: "mutex" as never }),
+        b.explain("job", { kind: "mutex" as never }),
         isDefinite("INVALID", "explain job"),
       );
       for (const each of [held, permit]) await each.release();

@@ -50,7 +50,7 @@ test("[BOX-1] message ids differ between outboxes, and explain does not list an 
   await using q = await connect("memory:");
   assert.notDeepEqual(await q.outbox("a").publish(1), await q.outbox("b").publish(1));
   assert.deepEqual(
-    (await q.explain("a")).map(({ primitive }) => primitive),
+    (await q.explain("a")).map(({ kind }) => kind),
     ["outbox"],
   );
 });
