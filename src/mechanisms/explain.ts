@@ -20,10 +20,10 @@ import type { Name } from "./kit/name.ts";
 import { prefixEnd } from "./kit/name.ts";
 import { objectOf, withObjectName } from "./kit/object.ts";
 import type { BarrierExplanation } from "./selection/barrier/arrival.ts";
-import type { Explanation } from "./selection/contention/explain.ts";
+import type { LockExplanation } from "./selection/contention/explain.ts";
 import type { DispatchExplanation } from "./selection/dispatch/dispatch.ts";
 import type { GuardExplanation } from "./selection/guard/stored-guard.ts";
-import type { InventorySummary } from "./selection/inventory/handle.ts";
+import type { InventoryExplanation } from "./selection/inventory/handle.ts";
 import type { LatchExplanation } from "./selection/latch/latch.ts";
 import type { WaitingRoomExplanation } from "./selection/waiting-room/waiting-room.ts";
 import type { OnceExplanation } from "./suppression/once/once.ts";
@@ -31,9 +31,9 @@ import type { OnceExplanation } from "./suppression/once/once.ts";
 type Named<N extends string, E> = N extends string ? Common<N> & Omit<E, "kind"> : never;
 
 type AnyExplanation =
-  | Named<"lock" | "rwlock" | "semaphore" | "election", Explanation>
+  | Named<"lock" | "rwlock" | "semaphore" | "election", LockExplanation>
   | Named<"guard", GuardExplanation>
-  | Named<"inventory", InventorySummary>
+  | Named<"inventory", InventoryExplanation>
   | Named<"latch", LatchExplanation>
   | Named<"barrier" | "double-barrier", BarrierExplanation>
   | Named<"waiting-room", WaitingRoomExplanation>

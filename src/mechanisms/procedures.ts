@@ -33,6 +33,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   contention.leave,
   contention.expire,
   contention.extend,
+  contention.detach,
   contention.proclaim,
   contention.list,
   contention.resize,

@@ -3,10 +3,11 @@ export { lock } from "../mechanisms/selection/lock/lock.ts";
 export type { LockClaim, LockHandle, LockOptions } from "../mechanisms/selection/lock/lock.ts";
 export type {
   ExtendLeaseResult,
+  Leasable,
   LeaseOptions,
   LockLease,
   ReleaseLeaseResult,
-} from "../mechanisms/selection/lock/lease.ts";
+} from "../mechanisms/selection/contention/lease.ts";
 export { locks } from "../mechanisms/selection/locks/locks.ts";
 export type { LocksHandle, LocksOptions } from "../mechanisms/selection/locks/locks.ts";
 export { rwlock } from "../mechanisms/selection/rwlock/rwlock.ts";
@@ -43,8 +44,9 @@ export type {
   HoldOptions,
   HoldRefused,
   HoldResult,
+  HoldsOptions,
   InventoryHandle,
-  InventorySummary,
+  InventoryExplanation,
   Restocked,
   Stocked,
   StockOptions,
@@ -119,7 +121,8 @@ export type { NotHeld } from "../mechanisms/selection/contention/api.ts";
 export type { QueueingOptions } from "../mechanisms/kit/sessions.ts";
 export type {
   ContenderInfo,
-  Explanation,
+  LockExplanation,
+  LockKind,
   Party,
   Waiter,
 } from "../mechanisms/selection/contention/explain.ts";

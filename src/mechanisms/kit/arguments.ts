@@ -5,8 +5,8 @@
 import { formatValue } from "../../contract/call-options.ts";
 import type { PrimitiveObject } from "./object.ts";
 
-const ID_LENGTH_MAX = 256;
-const YEAR_MS = 365 * 86_400_000;
+export const ID_LENGTH_MAX = 256;
+export const YEAR_MS: number = 365 * 86_400_000;
 
 /**
  * Requires text of 1 to 256 characters. Ids often come from a request, so their length is limited.

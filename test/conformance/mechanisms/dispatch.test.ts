@@ -34,7 +34,11 @@ for (const variant of variants)
         [0, 1, 2, 3].map((i) => to[taken.indexOf(i)] ?? "nobody"),
       );
       assert.deepEqual(await a.dispatch("rush").explain(), {
-        object: "dispatch rush",
+        kind: "dispatch",
+        name: "rush",
+        summary: "0 offered, 3 taken",
+        holders: [],
+        waiters: [],
         offered: 0,
         taken: 3,
       });

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import type { Explanation } from "../../../src/mechanisms/selection/contention/explain.ts";
+import type { LockExplanation } from "../../../src/mechanisms/selection/contention/explain.ts";
 import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
 import type { NotHeld } from "../../../src/mechanisms/selection/contention/api.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
@@ -68,12 +68,12 @@ export function expectRefused(result: Held | NotHeld): NotHeld {
 
 /** Waits until `object` has exactly `count` waiters. */
 export async function untilWaiting(
-  object: { explain(): Promise<Explanation> },
+  object: { explain(): Promise<LockExplanation> },
   count: number,
 ): Promise<void> {
   for (;;) {
-    const { waiters } = await object.explain();
-    if (waiters.length === count) return;
+    const { waiting } = await object.explain();
+    if (waiting === count) return;
     await new Promise((resolve) => setImmediate(resolve));
   }
 }

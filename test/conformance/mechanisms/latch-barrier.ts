@@ -20,10 +20,10 @@ function expectEntered(result: BarrierEntry | BarrierRefused): BarrierEntry {
 const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 async function untilArrived(
-  object: { explain(): Promise<{ readonly arrived: readonly unknown[] }> },
+  object: { explain(): Promise<{ readonly waiters: readonly unknown[] }> },
   count: number,
 ): Promise<void> {
-  while ((await object.explain()).arrived.length !== count) await nextTurn();
+  while ((await object.explain()).waiters.length !== count) await nextTurn();
 }
 
 export function latchBarrierConformance(variant: Variant): void {
@@ -147,8 +147,8 @@ export function latchBarrierConformance(variant: Variant): void {
       };
       await Promise.all([party(a, 0), party(b, 1), party(b, 2)]);
       for (const each of generations) assert.deepEqual(each, [1, 2, 3, 4]);
-      const { arrived, generation } = await a.barrier("phases", { parties: 3 }).explain();
-      assert.deepEqual([arrived.length, generation], [0, 4]);
+      const { waiters, generation } = await a.barrier("phases", { parties: 3 }).explain();
+      assert.deepEqual([waiters.length, generation], [0, 4]);
     });
 
     test("[BAR-2] after waitMs, arrive returns `timeout` and withdraws the arrival", async ({
@@ -198,7 +198,7 @@ export function latchBarrierConformance(variant: Variant): void {
       const other = b.barrier("stored", { parties: 7 });
       await untilArrived(other, 1);
       assert.equal((await other.explain()).parties, 2);
-      assert.equal((await other.explain()).arrived[0]?.service, "ann");
+      assert.equal((await other.explain()).waiters[0]?.service, "ann");
       stop.abort();
       await assert.rejects(first, (error: unknown) => {
         assert.ok(QuorateError.is(error, "ABORTED"));
@@ -276,7 +276,7 @@ export function latchBarrierConformance(variant: Variant): void {
       };
       await Promise.all([party(a), party(b), party(b)]);
       const explained = await a.doubleBarrier("work", { parties: 3 }).explain();
-      assert.deepEqual([explained.inside.length, explained.arrived.length], [0, 0]);
+      assert.deepEqual([explained.holders.length, explained.waiters.length], [0, 0]);
     });
 
     test("[DBL-2] after waitMs, leave returns `timeout`, but the party has still left", async ({
@@ -332,7 +332,7 @@ export function latchBarrierConformance(variant: Variant): void {
       const one = expectEntered(await entering);
       const later = a.doubleBarrier("next", { parties: 2 }).enter();
       await untilArrived(b.doubleBarrier("next", { parties: 2 }), 1);
-      const { inside: within } = await b.doubleBarrier("next", { parties: 2 }).explain();
+      const { holders: within } = await b.doubleBarrier("next", { parties: 2 }).explain();
       assert.equal(within.length, 2);
       const last = expectEntered(await b.doubleBarrier("next", { parties: 2 }).enter());
       assert.equal(last.generation, 2);

@@ -1,5 +1,6 @@
 /** Runs the selection tests on every backend. */
 import { variants } from "../variants.ts";
+import { leaseCases } from "./leases.ts";
 import { lockCases } from "./lock.ts";
 import { onVariant } from "./fixture.ts";
 import { rwlockSemaphoreElectionCases } from "./rwlock-semaphore-election.ts";
@@ -9,6 +10,7 @@ for (const variant of variants) {
   onVariant("selection", variant, (test) => {
     lockCases(test);
     rwlockSemaphoreElectionCases(test);
+    leaseCases(test);
   });
   lockMethodConformance(variant);
 }

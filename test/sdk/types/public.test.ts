@@ -21,7 +21,7 @@ import type {
   CampaignOptions,
   ElectionHandle,
   ElectionOptions,
-  Explanation,
+  LockExplanation,
   FencingToken,
   guard,
   GuardHandle,
@@ -187,7 +187,7 @@ test("[API-10] QuorateError.is narrows the type, error codes are a fixed set, an
     proof<Equal<AnyIn<LocksHandle>, never>>(),
     proof<Equal<AnyIn<GuardHandle>, never>>(),
     proof<Equal<AnyIn<Held>, never>>(),
-    proof<Equal<AnyIn<Explanation>, never>>(),
+    proof<Equal<AnyIn<LockExplanation>, never>>(),
     proof<Equal<AnyIn<LockEvent>, never>>(),
     proof<Equal<AnyIn<QuorateError>, never>>(),
   );

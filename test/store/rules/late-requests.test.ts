@@ -49,7 +49,7 @@ const PRIMITIVES = {
   barrier: {
     join: (on: OnCommitment) => barrier(on, "x", { parties: 2 }).arrive(),
     present: async (on: OnCommitment) =>
-      (await barrier(on, "x", { parties: 2 }).explain()).arrived.length,
+      (await barrier(on, "x", { parties: 2 }).explain()).waiters.length,
   },
 } as const;
 

@@ -10,6 +10,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { OnCommitment, Session } from "../../../contract/layer.ts";
+import type { Explanation } from "../../kit/explanation.ts";
 import { keepingAlive, readAndWatch, waitForKey } from "../../kit/follow.ts";
 import { type Name, prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
@@ -70,16 +71,18 @@ export interface BarrierParty {
   readonly sinceMs: number | undefined;
 }
 
-/** The state of a barrier, as `explain` returns it. */
-export interface BarrierExplanation {
-  readonly object: string;
+/**
+ * The state of a barrier. `waiters` are the parties that have arrived. For a double barrier,
+ * `holders` are the parties that entered in the latest round and have not left yet.
+ */
+export interface BarrierExplanation extends Explanation<
+  "barrier" | "double-barrier",
+  BarrierParty,
+  BarrierParty
+> {
   readonly parties: number;
   /** The number of the last round in which all parties arrived, or 0 if there is none. */
   readonly generation: number;
-  /** The parties that are waiting. */
-  readonly arrived: readonly BarrierParty[];
-  /** For a double barrier: the parties that entered in the latest round and have not left yet. */
-  readonly inside: readonly BarrierParty[];
 }
 
 export interface BarrierChange {
@@ -295,7 +298,7 @@ async function readBarrier(
   options?: CallOptions,
 ): Promise<{ readonly state: BarrierExplanation; readonly revision: number }> {
   const { result, revision } = await runProcedure(on, survey, { prefix: on.prefix }, options);
-  const parties = (all: readonly StoredArrival[]): BarrierParty[] =>
+  const describeAll = (all: readonly StoredArrival[]): BarrierParty[] =>
     all.map(({ key, record }) => ({
       who: describe(record, key),
       service: record.service,
@@ -305,12 +308,17 @@ async function readBarrier(
       sinceMs:
         record.since === undefined ? undefined : Math.max(0, Math.round(result.now - record.since)),
     }));
-  const state = {
-    object: on.object,
-    parties: result.parties ?? on.parties,
-    generation: result.generation,
-    arrived: parties(result.arrived),
-    inside: parties(result.inside),
+  const [holders, waiters] = [describeAll(result.inside), describeAll(result.arrived)];
+  const { parties = on.parties, generation } = result;
+  const inside = holders.length === 0 ? "" : `; ${holders.length} inside`;
+  const state: BarrierExplanation = {
+    kind: on.stays ? "double-barrier" : "barrier",
+    name: on.name,
+    summary: `${waiters.length} of ${parties} have arrived${inside}`,
+    holders,
+    waiters,
+    parties,
+    generation,
   };
   return { state, revision };
 }

@@ -44,14 +44,20 @@ import { waitForEvent } from "./wake-up.ts";
  * The parts that differ between lock, locks, rwlock, semaphore and election. None of these
  * functions does I/O.
  */
-export interface Recipe<H extends Held, C> {
-  readonly on: Attempt["on"];
+export interface Recipe<H extends Held, C> extends Contest<H> {
   /** The names of the primitive's own options. */
   readonly claimOptions: OptionNames<C>;
   /** Validates the primitive's own options. Throws INVALID. */
   parseClaim(options: C | undefined): Claim;
-  newTicket(attempt: Attempt): Ticket;
   newHold(acquired: Acquired): H;
+}
+
+/** What `contend` needs to wait in a queue, and to turn a place at its front into a hold. */
+export interface Contest<H> {
+  readonly on: Attempt["on"];
+  newTicket(attempt: Attempt): Ticket;
+  /** If this fails, the caller leaves the queue. */
+  newHold(acquired: Acquired, attempt: Attempt): H | Promise<H>;
 }
 
 /** Returns `acquire`, `tryAcquire`, `run` and `tryRun` for a primitive's handle. */
@@ -134,8 +140,8 @@ async function tryAcquire<H extends Held, C>(
  * Tries to acquire the lock. A call that may wait joins the queue again after a lost session or a
  * failed join.
  */
-async function contend<H extends Held, C>(
-  recipe: Recipe<H, C>,
+export async function contend<H>(
+  recipe: Contest<H>,
   claim: Claim,
   options: AcquireOptions,
 ): Promise<H | NotHeld> {
@@ -154,10 +160,7 @@ async function contend<H extends Held, C>(
   }
 }
 
-async function joinAndWait<H extends Held, C>(
-  recipe: Recipe<H, C>,
-  attempt: Attempt,
-): Promise<H | NotHeld> {
+async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H | NotHeld> {
   const { on, session, claim, time } = attempt;
   const { layer, object } = on;
   const ticket = recipe.newTicket(attempt);
@@ -185,7 +188,8 @@ async function joinAndWait<H extends Held, C>(
     if (position.state === "absent") throw removedFromQueue(object);
     const token = fencingToken(position.tokenBase, Number(position.owned ?? created));
     const { keys } = ticket;
-    return recipe.newHold({ layer, object, session, keys, created, token, release, claim });
+    const acquired = { layer, object, session, keys, created, token, release, claim };
+    return await recipe.newHold(acquired, attempt);
   } catch (error) {
     // Leave the queue (I2). Once timeoutMs has passed, the caller does not wait for the reply.
     const left = retryRelease(layer, session, release);
@@ -258,7 +262,7 @@ function throwIfStopped({ on, session, signal }: Attempt): void {
   throw fail("ABORTED", { object: on.object, what, remedy, outcome: "definite" }, stop.reason);
 }
 
-function removedFromQueue(object: string): QuorateError {
+export function removedFromQueue(object: string): QuorateError {
   return fail("LOST", {
     object,
     what: "the waiter's key was deleted from the queue",

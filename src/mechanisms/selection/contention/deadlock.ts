@@ -27,7 +27,7 @@ import { contenderOf, readQueue } from "./contenders.ts";
 import { byPriority, currentHolder } from "./grant.ts";
 import { decodeRecord, describe } from "./layout.ts";
 import { type Contender, findBlocker, type Rule } from "./rules.ts";
-import { type Place, readWaits } from "./wait-graph.ts";
+import { type Place, readWaits } from "./wait-records.ts";
 
 const OBJECTS_MAX = 28;
 const IN_FRONT_MAX = 256;

@@ -1,11 +1,15 @@
 /** Implements `explain()`: lists the holders and waiters of an object. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import { type Explanation, formatDuration } from "../../kit/explanation.ts";
 import { runProcedure } from "../../kit/object.ts";
 import { type ContenderRecord, describe, type SeenRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
-import { list, type ListedGrant, type Listing } from "./procedures.ts";
-import { type Contender, findBlocker } from "./rules.ts";
+import { list, type Listing } from "./procedures.ts";
+import { countHolders, findBlocker, type Rule } from "./rules.ts";
+
+/** An explanation lists at most this many holders, and this many waiters. */
+export const PARTIES_LISTED = 100;
 
 /**
  * Describes a holder or waiter. If a program other than Quorate wrote its key, only `who` is set.
@@ -38,81 +42,94 @@ export interface Waiter extends Party {
   readonly why: string;
 }
 
-export interface Explanation {
-  /** `lock`, `rwlock`, `semaphore`, `election`. */
-  readonly primitive: string;
-  readonly name: string;
-  /** The primitive and the name, as in messages: `lock orders/42`. */
-  readonly object: string;
-  readonly holders: readonly Party[];
-  readonly waiters: readonly Waiter[];
+export type LockKind = "lock" | "rwlock" | "semaphore" | "election";
+
+/** The state of a lock, read/write lock, semaphore or election. Each list has its first 100 entries. */
+export interface LockExplanation extends Explanation<LockKind, Party, Waiter> {
+  /** The number of holders. */
+  readonly holding: number;
+  /** The number of waiters. */
+  readonly waiting: number;
   /** For a semaphore: the number of permits in force. It can differ from this handle's option. */
   readonly permits: number | undefined;
 }
 
+type Entry = Listing["contenders"][number];
+
+interface Standing {
+  readonly holders: readonly Entry[];
+  /** In the order in which they will be served. */
+  readonly waiters: readonly Entry[];
+  /** Returns the contender ahead of `waiters[at]`, or undefined if it is about to be granted. */
+  blockerOf(at: number): Entry | undefined;
+}
+
 /** Reads the state of an object. Cost: one round trip, no flush. */
-export async function explain(on: LockObject, options?: CallOptions): Promise<Explanation> {
+export async function explain(on: LockObject, options?: CallOptions): Promise<LockExplanation> {
   const args = { prefix: on.prefix, permits: on.rule.kind === "permits", etcdName: on.etcdName };
-  const { result } = await runProcedure(on, list, args, options);
-  const rule = on.rule.kind === "permits" ? (result.permits ?? on.rule) : on.rule;
-  const byAge = result.contenders.map(({ key, created, record }) => ({
-    key,
-    created,
-    shared: record.mode === "read",
-    weight: record.weight ?? 1,
+  const { result: listing } = await runProcedure(on, list, args, options);
+  const { tokenBase, now, granted } = listing;
+  const rule = on.rule.kind === "permits" ? (listing.permits ?? on.rule) : on.rule;
+  const permits = rule.kind === "permits" ? rule.permits : undefined;
+  const standing = granted === undefined ? standingByAge(listing, rule) : standingByGrant(listing);
+  const holders = standing.holders.slice(0, PARTIES_LISTED).map(({ key, created, record }) => ({
+    ...partyOf(key, tokenBase + (granted?.token ?? created), record, now),
+    ...(record.expiresAt !== undefined && { leaseId: key.slice(on.prefix.length) }),
   }));
-  const { granted } = result;
-  const blockerKey = (at: number): string | undefined =>
-    granted === undefined ? findBlocker(rule, byAge, at)?.key : blockerByGrant(granted, byAge, at);
-  const holders: Party[] = [];
-  const waiters: Waiter[] = [];
-  for (const [at, { key, created, record }] of result.contenders.entries()) {
-    const owned = granted?.key === key ? (granted.token ?? created) : created;
-    const party = partyOf(key, result.tokenBase + owned, record, result.now);
-    const behind = blockerKey(at);
-    const lease = record.expiresAt === undefined ? {} : { leaseId: key.slice(on.prefix.length) };
-    if (behind === undefined) holders.push({ ...party, ...lease });
-    else
-      waiters.push({
-        ...party,
-        position: waiters.length + 1,
-        why: whyWaits(result, behind),
-      });
-  }
+  const waiters = standing.waiters.slice(0, PARTIES_LISTED).map(({ key, created, record }, at) => {
+    const blocker = standing.blockerOf(at);
+    const why = blocker
+      ? `behind ${describe(blocker.record, blocker.key)}`
+      : "is about to be granted";
+    return { ...partyOf(key, tokenBase + created, record, now), position: at + 1, why };
+  });
+  const [holding, waiting] = [standing.holders.length, standing.waiters.length];
+  const since = standing.holders[0]?.record.since;
+  const taken = standing.holders.reduce((sum, { record }) => sum + (record.weight ?? 1), 0);
+  const summary =
+    describeHolders(on.primitive, holders[0], holding) +
+    (permits === undefined || holding === 0 ? "" : ` (${taken} of ${permits} permits)`) +
+    (waiting === 0 ? "" : `; ${waiting} waiting`);
   return {
-    primitive: on.primitive,
+    kind: on.primitive as LockKind,
     name: on.name,
-    object: on.object,
+    summary,
+    ...(since !== undefined && { since: dateOf(since) }),
     holders,
     waiters,
-    permits: rule.kind === "permits" ? rule.permits : undefined,
+    holding,
+    waiting,
+    permits,
   };
 }
 
-/**
- * Returns the key of the contender ahead of `ranked[at]`. Returns undefined for the holder, and ""
- * for a waiter that is about to become the holder.
- */
-function blockerByGrant(
-  { key }: ListedGrant,
-  ranked: readonly Contender[],
-  at: number,
-): string | undefined {
-  if (ranked[at]?.key === key) return undefined;
-  const better = ranked.slice(0, at).findLast((each) => each.key !== key);
-  return better?.key ?? key ?? "";
+function standingByAge({ contenders }: Listing, rule: Rule): Standing {
+  const byAge = contenders.map((each) => ({
+    ...each,
+    shared: each.record.mode === "read",
+    weight: each.record.weight ?? 1,
+  }));
+  const holding = countHolders(rule, byAge);
+  return {
+    holders: byAge.slice(0, holding),
+    waiters: byAge.slice(holding),
+    blockerOf: (at) => findBlocker(rule, byAge, holding + at),
+  };
 }
 
-function whyWaits({ contenders }: Listing, behind: string): string {
-  return behind === "" ? "is about to be granted" : `behind ${nameOf(contenders, behind)}`;
+function standingByGrant({ contenders, granted }: Listing): Standing {
+  const holders = contenders.filter(({ key }) => key === granted?.key);
+  const waiters = contenders.filter(({ key }) => key !== granted?.key);
+  return { holders, waiters, blockerOf: (at) => waiters[at - 1] ?? holders[0] };
 }
 
-function nameOf(
-  all: readonly { readonly key: string; readonly record: SeenRecord }[],
-  key: string,
-): string {
-  const found = all.find((each) => each.key === key);
-  return found === undefined ? key : describe(found.record, key);
+/** Returns a phrase such as `held by billing@pod-7 (pid 12) and 2 others for 41 s`. */
+function describeHolders(kind: string, first: Party | undefined, holding: number): string {
+  if (first === undefined) return kind === "election" ? "no leader" : "free";
+  const verb = kind === "election" ? "led" : first.mode === "read" ? "read" : "held";
+  const others = holding === 1 ? "" : ` and ${holding - 1} ${holding === 2 ? "other" : "others"}`;
+  const time = first.sinceMs === undefined ? "" : ` for ${formatDuration(first.sinceMs)}`;
+  return `${verb} by ${first.who}${others}${time}`;
 }
 
 function partyOf(key: string, token: number, record: SeenRecord, now: number): Party {

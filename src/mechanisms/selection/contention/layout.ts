@@ -54,7 +54,7 @@ export interface ContenderRecord {
   readonly since: number;
   readonly mode?: "read" | "write" | undefined;
   readonly weight?: number | undefined;
-  /** For `lock.lease`: the deadline, in ms on the backend's clock. */
+  /** For `lease`: the deadline, in ms on the backend's clock. */
   readonly expiresAt?: number | undefined;
   /** For `q.locks`: the prefixes of all locks in the call. */
   readonly with?: readonly string[] | undefined;

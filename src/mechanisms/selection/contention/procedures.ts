@@ -33,7 +33,7 @@ import {
 } from "./layout.ts";
 import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
 import { type Contender, resizeRule, type Rule } from "./rules.ts";
-import { writeWaits, type Within } from "./wait-graph.ts";
+import { writeWaits, type Within } from "./wait-records.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, ruleSchema, withinSchema } from "./schemas.ts";
 import { deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
@@ -41,13 +41,13 @@ import { deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
 export interface EnterArgs {
   readonly prefix: string;
   readonly key: string;
-  /** The session's lease id in decimal, or "0" for `lock.lease`, which has no session. */
+  /** The session's lease id in decimal, or "0" for `lease`, which has no session. */
   readonly lease: string;
   readonly record: Omit<ContenderRecord, "since">;
   readonly rule: Rule;
   /** If false, the contender joins only if it gets the lock at once. */
   readonly queue: boolean;
-  /** For `lock.lease`: the time until the deadline. */
+  /** For `lease`: the time until the deadline. */
   readonly ttlMs?: number | undefined;
   /** The locks that the caller keeps while it waits. */
   readonly within?: Within | undefined;
@@ -262,7 +262,7 @@ export interface LeaveArgs {
    * For a semaphore: its prefix. The last contender to leave deletes the stored number of permits.
    */
   readonly semaphore?: string | undefined;
-  /** If true, the key is deleted only if `lock.lease` created it. */
+  /** If true, the key is deleted only if `lease` created it. */
   readonly onlyLease?: boolean | undefined;
 }
 
@@ -303,8 +303,11 @@ export const expire: Procedure<ExpireArgs, { readonly ended: boolean }> = deadli
   (tx, args) => {
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined) return { ended: false };
-    const { expiresAt } = decodeRecord(kv);
+    const { expiresAt, weight } = decodeRecord(kv);
     if (expiresAt === undefined || expiresAt > tx.now) return { ended: false };
+    // Only the holder of a semaphore has a weight.
+    if (weight !== undefined)
+      deleteUnusedPermits(tx, kv.key.slice(0, kv.key.lastIndexOf("/") + 1) as Bytes, kv.key);
     tx.delete(kv.key);
     return { ended: true };
   },
@@ -331,6 +334,32 @@ export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = lo
     tx.cancelDue(record.expiresAt, args.key);
     tx.put(kv.key, updateRecord(kv, { expiresAt }), { lease: kv.lease });
     tx.due(expiresAt, args.key, expire, { key: args.key });
+    return { expiresAt };
+  },
+  (args) => args.key,
+);
+
+export interface DetachArgs extends ExtendArgs {
+  readonly created: number;
+}
+
+/**
+ * Turns a holder into a lease: detaches its key from the session, and gives it a deadline. The key
+ * keeps its create revision, and so its token. Returns no `expiresAt` if the key is gone.
+ */
+export const detach: Procedure<DetachArgs, { readonly expiresAt?: number }> = lockProcedure(
+  "selection/contention/detach@1",
+  is.struct<DetachArgs>({ key: is.key, created: is.count, ttlMs: is.durationMs }),
+  (tx, { key, created, ttlMs }) => {
+    const kv = tx.get(key as Bytes);
+    if (kv === undefined || kv.createRevision !== created) return {};
+    if (isNewer(kv)) throw newerLayoutError(`hold ${key}`);
+    const record = decodeRecord(kv);
+    if (record.layout !== 1) return {};
+    if (record.expiresAt !== undefined) return { expiresAt: record.expiresAt };
+    const expiresAt = Math.ceil(tx.now + ttlMs);
+    tx.put(kv.key, updateRecord(kv, { since: tx.now, expiresAt }));
+    tx.due(expiresAt, key, expire, { key });
     return { expiresAt };
   },
   (args) => args.key,

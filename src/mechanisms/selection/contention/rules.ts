@@ -40,11 +40,11 @@ export type Rule =
 /**
  * Returns the contender that `byAge[at]` must wait for, or undefined if `byAge[at]` is a holder.
  */
-export function findBlocker(
+export function findBlocker<C extends Contender>(
   rule: Rule,
-  byAge: readonly Contender[],
+  byAge: readonly C[],
   at: number,
-): Contender | undefined {
+): C | undefined {
   const own = byAge[at];
   switch (rule.kind) {
     case "first":
@@ -60,6 +60,17 @@ export function findBlocker(
       return taken <= rule.permits ? undefined : (byAge[at - 1] ?? own);
     }
   }
+}
+
+/** Returns the number of holders. They are always the oldest contenders, so a bisection finds it. */
+export function countHolders(rule: Rule, byAge: readonly Contender[]): number {
+  let [low, high] = [0, byAge.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (findBlocker(rule, byAge, middle) === undefined) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /** Returns the rule for a new number of permits. Current holders keep their permits. */

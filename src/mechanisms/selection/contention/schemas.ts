@@ -2,7 +2,7 @@
 import * as is from "../../kit/schema.ts";
 import type { ContenderRecord } from "./layout.ts";
 import type { Rule } from "./rules.ts";
-import type { Place, Within } from "./wait-graph.ts";
+import type { Place, Within } from "./wait-records.ts";
 
 export const keysSchema: is.Schema<readonly string[]> = is.list(is.key, 1_024);
 

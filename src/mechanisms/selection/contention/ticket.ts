@@ -4,7 +4,7 @@
  *
  * Releasing a lock wakes at most two waiters. Releasing a semaphore wakes every waiter.
  */
-import type { ProcedureResult } from "../../../contract/keyspace.ts";
+import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import type { CallTime } from "../../kit/call-time.ts";
@@ -17,9 +17,9 @@ import { needsGrant } from "./grant.ts";
 import { contenderKey, type ContenderRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { permitsKey } from "./permits.ts";
-import { check, enter, leave, resize } from "./procedures.ts";
+import { check, enter, type EnterArgs, leave, resize } from "./procedures.ts";
 import { awaitSuccession, type Wait } from "./succession.ts";
-import { waitsKey } from "./wait-graph.ts";
+import { waitsKey } from "./wait-records.ts";
 import { predecessorTrigger, type Trigger } from "./wake-up.ts";
 
 /** The fields of a contender's record that the caller chooses. */
@@ -72,6 +72,23 @@ export interface Ticket {
   whyBlocked(position: QueuePosition): string;
 }
 
+/** Runs `enter`. First stores the caller's number of permits, if a semaphore has another number. */
+export async function enterQueue(
+  on: LockObject,
+  args: EnterArgs,
+  time: CallTime,
+  signal: AbortSignal | undefined,
+): Promise<PositionReply> {
+  const { prefix, rule } = on;
+  const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
+  const reply = await runProcedure(on, enter, args, call());
+  if (reply.result.outdated !== true || rule.kind !== "permits") return reply;
+  await runProcedure(on, resize, { prefix, permits: rule.permits }, call());
+  // Join again, and accept the stored number of permits. If another call has resized the
+  // semaphore in between, that newer number wins.
+  return await runProcedure(on, enter, { ...args, settled: true }, call());
+}
+
 /** A place in the queue of one object. `q.locks` uses a `MultiTicket` instead. */
 export class SingleTicket implements Ticket {
   readonly keys: readonly [string];
@@ -84,9 +101,10 @@ export class SingleTicket implements Ticket {
    */
   #hasGrant: boolean;
 
-  constructor(on: LockObject, attempt: Attempt) {
+  /** `key` replaces the key that is derived from the session. */
+  constructor(on: LockObject, attempt: Attempt, key?: string) {
     const { session, claim } = attempt;
-    this.keys = [contenderKey(on.prefix, session.lease, session.nextHold())];
+    this.keys = [key ?? contenderKey(on.prefix, session.lease, session.nextHold())];
     this.#on = on;
     this.#attempt = attempt;
     this.#hasGrant = needsGrant(claim);
@@ -95,19 +113,13 @@ export class SingleTicket implements Ticket {
   async join(): Promise<PositionReply> {
     const [key] = this.keys;
     const { layer, prefix, rule, etcdName } = this.#on;
-    const { session, claim, held, mayWait, signal } = this.#attempt;
+    const { session, claim, held, mayWait, time, signal } = this.#attempt;
     const { raw, ...fields } = claim;
     const record = { layout: 1 as const, ...layer.identity, ...fields };
     const lease = session.lease.toString();
     const within = held && { held, places: [{ prefix, key }], rule };
     const args = { prefix, key, lease, record, rule, queue: mayWait, raw, within, etcdName };
-    let reply = await this.#run(enter, args, signal);
-    if (reply.result.outdated === true && rule.kind === "permits") {
-      await this.#run(resize, { prefix, permits: rule.permits }, signal);
-      // Join again, and accept the stored number of permits. If another call has resized the
-      // semaphore in between, that newer number wins.
-      reply = await this.#run(enter, { ...args, settled: true }, signal);
-    }
+    const reply = await enterQueue(this.#on, args, time, signal);
     this.#hasGrant ||= reply.result.granted === true;
     return reply;
   }

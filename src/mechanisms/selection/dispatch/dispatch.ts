@@ -12,7 +12,8 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { keepingAlive, follow, pollChanges } from "../../kit/follow.ts";
+import { type Explanation, explanationOf, stateOf } from "../../kit/explanation.ts";
+import { keepingAlive, follow, pollChanges, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
@@ -65,8 +66,8 @@ export type DispatchCancelResult = (Accepted | Refused<"completed">) & {
   readonly taker: string | undefined;
 };
 
-export interface DispatchExplanation {
-  readonly object: string;
+/** Takers are counted and not listed, so `holders` and `waiters` are empty. */
+export interface DispatchExplanation extends Explanation<"dispatch"> {
   /** How many offers wait for a response. */
   readonly offered: number;
   /** How many takers are busy with a job. */
@@ -110,10 +111,11 @@ export interface DispatchHandle<T = unknown> {
    */
   offersFor(taker: string, options?: CallOptions): AsyncGenerator<Offer<T>, void>;
   /**
-   * Returns the open or accepted offer of `taker`, for clients that poll. Cost: 1 round trip, or 2
-   * if there is an offer.
+   * Returns the open or accepted offer of `taker`, for clients that poll. If there is none, waits
+   * at most `waitMs` (default 0) for one. Cost: 1 round trip, or 2 if there is an offer. A wait adds
+   * 1 watch and 1 round trip.
    */
-  current(taker: string, options?: CallOptions): Promise<Offer<T> | undefined>;
+  current(taker: string, options?: WaitOptions): Promise<Offer<T> | undefined>;
   /**
    * Takes the job, if its offer to `taker` is still open. The taker holds it until `complete`,
    * `release`, `cancel` or `expiresAt`. An expired hold ends like a released one.
@@ -191,7 +193,7 @@ export function dispatch<T = unknown>(
     follow: (job, call) => keepingAlive(layer, followJob<T>(object, job, call)),
     watch: (call) => {
       requireCallOptions(object.object, call, {});
-      return pollChanges(object, call?.signal, () => explain(object, call), JSON.stringify);
+      return pollChanges(object, call?.signal, () => explain(object, call), stateOf);
     },
   };
 }
@@ -232,7 +234,7 @@ function decodeJob<T>(job: string, kv: KeyValue): DispatchedJob<T> {
 
 async function explain(on: PrimitiveObject, call?: CallOptions): Promise<DispatchExplanation> {
   requireCallOptions(on.object, call, {});
-  const counts = { object: on.object, offered: 0, taken: 0 };
+  const counts = { offered: 0, taken: 0 };
   const first = on.withNamespace(takerKey(on.prefix, ""));
   for (let key = first; ;) {
     const range = {
@@ -247,7 +249,9 @@ async function explain(on: PrimitiveObject, call?: CallOptions): Promise<Dispatc
       if (isReadable(on, takerRecord, kv))
         counts[takerRecord.decode(kv).accepted ? "taken" : "offered"]++;
     const last = kvs.at(-1);
-    if (!more || last === undefined) return counts;
+    if (!more || last === undefined) break;
     key = after(last.key);
   }
+  const summary = `${counts.offered} offered, ${counts.taken} taken`;
+  return { ...explanationOf("dispatch", on, summary), ...counts };
 }

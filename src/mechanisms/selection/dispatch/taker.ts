@@ -4,10 +4,11 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { retry } from "../../../base/ports/backoff.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
+import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { follow } from "../../kit/follow.ts";
+import { follow, waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
-import { isTemporary } from "../../kit/retry-waiting.ts";
+import { isTemporary, retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import type { Job, JobName, JobReply, TakerStep } from "./procedures.ts";
@@ -140,17 +141,30 @@ function holdOf({ search, until, token }: Job): JobHold {
   return { ok: true, id: search.id, expiresAt: dateOf(until), token: token as FencingToken };
 }
 
-/** Returns the open or accepted offer of `taker`. */
+/** Returns the open or accepted offer of `taker`. Waits at most `waitMs` for one. */
 export async function offerFor<T>(
   on: PrimitiveObject,
   taker: string,
-  call?: CallOptions,
+  options: WaitOptions = {},
 ): Promise<Offer<T> | undefined> {
+  requireCallOptions(on.object, options, { waitMs: true });
   requireId(on, "the taker", taker);
-  const { kv } = await on.read(takerKey(on.prefix, taker), call);
-  return kv === undefined
-    ? undefined
-    : await currentOffer(on, takerRecord.decode(kv).job, taker, call);
+  const { signal } = options;
+  const key = takerKey(on.prefix, taker);
+  const time = new CallTime(on.layer.clock, options, 0);
+  const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
+  return await retryWhileWaiting(on, time, signal, async () => {
+    for (;;) {
+      const { kv, revision } = await on.read(key, call());
+      const offer = kv && (await currentOffer<T>(on, takerRecord.decode(kv).job, taker, call()));
+      if (offer !== undefined) return offer;
+      const { waitMs } = time;
+      if (waitMs > 0 && (await waitForKey(on, key, { signal, waitMs }, () => true, revision)))
+        continue;
+      if (!time.hasTimedOut) return undefined;
+      throw time.timeoutError(on.object, `${taker} has no offer`, on.layer.keyspace);
+    }
+  });
 }
 
 /**

@@ -26,13 +26,19 @@ import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { acquire, type Recipe } from "../contention/acquire.ts";
-import { explain, type Explanation, type Party } from "../contention/explain.ts";
+import { explain, type LockExplanation, type Party } from "../contention/explain.ts";
 import {
   type HandedOver,
   type HandOverOptions,
   HeldExclusive,
 } from "../contention/held-exclusive.ts";
-import { type LockObject, lockObject, requirePriority } from "../contention/lock-object.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
+import {
+  type LockObject,
+  lockObject,
+  refuseIfShared,
+  requirePriority,
+} from "../contention/lock-object.ts";
 import { proclaim } from "../contention/procedures.ts";
 import { SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
@@ -93,7 +99,8 @@ export interface LeadOptions extends Omit<CampaignOptions, "timeoutMs"> {
   readonly signal: AbortSignal;
 }
 
-export interface ElectionHandle {
+/** `lease` leads until a deadline. It cannot be combined with `etcdName`. */
+export interface ElectionHandle extends Leasable<Pick<CampaignOptions, "value">> {
   readonly name: string;
   /** Waits until this process leads. Throws ABORTED if `signal` aborts first. */
   campaign(options?: CampaignOptions): Promise<Leadership>;
@@ -124,7 +131,7 @@ export interface ElectionHandle {
   /** Yields the current candidates, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Returns the leader and the waiting candidates. */
-  explain(options?: CallOptions): Promise<Explanation>;
+  explain(options?: CallOptions): Promise<LockExplanation>;
 }
 
 /**
@@ -156,6 +163,11 @@ export function election(
       return leadership(object, await acquire(recipe, given));
     },
     lead: (work, given) => lead(object, recipe, work, given),
+    ...leasable<Pick<CampaignOptions, "value">>(object, { value: true }, ({ value }) => {
+      // etcd programs expect the bare value at the leader's key, which leaves no room for a deadline.
+      refuseIfShared(object, "lease");
+      return { label, value };
+    }),
     leader: (given) => leader(object, given),
     observe: (given) => {
       requireKnownOptions(object.object, given ?? {}, { signal: true });

@@ -1,5 +1,57 @@
 /** The methods of the guard in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+import * as z from "zod";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import { notFound } from "../../kit/results.ts";
 import { guardDescriptor } from "./descriptor.ts";
+import { type GuardExplanation, type GuardHandle, storedGuard } from "./stored-guard.ts";
 
-export const guardApi: Api = { descriptor: guardDescriptor, methods: {} };
+const token = is.count.describe("the fencing token");
+const holder = z.string().describe("the holder of the token, such as the id of its lease");
+
+const handle = (at: Target): GuardHandle => storedGuard(at, at.name);
+
+export const guardApi: Api = {
+  descriptor: guardDescriptor,
+  explanation: explains<GuardExplanation>()(
+    is.object({ ...is.explanation, token: token.optional(), holder: holder.optional() }),
+  ),
+  methods: {
+    admit: write({
+      summary: "admit a token, or fail with STALE_TOKEN",
+      cost: "1 round trip; 1 flush if the token is higher",
+      creates: true,
+      idempotent: true,
+      input: { token, holder },
+      result: is.ok(),
+      call: async (at, owner) => {
+        await handle(at).admit(owner, at.options);
+        return { ok: true };
+      },
+    }),
+    last: read({
+      summary: "show the last admitted token and its holder",
+      input: {},
+      result: z.union([is.ok({ token, holder }), is.refused(["not-found"])]),
+      call: async (at) => {
+        const last = await handle(at).last(at.options);
+        return last ? { ok: true as const, ...last } : notFound(`guard ${at.name}`);
+      },
+    }),
+    delete: write({
+      summary: "delete the stored token",
+      destructive: true,
+      input: {},
+      result: z.union([is.ok(), is.refused(["not-found"])]),
+      call: (at) => handle(at).delete(at.options),
+    }),
+  },
+  streams: {
+    watch: stream({
+      summary: "show the last token, then each change",
+      cost: "1 poll a second",
+      input: {},
+      call: (at) => handle(at).watch(at.options),
+    }),
+  },
+};

@@ -17,6 +17,7 @@ import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, withObjectName } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { type Explanation, explanationOf, stateOf } from "../../kit/explanation.ts";
 import { pollChanges } from "../../kit/follow.ts";
 import type { Guarded, Owner } from "./guard.ts";
 import { accepts, ownerOf, staleToken } from "./guard.ts";
@@ -27,9 +28,7 @@ export const GUARD: Kind = {
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
-export interface GuardExplanation extends Partial<Guarded> {
-  readonly object: string;
-}
+export interface GuardExplanation extends Explanation<"guard">, Partial<Guarded> {}
 
 export interface GuardHandle {
   readonly name: string;
@@ -77,7 +76,13 @@ export function storedGuard(
     const { token, holder } = guardRecord.decode(kv);
     return { token, holder };
   };
-  const explain: GuardHandle["explain"] = async (given) => ({ object, ...(await last(given)) });
+  const explain: GuardHandle["explain"] = async (given) => {
+    const found = await last(given);
+    const summary = found
+      ? `last admitted token ${found.token} of ${found.holder}`
+      : "has admitted no token";
+    return { ...explanationOf("guard", target, summary), ...found };
+  };
   return {
     name: target.name,
     last,
@@ -111,6 +116,6 @@ export function storedGuard(
       );
     },
     explain,
-    watch: (given) => pollChanges(target, given?.signal, () => explain(given), JSON.stringify),
+    watch: (given) => pollChanges(target, given?.signal, () => explain(given), stateOf),
   };
 }

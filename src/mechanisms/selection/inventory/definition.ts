@@ -31,7 +31,7 @@ export interface InventoryDefinition extends InventoryOptions {
 
 const HOLD_MS = 600_000;
 const DAY_MS = 86_400_000;
-const DURATION_MS_MAX = 3_650 * DAY_MS;
+export const DURATION_MS_MAX: number = 3_650 * DAY_MS;
 const NAMES = { holdMs: true, maxHoldMs: true, perCustomer: true, keepMs: true };
 
 /** Defines an inventory. Throws INVALID for an invalid name or option. */

@@ -1,5 +1,6 @@
 /** The API of an inventory: its methods, their options and their results. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { Explanation } from "../../kit/explanation.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
 import type { Refused } from "../../kit/object.ts";
 import type { Listed, ListOptions } from "../../kit/list.ts";
@@ -57,6 +58,11 @@ export interface InventoryHandle {
   restock(id: string, options?: CallOptions): Promise<Restocked>;
   /** Returns a hold or sale, or undefined if the id is unknown. */
   get(id: string, options?: CallOptions): Promise<Hold | undefined>;
+  /**
+   * Returns the open holds of one customer, oldest first. `list` also has the sales. Cost: one round
+   * trip, no flush.
+   */
+  holds(options: HoldsOptions): Promise<readonly Hold[]>;
   /** Yields a snapshot of all open holds and sales. Cost: one round trip per 1,000 items. */
   list(options?: ListOptions<"held" | "confirming" | "sold">): AsyncGenerator<Listed<Hold>, void>;
   /** Yields a snapshot of all named units, sorted by name. Cost: one round trip per 1,000 units. */
@@ -70,9 +76,9 @@ export interface InventoryHandle {
    * Returns the state and hold of `unit`, or the totals if no unit is given. Cost: two round trips.
    */
   explain(unit: string, options?: CallOptions): Promise<UnitExplanation>;
-  explain(options?: CallOptions): Promise<InventorySummary>;
+  explain(options?: CallOptions): Promise<InventoryExplanation>;
   /** Yields the totals now and after changes, at most once a second. */
-  watch(options?: CallOptions): AsyncGenerator<InventorySummary, void>;
+  watch(options?: CallOptions): AsyncGenerator<InventoryExplanation, void>;
   /**
    * Deletes the inventory with all its holds and sales. Cost: one round trip and flush for each 90
    * keys.
@@ -106,6 +112,11 @@ export interface HoldOptions extends ExtendOptions {
    * particular order.
    */
   readonly waitMs?: number | undefined;
+}
+
+export interface HoldsOptions extends CallOptions {
+  /** The customer. */
+  readonly for: string;
 }
 
 export interface ConfirmOptions extends TxOptions {
@@ -190,7 +201,6 @@ export interface UnitState {
 }
 
 export interface UnitExplanation extends UnitState {
-  readonly object: string;
   readonly hold?: Hold | undefined;
   /** The number of `hold` calls that wait for this unit. */
   readonly waiting: number;
@@ -198,8 +208,8 @@ export interface UnitExplanation extends UnitState {
   readonly summary: string;
 }
 
-export interface InventorySummary {
-  readonly object: string;
+/** Holds are counted and not listed, so `holders` and `waiters` are empty. */
+export interface InventoryExplanation extends Explanation<"inventory"> {
   /** Always `free + held + sold`. */
   readonly total: number;
   readonly free: number;

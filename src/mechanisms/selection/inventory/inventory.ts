@@ -14,6 +14,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
+import { stateOf } from "../../kit/explanation.ts";
 import { keepingAlive, pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
@@ -168,6 +169,13 @@ class Inventory implements Api.InventoryHandle {
     return hold && holdOf(hold);
   }
 
+  async holds(options: Api.HoldsOptions): Promise<readonly Api.Hold[]> {
+    requireCallOptions(this.#on.object, options, { for: true });
+    const customer = this.#parseId("for (the customer)", options?.for);
+    const reply = await send(this.#on, { do: "look", customer }, options);
+    return (expectReply(reply, "seen").own ?? []).map(holdOf);
+  }
+
   list(options: ListOptions = {}): AsyncGenerator<Listed<Api.Hold>, void> {
     return listItems(this.#on, options, {
       states: ["held", "confirming", "sold"],
@@ -196,16 +204,16 @@ class Inventory implements Api.InventoryHandle {
   }
 
   explain(unit: string, options?: CallOptions): Promise<Api.UnitExplanation>;
-  explain(options?: CallOptions): Promise<Api.InventorySummary>;
+  explain(options?: CallOptions): Promise<Api.InventoryExplanation>;
   async explain(first: string | CallOptions = {}, options: CallOptions = {}): Promise<object> {
     requireCallOptions(this.#on.object, typeof first === "string" ? options : first, {});
     if (typeof first !== "string") return await summaryOf(this.#on, first);
     return await unitExplanationOf(this.#on, this.#parseId("the unit", first), options);
   }
 
-  watch(options: CallOptions = {}): AsyncGenerator<Api.InventorySummary, void> {
+  watch(options: CallOptions = {}): AsyncGenerator<Api.InventoryExplanation, void> {
     requireCallOptions(this.#on.object, options, {});
-    return pollChanges(this.#on, options.signal, () => this.explain(options), JSON.stringify);
+    return pollChanges(this.#on, options.signal, () => this.explain(options), stateOf);
   }
 
   async delete(options?: CallOptions): Promise<Deleted> {

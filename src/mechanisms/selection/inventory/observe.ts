@@ -3,11 +3,12 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { text } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { explanationOf } from "../../kit/explanation.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { send } from "./calls.ts";
-import type { InventorySummary, UnitExplanation, UnitState } from "./handle.ts";
+import type { Hold, InventoryExplanation, UnitExplanation, UnitState } from "./handle.ts";
 import type { StoredHold, Waiter } from "./layout.ts";
 import { freeOf, stateOf, unitRecord, waiterRecord } from "./layout.ts";
 import { expectReply, holdOf } from "./results.ts";
@@ -56,12 +57,37 @@ export async function* followUnits(
 export async function summaryOf(
   on: PrimitiveObject,
   options: CallOptions,
-): Promise<InventorySummary> {
+): Promise<InventoryExplanation> {
   const { totals, now } = expectReply(await send(on, { do: "look" }, options), "seen");
   const { total, held, sold, unreadable = [] } = totals;
   const waiting = (await waitersOf(on, now, options)).length;
-  const summary = { object: on.object, total, free: freeOf(totals), held, sold, waiting };
-  return unreadable.length === 0 ? summary : { ...summary, unreadable };
+  const free = freeOf(totals);
+  const counts = `${free} of ${total} free, ${held} held, ${sold} sold`;
+  const summary = waiting === 0 ? counts : `${counts}; ${waiting} waiting`;
+  const isSound = unreadable.length === 0;
+  const trouble = isSound ? "" : `${unreadable.length} unreadable holds keep their stock`;
+  return {
+    ...explanationOf("inventory", on, summary, trouble),
+    total,
+    free,
+    held,
+    sold,
+    waiting,
+    ...(!isSound && { unreadable }),
+  };
+}
+
+/**
+ * Returns a hold or sale as it is stored. Unlike `get`, this writes nothing, so an overdue hold is
+ * still "held" until its deadline has fired.
+ */
+export async function peekHold(
+  on: PrimitiveObject,
+  id: string,
+  options: CallOptions,
+): Promise<Hold | undefined> {
+  const { hold } = expectReply(await send(on, { do: "look", id }, options), "seen");
+  return hold && holdOf(hold);
 }
 
 export async function unitExplanationOf(
@@ -75,7 +101,7 @@ export async function unitExplanationOf(
   const waiting = waiters.filter(({ units }) => units.includes(unit)).length;
   const status = hold === undefined ? state : statusOf(hold, now);
   const summary = `${unit}: ${status}${waiting === 0 ? "" : `, ${waiting} waiting`}`;
-  return { object: on.object, unit, state, hold: hold && holdOf(hold), waiting, summary };
+  return { unit, state, hold: hold && holdOf(hold), waiting, summary };
 }
 
 function statusOf({ state, customer, expiresAt, transaction }: StoredHold, now: number): string {

@@ -80,6 +80,14 @@ interface ExtendStep {
   readonly maxHoldMs: number;
 }
 
+/** Reads the totals, and optionally a unit, a hold or a customer's holds. Writes nothing. */
+interface LookStep {
+  readonly do: "look";
+  readonly unit?: string | undefined;
+  readonly id?: string | undefined;
+  readonly customer?: string | undefined;
+}
+
 export type Step =
   | HoldStep
   | ConfirmStep
@@ -91,7 +99,7 @@ export type Step =
   | { readonly do: "wait"; readonly id: string; readonly wanted: Units; readonly forMs: number }
   | { readonly do: "remove"; readonly isFirst: boolean }
   | { readonly do: "get"; readonly id: string }
-  | { readonly do: "look"; readonly unit?: string | undefined };
+  | LookStep;
 
 const unitNames = is.list(is.text, UNITS_MAX);
 const someUnits = is.either(is.positive, unitNames);
@@ -134,7 +142,7 @@ const stepSchema = is.variants<Step, "do">(
     wait: { id: is.text, wanted: someUnits, forMs: is.durationMs },
     remove: { isFirst: is.flag },
     get: { id: is.text },
-    look: { unit: is.optional(is.text) },
+    look: { unit: is.optional(is.text), id: is.optional(is.text), customer: is.optional(is.text) },
   },
 );
 
@@ -176,6 +184,7 @@ export type Reply =
       readonly totals: Totals;
       readonly state?: ReturnType<typeof stateOf> | undefined;
       readonly hold?: StoredHold | undefined;
+      readonly own?: readonly StoredHold[] | undefined;
     };
 
 /** Runs a batch of inventory operations from the callers in one process. */
@@ -219,14 +228,22 @@ export const inventorySteps: BatchProcedure<readonly [prefix: string, step: Step
         }
         case "get":
           return { ...stateReply(ledger), hold: expireIfOverdue(ledger, ledger.hold(step.id)) };
-        case "look": {
-          const unit = step.unit === undefined ? undefined : ledger.unit(step.unit);
-          const found = unit?.hold === undefined ? undefined : ledger.hold(unit.hold);
-          return { ...stateReply(ledger), state: unit && stateOf(unit), hold: found };
-        }
+        case "look":
+          return look(ledger, step);
       }
     },
   );
+
+function look(ledger: Ledger, step: LookStep): Reply {
+  const unit = step.unit === undefined ? undefined : ledger.unit(step.unit);
+  const { id = unit?.hold, customer } = step;
+  return {
+    ...stateReply(ledger),
+    state: unit && stateOf(unit),
+    hold: id === undefined ? undefined : ledger.hold(id),
+    own: customer === undefined ? undefined : ledger.openHolds(ledger.customer(customer).holds),
+  };
+}
 
 function hold(ledger: Ledger, step: HoldStep): Reply {
   const { id, wanted, keepMs } = step;

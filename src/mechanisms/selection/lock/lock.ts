@@ -17,10 +17,11 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, Refused } from "../../kit/object.ts";
 import { acquirable } from "../contention/acquire.ts";
-import type { Acquirable, NotHeld } from "../contention/api.ts";
-import { explain, type Explanation } from "../contention/explain.ts";
+import type { Acquirable } from "../contention/api.ts";
+import { explain, type LockExplanation } from "../contention/explain.ts";
 import { markRevoked } from "../contention/grant-procedures.ts";
 import { HeldExclusive } from "../contention/held-exclusive.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
 import {
   type LockObject,
   lockObject,
@@ -29,15 +30,6 @@ import {
 } from "../contention/lock-object.ts";
 import { SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
-import {
-  extendLease,
-  type ExtendLeaseResult,
-  lease,
-  type LeaseOptions,
-  type LockLease,
-  releaseLease,
-  type ReleaseLeaseResult,
-} from "./lease.ts";
 
 export const LOCK: Kind = {
   name: "lock",
@@ -84,23 +76,14 @@ export type Revoked =
   | { readonly ok: true; readonly holder: string }
   | (Refused<"free" | "not-revocable"> & { readonly holder: string | undefined });
 
-export interface LockHandle extends Acquirable<HeldExclusive, LockClaim> {
+export interface LockHandle extends Acquirable<HeldExclusive, LockClaim>, Leasable {
   readonly name: string;
   /** Asks the holder to release the lock. Works only if the holder acquired with `revocable`. */
   revoke(options: RevokeOptions): Promise<Revoked>;
-  /**
-   * Acquires the lock for `ttlMs`, without a session. Any process can extend or release the lease
-   * by its `id`. Returns `ok: false` if the lock is taken.
-   */
-  lease(options: LeaseOptions): Promise<LockLease | NotHeld>;
-  /** Moves a lease's end to `ttlMs` from now. Returns `not-found` if the lease has ended. */
-  extendLease(id: string, ttlMs: number, options?: CallOptions): Promise<ExtendLeaseResult>;
-  /** Releases a lease. Returns `not-found` if the lease has already ended. */
-  releaseLease(id: string, options?: CallOptions): Promise<ReleaseLeaseResult>;
   /** Yields the current holder and waiters, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Returns the holder and the waiters. */
-  explain(options?: CallOptions): Promise<Explanation>;
+  explain(options?: CallOptions): Promise<LockExplanation>;
 }
 
 /**
@@ -124,10 +107,8 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
       newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new HeldExclusive(object, acquired),
     }),
+    ...leasable(object, {}, () => ({ label })),
     revoke: (given) => revoke(object, given),
-    lease: (given) => lease(object, label, given),
-    extendLease: (id, ttlMs, given) => extendLease(object, id, ttlMs, given),
-    releaseLease: (id, given) => releaseLease(object, id, given),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };

@@ -1,5 +1,39 @@
 /** The methods of the lock in the protocol and the CLI. */
-import type { Api } from "../../kit/method.ts";
+import * as z from "zod";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, type Target, write } from "../../kit/method.ts";
+import {
+  leaseMethods,
+  lockExplanation,
+  sessionMethods,
+  watchStream,
+} from "../contention/methods.ts";
 import { lockDescriptor } from "./descriptor.ts";
+import { lock, type LockHandle } from "./lock.ts";
 
-export const lockApi: Api = { descriptor: lockDescriptor, methods: {} };
+const handle = (at: Target, label?: string): LockHandle => lock(at, at.name, { label });
+
+export const lockApi: Api = {
+  descriptor: lockDescriptor,
+  explanation: lockExplanation,
+  methods: {
+    ...leaseMethods({
+      summary: "hold it until a deadline",
+      input: {},
+      lease: (at, { label }, options) => handle(at, label).lease(options),
+      handle,
+    }),
+    revoke: write({
+      summary: "ask the holder to release it",
+      idempotent: true,
+      input: { reason: z.string().max(1_000).describe("what the holder is told") },
+      result: z.union([
+        is.ok({ holder: z.string() }),
+        is.refused(["free", "not-revocable"], { holder: z.string().optional() }),
+      ]),
+      call: (at, { reason }) => handle(at).revoke({ reason, ...at.options }),
+    }),
+  },
+  streams: { watch: watchStream("show the holder and waiters, then each change", handle) },
+  sdkOnly: sessionMethods("2 watches"),
+};

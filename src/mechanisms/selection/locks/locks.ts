@@ -18,11 +18,11 @@ import { type Kind, runProcedure, requireGuarantee } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import { type Acquirable, whyBlocked } from "../contention/api.ts";
-import type { Explanation } from "../contention/explain.ts";
+import type { LockExplanation } from "../contention/explain.ts";
 import { contenderKey } from "../contention/layout.ts";
 import type { Wait } from "../contention/succession.ts";
 import type { Attempt, PositionReply, Ticket } from "../contention/ticket.ts";
-import { waitsKey } from "../contention/wait-graph.ts";
+import { waitsKey } from "../contention/wait-records.ts";
 import { predecessorTrigger } from "../contention/wake-up.ts";
 import { lock } from "../lock/lock.ts";
 import { checkAll, enterAll, leaveAll, type MultiPosition, NAMES_MAX } from "./procedures.ts";
@@ -44,7 +44,7 @@ export interface LocksHandle extends Acquirable {
   /**
    * Returns the holder and the waiters of each lock. To follow changes, use `q.lock(name).watch()`.
    */
-  explain(options?: CallOptions): Promise<readonly Explanation[]>;
+  explain(options?: CallOptions): Promise<readonly LockExplanation[]>;
 }
 
 /**

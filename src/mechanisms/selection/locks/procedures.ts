@@ -23,7 +23,7 @@ import {
 } from "../contention/contenders.ts";
 import { refuseDeadlock } from "../contention/deadlock.ts";
 import { type ContenderRecord, encodeRecord, grantKey } from "../contention/layout.ts";
-import { writeWaits, type Within } from "../contention/wait-graph.ts";
+import { writeWaits, type Within } from "../contention/wait-records.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, withinSchema } from "../contention/schemas.ts";
 import { lockProcedure } from "../../kit/procedure.ts";

@@ -14,9 +14,10 @@ import type { Kind } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable } from "../contention/api.ts";
-import { explain, type Explanation } from "../contention/explain.ts";
+import { explain, type LockExplanation } from "../contention/explain.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
 import { lockObject } from "../contention/lock-object.ts";
-import { SingleTicket } from "../contention/ticket.ts";
+import { type Claim, SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const RWLOCK: Kind = {
@@ -34,12 +35,12 @@ export interface RwLockClaim {
   readonly mode?: "read" | "write" | undefined;
 }
 
-export interface RwLockHandle extends Acquirable<Held, RwLockClaim> {
+export interface RwLockHandle extends Acquirable<Held, RwLockClaim>, Leasable<RwLockClaim> {
   readonly name: string;
   /** Yields the current holders and waiters, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Returns the holders and the waiters. */
-  explain(options?: CallOptions): Promise<Explanation>;
+  explain(options?: CallOptions): Promise<LockExplanation>;
 }
 
 /**
@@ -50,18 +51,20 @@ export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}
   requireKnownOptions("rwlock", options, { label: true });
   const object = lockObject(on, RWLOCK, name, { kind: "phase" });
   const { label } = options;
+  const parseClaim = ({ mode = "write" }: RwLockClaim = {}): Claim => {
+    if (mode === "read" || mode === "write") return { label, mode };
+    throw object.invalid(`mode is ${formatValue(mode)}`, 'Give "read" or "write".');
+  };
   return {
     name: object.name,
     ...acquirable<Held, RwLockClaim>({
       on: object,
       claimOptions: { mode: true },
-      parseClaim: ({ mode = "write" } = {}) => {
-        if (mode === "read" || mode === "write") return { label, mode };
-        throw object.invalid(`mode is ${formatValue(mode)}`, 'Give "read" or "write".');
-      },
+      parseClaim,
       newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
+    ...leasable<RwLockClaim>(object, { mode: true }, parseClaim),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };

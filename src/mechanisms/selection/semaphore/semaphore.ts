@@ -12,9 +12,10 @@ import type { Kind } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable } from "../contention/api.ts";
-import { explain, type Explanation } from "../contention/explain.ts";
+import { explain, type LockExplanation } from "../contention/explain.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
 import { lockObject } from "../contention/lock-object.ts";
-import { SingleTicket } from "../contention/ticket.ts";
+import { type Claim, SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const SEMAPHORE: Kind = {
@@ -39,12 +40,12 @@ export interface Weighted {
 }
 
 /** Acquiring throws INVALID if `weight` exceeds the number of permits. */
-export interface SemaphoreHandle extends Acquirable<Held, Weighted> {
+export interface SemaphoreHandle extends Acquirable<Held, Weighted>, Leasable<Weighted> {
   readonly name: string;
   /** Yields the current holders and waiters, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Returns the holders, the waiters and the number of permits. */
-  explain(options?: CallOptions): Promise<Explanation>;
+  explain(options?: CallOptions): Promise<LockExplanation>;
 }
 
 /**
@@ -60,19 +61,20 @@ export function semaphore(
   const { permits, label } = options;
   const object = lockObject(on, SEMAPHORE, name, { kind: "permits", permits });
   object.requireCount("permits", permits);
+  const parseClaim = ({ weight = 1 }: Weighted = {}): Claim => {
+    if (Number.isSafeInteger(weight) && weight >= 1 && weight <= permits) return { label, weight };
+    throw object.invalid(`weight is ${weight}`, `Give a whole number from 1 to ${permits}.`);
+  };
   return {
     name: object.name,
     ...acquirable<Held, Weighted>({
       on: object,
       claimOptions: { weight: true },
-      parseClaim: ({ weight = 1 } = {}) => {
-        if (Number.isSafeInteger(weight) && weight >= 1 && weight <= permits)
-          return { label, weight };
-        throw object.invalid(`weight is ${weight}`, `Give a whole number from 1 to ${permits}.`);
-      },
+      parseClaim,
       newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
+    ...leasable<Weighted>(object, { weight: true }, parseClaim),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };

@@ -13,6 +13,7 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
+import { type Explanation, explanationOf, formatDuration, stateOf } from "../../kit/explanation.ts";
 import { pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
@@ -70,8 +71,8 @@ export interface PlaceInLine extends Refused<"waiting"> {
   readonly retryAfterMs: number;
 }
 
-export interface WaitingRoomExplanation {
-  readonly object: string;
+/** Visitors are counted and not listed, so `holders` and `waiters` are empty. */
+export interface WaitingRoomExplanation extends Explanation<"waiting-room"> {
   /** The length of the line. Visitors who stopped polling count until they reach the front. */
   readonly waiting: number;
   /**
@@ -143,8 +144,20 @@ export function waitingRoom(
     const { capacity, admit } = state?.policy ?? policy;
     const { waiting = 0, inside: admitted = 0 } = state ?? {};
     const etaMs = state === undefined || waiting === 0 ? 0 : etaMsOf(state, waiting);
-    const summary = { object: object.object, waiting, admitted, capacity, admit, etaMs };
-    return state?.unreadable === undefined ? summary : { ...summary, unreadable: state.unreadable };
+    const unreadable = state?.unreadable;
+    const wait = waiting === 0 ? "" : `, the last for about ${formatDuration(etaMs)} more`;
+    const summary = `${admitted} of ${capacity} inside, admits ${admit}; ${waiting} waiting${wait}`;
+    const trouble =
+      unreadable === undefined ? "" : `${unreadable} unreadable places were set aside`;
+    return {
+      ...explanationOf("waiting-room", object, summary, trouble),
+      waiting,
+      admitted,
+      capacity,
+      admit,
+      etaMs,
+      ...(unreadable !== undefined && { unreadable }),
+    };
   };
 
   return {
@@ -171,7 +184,7 @@ export function waitingRoom(
     explain,
     watch: (call) => {
       requireCallOptions(object.object, call, {});
-      return pollChanges(object, call?.signal, () => explain(call), JSON.stringify);
+      return pollChanges(object, call?.signal, () => explain(call), stateOf);
     },
   };
 }

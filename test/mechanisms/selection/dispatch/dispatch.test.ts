@@ -122,7 +122,11 @@ test("[DIS-6] refusals give the right reason, and a candidate's late response to
   assert.equal(await outcome(rides.complete("first", "bob")), "ok");
   assert.equal((await rides.cancel("first")).ok, false);
   assert.deepEqual((await rides.watch().next()).value, {
-    object: "dispatch rides",
+    kind: "dispatch",
+    name: "rides",
+    summary: "0 offered, 1 taken",
+    holders: [],
+    waiters: [],
     offered: 0,
     taken: 1,
   });

@@ -102,7 +102,11 @@ test("[INV-13] after a compaction, watchUnits() yields the changed units, includ
   await watch.return();
   const totals = { total: 2, free: 1, held: 1, sold: 0, waiting: 0 };
   assert.deepEqual((await concert.watch().next()).value, {
-    object: "inventory concert",
+    kind: "inventory",
+    name: "concert",
+    summary: "1 of 2 free, 1 held, 0 sold",
+    holders: [],
+    waiters: [],
     ...totals,
   });
 });

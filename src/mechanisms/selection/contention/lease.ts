@@ -1,0 +1,251 @@
+/**
+ * Leases: holds that last until a deadline, without a session. Any process that knows the id can
+ * extend or release one.
+ *
+ * A lease that has to wait joins the queue like any other waiter, attached to the session. At the
+ * front, `detach` replaces the session with the deadline.
+ *
+ * Invariants:
+ * - I1 The time of a lease begins when it is granted.
+ * - I2 A waiter that aborts leaves the queue at once. One that dies leaves when its session ends.
+ * - I3 A lease whose id the caller does not get is released.
+ */
+import { utf8 } from "../../../base/bytes.ts";
+import { QuorateError } from "../../../base/errors.ts";
+import { idle } from "../../../base/ports/clock.ts";
+import { id63 } from "../../../base/ports/entropy.ts";
+import {
+  formatValue,
+  type OptionNames,
+  requireCallOptions,
+} from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { CallTime } from "../../kit/call-time.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import type { Refused } from "../../kit/object.ts";
+import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
+import { interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
+import type { QueueingOptions } from "../../kit/sessions.ts";
+import { type FencingToken, fencingToken } from "../../kit/token.ts";
+import { contend, type Contest, removedFromQueue } from "./acquire.ts";
+import { type NotHeld, notHeld, whyBlocked } from "./api.ts";
+import type { LockObject } from "./lock-object.ts";
+import { detach, extend, leave } from "./procedures.ts";
+import { type Claim, enterQueue, SingleTicket } from "./ticket.ts";
+
+/** The longest TTL that the backends accept. */
+export const TTL_MS_MAX = 9_000_000_000_000;
+
+export interface LeaseOptions extends QueueingOptions {
+  /**
+   * How long the lock is held, in ms. A short TTL frees the lock sooner after a crash, but needs
+   * more extensions.
+   */
+  readonly ttlMs: number;
+}
+
+/** A lock that stays held until a deadline, even if the process that acquired it exits. */
+export interface LockLease {
+  readonly ok: true;
+  readonly id: string;
+  readonly token: FencingToken;
+  /** When the lease ends, by the backend's clock. */
+  readonly expiresAt: Date;
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** An ended lease leaves no record, so `not-found` covers expired, released and unknown ids. */
+export type ExtendLeaseResult =
+  | { readonly ok: true; readonly expiresAt: Date }
+  | Refused<"not-found">;
+
+export type ReleaseLeaseResult = { readonly ok: true } | Refused<"not-found">;
+
+/** The methods for holds with a deadline. `C` adds the primitive's own options, such as `weight`. */
+export interface Leasable<C = unknown> {
+  /**
+   * Acquires for `ttlMs`, waiting at most `waitMs` (default 0) among the other waiters. Returns
+   * `ok: false` with the holder if it is taken. The time begins when the lease is granted. Any
+   * process can then extend or release the lease by its `id`.
+   *
+   * If the call throws, a lease that it may have created is released in the background.
+   *
+   * Cost: one round trip and one flush if it is free. A wait needs the connection's session, and
+   * costs two round trips and one flush more than `acquire`.
+   */
+  lease(options: LeaseOptions & C): Promise<LockLease | NotHeld>;
+  /**
+   * Moves a lease's end to `ttlMs` from now. Returns `not-found` if the lease has ended. Cost: one
+   * round trip and one flush.
+   */
+  extendLease(id: string, ttlMs: number, options?: CallOptions): Promise<ExtendLeaseResult>;
+  /**
+   * Releases a lease. Returns `not-found` if the lease has already ended. Cost: one round trip and
+   * one flush.
+   */
+  releaseLease(id: string, options?: CallOptions): Promise<ReleaseLeaseResult>;
+}
+
+/** Returns the lease methods for a handle. `parseClaim` validates the primitive's own options. */
+export function leasable<C>(
+  on: LockObject,
+  claimOptions: OptionNames<C>,
+  parseClaim: (options: C) => Claim,
+): Leasable<C> {
+  return {
+    lease: async (options) => {
+      const names = { ttlMs: true, waitMs: true, ...claimOptions };
+      requireCallOptions<LeaseOptions>(on.object, options, names);
+      requireTtl(on, options?.ttlMs);
+      return await lease(on, parseClaim(options), options);
+    },
+    extendLease: (id, ttlMs, options) => extendLease(on, id, ttlMs, options),
+    releaseLease: (id, options) => releaseLease(on, id, options),
+  };
+}
+
+async function lease(
+  on: LockObject,
+  claim: Claim,
+  options: LeaseOptions,
+): Promise<LockLease | NotHeld> {
+  const { ttlMs, signal, waitMs = 0, timeoutMs } = options;
+  const { clock } = on.layer;
+  const startedAt = clock.monotonicMs();
+  const time = new CallTime(clock, options, 0);
+  let result = await retryWhileWaiting(on, time, signal, () =>
+    leaseIfFree(on, claim, options, time),
+  );
+  if (!result.ok && waitMs > 0) {
+    const left = (ms: number): number => Math.max(1, ms - (clock.monotonicMs() - startedAt));
+    const rest = { signal, waitMs: left(waitMs), timeoutMs: timeoutMs && left(timeoutMs) };
+    result = await contend(waitingLease(on, ttlMs), claim, rest);
+  }
+  if (!result.ok || signal?.aborted !== true) return result;
+  // The caller left while the reply was on its way (I3).
+  const { id } = result;
+  const released = releaseLease(on, id).catch(() => releaseOrphan(on, id, ttlMs));
+  await waitBounded(clock, released);
+  throw interruptionError(on, signal);
+}
+
+/** Takes the lease in one request, without a session, unless it would have to wait. */
+async function leaseIfFree(
+  on: LockObject,
+  claim: Claim,
+  { ttlMs, signal }: LeaseOptions,
+  time: CallTime,
+): Promise<LockLease | NotHeld> {
+  const { layer, prefix, rule, etcdName } = on;
+  const id = newId(on);
+  const record = { layout: 1 as const, ...layer.identity, ...claim };
+  const args = {
+    prefix,
+    key: prefix + id,
+    lease: "0",
+    record,
+    rule,
+    queue: false,
+    ttlMs,
+    etcdName,
+  };
+  const { result } = await releaseIfInDoubt(on, id, ttlMs, enterQueue(on, args, time, signal));
+  if (result.state !== "owns") return notHeld("held", whyBlocked(result), result.holder);
+  const token = fencingToken(result.tokenBase, Number(result.created));
+  return leaseOf(on, id, token, result.expiresAt ?? 0);
+}
+
+function waitingLease(on: LockObject, ttlMs: number): Contest<LockLease> {
+  return {
+    on,
+    newTicket: (attempt) => new SingleTicket(on, attempt, on.prefix + newId(on)),
+    newHold: async ({ keys: [key], created, token }, { signal, time }) => {
+      const id = key.slice(on.prefix.length);
+      const call = { signal, timeoutMs: time.requestTimeoutMs };
+      const request = on.run(detach, { key, created, ttlMs }, call);
+      const { expiresAt } = await releaseIfInDoubt(on, id, ttlMs, request);
+      if (expiresAt === undefined) throw removedFromQueue(on.object);
+      return leaseOf(on, id, token, expiresAt);
+    },
+  };
+}
+
+function leaseOf(on: LockObject, id: string, token: FencingToken, expiresAt: number): LockLease {
+  return {
+    ok: true,
+    id,
+    token,
+    expiresAt: dateOf(expiresAt),
+    [Symbol.asyncDispose]: () => waitBounded(on.layer.clock, releaseLease(on, id)),
+  };
+}
+
+async function extendLease(
+  on: LockObject,
+  id: string,
+  ttlMs: number,
+  options?: CallOptions,
+): Promise<ExtendLeaseResult> {
+  requireTtl(on, ttlMs);
+  const { expiresAt } = await on.run(extend, { key: leaseKey(on, id), ttlMs }, options);
+  return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
+}
+
+async function releaseLease(
+  on: LockObject,
+  id: string,
+  options?: CallOptions,
+): Promise<ReleaseLeaseResult> {
+  const semaphore = on.rule.kind === "permits" ? on.prefix : undefined;
+  const args = { key: leaseKey(on, id), created: 0, semaphore, onlyLease: true };
+  const { left } = await on.run(leave, args, options);
+  return left ? { ok: true } : notFound(id);
+}
+
+/** Returns the reply to `request`. If its outcome is unknown, releases the lease `id` (I3). */
+function releaseIfInDoubt<R>(
+  on: LockObject,
+  id: string,
+  ttlMs: number,
+  request: Promise<R>,
+): Promise<R> {
+  return request.catch((error: unknown) => {
+    if (QuorateError.is(error) && error.outcome === "indefinite") void releaseOrphan(on, id, ttlMs);
+    throw error;
+  });
+}
+
+/**
+ * Releases a lease after a failed request that might still have created it. The caller never got
+ * the id, and cannot release the lease itself. Stops retrying after `ttlMs` or when the connection
+ * closes.
+ */
+async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise<void> {
+  const clock = idle(on.layer.clock);
+  const expired = new AbortController();
+  const { signal, stop } = on.layer.anySignal([on.layer.closing, expired.signal]);
+  const cancel = clock.after(ttlMs, () => expired.abort());
+  await undoLateRequest({ clock, entropy: on.layer.entropy, signal }, () => releaseLease(on, id));
+  cancel();
+  stop();
+}
+
+function newId(on: LockObject): string {
+  return id63(on.layer.entropy).toString(16);
+}
+
+/** The id often comes from a request, so it can be any text. */
+function leaseKey(on: LockObject, id: string): string {
+  return on.prefix + utf8(String(id));
+}
+
+function requireTtl(on: LockObject, ttlMs: number): void {
+  if (typeof ttlMs === "number" && ttlMs > 0 && ttlMs <= TTL_MS_MAX) return;
+  const remedy = `Give milliseconds above 0 and up to ${TTL_MS_MAX}.`;
+  throw on.invalid(`ttlMs is ${formatValue(ttlMs)}`, remedy);
+}
+
+function notFound(id: string): Refused<"not-found"> {
+  const why = `lease ${id} has expired, was released, or never existed`;
+  return { ok: false, reason: "not-found", why };
+}
