@@ -35,6 +35,7 @@ const entryPoints = {
   suppression: join(compiled, "sdk", "suppression.js"),
   postgres: join(compiled, "sdk", "postgres.js"),
   etcd: join(compiled, "sdk", "etcd.js"),
+  protocol: join(compiled, "protocol", "index.js"),
   server: join(compiled, "server", "index.js"),
   testing: join(compiled, "testing", "index.js"),
 };

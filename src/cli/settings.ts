@@ -57,6 +57,10 @@ export interface ServeSettings extends ClusterSettings {
   readonly authToken: string | undefined;
   /** The lifetime of an authentication token, in seconds. */
   readonly authTokenTtlS: number | undefined;
+  readonly allowOrigins?: readonly string[];
+  /** The URL of another backend, over which this server speaks only the HTTP protocol. */
+  readonly backend?: string;
+  readonly tokenFile?: string;
 }
 
 /** The definition of one setting. */
@@ -189,6 +193,29 @@ export const SETTINGS: readonly Setting[] = [
     read: (value) => parseSeconds(value),
   },
   {
+    key: "allowOrigins",
+    operand: "ORIGINS",
+    meaning:
+      "Other origins whose pages may use the HTTP protocol, such as https://ops.example.com.",
+    defaultValue: "none",
+    read: (value) =>
+      [value].flat().flatMap((each) => parseString(each, /\S/, "a list of origins").split(",")),
+  },
+  {
+    key: "backend",
+    operand: "URL",
+    meaning: "Store nothing, and serve the HTTP protocol over this PostgreSQL or etcd.",
+    defaultValue: "none",
+    read: (value) => parseString(value, /^[a-z]+:/, "a URL such as postgres://HOST/DATABASE"),
+  },
+  {
+    key: "tokenFile",
+    operand: "FILE",
+    meaning: "With --backend: a JSON file of bearer tokens. Reloaded when it changes.",
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a file"),
+  },
+  {
     key: "name",
     operand: "NAME",
     meaning: "Name of this member in its cluster.",
@@ -306,6 +333,7 @@ export function resolveServeSettings(sources: Sources): ServeSettings {
   const resolved: Record<string, unknown> = {};
   for (const setting of SETTINGS)
     resolved[setting.key] = resolveSetting(setting, sources, fromFile);
+  requireOneMode(resolved);
   return {
     listen: "127.0.0.1:2379",
     dataDir: "./.quorate",
@@ -324,6 +352,27 @@ export function resolveServeSettings(sources: Sources): ServeSettings {
     ...STANDALONE,
     ...Object.fromEntries(Object.entries(resolved).filter(([, value]) => value !== undefined)),
   };
+}
+
+/** The settings that apply with `backend`. */
+const OVER_BACKEND: ReadonlySet<string> = new Set([
+  ...["backend", "tokenFile", "listen", "allowOrigins"],
+  ...["certFile", "keyFile", "insecureBind"],
+]);
+
+/** Throws CONFIG for a setting that would have no effect. */
+function requireOneMode(given: Readonly<Record<string, unknown>>): void {
+  const hasBackend = given["backend"] !== undefined;
+  const unused = Object.keys(given).find(
+    (key) =>
+      given[key] !== undefined && (hasBackend ? !OVER_BACKEND.has(key) : key === "tokenFile"),
+  );
+  if (unused === undefined) return;
+  throw fail("CONFIG", {
+    object: flagOf(unused),
+    what: hasBackend ? "has no effect with --backend" : "has an effect only with --backend",
+    remedy: hasBackend ? "Leave it out." : "This server has its own users: see quorate help auth.",
+  });
 }
 
 const STANDALONE: ClusterSettings = {

@@ -1,6 +1,6 @@
 /**
- * The server. One port serves the native protocol, the etcd v3 API (gRPC and JSON) and the status
- * pages, either all in plaintext or all over TLS.
+ * The server. One port serves the native protocol, the HTTP protocol, the etcd v3 API (gRPC and
+ * JSON) and the status pages, either all in plaintext or all over TLS.
  *
  * Invariants:
  * - I1 A connection's first bytes select its protocol (`net/detect-protocol.ts`).
@@ -25,7 +25,8 @@ import { registry } from "../host/meter.ts";
 import { streamOf } from "../host/network.ts";
 import { hostPasswords } from "../host/passwords.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
-import type { StreamHandler } from "../base/ports/network.ts";
+import { isLoopback, type StreamHandler } from "../base/ports/network.ts";
+import { requireOrigins } from "../protocol/browsers.ts";
 import { Acceptor, DRAIN_MS } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
 import type { Credentials } from "../store/service/auth/authenticator.ts";
@@ -83,6 +84,7 @@ export type { ServerOptions } from "./options.ts";
 
 export async function startServer(options: ServerOptions = {}): Promise<RunningServer> {
   const addresses = [options.listen ?? "127.0.0.1:2379"].flat().map(parseListen);
+  requireOrigins(options.allowOrigins ?? []);
   const scheduler = new FairScheduler(hostClock);
   const tls = tlsGate(options, scheduler, options.warn ?? ((): void => {}));
   const exposed = addressNeedingAuth(addresses, tls, options.insecureBind === true);
@@ -262,7 +264,13 @@ class Running implements RunningServer {
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
     };
-    this.#http = new HttpRouter((token) => this.#methodsFor({ token }), pages, scheduler);
+    this.#http = new HttpRouter((token) => this.#methodsFor({ token }), pages, scheduler, {
+      driver: this.#forwarding,
+      authenticator,
+      allowOrigins: options.allowOrigins ?? [],
+      isLoopback: bound.every(({ authority }) => isLoopback(parseListen(authority).host)),
+      warn: options.warn ?? ((): void => {}),
+    });
     if (tls !== undefined) tls.onSecure = (socket): void => this.#accept(socket);
     for (const listener of this.#listeners)
       listener.on("connection", (socket) =>
@@ -363,7 +371,7 @@ class Running implements RunningServer {
       metrics: this.#rpcs,
       scheduler: this.#scheduler,
       resetLimiter: this.#resetLimiter,
-      serveHttp: (request, response) => this.#http.serve(request, response),
+      serveHttp: (request, response) => this.#http.serve(request, response, socket),
     });
     this.#grpcConnections.set(connection, socket);
     socket.once("close", () => {

@@ -38,6 +38,11 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
   /** Allows listening on a non-loopback address without TLS or authentication. */
   readonly insecureBind?: boolean | undefined;
   /**
+   * Other origins whose pages may use the HTTP protocol, such as `https://ops.example.com`. A server
+   * without users also answers to their host names.
+   */
+  readonly allowOrigins?: readonly string[] | undefined;
+  /**
    * Interval between progress notifications for idle etcd watches that request them, in ms. Default
    * ten minutes. A shorter interval lets clients resume from a newer revision, but sends more
    * messages.

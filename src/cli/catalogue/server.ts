@@ -57,14 +57,33 @@ writes are never lost. ${UNDER_SYSTEMD}
 The server logs to standard error: changes of the leader, lost sessions, slow disks, alarms. With --output json each line is JSON.
 
 To start a new cluster, give each member its --name and all members the same --initial-cluster. To add a member to a running
-cluster, start it with --join.`,
+cluster, start it with --join.
+
+With --backend, the server stores nothing. It serves the HTTP protocol over your PostgreSQL or etcd, and you can run several.`,
       flags: serveFlags,
       examples: [
         "quorate serve",
         "quorate serve --listen 127.0.0.1:12378 --data-dir ./data --history-keep 1h",
+        "quorate serve --backend postgres://app@127.0.0.1/app --token-file ./tokens.json",
         "quorate serve --name m4 --learner --join quorate://127.0.0.1:2379 --listen 127.0.0.1:42379 --data-dir ./m4",
       ],
       load: async () => (await import("../commands/serve.ts")).run,
+    },
+    {
+      path: "conformance",
+      operands: "[url]",
+      summary: "Check that a server implements the HTTP protocol",
+      details: `Sends the requests of the specification, and compares the responses. The token must allow writing in the namespace
+"conformance", where the cases leave their data. Give it in QUORATE_TOKEN, or give --user. Exit code 1 if a case fails.`,
+      flags: [
+        { usage: "--kind <KIND>", meaning: "run only the cases of this primitive" },
+        { usage: "--print", meaning: "print the cases as JSON, and run none" },
+      ],
+      examples: [
+        "quorate conformance http://127.0.0.1:2379",
+        "quorate conformance --print --kind latch",
+      ],
+      load: async () => (await import("../commands/conformance.ts")).run,
     },
     {
       path: "etcd",

@@ -38,6 +38,8 @@ export async function run(
     warn(`the environment variable ${name} is not known; did you mean ${suggestion}?`);
   const settings = await loadSettings(flags, environment);
   prepareProcess();
+  if (settings.backend !== undefined)
+    return await (await import("./serve-backend.ts")).run(context, settings.backend, settings);
   const server = await startWithProgress(context, settings);
   const stopped = new Promise<"stopped">((resolve) => {
     server.onStopped((failure) => {

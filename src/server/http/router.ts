@@ -1,5 +1,5 @@
 /**
- * Routes HTTP/1 and HTTP/2 requests to the status pages and the JSON gateway.
+ * Routes HTTP/1 and HTTP/2 requests to the protocol, the status pages and the JSON gateway.
  *
  * Invariants:
  * - I1 An idle connection is closed after a timeout.
@@ -18,11 +18,17 @@ import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import type { JsonCall } from "./gateway.ts";
 import { serveJson } from "./gateway.ts";
+import type { ProtocolParts, ServeProtocol } from "./protocol.ts";
+import { peerNameOf } from "../net/tls.ts";
+import { asFailure } from "../../base/errors.ts";
+import { refuseForeignName } from "../../protocol/browsers.ts";
+import { HEADERS, PROBLEM_TYPE, problemOf } from "../../protocol/problem.ts";
 import type { PageSource } from "./status-pages.ts";
 import { pageAt } from "./status-pages.ts";
 
 /** Timeout for receiving the headers of the next request, including idle time. */
 const IDLE_TIMEOUT_MS = 10_000;
+const PROTOCOL_PATH = /^\/v1(\/|$)/;
 const HEAD_BYTES_MAX: number = 16 << 10;
 
 /** Methods keyed by gateway path. */
@@ -34,14 +40,21 @@ interface Pending {
   idleTimer: ReturnType<typeof setTimeout>;
 }
 
+/** What the protocol needs. `isLoopback` is true if no other machine can reach the server. */
+type Protocol = Omit<ProtocolParts, "stopping"> & { readonly isLoopback: boolean };
+
 export class HttpRouter {
+  readonly #protocol: Protocol;
+  /** Loaded at the first request, because its schemas would slow down every start. */
+  #serveProtocol: Promise<ServeProtocol> | undefined;
+  readonly #stopping = new AbortController();
   readonly #server: Server;
   readonly #methodsFor: (token: string | undefined) => Methods;
   /** The cached routes for the most recently used auth token. */
   #routes: { readonly token: string | undefined; readonly of: Routes } | undefined;
   readonly #source: PageSource;
   readonly #scheduler: FairScheduler;
-  readonly #calls = new Set<JsonCall>();
+  readonly #calls = new Set<Pick<JsonCall, "drain">>();
   readonly #pending = new WeakMap<Socket, Pending>();
   #draining = false;
   #onIdle: () => void = () => {};
@@ -51,7 +64,9 @@ export class HttpRouter {
     methodsFor: (token: string | undefined) => Methods,
     source: PageSource,
     scheduler: FairScheduler,
+    protocol: Protocol,
   ) {
+    this.#protocol = protocol;
     this.#scheduler = scheduler;
     this.#methodsFor = methodsFor;
     this.#source = source;
@@ -59,7 +74,7 @@ export class HttpRouter {
     this.#server = createServer(options, (request, response) => {
       this.#trackRequest(request.socket, response);
       if (this.#draining) response.setHeader("Connection", "close");
-      this.serve(request, response);
+      this.serve(request, response, request.socket);
     });
   }
 
@@ -77,6 +92,7 @@ export class HttpRouter {
 
   async drain(): Promise<void> {
     this.#draining = true;
+    this.#stopping.abort();
     const idle = new Promise<void>((resolve) => (this.#onIdle = resolve));
     for (const call of this.#calls) call.drain(etcdError("stopped"));
     if (this.#calls.size === 0) this.#onIdle();
@@ -98,11 +114,39 @@ export class HttpRouter {
     });
   }
 
-  serve(request: HttpRequest, response: HttpResponse): void {
-    if (isCrossSite(request)) return sendStatus(response, 403);
+  serve(request: HttpRequest, response: HttpResponse, socket: Socket): void {
     const [path = "", search = ""] = (request.url ?? "").split("?", 2);
+    if (this.#refuseForeignName(request, response)) return;
+    if (PROTOCOL_PATH.test(path)) return void this.#toProtocol(request, response, socket);
+    if (isCrossSite(request)) return sendStatus(response, 403);
     if (isGateway(path)) return this.#gateway(path, request, response);
     void this.#page(path, search, request, response);
+  }
+
+  /** Reports whether it has refused the request. */
+  #refuseForeignName({ headers }: HttpRequest, response: HttpResponse): boolean {
+    const { driver, allowOrigins, isLoopback } = this.#protocol;
+    if (driver.users.state.enabled) return false;
+    const { host = null, origin = null } = headers;
+    try {
+      refuseForeignName({ host, origin }, allowOrigins, isLoopback);
+      return false;
+    } catch (error) {
+      const type = { ...HEADERS, "content-type": PROBLEM_TYPE };
+      response.writeHead(403, type);
+      response.end(JSON.stringify(problemOf(asFailure(error, "request"))));
+      return true;
+    }
+  }
+
+  async #toProtocol(request: HttpRequest, response: HttpResponse, socket: Socket): Promise<void> {
+    this.#track({ drain: () => {} }, response);
+    this.#serveProtocol ??= import("./protocol.ts").then(({ protocolServer }) =>
+      protocolServer({ ...this.#protocol, stopping: this.#stopping.signal }),
+    );
+    await (
+      await this.#serveProtocol
+    )(request, response, peerNameOf(socket));
   }
 
   #routesOf(token: string | undefined): Routes {
@@ -115,7 +159,10 @@ export class HttpRouter {
     const method = this.#routesOf(request.headers.authorization).get(path);
     if (method === undefined) return sendStatus(response, 404);
     if (request.method !== "POST") return sendStatus(response, 405, { Allow: "POST" });
-    const call = serveJson(request, response, method, this.#scheduler);
+    this.#track(serveJson(request, response, method, this.#scheduler), response);
+  }
+
+  #track(call: Pick<JsonCall, "drain">, response: HttpResponse): void {
     this.#calls.add(call);
     response.once("close", () => {
       this.#calls.delete(call);
@@ -135,7 +182,7 @@ export class HttpRouter {
     if (page === undefined) return sendStatus(response, 404);
     const { status, type, body } = page;
     const length = Buffer.byteLength(body);
-    response.writeHead(status, { "Content-Type": type, "Content-Length": length });
+    response.writeHead(status, { ...HEADERS, "Content-Type": type, "Content-Length": length });
     response.end(method === "HEAD" ? undefined : body);
   }
 }
@@ -147,6 +194,7 @@ function sendStatus(
 ): void {
   const body = `${STATUS_CODES[status] ?? ""}\n`;
   response.writeHead(status, {
+    ...HEADERS,
     "Content-Type": "text/plain; charset=utf-8",
     "Content-Length": body.length,
     ...headers,

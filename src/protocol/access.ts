@@ -1,0 +1,86 @@
+/**
+ * Decides what a request may do.
+ *
+ * Invariants:
+ * - I1 A route reaches the store only through a `Grant`.
+ * - I2 A request can narrow the namespace of its grant, but never widen it.
+ * - I3 A response that waited checks the permission again before it is sent.
+ */
+import type { Bytes } from "../base/bytes.ts";
+import { fail, type QuorateError } from "../base/errors.ts";
+import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
+import { type Name, nameText, prefixOf } from "../mechanisms/kit/name.ts";
+
+/** What a caller may do. */
+export interface Permission {
+  readonly access: "read" | "write";
+  /**
+   * The caller sees only this namespace, as with `q.namespace(name)`. Leave the field out to give
+   * access to the whole store. The value `undefined` is an error.
+   */
+  readonly namespace?: Name;
+}
+
+/**
+ * Returns the permission of a request, or undefined to refuse it with status 401. It is called
+ * again after a long poll and before each event of a stream, so it must not read the body.
+ */
+export type Authorize = (
+  request: Request,
+) => Permission | undefined | Promise<Permission | undefined>;
+
+/** The store as one caller sees it. */
+export interface Grant extends OnCommitment {
+  readonly access: Permission["access"];
+  /** Throws UNAUTHENTICATED or PERMISSION_DENIED if the permission has ended. */
+  check(): Promise<void>;
+}
+
+/** Returns the grant that `authorize` gives to a request. Throws UNAUTHENTICATED. */
+export async function grantOf(
+  on: OnCommitment,
+  authorize: Authorize,
+  request: Request,
+): Promise<Grant> {
+  const decide = async (): Promise<OnCommitment & Pick<Grant, "access">> => {
+    const permission = await authorize(request);
+    if (permission?.access !== "read" && permission?.access !== "write") throw unauthenticated();
+    // An empty or missing name must never give access to the whole store.
+    const names = "namespace" in permission ? [permission.namespace as Name] : [];
+    return { commitment: inNamespace(on.commitment, names), access: permission.access };
+  };
+  const first = await decide();
+  const check = async (): Promise<void> => {
+    const { commitment, access } = await decide();
+    const isWeaker = first.access === "write" && access === "read";
+    if (isWeaker || commitment.prefix !== first.commitment.prefix)
+      throw fail("PERMISSION_DENIED", {
+        object: "request",
+        what: "its permission has changed",
+        remedy: "Send the request again.",
+      });
+  };
+  return { ...first, check };
+}
+
+/** Returns `layer` inside nested namespaces. Throws INVALID for an invalid name. */
+export function inNamespace(layer: CommitmentLayer, names: readonly Name[]): CommitmentLayer {
+  if (names.length === 0) return layer;
+  const nested = names.map((name) => prefixOf("ns", nameText(name, "namespace")));
+  return { ...layer, prefix: (layer.prefix + nested.join("")) as Bytes };
+}
+
+export function unauthenticated(): QuorateError {
+  return fail("UNAUTHENTICATED", {
+    object: "request",
+    what: "has no valid credentials",
+    remedy: "Sign in, or send the header Authorization: Bearer TOKEN.",
+  });
+}
+
+/** Throws PERMISSION_DENIED unless the caller may write. */
+export function requireWrite({ access }: Grant, object: string): void {
+  if (access === "write") return;
+  const what = "changes the store, but this caller may only read";
+  throw fail("PERMISSION_DENIED", { object, what, remedy: "Use credentials that may write." });
+}

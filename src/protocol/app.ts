@@ -1,0 +1,168 @@
+/**
+ * The routes of the protocol, as one Hono application. It keeps no state between requests.
+ *
+ * Invariants:
+ * - I1 Origin, content type and permission are checked before the body is parsed.
+ * - I2 A name is never part of a path, because clients and proxies rewrite paths.
+ */
+import { type Context, Hono } from "hono";
+import { cors } from "hono/cors";
+import { fail, failure } from "../base/errors.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
+import { type Grant, inNamespace } from "./access.ts";
+import { refuseForeignOrigin, requireOrigins } from "./browsers.ts";
+import { calls, runCall } from "./calls.ts";
+import { describe } from "./describe.ts";
+import { streamEvents } from "./events.ts";
+import type { Exchange } from "./exchange.ts";
+import { parametersOf, parseJson, readBody, validate } from "./input.ts";
+import { loginInput } from "./login.ts";
+import { openApiDocument } from "./openapi.ts";
+import { failureOf, jsonResponse, problemResponse } from "./problem.ts";
+import { queries } from "./queries.ts";
+import { redacting } from "./redact.ts";
+
+/** What the transport knows about a request, beyond the `Request`. */
+export interface Transport {
+  /** Reads the body. The default reads it from the `Request`. */
+  readonly body?: (() => Promise<Uint8Array>) | undefined;
+  /** Returns a signal that aborts when the caller disconnects. The default is the request's. */
+  readonly signal?: (() => AbortSignal) | undefined;
+  /** The common name in the client's certificate. */
+  readonly peerName?: string | undefined;
+}
+
+/** The options that users choose. */
+export interface SharedOptions {
+  /** The path under which requests arrive, such as `/ops/quorate`, unless the framework removes it. */
+  readonly basePath?: string | undefined;
+  /** Other origins whose pages may send requests, such as `https://ops.example.com`. */
+  readonly allowOrigins?: readonly string[] | undefined;
+  /** Refuses every change, whoever asks. */
+  readonly readOnly?: boolean | undefined;
+  /**
+   * Reads hide the fields with these names inside payloads, results and other values of yours.
+   * Error messages and logs are not changed. A caller who may write can still claim a job.
+   */
+  readonly redact?: readonly string[] | undefined;
+}
+
+export interface AppOptions extends SharedOptions {
+  /** Throws UNAUTHENTICATED or PERMISSION_DENIED. */
+  readonly grant: (request: Request, transport: Transport) => Promise<Grant>;
+  /** Returns a bearer token. Throws UNAUTHENTICATED. */
+  readonly login?: ((user: string, password: string) => Promise<string>) | undefined;
+  /** Ends long polls and streams when it aborts. */
+  readonly stopping: AbortSignal;
+  readonly logger: CommitmentLayer["logger"];
+}
+
+type Env = { Bindings: Transport };
+export type App = Hono<Env>;
+
+/** Throws CONFIG for an invalid origin or base path. */
+export function createApp(options: AppOptions): App {
+  const { allowOrigins = [], redact = [], login } = options;
+  requireOrigins(allowOrigins);
+  const app = new Hono<Env>().basePath(basePathOf(options));
+  const serialize = redacting(redact);
+  const json = async ({ req, env }: Context<Env>): Promise<unknown> =>
+    parseJson(await (env.body?.() ?? readBody(req.raw.body)));
+
+  const exchangeOf = async (c: Context<Env>): Promise<Exchange> => {
+    const request = c.req.raw;
+    const given = await options.grant(request, c.env);
+    const query = queryOf(request.url);
+    const commitment = inNamespace(given.commitment, query.getAll("namespace"));
+    const grant = {
+      ...given,
+      commitment,
+      access: options.readOnly ? "read" : given.access,
+    } as const;
+    const untilGone: Exchange["untilGone"] = () =>
+      commitment.anySignal([c.env.signal?.() ?? request.signal, options.stopping]);
+    return { request, query, grant, serialize, json: () => json(c), untilGone };
+  };
+  const route =
+    (respond: (exchange: Exchange) => string | Response | Promise<string | Response>) =>
+    async (c: Context<Env>): Promise<Response> => {
+      const response = await respond(await exchangeOf(c));
+      return typeof response === "string" ? jsonResponse(response) : response;
+    };
+
+  if (allowOrigins.length > 0) app.use(cors({ origin: [...allowOrigins], credentials: true }));
+  app.use(async ({ req }, next) => {
+    refuseForeignOrigin(req.raw, allowOrigins);
+    if (req.method !== "POST" || JSON_TYPE.test(req.header("content-type") ?? ""))
+      return await next();
+    const remedy = "Send the header Content-Type: application/json.";
+    return problemResponse(
+      failure("INVALID", { object: "request", what: "is not JSON", remedy }),
+      415,
+    );
+  });
+  app.on(
+    "GET",
+    ["/v1", "/v1/"],
+    route(({ grant }) => JSON.stringify(describe(grant, redact))),
+  );
+  app.get(
+    "/v1/openapi.json",
+    route(() => (document ??= JSON.stringify(openApiDocument()))),
+  );
+  app.get("/v1/events", route(streamEvents));
+  for (const [path, each] of Object.entries(queries))
+    app.get(
+      `/v1/${path}`,
+      route(async ({ grant, query }) => {
+        const input = validate(path, each.input, parametersOf(query));
+        return serialize(await each.call(grant, input), each.result);
+      }),
+    );
+  for (const call of calls)
+    app.post(
+      `/v1/${call.kind}/${call.name}`,
+      route((exchange) => runCall(call, exchange)),
+    );
+  if (login !== undefined)
+    app.post("/v1/login", async (c) => {
+      const { user, password } = validate("login", loginInput, await json(c));
+      return jsonResponse(JSON.stringify({ ok: true, token: await login(user, password) }));
+    });
+  app.notFound(({ req }) => noRoute(req.method, req.path));
+  app.onError((error) => problemResponse(failureOf(error, options.logger)));
+  return app;
+}
+
+const JSON_TYPE = /^application\/json\s*(;\s*charset="?utf-8"?\s*)?$/i;
+let document: string | undefined;
+
+function basePathOf({ basePath = "/" }: SharedOptions): string {
+  if (/^\/[\w./~@-]*$/.test(basePath)) return basePath.replace(/(?<=.)\/$/, "");
+  const what = `${JSON.stringify(basePath)} is not a plain path`;
+  throw fail("CONFIG", { object: "basePath", what, remedy: "Give a path such as /ops/quorate." });
+}
+
+/** Throws INVALID for a bad escape, which `URLSearchParams` would turn into another name. */
+function queryOf(url: string): URLSearchParams {
+  const at = url.indexOf("?");
+  const search = at < 0 ? "" : url.slice(at);
+  try {
+    decodeURIComponent(search);
+  } catch {
+    const what = "has a query that is not percent-encoded UTF-8";
+    throw fail("INVALID", { object: "request", what, remedy: "Encode each value, and % as %25." });
+  }
+  return new URLSearchParams(search);
+}
+
+function noRoute(verb: string, path: string): Response {
+  const [, kind] = /\/v1\/([^/]+)/.exec(path) ?? [];
+  const methods = calls.filter((call) => call.kind === kind).map(({ name }) => name);
+  const remedy =
+    methods.length > 0
+      ? `Use GET /v1/${kind}?name=NAME, or POST /v1/${kind}/METHOD with one of ${methods.join(", ")}.`
+      : "GET /v1 lists the primitives. If the handler is mounted under a path, set basePath.";
+  const what = "is not a route of this server";
+  return problemResponse(failure("INVALID", { object: `${verb} ${path}`, what, remedy }), 404);
+}

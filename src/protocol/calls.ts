@@ -1,0 +1,94 @@
+/**
+ * `POST /v1/KIND/METHOD`: calls a method of a primitive.
+ *
+ * Invariants:
+ * - I1 A method that waits ends when its caller disconnects.
+ * - I2 Any other method runs to its end, so that an idempotency key gets its result.
+ */
+import * as z from "zod";
+import { QuorateError } from "../base/errors.ts";
+import { TIMEOUT_MS } from "../contract/keyspace.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
+import { apis } from "../mechanisms/apis.ts";
+import type { Method } from "../mechanisms/kit/method.ts";
+import * as is from "../mechanisms/kit/method-schemas.ts";
+import { requireWrite } from "./access.ts";
+import type { Exchange } from "./exchange.ts";
+import { runOnce } from "./idempotency.ts";
+import { parametersOf, validate } from "./input.ts";
+
+/** Proxies end a silent request after about a minute. */
+export const WAIT_MS_MAX = 60_000;
+
+const ADDRESSING = {
+  name: is.word.describe("the name of the object, such as orders/42"),
+  client: is
+    .object({
+      service: is.word.max(200),
+      host: is.word.max(200).optional(),
+      pid: is.count.optional(),
+    })
+    .optional()
+    .describe("who calls; others see it as the holder, waiter or worker"),
+};
+const WAITING = {
+  waitMs: z.number().min(0).max(WAIT_MS_MAX).default(0).describe("how long to wait"),
+};
+const NO_PARAMETERS = is.object({});
+
+type Body = z.output<z.ZodObject<typeof ADDRESSING>> & { readonly waitMs?: number };
+
+/** A method with the schema of its request body. */
+export interface Call {
+  readonly kind: string;
+  readonly name: string;
+  readonly method: Method;
+  readonly body: z.ZodObject;
+}
+
+export const calls: readonly Call[] = apis.flatMap(({ descriptor, methods }) =>
+  Object.entries(methods).map(([name, method]) => {
+    const body = is.object({ ...ADDRESSING, ...method.input.shape, ...(method.waits && WAITING) });
+    return { kind: descriptor.name, name, method, body };
+  }),
+);
+
+/** Returns the JSON of the result. */
+export async function runCall(call: Call, exchange: Exchange): Promise<string> {
+  const { method } = call;
+  const { request, grant } = exchange;
+  const object = `${call.kind} ${call.name}`;
+  if (method.access === "write") requireWrite(grant, object);
+  if (exchange.query.size > 0)
+    validate(`query of ${object}`, NO_PARAMETERS, parametersOf(exchange.query));
+  const given = await exchange.json();
+  const { name, client, ...input } = validate(object, call.body, given) as Body;
+  const commitment = withClient(grant.commitment, client);
+  const { waitMs = 0 } = input;
+  const run = async (): Promise<string> => {
+    const left = waitMs > 0 ? exchange.untilGone() : undefined;
+    const options = left && { signal: left.signal, timeoutMs: waitMs + TIMEOUT_MS };
+    const target = { commitment, name, options: options ?? {} };
+    const result = await method.call(target, input).finally(left?.stop);
+    return method.access === "read"
+      ? exchange.serialize(result, method.result)
+      : JSON.stringify(result);
+  };
+  const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
+  const json = await (key === null ? run() : runOnce(grant, key, [object, given], run));
+  if (waitMs > 0 || key !== null) await grant.check().catch(afterEffect(method));
+  return json;
+}
+
+function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentLayer {
+  const { service = "client", host = "http", pid = 0 } = client ?? {};
+  return { ...layer, identity: { service, host, pid } };
+}
+
+/** An error that follows a write must not say that nothing happened. */
+function afterEffect({ access }: Method): (error: unknown) => never {
+  return (error) => {
+    if (access === "read" || !QuorateError.is(error)) throw error;
+    throw new QuorateError({ ...error.failure, outcome: "indefinite" });
+  };
+}

@@ -1,0 +1,129 @@
+/**
+ * `GET /v1/events`: the explanation of one object, and then each change, as server-sent events.
+ *
+ * Invariants:
+ * - I1 Each event has the whole state, so a reader that missed events has lost nothing.
+ * - I2 The permission is checked after a state is read and before it is sent.
+ * - I3 A state is read only when the reader has taken the previous event.
+ *
+ * Cost: one watch. While the object changes, one `explain` every `PAUSE_MS`.
+ */
+import * as z from "zod";
+import { fail } from "../base/errors.ts";
+import { sleep } from "../base/ports/clock.ts";
+import type { OnCommitment } from "../contract/layer.ts";
+import { must } from "../base/assert.ts";
+import { EXPLAINABLE, explainOne } from "../mechanisms/explain.ts";
+import { stateOf } from "../mechanisms/kit/explanation.ts";
+import * as is from "../mechanisms/kit/method-schemas.ts";
+import { prefixEnd } from "../mechanisms/kit/name.ts";
+import { objectOf } from "../mechanisms/kit/object.ts";
+import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
+import type { Exchange } from "./exchange.ts";
+import { parametersOf, validate } from "./input.ts";
+import { failureOf, HEADERS, problemOf } from "./problem.ts";
+import { anyExplanation, kindSchema } from "./queries.ts";
+
+const PAUSE_MS = 300;
+/** Some changes need no write, and proxies close a silent stream. */
+const IDLE_MS = 5_000;
+
+export const eventsInput: z.ZodObject<{ kind: typeof kindSchema; name: z.ZodString }> = is.object({
+  kind: kindSchema,
+  name: is.word,
+});
+
+type Subject = z.output<typeof eventsInput>;
+
+/** An error before the first event is thrown, so that the response has its status. */
+export async function streamEvents(exchange: Exchange): Promise<Response> {
+  const subject = validate("events", eventsInput, parametersOf(exchange.query));
+  const { commitment } = exchange.grant;
+  const cancelled = new AbortController();
+  const gone = exchange.untilGone();
+  const { signal } = commitment.anySignal([gone.signal, cancelled.signal]);
+  const stop = (): void => (cancelled.abort(), gone.stop());
+  const events = follow(exchange, subject, signal);
+  const first = await events.next().catch((error: unknown) => (stop(), Promise.reject(error)));
+  const encoder = new TextEncoder();
+  const body = new ReadableStream<Uint8Array>(
+    {
+      start: (out) => out.enqueue(encoder.encode(first.value)),
+      async pull(out) {
+        try {
+          out.enqueue(encoder.encode((await events.next()).value));
+        } catch (error) {
+          if (cancelled.signal.aborted) return;
+          stop();
+          const problem = problemOf(failureOf(error, commitment.logger));
+          out.enqueue(encoder.encode(`event: end\ndata: ${JSON.stringify(problem)}\n\n`));
+          out.close();
+        }
+      },
+      cancel: stop,
+    },
+    { highWaterMark: 0 },
+  );
+  const headers = {
+    ...HEADERS,
+    "content-type": "text/event-stream",
+    // These keep nginx and compression middleware from holding events back.
+    "x-accel-buffering": "no",
+    "cache-control": "no-store, no-transform",
+  };
+  return new Response(body, { headers });
+}
+
+/** Yields events and comments. Ends only by throwing. */
+async function* follow(
+  { grant, request, serialize }: Exchange,
+  subject: Subject,
+  signal: AbortSignal,
+): AsyncGenerator<string, never> {
+  const { clock, sha256 } = grant.commitment;
+  for (let lastId = request.headers.get("last-event-id"); ;) {
+    const change = await nextChange(grant, subject, signal);
+    const state = await explainOne(grant, subject.kind, subject.name, {});
+    await grant.check();
+    const id = fingerprint(state === undefined ? null : stateOf(state), sha256);
+    const data = serialize(state ?? null, anyExplanation);
+    yield id === lastId ? ":\n\n" : `id: ${id}\nevent: state\ndata: ${data}\n\n`;
+    lastId = id;
+    await sleep(clock, PAUSE_MS, signal);
+    await change.happened;
+    if (signal.aborted)
+      throw fail("SHUTDOWN", {
+        object: "events",
+        what: "the server stops",
+        remedy: "Connect again.",
+      });
+  }
+}
+
+/** Starts to watch. `happened` resolves at the object's next change, or after `IDLE_MS`. */
+async function nextChange(
+  on: OnCommitment,
+  { kind, name }: Subject,
+  outer: AbortSignal,
+): Promise<{ readonly happened: Promise<void> }> {
+  const { keyspace, clock, anySignal } = on.commitment;
+  const descriptor = must(
+    EXPLAINABLE.find((each) => each.name === kind),
+    "a known kind",
+  );
+  const object = objectOf(on, descriptor, name);
+  const key = object.withNamespace(object.prefix);
+  const idle = new AbortController();
+  const { signal, stop } = anySignal([outer, idle.signal]);
+  const cancel = clock.after(IDLE_MS, () => idle.abort());
+  const watch = keyspace.watch({ key, end: prefixEnd(key), keysOnly: true }, { signal });
+  const firstEvent = async (): Promise<void> => {
+    for await (const { events } of watch) if (events.length > 0) return;
+  };
+  // If the watch fails, the next read reports the cause.
+  const happened = firstEvent()
+    .catch(() => {})
+    .finally(() => (cancel(), stop()));
+  await Promise.race([watch.ready.catch(() => {}), happened]);
+  return { happened };
+}

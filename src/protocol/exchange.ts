@@ -1,0 +1,17 @@
+/** What a route gets for one request. */
+import type { CommitmentLayer } from "../contract/layer.ts";
+import type { Grant } from "./access.ts";
+import type { Serialize } from "./redact.ts";
+
+export interface Exchange {
+  readonly request: Request;
+  readonly query: URLSearchParams;
+  /** The store as the caller sees it, inside the namespace that the query names. */
+  readonly grant: Grant;
+  /** Returns the JSON of a result, without the fields that `redact` names. */
+  readonly serialize: Serialize;
+  /** Reads the body, once. Throws INVALID or TOO_LARGE. */
+  json(): Promise<unknown>;
+  /** Returns a signal that aborts when the caller disconnects or the server stops. */
+  untilGone(): ReturnType<CommitmentLayer["anySignal"]>;
+}

@@ -1,0 +1,63 @@
+/** The protocol as a handler that users mount in their own application. */
+import { fail } from "../base/errors.ts";
+import { requireKnownOptions } from "../contract/call-options.ts";
+import type { OnCommitment } from "../contract/layer.ts";
+import { type Authorize, grantOf } from "./access.ts";
+import { type App, createApp, type SharedOptions } from "./app.ts";
+import { type NodeRequest, type NodeResponse, serveNode } from "./node.ts";
+
+export interface HandlerOptions extends SharedOptions {
+  /** Decides what each request may do. There is no default, because none is safe. */
+  readonly authorize: Authorize;
+}
+
+export interface Handler {
+  /** For Hono, Next.js, Bun, Deno and other users of the Fetch API. Never rejects. */
+  readonly fetch: (request: Request) => Promise<Response>;
+  /** For Express, Fastify and `node:http`. Never rejects. */
+  readonly node: (request: NodeRequest, response: NodeResponse) => Promise<void>;
+}
+
+const OPTIONS = {
+  authorize: true,
+  basePath: true,
+  allowOrigins: true,
+  readOnly: true,
+  redact: true,
+};
+
+/** Returns the application for a connection. Throws INVALID or CONFIG for an invalid option. */
+export function appFor(on: OnCommitment, options: HandlerOptions): App {
+  requireKnownOptions("handler", options, OPTIONS);
+  const { authorize, ...shared } = { ...options };
+  if (typeof authorize !== "function")
+    throw fail("INVALID", {
+      object: "handler",
+      what: "needs the option authorize",
+      remedy: 'Give a function that returns { access: "read" }, { access: "write" } or undefined.',
+    });
+  const { closing, logger, standardError } = on.commitment;
+  return createApp({
+    ...shared,
+    grant: (request) => grantOf(on, authorize, request),
+    stopping: closing,
+    logger: logger ?? standardError,
+  });
+}
+
+export function handlerOf(app: App): Handler {
+  return {
+    fetch: async (request) => await app.fetch(request, {}),
+    node: (request, response) => serveNode(app, request, response),
+  };
+}
+
+/**
+ * Returns a handler that serves the HTTP protocol over a connection, under `/v1`. It keeps no state,
+ * so any instance can take the next request. Closing the connection ends its long polls and streams.
+ *
+ * Throws INVALID or CONFIG for an invalid option.
+ */
+export function protocolHandler(on: OnCommitment, options: HandlerOptions): Handler {
+  return handlerOf(appFor(on, options));
+}

@@ -1,0 +1,62 @@
+/**
+ * Gives a request with an `Idempotency-Key` at most one effect. The keys are those of a `once` in
+ * the namespace of the request, so every instance of the handler sees them.
+ *
+ * Cost: two more round trips and flushes.
+ *
+ * Source: the IETF draft "The Idempotency-Key HTTP Header Field".
+ */
+import { fail, QuorateError } from "../base/errors.ts";
+import type { OnCommitment } from "../contract/layer.ts";
+import { once } from "../mechanisms/suppression/once/once.ts";
+
+const NAME = "idempotency-keys";
+const KEEP_MS = 86_400_000;
+const KEY_LENGTH_MAX = 255;
+/** A repetition waits this long for a first request that is still running. */
+const WAIT_MS = 30_000;
+
+/** Returns the result of `call`, or the result of the first request that had this key. */
+export async function runOnce(
+  on: OnCommitment,
+  key: string,
+  request: unknown,
+  call: () => Promise<string>,
+): Promise<string> {
+  const object = `Idempotency-Key ${key}`;
+  if (key === "" || key.length > KEY_LENGTH_MAX) {
+    const what = `must have 1 to ${KEY_LENGTH_MAX} characters`;
+    throw fail("INVALID", { object: "Idempotency-Key", what, remedy: "Use a random UUID." });
+  }
+  const keys = once(on, NAME, { keepMs: KEEP_MS, onUnknown: "hold" });
+  let hadNoEffect = false;
+  const work = (): Promise<string> =>
+    call().catch((error: unknown) => {
+      hadNoEffect = QuorateError.is(error) && error.outcome === "definite";
+      throw error;
+    });
+  const options = { payload: request, waitMs: WAIT_MS, timeoutMs: 3 * WAIT_MS };
+  const ran = await keys.run(key, work, options).catch(async (error: unknown) => {
+    // If this fails, a repetition gets an indefinite error, which is safe.
+    if (hadNoEffect) await keys.resolve(key, "rerun").catch(() => {});
+    throw error;
+  });
+  if (ran.ok) return ran.value;
+  if (ran.reason === "mismatch")
+    throw fail("INVALID", {
+      object,
+      what: "was used for another request",
+      remedy: "Use a new key.",
+    });
+  if (ran.reason === "in-flight")
+    throw fail("TIMEOUT", {
+      object,
+      what: "the first request with this key is still running",
+      remedy: "Repeat the request with the same key.",
+    });
+  throw fail("CALLER_UNKNOWN", {
+    object,
+    what: "the result of the first request with this key was lost",
+    remedy: "Read the state. If the request had no effect, send it with a new key.",
+  });
+}

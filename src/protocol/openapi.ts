@@ -1,0 +1,134 @@
+/** `GET /v1/openapi.json`: the protocol as an OpenAPI 3.1 document. */
+import * as z from "zod";
+import { apis } from "../mechanisms/apis.ts";
+import { type Call, calls } from "./calls.ts";
+import { descriptionSchema } from "./describe.ts";
+import { eventsInput } from "./events.ts";
+import { inputSchema, type JsonSchema, resultSchema } from "./json-schema.ts";
+import { loginInput, loginResult } from "./login.ts";
+import { problemSchema } from "./problem-schema.ts";
+import { queries } from "./queries.ts";
+
+const NAMESPACE = { $ref: "#/components/parameters/namespace" };
+const IDEMPOTENCY_KEY = { $ref: "#/components/parameters/idempotencyKey" };
+const PROBLEM = { $ref: "#/components/responses/problem" };
+const ERRORS = { "4XX": PROBLEM, "5XX": PROBLEM };
+
+const PARAMETERS = {
+  namespace: {
+    name: "namespace",
+    in: "query",
+    description: "A namespace inside the caller's own. Repeat it for nested namespaces.",
+    schema: inputSchema(z.array(z.string().min(1))),
+  },
+  idempotencyKey: {
+    name: "Idempotency-Key",
+    in: "header",
+    description: "For 24 hours, a repetition gets the first result and has no second effect.",
+    schema: inputSchema(z.string().min(1).max(255)),
+  },
+};
+
+export function openApiDocument(): object {
+  const schemas: Record<string, JsonSchema> = {};
+  /** Stores a schema under a name. Its references to itself then go through that name. */
+  const content = (name: string, schema: JsonSchema, type = "application/json"): object => {
+    const $ref = `#/components/schemas/${name}`;
+    const json = JSON.stringify(schema).replaceAll('"$ref":"#', () => `"$ref":"${$ref}`);
+    schemas[name] = JSON.parse(json) as JsonSchema;
+    return { [type]: { schema: { $ref } } };
+  };
+  const operation = (operationId: string, tag: string, summary: string, result: z.ZodType) => {
+    const body = content(`${operationId}Result`, resultSchema(result));
+    const responses = { 200: { description: "The result.", content: body }, ...ERRORS };
+    return { operationId, tags: [tag], summary, responses };
+  };
+  const requestBody = (operationId: string, input: z.ZodType): object => ({
+    required: true,
+    content: content(`${operationId}Input`, inputSchema(input)),
+  });
+  const post = ({ kind, name, method, body }: Call): object => {
+    const id = camelCase(`${kind}-${name}`);
+    return {
+      ...operation(id, kind, method.summary, method.result),
+      description: `Needs ${method.access} access. Cost: ${method.cost}.`,
+      parameters: method.access === "write" ? [NAMESPACE, IDEMPOTENCY_KEY] : [NAMESPACE],
+      requestBody: requestBody(id, body),
+    };
+  };
+  const paths: Record<string, object> = {
+    "/v1": { get: operation("describe", "store", "Describe this server", descriptionSchema) },
+    "/v1/events": { get: EVENTS },
+    "/v1/login": {
+      post: {
+        ...operation("login", "store", "Get a token from a server that has users", loginResult),
+        security: [],
+        requestBody: requestBody("login", loginInput),
+      },
+    },
+  };
+  for (const [path, { summary, input, result }] of Object.entries(queries)) {
+    const tag = apis.some(({ descriptor }) => descriptor.name === path) ? path : "store";
+    const get = operation(camelCase(`get-${path}`), tag, summary, result);
+    paths[`/v1/${path}`] = { get: { ...get, parameters: parametersOf(input) } };
+  }
+  for (const call of calls) paths[`/v1/${call.kind}/${call.name}`] = { post: post(call) };
+  const problem = {
+    description: "An error. `outcome` says whether the request may have had an effect.",
+    content: content("Problem", resultSchema(problemSchema), "application/problem+json"),
+  };
+  const securitySchemes = { token: { type: "http", scheme: "bearer" } };
+  const components = { schemas, parameters: PARAMETERS, responses: { problem }, securitySchemes };
+  return { ...HEAD, paths, components };
+}
+
+const HEAD = {
+  openapi: "3.1.0",
+  info: {
+    title: "Quorate protocol",
+    version: "1",
+    description: "Locks, queues, sagas, rate limits and other coordination over HTTP and JSON.",
+    license: { name: "Apache-2.0", identifier: "Apache-2.0" },
+  },
+  // The URL is relative to this document, so it holds under any prefix.
+  servers: [{ url: ".." }],
+  security: [{ token: [] }, {}],
+  tags: [
+    { name: "store", description: "The server, and the objects of all kinds" },
+    ...apis.map(({ descriptor: { name, summary, guarantee } }) => ({
+      name,
+      description: `${summary}. Guarantee: ${guarantee}.`,
+    })),
+  ],
+};
+
+const EVENTS = {
+  operationId: "events",
+  tags: ["store"],
+  summary: "Follow one object",
+  parameters: [
+    ...parametersOf(eventsInput),
+    { name: "Last-Event-ID", in: "header", schema: { type: "string" } },
+  ],
+  responses: {
+    200: {
+      description:
+        "Each event `state` has the explanation, or null. The event `end` has a problem, and is the last.",
+      content: { "text/event-stream": { schema: { type: "string" } } },
+    },
+    ...ERRORS,
+  },
+};
+
+function parametersOf(input: z.ZodObject): readonly object[] {
+  const own = Object.entries<z.ZodType>(input.shape).map(([name, field]) => {
+    const { description, ...schema } = inputSchema(field);
+    const required = !field.safeParse(undefined).success;
+    return { name, in: "query", required, description, schema };
+  });
+  return [...own, NAMESPACE];
+}
+
+function camelCase(words: string): string {
+  return words.replaceAll(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+}

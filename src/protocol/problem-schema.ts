@@ -1,0 +1,18 @@
+/** The schema of an error response. It is apart from `problem.ts`, which a server loads at its start. */
+import * as z from "zod";
+import { ERROR_CODES } from "../base/errors.ts";
+
+export const problemSchema: z.ZodType = z.strictObject({
+  title: z.string(),
+  status: z.int(),
+  detail: z.string().describe("what went wrong"),
+  code: z.enum(Object.keys(ERROR_CODES)),
+  outcome: z
+    .enum(["definite", "indefinite"])
+    .describe("definite: the request certainly had no effect; indefinite: it may have had one"),
+  retry: z.enum(["never", "now", "backoff"]).describe("when the same request can succeed"),
+  object: z.string(),
+  remedy: z.string(),
+  holder: z.string().optional(),
+  details: z.record(z.string(), z.union([z.string(), z.number(), z.boolean()])).optional(),
+});

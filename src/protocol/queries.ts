@@ -1,0 +1,117 @@
+/** The routes that read about objects. The handler and the OpenAPI document are made from this table. */
+import * as z from "zod";
+import { apis } from "../mechanisms/apis.ts";
+import { explainOne, type Primitive } from "../mechanisms/explain.ts";
+import { page, pageOf, paging } from "../mechanisms/kit/method-pages.ts";
+import * as is from "../mechanisms/kit/method-schemas.ts";
+import type { Returned } from "../mechanisms/kit/method.ts";
+import { notFound } from "../mechanisms/kit/results.ts";
+import { listNamespaces, listObjects } from "../mechanisms/list-objects.ts";
+import { fail } from "../base/errors.ts";
+import type { Grant } from "./access.ts";
+
+export interface Query {
+  readonly summary: string;
+  /** The query parameters, which arrive as text. */
+  readonly input: z.ZodObject;
+  readonly result: z.ZodType;
+  call(on: Grant, input: Readonly<Record<string, unknown>>): Promise<unknown>;
+}
+
+function query<Input extends z.ZodRawShape, Result extends z.ZodType>(given: {
+  readonly summary: string;
+  readonly input: Input;
+  readonly result: Result;
+  call(
+    on: Grant,
+    input: z.output<z.ZodObject<Input>>,
+  ): Promise<NoInfer<Returned<z.output<Result>>>>;
+}): Query {
+  return { ...given, input: is.object(given.input) } as Query;
+}
+
+/** A search for trouble examines this many objects for each page. */
+const EXAMINED_MAX = 200;
+
+const explainable = apis.flatMap(({ descriptor, explanation }) =>
+  explanation === undefined ? [] : [{ kind: descriptor.name as Primitive, explanation }],
+);
+
+export const kindSchema: z.ZodType<Primitive> = z.enum(explainable.map(({ kind }) => kind));
+export const anyExplanation: z.ZodType = z.union(explainable.map((each) => each.explanation));
+
+const listing = {
+  prefix: z.string().optional().describe("only names that begin with this text"),
+  limit: z.coerce.number().int().min(1).max(1_000).optional().describe("default 100"),
+  after: paging.after,
+};
+const objectListing = {
+  ...listing,
+  trouble: z
+    .stringbool()
+    .optional()
+    .describe("only objects that need a person; a page can then be empty and still have `next`"),
+};
+
+function pageOfObjects(explanations: readonly z.ZodType[]): z.ZodType {
+  const cut = z.array(z.string()).optional().describe("the fields that were too long to list");
+  const item = z.union(explanations.map((each) => (each as z.ZodObject).extend({ cut })));
+  return is.ok({ items: z.array(item), next: z.string().optional() });
+}
+
+async function objects(
+  on: Grant,
+  kind: Primitive | undefined,
+  { prefix, after, limit, trouble }: z.output<z.ZodObject<typeof objectListing>>,
+): Promise<unknown> {
+  const all = listObjects(on, { kind, prefix, after });
+  if (trouble !== true) return await page(all, limit);
+  let next: string | undefined;
+  async function* troubled(): typeof all {
+    let examined = 0;
+    for await (const each of all) {
+      if (each.trouble !== undefined) yield each;
+      if (++examined === EXAMINED_MAX) return void (next = each.cursor);
+    }
+  }
+  const found = await page(troubled(), limit);
+  return { ...found, next: found.next ?? next };
+}
+
+function objectsOfKind({ kind, explanation }: (typeof explainable)[number]): Query {
+  return query({
+    summary: `Explain one ${kind}, or list all`,
+    input: { name: is.word.optional().describe("explain this object"), ...objectListing },
+    result: z.union([
+      is.ok({ object: explanation }),
+      is.refused(["not-found"]),
+      pageOfObjects([explanation]),
+    ]),
+    async call(on, { name, ...list }) {
+      if (name === undefined) return await objects(on, kind, list);
+      if (Object.keys(list).length > 0) {
+        const what = "was given a name and the parameters of a list";
+        throw fail("INVALID", { object: kind, what, remedy: "Give one or the other." });
+      }
+      const object = await explainOne(on, kind, name, {});
+      return object === undefined ? notFound(`${kind} ${name}`) : { ok: true, object };
+    },
+  });
+}
+
+/** The queries, by their path below `/v1/`. */
+export const queries: Readonly<Record<string, Query>> = {
+  objects: query({
+    summary: "List the objects of all kinds",
+    input: { kind: kindSchema.optional(), ...objectListing },
+    result: pageOfObjects(explainable.map(({ explanation }) => explanation)),
+    call: (on, { kind, ...list }) => objects(on, kind, list),
+  }),
+  namespaces: query({
+    summary: "List the namespaces inside this one",
+    input: listing,
+    result: pageOf({ name: z.string() }),
+    call: (on, { limit, ...list }) => page(listNamespaces(on, list), limit),
+  }),
+  ...Object.fromEntries(explainable.map((each) => [each.kind, objectsOfKind(each)])),
+};

@@ -1,0 +1,38 @@
+/** Hides named fields inside the values of users, such as payloads and results. */
+import type * as z from "zod";
+import { resultSchema } from "./json-schema.ts";
+
+const HIDDEN = "[redacted]";
+
+/** Returns the JSON of a result that has this schema. */
+export type Serialize = (result: unknown, schema: z.ZodType) => string;
+
+/** `fields` match at any depth, in upper or lower case. */
+export function redacting(fields: readonly string[]): Serialize {
+  if (fields.length === 0) return (result) => JSON.stringify(result);
+  const secrets = new Set(fields.map((field) => field.toLowerCase()));
+  const hide = (name: string, value: unknown): unknown =>
+    secrets.has(name.toLowerCase()) ? HIDDEN : value;
+  const known = new Map<z.ZodType, ReadonlySet<string>>();
+  return (result, schema) => {
+    const carriers = known.get(schema) ?? fieldsWithUserValues(schema);
+    known.set(schema, carriers);
+    return JSON.stringify(result, (name, value: unknown) =>
+      carriers.has(name) && typeof value === "object"
+        ? (JSON.parse(JSON.stringify(value, hide)) as unknown)
+        : value,
+    );
+  };
+}
+
+function fieldsWithUserValues(schema: z.ZodType): ReadonlySet<string> {
+  const names = new Set<string>();
+  const visit = (node: unknown, field: string, holdsFields = false): void => {
+    if (typeof node !== "object" || node === null) return;
+    if ("x-user-value" in node) names.add(field);
+    for (const [name, child] of Object.entries(node))
+      visit(child, holdsFields ? name : field, !holdsFields && name === "properties");
+  };
+  visit(resultSchema(schema), "");
+  return names;
+}

@@ -1,0 +1,123 @@
+/**
+ * A server that speaks the HTTP protocol over any connection, such as one to PostgreSQL or etcd.
+ * It stores nothing, so several can run behind a load balancer.
+ *
+ * Invariants:
+ * - I1 An address that other machines can reach needs TLS and tokens, unless `insecureBind` is set.
+ * - I2 `close` ends long polls and streams, and lets other requests finish.
+ */
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer, type RequestListener, type Server } from "node:http";
+import { createServer as createSecureServer } from "node:https";
+import type { Socket } from "node:net";
+import { fail } from "../base/errors.ts";
+import { isLoopback } from "../base/ports/network.ts";
+import { must } from "../base/assert.ts";
+import type { OnCommitment } from "../contract/layer.ts";
+import { type Authorize, grantOf } from "../protocol/access.ts";
+import { createApp, type SharedOptions } from "../protocol/app.ts";
+import { refuseForeignName } from "../protocol/browsers.ts";
+import { serveNode } from "../protocol/node.ts";
+import { DRAIN_MS } from "../store/service/acceptor.ts";
+import { addressNeedingAuth, bindAll, parseListen } from "./net/addresses.ts";
+import { authorizeByFile } from "./token-file.ts";
+
+export interface GatewayOptions extends Omit<SharedOptions, "basePath"> {
+  /** `HOST:PORT`. Port 0 picks a free port. */
+  readonly listen: string;
+  /** A JSON file of bearer tokens. Without it, every caller may write. */
+  readonly tokenFile?: string | undefined;
+  readonly certFile?: string | undefined;
+  readonly keyFile?: string | undefined;
+  readonly insecureBind?: boolean | undefined;
+  readonly warn: (message: string) => void;
+}
+
+export interface RunningGateway {
+  /** Such as `http://127.0.0.1:2379`. */
+  readonly url: string;
+  /** Does not close the connection to the backend. */
+  close(): Promise<void>;
+}
+
+/** Longer than the idle timeout of common load balancers, so that they close a connection first. */
+const KEEP_ALIVE_MS = 75_000;
+
+/** Throws CONFIG or ADDRESS_IN_USE. */
+export async function startGateway(
+  on: OnCommitment,
+  options: GatewayOptions,
+): Promise<RunningGateway> {
+  const { tokenFile, certFile, allowOrigins = [], warn } = options;
+  const address = parseListen(options.listen);
+  const tls = certFile === undefined ? undefined : { mutual: false };
+  const exposed = addressNeedingAuth([address], tls, options.insecureBind === true);
+  if (exposed !== undefined && tokenFile === undefined)
+    throw fail("CONFIG", {
+      object: `listen ${options.listen}`,
+      what: "is an address that other machines can reach, but callers are not authenticated",
+      remedy: "Set --token-file, or pass --insecure-bind if the network is trusted.",
+    });
+  const anybody: Authorize = ({ headers }) => {
+    const names = { host: headers.get("host"), origin: headers.get("origin") };
+    refuseForeignName(names, allowOrigins, isLoopback(address.host));
+    return { access: "write" };
+  };
+  const authorize = tokenFile === undefined ? anybody : authorizeByFile(tokenFile, warn);
+  const stopping = new AbortController();
+  const app = createApp({
+    ...options,
+    grant: (request) => grantOf(on, authorize, request),
+    stopping: stopping.signal,
+    logger: { warn },
+  });
+  app.get("/livez", (c) => c.text("ok"));
+  app.get("/readyz", async (c) => ((await isReady(on)) ? c.text("ok") : c.text("not ready", 503)));
+
+  const running = new Set<Promise<unknown>>();
+  const server = httpServer(options, (request, response) => {
+    const served = Promise.all([serveNode(app, request, response), once(response, "close")]);
+    running.add(served);
+    void served.finally(() => running.delete(served)).catch(() => {});
+  });
+  const { listener, authority } = must((await bindAll([address]))[0], "one address");
+  const sockets = new Set<Socket>();
+  listener.on("connection", (socket) => {
+    sockets.add(socket.once("close", () => sockets.delete(socket)));
+    server.emit("connection", socket);
+  });
+  // A server that does not listen itself arms its timeouts only on this event.
+  server.emit("listening");
+  return {
+    url: `${tls === undefined ? "http" : "https"}://${authority}`,
+    async close() {
+      listener.close();
+      stopping.abort();
+      const late = once(AbortSignal.timeout(DRAIN_MS), "abort");
+      await Promise.race([Promise.allSettled(running), late]);
+      server.close();
+      for (const socket of sockets) socket.destroySoon();
+    },
+  };
+}
+
+function httpServer({ certFile, keyFile }: GatewayOptions, serve: RequestListener): Server {
+  const settings = { keepAliveTimeout: KEEP_ALIVE_MS };
+  if (certFile === undefined && keyFile === undefined) return createServer(settings, serve);
+  try {
+    const [cert, key] = [certFile, keyFile].map((path) => readFileSync(path ?? ""));
+    return createSecureServer({ ...settings, cert, key }, serve);
+  } catch (error) {
+    const what = `the certificate or its key cannot be used: ${(error as Error).message}`;
+    const remedy = "Give --cert-file and --key-file, both in PEM format.";
+    throw fail("CONFIG", { object: "TLS", what, remedy }, error);
+  }
+}
+
+function isReady({ commitment }: OnCommitment): Promise<boolean> {
+  return commitment.keyspace.call({ kind: "status" }, { timeoutMs: 2_000 }).then(
+    () => true,
+    () => false,
+  );
+}

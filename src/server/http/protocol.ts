@@ -1,0 +1,105 @@
+/**
+ * Serves the HTTP protocol on the server's port, with the server's users and roles.
+ *
+ * Invariants:
+ * - I1 Every operation runs as the caller, so the replica decides what it may touch.
+ * - I2 The caller is identified again for each operation, so a revoked token stops at once.
+ */
+import { hostname } from "node:os";
+import { embeddedKeyspace } from "../../backends/embedded/embedded.ts";
+import { REMOTE_GUARANTEE } from "../../backends/remote/remote.ts";
+import { QuorateError } from "../../base/errors.ts";
+import { type Identity, ROOT } from "../../contract/auth.ts";
+import type { CommitmentLayer } from "../../contract/layer.ts";
+import { hostClock } from "../../host/clock.ts";
+import type { Grant } from "../../protocol/access.ts";
+import { createApp, type Transport } from "../../protocol/app.ts";
+import { serveNode } from "../../protocol/node.ts";
+import { commitmentLayer } from "../../sdk/layer.ts";
+import type { Driver } from "../../store/driver/api.ts";
+import { wrapDriver } from "../../store/driver/wrap.ts";
+import { asUser } from "../../store/service/auth/as-user.ts";
+import type { Authenticator } from "../../store/service/auth/authenticator.ts";
+import { digestOf } from "../token-file.ts";
+import type { HttpRequest, HttpResponse } from "./exchange.ts";
+
+export interface ProtocolParts {
+  /** Forwards requests to the leader. */
+  readonly driver: Driver;
+  readonly authenticator: Authenticator;
+  readonly allowOrigins: readonly string[];
+  readonly stopping: AbortSignal;
+  readonly warn: (message: string) => void;
+}
+
+export type ServeProtocol = (
+  request: HttpRequest,
+  response: HttpResponse,
+  peerName: string | undefined,
+) => Promise<void>;
+
+/** The requests of one caller share a layer, so that they are batched and check a password once. */
+interface Caller {
+  readonly identify: () => Identity;
+  readonly commitment: CommitmentLayer;
+}
+
+const CALLERS_MAX = 1_000;
+const SESSION_TTL_MS = 10_000;
+
+export function protocolServer(parts: ProtocolParts): ServeProtocol {
+  const { driver, authenticator, allowOrigins, stopping, warn } = parts;
+  const callers = new Map<string, Caller>();
+  const grant = async ({ headers }: Request, { peerName }: Transport): Promise<Grant> => {
+    const isOpen = !driver.users.state.enabled;
+    const header = isOpen ? undefined : (headers.get("authorization") ?? undefined);
+    const key = header === undefined ? `peer ${peerName ?? ""}` : digestOf(header);
+    const caller = callers.get(key) ?? callerOf(parts, await identifier(parts, header, peerName));
+    const check = (): Promise<void> => {
+      const refused = driver.authorize({ kind: "attend" }, caller.identify());
+      return refused === undefined ? Promise.resolve() : Promise.reject(new QuorateError(refused));
+    };
+    callers.delete(key);
+    await check();
+    callers.set(key, caller);
+    const [oldest = ""] = callers.keys();
+    if (callers.size > CALLERS_MAX) callers.delete(oldest);
+    const access = isOpen || mayWrite(driver, caller.identify()) ? "write" : "read";
+    return { commitment: caller.commitment, access, check };
+  };
+  const login = (user: string, password: string): Promise<string> =>
+    authenticator.login(user, password);
+  const app = createApp({ grant, login, allowOrigins, stopping, logger: { warn } });
+  return (request, response, peerName) => serveNode(app, request, response, peerName);
+}
+
+/** Returns the function that identifies the caller. Throws UNAUTHENTICATED for a wrong password. */
+async function identifier(
+  { authenticator }: ProtocolParts,
+  header: string | undefined,
+  peerName: string | undefined,
+): Promise<() => Identity> {
+  const basic = /^basic (.*)$/i.exec(header ?? "")?.[1];
+  if (basic === undefined) return () => authenticator.identify({ token: header, peerName });
+  const [user = "", ...password] = Buffer.from(basic, "base64").toString().split(":");
+  const known = await authenticator.authenticate(user, password.join(":"));
+  return () => (known.kind === "user" ? authenticator.revalidate(known) : known);
+}
+
+function callerOf({ driver, warn }: ProtocolParts, identify: () => Identity): Caller {
+  // The server outlives its callers, so they must leave no listener behind.
+  const own = wrapDriver(asUser(driver, identify), { label: "quorate:", onStopped: () => {} });
+  const keyspace = embeddedKeyspace({ driver: own, clock: hostClock, guarantee: REMOTE_GUARANTEE });
+  const identity = { service: "quorate", host: hostname(), pid: process.pid };
+  const options = { identity, sessionTtlMs: SESSION_TTL_MS, logger: { warn } };
+  return { identify, commitment: commitmentLayer(keyspace, options) };
+}
+
+/** Reports whether the user may write any key. The console hides its buttons otherwise. */
+function mayWrite({ users }: Driver, identity: Identity): boolean {
+  const roles = (identity.kind === "user" ? users.user(identity.name)?.roles : undefined) ?? [];
+  return roles.some(
+    (role) =>
+      role === ROOT || users.role(role)?.permissions.some(({ access }) => access !== "read"),
+  );
+}

@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { calls } from "../../src/protocol/calls.ts";
+import { CASES, type Step } from "../../src/protocol/conformance/cases.ts";
+import { runCase } from "../../src/protocol/conformance/run.ts";
+import { protocolHandler } from "../../src/protocol/index.ts";
+import { type JsonSchema, resultSchema } from "../../src/protocol/json-schema.ts";
+import { connect } from "../../src/sdk/index.ts";
+
+const q = await connect("memory:", { strict: true });
+after(() => q.close());
+const handler = protocolHandler(q, { authorize: () => ({ access: "write" }) });
+const send = (path: string, init: RequestInit): Promise<Response> =>
+  handler.fetch(new Request(`http://localhost/${path}`, init));
+const kinds = process.env["QUORATE_KINDS"]?.split(",") ?? Object.keys(CASES);
+
+describe("the conformance cases", { concurrency: 8 }, () => {
+  for (const kind of kinds)
+    for (const each of CASES[kind]?.cases ?? [])
+      test(`[PRO-1] ${kind}: ${each.title}`, async () => {
+        assert.deepEqual(await runCase({ send, q, isStrict: true }, each), { is: "passed" });
+      });
+});
+
+test("[PRO-2] every method has a case for success and for each reason", () => {
+  const covered = new Set(
+    Object.values(CASES).flatMap(({ cases }) =>
+      cases.flatMap(({ steps }) => steps.map((step) => outcomeOf(step, steps))),
+    ),
+  );
+  const needed = calls
+    .filter(({ kind }) => kinds.includes(kind) || !(kind in CASES))
+    .flatMap(({ kind, name, method }) =>
+      ["ok", ...reasonsOf(resultSchema(method.result))].map((each) => `${kind}/${name} ${each}`),
+    );
+  assert.deepEqual(
+    needed.filter((each) => !covered.has(each)),
+    [],
+  );
+});
+
+/** Returns the method and the outcome that a step expects, such as `lock/lease held`. */
+function outcomeOf(step: Step, steps: readonly Step[]): string {
+  const { post } = steps.find(({ background }) => background && background === step.await) ?? step;
+  const { ok, reason } = (step.expect ?? {}) as { ok?: boolean; reason?: string };
+  return `${post} ${ok === true ? "ok" : reason}`;
+}
+
+function reasonsOf(schema: JsonSchema): readonly string[] {
+  const variants = (schema["anyOf"] ?? schema["oneOf"]) as JsonSchema[] | undefined;
+  if (variants !== undefined) return variants.flatMap(reasonsOf);
+  const { ok, reason } = schema["properties"] as Record<string, JsonSchema | undefined>;
+  if (ok?.["const"] === true) return [];
+  return (reason?.["enum"] as string[] | undefined) ?? [String(reason?.["const"])];
+}
