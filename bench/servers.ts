@@ -176,7 +176,7 @@ const FLUSH_COUNTERS: Readonly<Record<Program, readonly string[]>> = {
     "etcd_disk_wal_fsync_duration_seconds_count",
     "etcd_disk_backend_commit_duration_seconds_count",
   ],
-  quorate: ["quorate_log_flush_ms_count"],
+  quorate: ["quorate_log_flush_seconds_count"],
 };
 
 export async function flushesOf(program: Program, port: number): Promise<number> {

@@ -22,7 +22,7 @@ import { writeDeclarations } from "./declarations.ts";
 const root = join(import.meta.dirname, "..", "..");
 const compiled = join(root, "dist", "src");
 const target = join(root, "dist", "package");
-const PEERS = ["@grpc/grpc-js", "pg"];
+const PEERS = ["@grpc/grpc-js", "@opentelemetry/api", "pg"];
 /** Maps each subpath of the package to its compiled module. `index` is the main entry point. */
 const entryPoints = {
   index: join(compiled, "sdk", "index.js"),
@@ -45,6 +45,7 @@ const entryPoints = {
  */
 const separateEntryPoints = {
   lab: join(compiled, "lab", "index.js"),
+  otel: join(compiled, "sdk", "otel.js"),
   fetch: join(compiled, "sdk", "http", "fetch.js"),
   hono: join(compiled, "sdk", "http", "hono.js"),
   express: join(compiled, "sdk", "http", "express.js"),
@@ -94,6 +95,22 @@ function sharedCorePlugin({ inputs, outputs }: Metafile): Plugin {
       ),
   };
 }
+
+/**
+ * Lets bundled CommonJS code load Node's modules. An ES module has no `require`, so this plugin
+ * turns each such call into an import.
+ */
+const importBuiltinsPlugin: Plugin = {
+  name: "import-builtins",
+  setup: (bundler) => {
+    bundler.onResolve({ filter: /^[\w:]+$/ }, ({ kind, path }) =>
+      kind === "require-call" && isBuiltin(path) ? { path, namespace: "builtin" } : undefined,
+    );
+    bundler.onLoad({ filter: /./, namespace: "builtin" }, ({ path }) => ({
+      contents: `import all from "node:${path.replace("node:", "")}"; module.exports = all;`,
+    }));
+  },
+};
 
 /** Returns the bundle's external imports, except Node's modules and the peer dependencies. */
 function externalImports(metafile: Metafile): readonly string[] {
@@ -159,7 +176,7 @@ async function main(): Promise<void> {
   rmSync(target, { recursive: true, force: true });
   const output = { outdir: target, chunkNames: "chunks/[name]-[hash]" };
   const draft = await build({ ...common, ...output, entryPoints, write: false });
-  const plugins = [sharedCorePlugin(draft.metafile)];
+  const plugins = [sharedCorePlugin(draft.metafile), importBuiltinsPlugin];
   const library = await build({ ...common, ...output, entryPoints, plugins });
   const separate = await build({ ...common, ...output, entryPoints: separateEntryPoints });
   const written = [library, separate].flatMap((built) => Object.keys(built.metafile.outputs));

@@ -6,6 +6,7 @@ import type { Bytes } from "../base/bytes.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import type { Sha256 } from "../base/ports/digest.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
+import type { Channels, Tracer } from "./diagnostics.ts";
 import type { Guarantee } from "./guarantee.ts";
 import type { Keyspace } from "./keyspace.ts";
 
@@ -60,6 +61,9 @@ export interface CommitmentLayer {
   readonly logger?: { warn(message: string): void } | undefined;
   /** Receives work that has failed for good, if there is no `logger` and no `onError`. */
   readonly standardError?: CommitmentLayer["logger"];
+  /** Receives events for metrics. Absent where the runtime has no diagnostics channels. */
+  readonly channels?: Channels | undefined;
+  readonly tracer?: Tracer | undefined;
   /** The namespace prefix of every key. Empty by default. */
   readonly prefix: Bytes;
   /**

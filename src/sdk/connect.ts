@@ -7,10 +7,12 @@
 import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { fail } from "../base/errors.ts";
+import type { Tracer } from "../contract/diagnostics.ts";
 import type { Guarantee, Requirement } from "../contract/guarantee.ts";
 import { unmetRequirements } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostClock } from "../host/clock.ts";
+import { hostChannels } from "../host/diagnostics.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
 import type { Network } from "../base/ports/network.ts";
@@ -68,6 +70,11 @@ export interface ConnectOptions {
    * `console` and pino both work. By default, nothing is logged.
    */
   readonly logger?: Logger | undefined;
+  /**
+   * Carries traces from `add`, `publish` and `start` into the handlers. Give `openTelemetry()` from
+   * `quorate/otel`. By default, nothing is traced.
+   */
+  readonly tracer?: Tracer | undefined;
   /**
    * TLS options for `quorates://`. Setting them also enables TLS for `quorate://`. By default, the
    * system's certificate authorities are trusted.
@@ -137,7 +144,7 @@ async function openChecked(backend: Backend, options: ConnectOptions): Promise<K
   const keyspace = await backend.open(options.signal, logger, quorateOptions(options).identity);
   try {
     requireLevels(keyspace, options.atLeast ?? {});
-    logOutages(keyspace, logger);
+    logOutages(keyspace, logger, hostChannels.outage);
     if (!backend.foreign) return keyspace;
     return await (await import("./background.ts")).withBackgroundWork(keyspace, logger);
   } catch (error) {
@@ -213,6 +220,8 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
     accept: options.accept,
     logger: options.logger,
     standardError: console,
+    channels: hostChannels,
+    tracer: options.tracer,
   };
 }
 

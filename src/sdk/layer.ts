@@ -37,6 +37,8 @@ export interface LayerOptions {
   readonly accept?: Guarantee["consistency"] | undefined;
   readonly logger?: CommitmentLayer["logger"];
   readonly standardError?: CommitmentLayer["logger"];
+  readonly channels?: CommitmentLayer["channels"];
+  readonly tracer?: CommitmentLayer["tracer"];
 }
 
 /** A commitment layer with the lifecycle methods that its connection needs. */
@@ -120,6 +122,8 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
     accept: options.accept,
     logger,
     standardError: options.standardError,
+    channels: options.channels,
+    tracer: options.tracer,
     prefix: "" as Bytes,
     session,
     onLost: (listener) => {

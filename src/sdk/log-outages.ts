@@ -1,5 +1,6 @@
-/** Logs one line when the backend stops replying, and one when it replies again. */
+/** Logs and publishes when the backend stops replying, and when it replies again. */
 import { causeSuffix } from "../contract/await-reply.ts";
+import type { Channels } from "../contract/diagnostics.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { idleClock } from "../host/clock.ts";
@@ -7,11 +8,15 @@ import { idleClock } from "../host/clock.ts";
 /** A shorter interruption, such as a reconnect or a change of leader, is not logged. */
 const OUTAGE_MS = 1_000;
 
-export function logOutages(keyspace: Keyspace, logger: CommitmentLayer["logger"]): void {
-  if (logger === undefined) return;
+export function logOutages(
+  keyspace: Keyspace,
+  logger: CommitmentLayer["logger"],
+  channel?: Channels["outage"],
+): void {
+  const publish = (isOver: boolean): void => channel?.publish({ backend: keyspace.label, isOver });
   const warn = (message: string): void => {
     try {
-      logger.warn(`${keyspace.label} ${message}`);
+      logger?.warn(`${keyspace.label} ${message}`);
     } catch {
       // A logger that throws must not disturb the connection.
     }
@@ -19,6 +24,7 @@ export function logOutages(keyspace: Keyspace, logger: CommitmentLayer["logger"]
   let outage: { readonly since: number; readonly cancel: () => void; isLogged?: true } | undefined;
   const onOutage = (): void => {
     if (outage !== undefined) outage.isLogged = true;
+    publish(false);
     warn(`is unavailable, so calls wait for it${causeSuffix(keyspace.connectionError?.())}`);
   };
   keyspace.observe((state) => {
@@ -28,6 +34,7 @@ export function logOutages(keyspace: Keyspace, logger: CommitmentLayer["logger"]
       return;
     }
     outage?.cancel();
+    if (outage?.isLogged === true) publish(true);
     if (state === "connected" && outage?.isLogged === true)
       warn(`is available again after ${Math.round((now - outage.since) / 1_000)} s`);
     outage = undefined;

@@ -41,6 +41,10 @@ const OPTIONS: Readonly<Record<keyof ConnectOptions, OptionRule>> = {
     values: "an object with the method warn, such as console",
     accepts: (value) => isObject(value) && typeof value["warn"] === "function",
   },
+  tracer: {
+    values: "openTelemetry() from quorate/otel",
+    accepts: (value) => isObject(value) && typeof value["traceparent"] === "function",
+  },
   tls: { values: "an object, such as { ca: FILE }", accepts: isObject },
   closeOn: {
     values: 'an array of signals that can be caught, such as ["SIGTERM"]',

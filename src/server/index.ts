@@ -254,12 +254,11 @@ class Running implements RunningServer {
     const countLeaderChange = leaderChangeCounter(meter);
     countLeaderChange(driver.memberState());
     driver.onMemberState(countLeaderChange);
-    this.#rpcs = new RpcMetrics(this.#methodsFor({}));
+    this.#rpcs = new RpcMetrics(this.#methodsFor({}), meter.prometheus);
     const pages: PageSource = {
       etcdVersion: this.#settings.version,
       status: () => driver.status(),
-      metrics: () =>
-        this.#metrics.render(driver.status(), this.#connectionStats()) + this.#rpcs.render(),
+      metrics: () => this.#metrics.render(driver.status(), this.#connectionStats()),
       isLearner: () => this.#cluster.isLearner,
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),

@@ -12,9 +12,9 @@ type Value = readonly [name: string, help: string, value: number];
 
 /** etcd's histogram buckets, in seconds. They start at 1 ms and double. */
 const ETCD_BUCKETS: readonly number[] = Array.from({ length: 14 }, (_, at) => 2 ** at / 1_000);
-/** The etcd names of Quorate's millisecond histograms. */
+/** The etcd names of Quorate's histograms. */
 const ETCD_ALIASES: Readonly<Record<string, readonly [name: string, help: string]>> = {
-  quorate_log_flush_ms: [
+  quorate_log_flush_seconds: [
     "etcd_disk_wal_fsync_duration_seconds",
     "The latency distributions of fsync called by WAL.",
   ],
@@ -32,9 +32,9 @@ export function dashboardMeter(all: Registry): Meter {
       if (alias === undefined) return own;
       const theirs = all.histogram(...alias, ETCD_BUCKETS);
       return {
-        record: (ms) => {
-          own.record(ms);
-          theirs.record(ms / 1_000);
+        record: (seconds) => {
+          own.record(seconds);
+          theirs.record(seconds);
         },
       };
     },
@@ -65,6 +65,8 @@ export interface Connections {
 export class ServerMetrics {
   readonly #all: Registry;
   readonly #lag = monitorEventLoopDelay({ resolution: 10 });
+  /** The values of `totals` at the previous scrape. */
+  readonly #totals = new Map<string, number>();
 
   constructor(all: Registry) {
     this.#all = all;
@@ -75,13 +77,17 @@ export class ServerMetrics {
     this.#lag.disable();
   }
 
-  render(status: StatusResponse, connections: Connections): string {
+  render(status: StatusResponse, connections: Connections): Promise<string> {
     const values = [
       ...quorateMetrics(status, connections),
       ...this.#process(),
-      ...etcdMetrics(status, connections),
+      ...etcdMetrics(status),
     ];
     for (const [name, help, value] of values) this.#all.gauge(name, help).set(value);
+    for (const [name, help, value] of totals(status, connections)) {
+      this.#all.counter(name, help).add(Math.max(0, value - (this.#totals.get(name) ?? 0)));
+      this.#totals.set(name, value);
+    }
     return this.#all.render();
   }
 
@@ -91,11 +97,11 @@ export class ServerMetrics {
     const lag = this.#lag;
     return [
       [
-        "quorate_event_loop_lag_p99_ms",
-        "Event loop delay, 99th percentile, ms.",
-        lag.percentile(99) / 1e6,
+        "quorate_event_loop_lag_p99_seconds",
+        "Event loop delay, 99th percentile.",
+        lag.percentile(99) / 1e9,
       ],
-      ["quorate_event_loop_lag_max_ms", "Event loop delay, maximum, ms.", lag.max / 1e6],
+      ["quorate_event_loop_lag_max_seconds", "Event loop delay, maximum.", lag.max / 1e9],
       ["process_resident_memory_bytes", "Resident memory.", memory.rss],
       ["quorate_heap_used_bytes", "JavaScript heap in use.", memory.heapUsed],
       ["process_cpu_seconds", "CPU time used.", (user + system) / 1e6],
@@ -119,17 +125,26 @@ function quorateMetrics(status: StatusResponse, connections: Connections): reado
   ];
 }
 
-function etcdMetrics(status: StatusResponse, connections: Connections): readonly Value[] {
+function etcdMetrics(status: StatusResponse): readonly Value[] {
   const leads = status.leader === status.memberId ? 1 : 0;
-  const { commitIndex, bytes } = status;
+  const { bytes } = status;
   return [
     ["etcd_server_has_leader", "Whether or not a leader exists.", status.leader === 0n ? 0 : 1],
     ["etcd_server_is_leader", "Whether or not this member is a leader.", leads],
-    ["etcd_server_proposals_committed_total", "Consensus proposals committed.", commitIndex],
-    ["etcd_server_proposals_applied_total", "Consensus proposals applied.", commitIndex],
     ["etcd_server_quota_backend_bytes", "Backend storage quota, bytes.", status.quotaBytes],
     ["etcd_mvcc_db_total_size_in_bytes", "Size of the database, bytes.", bytes],
     ["etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the database in use, bytes.", bytes],
+    // These two are gauges, as in etcd, although `promtool` expects a counter under such a name.
+    ["etcd_debugging_mvcc_keys_total", "Live keys.", status.keys],
+    ["etcd_debugging_mvcc_watcher_total", "Open watches.", status.watchers],
+  ];
+}
+
+/** The counters whose totals other parts of the server keep. */
+function totals({ commitIndex }: StatusResponse, connections: Connections): readonly Value[] {
+  return [
+    ["etcd_server_proposals_committed_total", "Consensus proposals committed.", commitIndex],
+    ["etcd_server_proposals_applied_total", "Consensus proposals applied.", commitIndex],
     [
       "etcd_network_client_grpc_received_bytes_total",
       "Bytes received from gRPC clients.",
@@ -140,7 +155,5 @@ function etcdMetrics(status: StatusResponse, connections: Connections): readonly
       "Bytes sent to gRPC clients.",
       connections.grpcSent,
     ],
-    ["etcd_debugging_mvcc_keys_total", "Live keys.", status.keys],
-    ["etcd_debugging_mvcc_watcher_total", "Open watches.", status.watchers],
   ];
 }

@@ -94,10 +94,11 @@ export class OperatorLog {
       ...meter,
       histogram: (name, help, bounds) => {
         const histogram = meter.histogram(name, help, bounds);
-        if (name !== "quorate_log_flush_ms") return histogram;
+        if (name !== "quorate_log_flush_seconds") return histogram;
         return {
-          record: (ms) => {
-            histogram.record(ms);
+          record: (seconds) => {
+            histogram.record(seconds);
+            const ms = seconds * 1_000;
             if (ms >= SLOW_FLUSH_MS) this.#reportSlowFlush(Math.round(ms));
           },
         };

@@ -52,17 +52,17 @@ test("[SRV-5] a lost session logs one event that names the client and its locks 
   ]);
 });
 
-test("[SRV-5] every slow flush is measured, but at most one is logged per ten seconds", () => {
+test("[SRV-5] every slow flush is measured, but at most one is logged per ten seconds", async () => {
   const events: ServerEvent[] = [];
   const all = registry();
   const meter = new OperatorLog((event) => events.push(event)).wrapMeter(all);
-  const flushes = meter.histogram("quorate_log_flush_ms", "Time.", [1, 1_000]);
-  for (const ms of [2, 812.4, 900]) flushes.record(ms);
+  const flushes = meter.histogram("quorate_log_flush_seconds", "Time.", [0.001, 1]);
+  for (const ms of [2, 812.4, 900]) flushes.record(ms / 1_000);
   assert.deepEqual(
     events.map(({ message }) => message),
     ["the disk is slow: one flush of the log took 812 ms"],
   );
-  assert.match(all.render(), /quorate_log_flush_ms_count 3/);
+  assert.match(await all.render(), /quorate_log_flush_seconds_count 3/);
 });
 
 test("[SRV-5] each leader change and membership change logs one event", () => {

@@ -1,6 +1,6 @@
 /**
  * The metrics port, with named counters, gauges and histograms. The server renders them in the
- * Prometheus text format. Library users can supply their own implementation.
+ * Prometheus text format. Names follow Prometheus's conventions, so durations are in seconds.
  */
 
 export interface Counter {

@@ -122,17 +122,17 @@ function computeStats(before: Sample | undefined, now: Sample): Stats {
     const value = metrics.get(name);
     return value === undefined ? undefined : value - (before?.metrics.get(name) ?? value);
   };
-  const flushes = delta("quorate_log_flush_ms_count");
-  const flushMs = delta("quorate_log_flush_ms_sum");
+  const flushes = delta("quorate_log_flush_seconds_count");
+  const flushSeconds = delta("quorate_log_flush_seconds_sum");
   const native = metrics.get("quorate_connections");
   return {
     revision: status.revision,
     writesPerS: rate(status.revision - (before?.status.revision ?? status.revision), elapsedS) ?? 0,
     flushesPerS: rate(flushes, elapsedS),
     flushMs:
-      flushes === undefined || flushMs === undefined || flushes === 0
+      flushes === undefined || flushSeconds === undefined || flushes === 0
         ? undefined
-        : round(flushMs / flushes),
+        : round((1_000 * flushSeconds) / flushes),
     keys: status.keys,
     bytes: status.bytes,
     quotaBytes: status.quotaBytes,
@@ -140,7 +140,9 @@ function computeStats(before: Sample | undefined, now: Sample): Stats {
     watchers: status.watchers,
     connections:
       native === undefined ? undefined : native + (metrics.get("quorate_grpc_connections") ?? 0),
-    loopLagP99Ms: mapDefined(metrics.get("quorate_event_loop_lag_p99_ms"), round),
+    loopLagP99Ms: mapDefined(metrics.get("quorate_event_loop_lag_p99_seconds"), (s) =>
+      round(s * 1_000),
+    ),
     residentBytes: metrics.get("process_resident_memory_bytes"),
     roundTripMs: round(roundTripMs),
     alarms: status.alarms,

@@ -8,8 +8,10 @@
  */
 import { fail, type QuorateError } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
-import { LOST_ERROR } from "./attempt-history.ts";
+import type { DiagnosticEvents } from "../../contract/diagnostics.ts";
+import { type Failure, LOST_ERROR } from "./attempt-history.ts";
 import { type Claim, HandlerSignal } from "./claim.ts";
+import { subjectOf } from "./diagnostics.ts";
 import { errorText, warn } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { failureOf, isAbortBy, type Outcome, UNSTARTED } from "./outcome.ts";
@@ -45,6 +47,8 @@ export class Attempt<T extends Task, J, D> {
   #argument: J | undefined;
   #isReclaimed = false;
   #cancelTimeout: Cancel | undefined;
+  /** When the handler began, by the monotonic clock. Set only if the channel has subscribers. */
+  #beganAt: number | undefined;
 
   constructor(context: AttemptContext<T, J, D>, task: T) {
     this.#context = context;
@@ -57,7 +61,7 @@ export class Attempt<T extends Task, J, D> {
 
   /** Runs the handler. Never rejects. */
   async run(claim: Claim): Promise<void> {
-    const { source, handler } = this.#context;
+    const { source } = this.#context;
     this.#claim = claim;
     this.#setTimeout();
     this.#logLostClaims();
@@ -69,7 +73,7 @@ export class Attempt<T extends Task, J, D> {
     this.#argument = prepared.argument;
     let hasReturned = false;
     try {
-      const result = await handler(prepared.argument);
+      const result = await this.#callHandler(prepared.argument);
       hasReturned = true;
       this.end({ is: "done", data: await prepared.dataOf?.(result) });
     } catch (thrown) {
@@ -94,6 +98,7 @@ export class Attempt<T extends Task, J, D> {
     if (this.outcome !== undefined) return;
     this.outcome = outcome;
     this.#cancelTimeout?.();
+    if (this.#beganAt !== undefined) this.#publish(outcome, this.#beganAt);
     this.#context.onEnd(this);
   }
 
@@ -104,7 +109,7 @@ export class Attempt<T extends Task, J, D> {
     if (this.outcome === undefined) this.end(failure);
     else this.outcome = failure;
     const { label, attempt, lastAttempt } = this.task;
-    const isFinal = failure.final === true || attempt >= lastAttempt;
+    const isFinal = this.#isFinal(failure);
     const argument = this.#argument;
     if (onError !== undefined && argument !== undefined) {
       const call = async (): Promise<unknown> => await onError(thrown, argument, { isFinal });
@@ -115,6 +120,32 @@ export class Attempt<T extends Task, J, D> {
     const what = `${label}, attempt ${attempt}${of}${isFinal ? ", failed for good" : ""}`;
     const logger = on.layer.logger ?? (isFinal ? on.layer.standardError : undefined);
     warn(on, what, thrown, logger);
+  }
+
+  #isFinal({ final }: Failure): boolean {
+    return final === true || this.task.attempt >= this.task.lastAttempt;
+  }
+
+  #callHandler(argument: J): unknown {
+    const { on, handler } = this.#context;
+    const { channels, clock, tracer } = on.layer;
+    if (channels?.attempt.hasSubscribers === true) this.#beganAt = clock.monotonicMs();
+    if (tracer === undefined) return handler(argument);
+    const { id, step, attempt, traceparent } = this.task;
+    const traced = { ...subjectOf(on), id, step, attempt, traceparent };
+    return tracer.process(traced, () => handler(argument));
+  }
+
+  #publish(ended: Outcome<D>, beganAt: number): void {
+    const [{ on }, { attempt, addedAt }] = [this.#context, this.task];
+    const { channels, clock } = on.layer;
+    const durationMs = clock.monotonicMs() - beganAt;
+    const isFirst = attempt === 1 && addedAt !== undefined;
+    const waitedMs = isFirst ? Math.max(0, clock.wallMs() - durationMs - addedAt) : undefined;
+    let outcome: DiagnosticEvents["attempt"]["outcome"] = "released";
+    if (ended.is === "failed") outcome = this.#isFinal(ended) ? "failed" : "retry";
+    else if (ended.is === "done" || ended.is === "lost") outcome = ended.is;
+    channels?.attempt.publish({ ...subjectOf(on), outcome, durationMs, waitedMs });
   }
 
   /** A process that dies cannot report that, so the worker that follows it does. */

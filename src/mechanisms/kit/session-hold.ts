@@ -10,6 +10,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { CommitmentLayer, Session } from "../../contract/layer.ts";
 import type { Compare } from "../../contract/requests.ts";
+import { subjectOf } from "./diagnostics.ts";
 import { liveSignal } from "./live-signal.ts";
 import { retryRelease } from "./retry-release.ts";
 import type { FencingToken } from "./token.ts";
@@ -41,6 +42,8 @@ export class Held implements AsyncDisposable {
   readonly created: number;
   readonly #init: HoldInit;
   readonly #done: () => void;
+  /** By the monotonic clock. Set only if the channel `release` has subscribers. */
+  readonly #acquiredAt: number | undefined;
   #linked: LinkedSignal | undefined;
   /** Set once the hold has been released or handed over. */
   #endReason: string | undefined;
@@ -61,6 +64,8 @@ export class Held implements AsyncDisposable {
     this.keys = init.keys;
     this.created = init.created;
     this.#done = init.layer.keepProcessAlive();
+    const { channels, clock } = init.layer;
+    if (channels?.release.hasSubscribers === true) this.#acquiredAt = clock.monotonicMs();
   }
 
   /**
@@ -210,8 +215,17 @@ export class Held implements AsyncDisposable {
     return fail("CANCELLED", { object: this.#init.object, what, remedy });
   }
 
+  #publishRelease(acquiredAt: number): void {
+    const { layer, session } = this.#init;
+    const isLost = session.signal.aborted && !QuorateError.is(session.signal.reason, "SHUTDOWN");
+    const heldMs = layer.clock.monotonicMs() - acquiredAt;
+    const outcome = isLost ? "lost" : "released";
+    layer.channels?.release.publish({ ...subjectOf(this.#init), outcome, heldMs });
+  }
+
   async #end(what: string, release: HoldInit["release"] | undefined): Promise<void> {
     this.#endReason = what;
+    if (this.#acquiredAt !== undefined) this.#publishRelease(this.#acquiredAt);
     if (this.#linked !== undefined) this.#linked.abort(this.#endedError(what));
     this.#ending?.abort();
     try {

@@ -24,6 +24,12 @@ export interface Task {
   readonly runsAlone?: boolean | undefined;
   /** The reason, if the work was cancelled before the worker received it. */
   readonly cancelled?: string | undefined;
+  /** When the work was added or planned, by the backend's clock. */
+  readonly addedAt?: number | undefined;
+  /** These describe the work to a tracer. See `TracedAttempt`. */
+  readonly id?: string | undefined;
+  readonly step?: string | undefined;
+  readonly traceparent?: string | undefined;
 }
 
 export interface TurnRequest<T, D> {

@@ -2,6 +2,7 @@
  * Counts started and completed calls as go-grpc-prometheus does, for etcd's dashboards and alerts.
  * Unknown methods are not counted, so a client cannot create arbitrary labels.
  */
+import { Counter, type Registry } from "../../host/prom-client.ts";
 import type { Methods, StreamMethod, UnaryMethod } from "./method.ts";
 
 /** Status names, indexed by code. */
@@ -31,29 +32,21 @@ export interface CallCounter {
   ended(code: number): void;
 }
 
+/** Counts in plain numbers, because prom-client would hash the labels on every call. */
 class MethodCounter implements CallCounter {
-  readonly labels: string;
-  readonly #ended = new Map<number, number>();
-  #begun = 0;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly handled = new Map<number, number>();
+  started = 0;
 
   constructor(path: string, kind: string) {
     const [, service = "", method = ""] = path.split("/");
-    this.labels = `grpc_method="${method}",grpc_service="${service}",grpc_type="${kind}"`;
+    this.labels = { grpc_method: method, grpc_service: service, grpc_type: kind };
   }
   begun(): void {
-    this.#begun++;
+    this.started++;
   }
   ended(code: number): void {
-    this.#ended.set(code, (this.#ended.get(code) ?? 0) + 1);
-  }
-  get started(): string {
-    return `grpc_server_started_total{${this.labels}} ${this.#begun}`;
-  }
-  get handled(): readonly string[] {
-    return [...this.#ended].map(
-      ([code, count]) =>
-        `grpc_server_handled_total{grpc_code="${CODES[code] ?? code}",${this.labels}} ${count}`,
-    );
+    this.handled.set(code, (this.handled.get(code) ?? 0) + 1);
   }
 }
 
@@ -65,26 +58,37 @@ function typeOf(method: UnaryMethod | StreamMethod): string {
 export class RpcMetrics {
   readonly #methods: ReadonlyMap<string, MethodCounter>;
 
-  constructor(methods: Methods) {
-    this.#methods = new Map(
+  constructor(methods: Methods, registry: Registry) {
+    const counters = new Map(
       [...methods].map(([path, method]) => [path, new MethodCounter(path, typeOf(method))]),
     );
+    this.#methods = counters;
+    const labelNames = ["grpc_method", "grpc_service", "grpc_type"];
+    const started: Counter = new Counter({
+      name: "grpc_server_started_total",
+      help: "Total number of RPCs started on the server.",
+      labelNames,
+      registers: [registry],
+      collect: () => {
+        started.reset();
+        for (const each of counters.values()) started.inc(each.labels, each.started);
+      },
+    });
+    const handled: Counter = new Counter({
+      name: "grpc_server_handled_total",
+      help: "Total number of RPCs completed on the server.",
+      labelNames: ["grpc_code", ...labelNames],
+      registers: [registry],
+      collect: () => {
+        handled.reset();
+        for (const each of counters.values())
+          for (const [code, count] of each.handled)
+            handled.inc({ grpc_code: CODES[code] ?? code, ...each.labels }, count);
+      },
+    });
   }
 
   of(path: string): CallCounter | undefined {
     return this.#methods.get(path);
-  }
-
-  render(): string {
-    const all = [...this.#methods.values()];
-    return [
-      "# HELP grpc_server_started_total Total number of RPCs started on the server.",
-      "# TYPE grpc_server_started_total counter",
-      ...all.map((each) => each.started),
-      "# HELP grpc_server_handled_total Total number of RPCs completed on the server.",
-      "# TYPE grpc_server_handled_total counter",
-      ...all.flatMap((each) => each.handled),
-      "",
-    ].join("\n");
   }
 }

@@ -12,7 +12,7 @@ export interface PageSource {
   /** The etcd version to report. */
   readonly etcdVersion: string;
   status(): StatusResponse;
-  metrics(): string;
+  metrics(): Promise<string>;
   /** Returns whether this member is a non-voting learner. */
   isLearner(): boolean;
   /** False while the server drains. */
@@ -67,7 +67,7 @@ export async function pageAt(
 ): Promise<Page | undefined> {
   const [, root = "", one, ...more] = path.split("/");
   const names = root === "livez" ? LIVE : root === "readyz" ? READY : undefined;
-  if (names === undefined) return PAGES[path]?.(source, query);
+  if (names === undefined) return await PAGES[path]?.(source, query);
   if (one === undefined) return await runChecks(names, source, query.has("verbose"));
   return names.includes(one) && more.length === 0
     ? await runChecks([one], source, query.has("verbose"))
@@ -90,7 +90,9 @@ async function runChecks(
   return { status: 200, type: TEXT, body: verbose ? `${lines.join("")}ok\n` : "ok\n" };
 }
 
-const PAGES: Readonly<Record<string, (source: PageSource, query: URLSearchParams) => Page>> = {
+const PAGES: Readonly<
+  Record<string, (source: PageSource, query: URLSearchParams) => Page | Promise<Page>>
+> = {
   "/health": (source, query) => {
     const excluded = query.getAll("exclude");
     const status = source.status();
@@ -109,10 +111,10 @@ const PAGES: Readonly<Record<string, (source: PageSource, query: URLSearchParams
       body: `${JSON.stringify(GIVES_REASON.test(source.etcdVersion) ? { health, reason } : { health })}\n`,
     };
   },
-  "/metrics": (source) => ({
+  "/metrics": async (source) => ({
     status: 200,
     type: "text/plain; version=0.0.4; charset=utf-8",
-    body: source.metrics(),
+    body: await source.metrics(),
   }),
   "/version": ({ etcdVersion }) => ({
     status: 200,

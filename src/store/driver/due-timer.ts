@@ -25,7 +25,7 @@ export class Deadlines {
   readonly #replica: Replica;
   readonly #fireNext: () => void;
   readonly #failures: Counter;
-  readonly #overdueMs: Gauge;
+  readonly #overdueSeconds: Gauge;
   readonly #warn: DriverOptions["onDeadlineFailed"];
   /** When the timer fires, by the monotonic clock. */
   #wakeMs = Infinity;
@@ -40,9 +40,9 @@ export class Deadlines {
     this.#fireNext = fireNext;
     this.#warn = options.onDeadlineFailed;
     this.#failures = meter.counter("quorate_deadline_failures_total", "Failed runs of deadlines.");
-    this.#overdueMs = meter.gauge(
-      "quorate_deadline_overdue_ms",
-      "Age of the oldest deadline that is due, ms.",
+    this.#overdueSeconds = meter.gauge(
+      "quorate_deadline_overdue_seconds",
+      "Age of the oldest deadline that is due.",
     );
   }
 
@@ -58,7 +58,7 @@ export class Deadlines {
 
   /** Updates the age of the oldest call that is due. */
   measure(): void {
-    this.#overdueMs.set(this.#replica.overdueMs);
+    this.#overdueSeconds.set(this.#replica.overdueMs / 1_000);
   }
 
   /**

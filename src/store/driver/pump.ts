@@ -92,7 +92,7 @@ export class Pump implements Driver {
   readonly #ids: { readonly clusterId: bigint; readonly memberId: bigint };
   readonly #quota: QuotaOptions;
   readonly #usage: Usage;
-  readonly #flushMs: { record(value: number): void };
+  readonly #flushSeconds: { record(value: number): void };
   readonly #entries: { add(by?: number): void };
   #pumpScheduled = false;
   #writing = false;
@@ -119,10 +119,10 @@ export class Pump implements Driver {
     this.#deliveries = new Deliveries(base, this.#clock);
     this.#ids = { clusterId: parts.clusterId, memberId: BigInt(raft.id) };
     const meter = options.meter ?? silentMeter;
-    this.#flushMs = meter.histogram(
-      "quorate_log_flush_ms",
-      "Time of one log write, ms.",
-      [0.25, 0.5, 1, 2, 4, 8, 16, 32, 64, 256, 1_024],
+    this.#flushSeconds = meter.histogram(
+      "quorate_log_flush_seconds",
+      "Time of one log write.",
+      [0.25, 0.5, 1, 2, 4, 8, 16, 32, 64, 256, 1_024].map((ms) => ms / 1_000),
     );
     this.#entries = meter.counter("quorate_log_entries_total", "Entries written to the log.");
     this.#ticker = new Ticker(this.#clock, parts.tickMs, () => this.#tick());
@@ -460,7 +460,7 @@ export class Pump implements Driver {
     const started = this.#clock.monotonicMs();
     this.#storage.write(record).then(
       () => {
-        this.#flushMs.record(this.#clock.monotonicMs() - started);
+        this.#flushSeconds.record((this.#clock.monotonicMs() - started) / 1_000);
         this.#written(ticket);
       },
       (error: unknown) => this.#stop(diskFailed(this.label, error)),

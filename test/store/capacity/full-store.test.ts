@@ -131,7 +131,7 @@ test("[FULL-6] the log and the metrics warn at 80 % and name the largest objects
     await forEach(upTo(130), (item) => q.kv.put(`users/${item}/profile`, "x".repeat(1_000)));
     await usedBytes();
     assert.deepEqual(warnings, []);
-    assert.match(metrics(), /^quorate_nearly_full 0$/m);
+    assert.match(await metrics(), /^quorate_nearly_full 0$/m);
     await q.kv.put("blob", "x".repeat(70_000));
     await clock.sleep(60_000);
     assert.equal(warnings.length, 1);
@@ -139,11 +139,11 @@ test("[FULL-6] the log and the metrics warn at 80 % and name the largest objects
       warnings[0] ?? "",
       /uses 8\d % .* are ns\/acme\/q\/emails\/ \(2\d{5} bytes\), users\/ \(1\d{5} bytes\), blob \(70100 bytes\)/,
     );
-    assert.match(metrics(), /^quorate_nearly_full 1$/m);
-    assert.match(metrics(), /^quorate_largest_object_bytes\{prefix="blob"\} 70100$/m);
+    assert.match(await metrics(), /^quorate_nearly_full 1$/m);
+    assert.match(await metrics(), /^quorate_largest_object_bytes\{prefix="blob"\} 70100$/m);
     await q.kv.delete("blob");
     await usedBytes();
-    assert.doesNotMatch(metrics(), /^quorate_largest_object_bytes|^quorate_nearly_full 1/m);
+    assert.doesNotMatch(await metrics(), /^quorate_largest_object_bytes|^quorate_nearly_full 1/m);
   }));
 
 test("[FULL-7] the listings of the SDK do not count what follows their page", () =>

@@ -25,7 +25,7 @@ export interface SmallStore {
   readonly warnings: readonly string[];
   /** Starts a process. `kill` ends it without releasing anything. */
   readonly connect: () => Promise<{ readonly q: Quorate; kill(): void }>;
-  readonly metrics: () => string;
+  readonly metrics: () => Promise<string>;
   /** The bytes that count against the quota, as of the next maintenance. */
   readonly usedBytes: () => Promise<number>;
 }
@@ -70,7 +70,7 @@ export async function withSmallStore(
   };
   const usedBytes = async (): Promise<number> => {
     await clock.sleep(101);
-    return Number(/^quorate_used_bytes (\d+)$/m.exec(meter.render())?.[1]);
+    return Number(/^quorate_used_bytes (\d+)$/m.exec(await meter.render())?.[1]);
   };
   const store = { clock, driver, warnings, connect, usedBytes, metrics: () => meter.render() };
   await clock.runUntil(body(store), { withinMs: 86_400_000 });

@@ -31,8 +31,8 @@ test("[DUE-4] a failing deadline is logged, counted, retried ever later, and del
     Number(/\/k failed .* in (\d+) s.*missing/.exec(each)?.[1]),
   );
   assert.deepEqual(pauses, [1, 2, 4, 8, 16, 30]);
-  assert.match(meter.render(), /^quorate_deadline_failures_total 6$/m);
-  assert.match(meter.render(), /^quorate_deadline_overdue_ms 40\d{3}\b/m);
+  assert.match(await meter.render(), /^quorate_deadline_failures_total 6$/m);
+  assert.match(await meter.render(), /^quorate_deadline_overdue_seconds 40\b/m);
   await machine.send(driver, put(dueKey(1, "earlier"), '{"layout":1,"procedure":"count"}'));
   await machine.pass(10);
   assert.equal(fired, 1);

@@ -269,6 +269,11 @@ class Limit implements LimitHandle {
   }
 
   #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {
+    const channel = this.#object.layer.channels?.limit;
+    if (channel?.hasSubscribers === true) {
+      const outcome = reply.ok ? "admitted" : "refused";
+      channel.publish({ kind: "limit", name: this.#object.name, outcome, isOutage: outage });
+    }
     return this.#results.of(key, reply, outage);
   }
 }

@@ -13,6 +13,7 @@ import { fail } from "../../../base/errors.ts";
 import { encodeInstant } from "../../assignment/queue/layout.ts";
 import type { AttemptRecord } from "../../kit/attempt-history.ts";
 import { attemptFields } from "../../kit/attempt-history.ts";
+import { traceparentField } from "../../kit/diagnostics.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
@@ -123,6 +124,8 @@ export interface Run {
   readonly input?: unknown;
   /** Makes the keys of the steps differ from those of any other run, even one with the same id. */
   readonly nonce: string;
+  /** The trace context of the call that started the run. */
+  readonly traceparent?: string | undefined;
   readonly startedAt: number;
   endedAt?: number | undefined;
   readonly keepMs: number;
@@ -220,6 +223,7 @@ export const runRecord: StoredRecord<Run> = record(
     state: is.oneOf(...RUN_STATES),
     input: is.optional(is.json),
     nonce: is.shortText,
+    traceparent: traceparentField,
     startedAt: is.instantMs,
     endedAt: is.optional(is.instantMs),
     keepMs: is.durationMs,

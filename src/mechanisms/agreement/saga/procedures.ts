@@ -12,6 +12,7 @@ import { claimsOf, expireArgs, expireWorker } from "../../assignment/queue/turn.
 import { takeTurn, workerStepFields } from "../../assignment/queue/turn.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { deadlineProcedure } from "../../kit/procedure.ts";
+import { traceparentField } from "../../kit/diagnostics.ts";
 import * as is from "../../kit/schema.ts";
 import { entryOf, jsonBytes, type PlannedStep, planSchema, type Run } from "./layout.ts";
 import {
@@ -30,7 +31,7 @@ import { BEGUN_PRIORITY, Runs } from "./runs.ts";
 import { liveVersions, registerVersion, type WorkerVersion } from "./versions.ts";
 
 export type RunRequest =
-  | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs">)
+  | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs" | "traceparent">)
   | { readonly do: "signal"; readonly name: string; readonly value?: unknown }
   | { readonly do: "cancel" | "compensate"; readonly reason: string }
   | { readonly do: "skip"; readonly result?: unknown }
@@ -40,7 +41,12 @@ const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
   "do",
   { prefix: is.prefix, id: runId },
   {
-    start: { input: is.optional(is.json), nonce: is.shortText, keepMs: is.between(0, 1e13) },
+    start: {
+      input: is.optional(is.json),
+      nonce: is.shortText,
+      keepMs: is.between(0, 1e13),
+      traceparent: traceparentField,
+    },
     signal: { name: stepName, value: is.optional(is.json) },
     cancel: { reason: is.shortText },
     compensate: { reason: is.shortText },
@@ -79,9 +85,9 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
     const run = runs.decode(id);
     if (request.do === "start") {
       if (run !== undefined) return { is: "exists", value: run.input };
-      const [{ input, nonce, keepMs }, bytes] = [request, jsonBytes(request.input)];
+      const [{ input, nonce, keepMs, traceparent }, bytes] = [request, jsonBytes(request.input)];
       requireFits("saga", sizeProblem("the input", bytes));
-      runs.create(id, { input, nonce, keepMs, bytes });
+      runs.create(id, { input, nonce, keepMs, bytes, traceparent });
       return { is: "ok" };
     }
     if (run === undefined) return { is: "none" };

@@ -28,7 +28,7 @@ export const BEGUN_PRIORITY = 1;
 const LOST_CLAIMS_MAX = 5;
 
 /** What a worker needs for one action. */
-export interface Assignment extends Pick<Run, "input" | "nonce"> {
+export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent"> {
   readonly id: string;
   readonly action: StepAction;
   readonly step: Pick<Step, "name" | "kind" | "hasCompensation" | "result">;
@@ -62,7 +62,10 @@ export class Runs implements JobOwner {
     return kv && runRecord.read(kv);
   }
 
-  create(id: string, given: Pick<Run, "input" | "nonce" | "keepMs" | "bytes">): void {
+  create(
+    id: string,
+    given: Pick<Run, "input" | "nonce" | "keepMs" | "bytes" | "traceparent">,
+  ): void {
     const [firstJob, startedAt] = [this.#addJob(id, undefined), this.jobs.tx.now];
     this.#store(id, { state: "running", ...given, startedAt, firstJob, steps: [] }, undefined);
   }
@@ -168,7 +171,7 @@ export class Runs implements JobOwner {
 }
 
 function assignmentOf(id: string, run: Run, job: string): Assignment | undefined {
-  const { input, nonce, steps } = run;
+  const { input, nonce, traceparent, steps } = run;
   const at = steps.findIndex((each) => each.job === job);
   const found = steps[at];
   if (found === undefined) return undefined;
@@ -178,5 +181,5 @@ function assignmentOf(id: string, run: Run, job: string): Assignment | undefined
     .filter((each) => each.result !== undefined)
     .map((each) => ({ name: each.name, kind: each.kind, result: each.result }));
   const step = { name, kind, hasCompensation, result };
-  return { id, input, nonce, action: actionOf(found), step, earlier };
+  return { id, input, nonce, traceparent, action: actionOf(found), step, earlier };
 }

@@ -22,6 +22,7 @@ import { afterInstant } from "../../assignment/queue/layout.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import type { BulkOptions } from "../../assignment/queue/queue.ts";
 import { isDefinition } from "../../kit/definition.ts";
+import { currentTraceparent, traceSend } from "../../kit/diagnostics.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import { stateOf } from "../../kit/explanation.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
@@ -152,13 +153,18 @@ class Saga implements SagaHandle {
     [this.name, this.#on, this.#definition] = [on.name, on, definition];
   }
 
-  async start(given: unknown, options: StartOptions = {}): Promise<StartedRun> {
+  start(given: unknown, options: StartOptions = {}): Promise<StartedRun> {
+    return traceSend(this.#on, "start", () => this.#start(given, options));
+  }
+
+  async #start(given: unknown, options: StartOptions): Promise<StartedRun> {
     const [on, { keepMs }] = [this.#on, this.#definition];
     requireCallOptions(on.object, options, { id: true, tx: true });
     const nonce = randomId(on.layer.entropy);
     const { id = nonce, tx, signal, timeoutMs } = options;
     const input = await this.#storable("input", given, this.#definition.input);
-    const request = { do: "start", input, nonce, keepMs } as const;
+    const traceparent = currentTraceparent(on.layer);
+    const request = { do: "start", input, nonce, keepMs, traceparent } as const;
     const result: StartedRun["result"] = (wait) => this.result(id, wait);
     if (tx !== undefined) {
       const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });

@@ -76,12 +76,15 @@ class SagaSource extends JobSource<Call> {
   protected override describe(task: JobTask): JobTask {
     const assignment = task.job.payload as Assignment | undefined;
     if (assignment === undefined) return task;
-    const { id, action, step } = assignment;
+    const { id, action, step, traceparent } = assignment;
     const code = this.#code.get(step.name);
     const retry = (action === "run" && code?.retry) || policyOf(this.#definition, "saga").retry;
     return {
       ...task,
       retry,
+      traceparent,
+      id: text(id as Bytes),
+      step: action === "run" ? step.name : `${action} ${step.name}`,
       label: `${actionText(action, step.name)} of run ${text(id as Bytes)}`,
       lastAttempt: retry[0] + (task.lost ?? 0),
       timeoutMs: code?.timeoutMs ?? this.#definition.timeoutMs,

@@ -31,6 +31,7 @@
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { type AttemptRecord, historySchema } from "../../kit/attempt-history.ts";
+import { traceparentField } from "../../kit/diagnostics.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import { readJson, record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
@@ -67,6 +68,8 @@ export interface Job {
   readonly payload?: unknown;
   readonly addedAt: number;
   readonly plannedAt?: number | undefined;
+  /** The trace context of the producer. */
+  readonly traceparent?: string | undefined;
   /** The id that the caller chose. */
   readonly id?: string | undefined;
   readonly priority?: number | undefined;
@@ -110,6 +113,7 @@ export const refFields: is.FieldsOf<JobRef> = { prefix: is.prefix, name: is.key 
 const requestFields: is.FieldsOf<JobRequest> = {
   payload: is.optional(is.json),
   plannedAt: is.optional(is.instantMs),
+  traceparent: traceparentField,
   id: is.optional(is.bytes),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
   tenant: is.optional(is.bytes),

@@ -12,6 +12,7 @@ import {
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { parseRetry } from "../../../contract/retry-options.ts";
+import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
@@ -130,6 +131,7 @@ export async function prepareJob<Out>(
     timeoutMs,
     priority,
     weight,
+    traceparent: currentTraceparent(on.layer),
     id: partOf(on, "id", id),
     tenant: partOf(on, options.tenant === undefined ? "the result of fairBy" : "tenant", tenant),
     isParent: children.length > 0 || undefined,

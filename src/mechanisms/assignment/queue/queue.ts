@@ -27,6 +27,7 @@ import {
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
+import { traceSend } from "../../kit/diagnostics.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
@@ -225,7 +226,12 @@ export class Queue<In, Out, K extends string> {
     this.#definition = definition;
   }
 
-  async add(payload: In, options: AddOptions = {}, extra?: never): Promise<Added> {
+  add(payload: In, options: AddOptions = {}, extra?: never): Promise<Added> {
+    const operation = this.#on.itemName === "job" ? "add" : "publish";
+    return traceSend(this.#on, operation, () => this.#add(payload, options, extra));
+  }
+
+  async #add(payload: In, options: AddOptions, extra: undefined): Promise<Added> {
     const on = this.#on;
     if (extra !== undefined) throw on.invalid("add got 3 arguments", "Call add(payload, options).");
     requireCallOptions(on.object, options, ADD_OPTIONS);

@@ -94,7 +94,7 @@ export interface Turn {
 /** The parts of a job that its worker needs. The store logs each reply, so a small one matters. */
 export interface ClaimedJob extends Pick<
   Job,
-  "payload" | "id" | "addedAt" | "plannedAt" | "timeoutMs"
+  "payload" | "id" | "addedAt" | "plannedAt" | "timeoutMs" | "traceparent"
 > {
   readonly name: string;
   /** The revision of the claim. */
@@ -471,7 +471,7 @@ function claimedJob(
   attempt: number,
   lost?: number,
 ): ClaimedJob {
-  const { payload, id, addedAt, plannedAt, timeoutMs } = job;
+  const { payload, id, addedAt, plannedAt, timeoutMs, traceparent } = job;
   const attempts = job.retry[0] ?? 1;
   const hasResult = (job.keep[0] ?? 0) > 0 || job.parent !== undefined || undefined;
   return {
@@ -486,6 +486,7 @@ function claimedJob(
     addedAt,
     plannedAt,
     timeoutMs,
+    traceparent,
   };
 }
 

@@ -105,6 +105,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         lastAttempt: attempts + lost,
         isLastClaim: hasLostTooMany(lost + 1, attempts),
         timeoutMs: job.timeoutMs,
+        addedAt: job.addedAt,
+        traceparent: job.traceparent,
         runsAlone: lost >= LOST_BEFORE_ALONE,
         cancelled: this.#cancelled.get(name),
       });

@@ -165,7 +165,9 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
         payload,
         {},
       );
-      const target = { queue: definition.name, job, schedule: object.name };
+      // Each run starts its own trace. Otherwise one trace would grow for as long as the schedule.
+      const untraced = { ...job, traceparent: undefined };
+      const target = { queue: definition.name, job: untraced, schedule: object.name };
       const adding = { ...requirePlan(), overlap, target };
       await requireCron(object, adding.times);
       const stored = await object.step(scheduleSteps, { do: "define", key, plan: adding }, call);

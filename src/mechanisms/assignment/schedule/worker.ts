@@ -170,6 +170,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       lost,
       isLastClaim: hasLostTooMany(lost + 1, state.plan.attempts),
       timeoutMs: this.#timeoutMs,
+      addedAt: at,
       claim,
       at,
       token: fencingToken(tokenBase, revision),

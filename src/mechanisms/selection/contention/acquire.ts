@@ -19,8 +19,10 @@ import {
   requireCallOptions,
   requireCallback,
 } from "../../../contract/call-options.ts";
+import type { DiagnosticEvents } from "../../../contract/diagnostics.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
+import { subjectOf } from "../../kit/diagnostics.ts";
 import { attachObjectName } from "../../kit/object.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { asIndefinite, retryWhileWaiting } from "../../kit/retry-waiting.ts";
@@ -153,10 +155,19 @@ export async function contend<H>(
     return joinAndWait(recipe, { on, session, claim, held, mayWait, time, signal });
   };
   const done = on.layer.keepProcessAlive();
+  const { channels, clock } = on.layer;
+  const beganAt = channels?.acquire.hasSubscribers === true ? clock.monotonicMs() : undefined;
+  let outcome: DiagnosticEvents["acquire"]["outcome"] = "error";
   try {
-    return await retryAcrossSessions(on, options, attempt, 0);
+    const held = await retryAcrossSessions(on, options, attempt, 0);
+    outcome = held.ok ? "acquired" : "refused";
+    return held;
   } finally {
     done();
+    if (beganAt !== undefined) {
+      const waitedMs = clock.monotonicMs() - beganAt;
+      channels?.acquire.publish({ ...subjectOf(on), outcome, waitedMs });
+    }
   }
 }
 
