@@ -142,7 +142,7 @@ async function tryAcquire<H extends Held, C>(
  * Tries to acquire the lock. A call that may wait joins the queue again after a lost session or a
  * failed join.
  */
-export async function contend<H>(
+export async function contend<H extends { readonly ok: true }>(
   recipe: Contest<H>,
   claim: Claim,
   options: AcquireOptions,
