@@ -7,6 +7,8 @@ import * as is from "../mechanisms/kit/method-schemas.ts";
 import type { Returned } from "../mechanisms/kit/method.ts";
 import { notFound } from "../mechanisms/kit/results.ts";
 import { listNamespaces, listObjects } from "../mechanisms/list-objects.ts";
+import { waitGraph } from "../mechanisms/selection/contention/wait-graph.ts";
+import { waitGraphSchema } from "../mechanisms/selection/contention/wait-graph-schema.ts";
 import { fail } from "../base/errors.ts";
 import type { Grant } from "./access.ts";
 
@@ -112,6 +114,12 @@ export const queries: Readonly<Record<string, Query>> = {
     input: listing,
     result: pageOf({ name: z.string() }),
     call: (on, { limit, ...list }) => page(listNamespaces(on, list), limit),
+  }),
+  waits: query({
+    summary: "Show who waits for whom, and probable deadlocks",
+    input: {},
+    result: waitGraphSchema,
+    call: async (on) => ({ ok: true as const, ...(await waitGraph(on)) }),
   }),
   ...Object.fromEntries(explainable.map((each) => [each.kind, objectsOfKind(each)])),
 };

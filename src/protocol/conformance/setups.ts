@@ -7,4 +7,10 @@ import type { Primitives } from "../../sdk/quorate.ts";
  */
 export type Setup = (q: Primitives, name: string, signal: AbortSignal) => Promise<unknown>;
 
-export const SETUPS: Readonly<Record<string, Setup>> = {};
+export const SETUPS: Readonly<Record<string, Setup>> = {
+  /** Holds the lock `name` as revocable, and ignores a revocation. */
+  async revocableHolder(q, name, signal) {
+    const held = await q.lock(name).acquire({ revocable: true, signal });
+    signal.addEventListener("abort", () => void held.release());
+  },
+};

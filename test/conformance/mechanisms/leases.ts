@@ -112,7 +112,7 @@ export function leaseCases(test: Test): void {
     await untilWaiting(a.lock("gone-lease"), 0);
 
     const c = await open.client("cat", REVOKED_TTL_MS);
-    const orphan = c.lock("gone-lease").lease(PATIENT);
+    const orphan = assert.rejects(c.lock("gone-lease").lease(PATIENT));
     await untilWaiting(a.lock("gone-lease"), 1);
     const next = b.lock("gone-lease").lease(PATIENT);
     await untilWaiting(a.lock("gone-lease"), 2);
@@ -120,7 +120,7 @@ export function leaseCases(test: Test): void {
     await c.commitment.keyspace.call({ kind: "leaseRevoke", id });
     await held.release();
     await using _ = expectLease(await next);
-    await Promise.all([assert.rejects(orphan), c.close()]);
+    await Promise.all([orphan, c.close()]);
   });
 
   for (const verb of ["enter", "detach"]) {

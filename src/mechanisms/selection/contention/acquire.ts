@@ -124,7 +124,9 @@ export async function acquire<H extends Held, C>(
 ): Promise<H> {
   const { object } = recipe.on;
   requireCallOptions<WaitOptions>(object, options, { within: true, ...recipe.claimOptions });
-  const held = await contend(recipe, recipe.parseClaim(options), { ...options, waitMs: Infinity });
+  const claim = recipe.parseClaim(options);
+  const endless = { ...options, waitMs: Infinity };
+  const held = await reportAcquire(recipe.on, () => contend(recipe, claim, endless));
   if (held.ok) return held;
   throw fail("BUG", { object, what: "an endless wait ended", remedy: "Report this." });
 }
@@ -135,14 +137,15 @@ async function tryAcquire<H extends Held, C>(
 ): Promise<H | NotHeld> {
   const names = { waitMs: true, within: true, ...recipe.claimOptions };
   requireCallOptions<AcquireOptions>(recipe.on.object, options, names);
-  return await contend(recipe, recipe.parseClaim(options), options ?? {});
+  const claim = recipe.parseClaim(options);
+  return await reportAcquire(recipe.on, () => contend(recipe, claim, options ?? {}));
 }
 
 /**
  * Tries to acquire the lock. A call that may wait joins the queue again after a lost session or a
  * failed join.
  */
-export async function contend<H extends { readonly ok: true }>(
+export async function contend<H>(
   recipe: Contest<H>,
   claim: Claim,
   options: AcquireOptions,
@@ -155,20 +158,33 @@ export async function contend<H extends { readonly ok: true }>(
     return joinAndWait(recipe, { on, session, claim, held, mayWait, time, signal });
   };
   const done = on.layer.keepProcessAlive();
-  const { channels, clock } = on.layer;
-  const beganAt = channels?.acquire.hasSubscribers === true ? clock.monotonicMs() : undefined;
-  let outcome: DiagnosticEvents["acquire"]["outcome"] = "error";
   try {
-    const held = await retryAcrossSessions(on, options, attempt, 0);
-    outcome = held.ok ? "acquired" : "refused";
-    return held;
+    return await retryAcrossSessions(on, options, attempt, 0);
   } finally {
     done();
-    if (beganAt !== undefined) {
-      const waitedMs = clock.monotonicMs() - beganAt;
-      channels?.acquire.publish({ ...subjectOf(on), outcome, waitedMs });
-    }
   }
+}
+
+/** Returns the result of `call`, and publishes its outcome and duration if anyone listens. */
+export function reportAcquire<R extends { readonly ok: boolean }>(
+  on: Attempt["on"],
+  call: () => Promise<R>,
+): Promise<R> {
+  const { channels, clock } = on.layer;
+  if (channels?.acquire.hasSubscribers !== true) return call();
+  const beganAt = clock.monotonicMs();
+  const publish = (outcome: DiagnosticEvents["acquire"]["outcome"]): void =>
+    channels.acquire.publish({
+      ...subjectOf(on),
+      outcome,
+      waitedMs: clock.monotonicMs() - beganAt,
+    });
+  const result = call();
+  result.then(
+    ({ ok }) => publish(ok ? "acquired" : "refused"),
+    () => publish("error"),
+  );
+  return result;
 }
 
 async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H | NotHeld> {

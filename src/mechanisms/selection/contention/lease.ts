@@ -27,7 +27,7 @@ import { undoLateRequest, waitBounded } from "../../kit/retry-release.ts";
 import { interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
-import { contend, type Contest, removedFromQueue } from "./acquire.ts";
+import { contend, type Contest, removedFromQueue, reportAcquire } from "./acquire.ts";
 import { type NotHeld, notHeld, whyBlocked } from "./api.ts";
 import type { LockObject } from "./lock-object.ts";
 import { detach, extend, leave } from "./procedures.ts";
@@ -97,7 +97,8 @@ export function leasable<C>(
       const names = { ttlMs: true, waitMs: true, ...claimOptions };
       requireCallOptions<LeaseOptions>(on.object, options, names);
       requireTtl(on, options?.ttlMs);
-      return await lease(on, parseClaim(options), options);
+      const claim = parseClaim(options);
+      return await reportAcquire(on, () => lease(on, claim, options));
     },
     extendLease: (id, ttlMs, options) => extendLease(on, id, ttlMs, options),
     releaseLease: (id, options) => releaseLease(on, id, options),
