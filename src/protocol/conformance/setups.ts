@@ -1,4 +1,6 @@
 /** Prepares what a conformance case needs and only the SDK can make, such as the steps of a saga. */
+import { defineSaga } from "../../mechanisms/agreement/saga/definition.ts";
+import { steps } from "../../mechanisms/agreement/saga/steps.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 
 /**
@@ -7,10 +9,46 @@ import type { Primitives } from "../../sdk/quorate.ts";
  */
 export type Setup = (q: Primitives, name: string, signal: AbortSignal) => Promise<unknown>;
 
+/**
+ * Runs a worker with the steps `reserve`, the signal `go`, the pivot `ship`, and `notify`. Each step
+ * has one attempt. `notify` fails as often as the run's input says in `failures`.
+ */
+const sagaWorker: Setup = async (q, name, signal) => {
+  const definition = defineSaga<{ failures: number }>(name, { retry: { attempts: 1 } });
+  const calls = new Map<string, number>();
+  const list = steps(definition)
+    .step("reserve", { run: () => "held", compensate: () => {} })
+    .signal("go")
+    .pivot("ship", { run: () => {} })
+    .step("notify", {
+      run: ({ id, input }) => {
+        const earlier = calls.get(id) ?? 0;
+        calls.set(id, earlier + 1);
+        if (earlier < input.failures) throw new Error("the mail server is down");
+      },
+    });
+  const { done } = q.saga(definition).work(list, { signal, onError: () => {} });
+  // If the worker fails, so do the steps of the case.
+  done.catch(() => {});
+};
+
+/** Leaves a transaction whose participant `db` has not applied the decision to commit. */
+const transactionInDoubt: Setup = (q, name, signal) => {
+  const db = {
+    prepare: (_id: string, _work: string) => Promise.resolve(),
+    commit: () => Promise.reject(new Error("the database is down")),
+    abort: () => Promise.resolve(),
+    prepared: () => Promise.resolve([]),
+  };
+  return q.twoPhase(name, { participants: { db } }).run({ db: "work" }, { signal });
+};
+
 export const SETUPS: Readonly<Record<string, Setup>> = {
   /** Holds the lock `name` as revocable, and ignores a revocation. */
   async revocableHolder(q, name, signal) {
     const held = await q.lock(name).acquire({ revocable: true, signal });
     signal.addEventListener("abort", () => void held.release());
   },
+  sagaWorker,
+  transactionInDoubt,
 };
