@@ -132,3 +132,15 @@ describe("limit in virtual time", { timeout: 60_000 }, () => {
     assert.deepEqual(seen, [10, 6]);
   });
 });
+
+test("[LIM-20] an invalid key is refused with a message that names it", async () => {
+  await using world = await virtual();
+  const api = world.q.limit("api", { rate: "1/s", onOutage: "open" });
+  for (const [key, what] of [
+    [undefined, "the key is undefined"],
+    ["", 'the key is ""'],
+    [["user", undefined], "part 2 of the key is undefined"],
+  ] as const)
+    for (const call of [api.allow(key as never), api.get(key as never)])
+      await assert.rejects(call, { code: "INVALID", message: new RegExp(`limit api: ${what}`) });
+});

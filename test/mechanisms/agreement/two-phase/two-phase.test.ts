@@ -298,3 +298,25 @@ test("[TPC-4] a participant that is down leaves no records, and recovery finds w
   assert.deepEqual(await bank.recover(), { committed: 0, aborted: 10 });
   assert.ok(most <= 4, `${most} calls at once`);
 });
+
+test("[TPC-13] a transaction that recovery has not ended 10 s after its time is trouble", async () => {
+  await using world = await virtual();
+  const participants = pair();
+  const bank = world.q.twoPhase("bank", { participants });
+  const { before } = participants.west;
+  participants.west.before = failing("commit");
+  await bank.run(WORK, SECOND);
+  const explainedAfter = async (ms: number): Promise<unknown> => {
+    await world.clock.advance(ms);
+    const { summary, trouble } = await bank.explain();
+    return [summary, trouble];
+  };
+  assert.deepEqual(await explainedAfter(9_000), ["1 in doubt, 1 committing", undefined]);
+  assert.deepEqual(await explainedAfter(3_000), [
+    "1 in doubt, 1 committing",
+    "1 in doubt and not recovered, the oldest has waited 12 s for west",
+  ]);
+  participants.west.before = before;
+  await bank.recover();
+  assert.deepEqual(await explainedAfter(0), ["nothing in doubt", undefined]);
+});

@@ -1,0 +1,69 @@
+/** Tests what an operator needs from a schedule: an extra run, and a report of trouble. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const MINUTE_MS = 60_000;
+const HOURLY = { cron: "0 * * * *" };
+const timeOf = (at: Date): string => at.toISOString().slice(11, 16);
+
+test("[SCH-25] runNow adds one run after the one in progress, and the planned times stay", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const ran: string[] = [];
+  let finish = (): void => {};
+  for (const pod of [q, (await world.another("b")).q])
+    pod.schedule("report", HOURLY).work(async ({ plannedAt }) => {
+      if (ran.push(timeOf(plannedAt)) === 1) await new Promise<void>((end) => (finish = end));
+    });
+  await clock.advance(62 * MINUTE_MS);
+  const first = await q.schedule("report").runNow();
+  assert.ok(first.ok && !first.duplicate);
+  await clock.advance(2 * MINUTE_MS);
+  assert.deepEqual(await q.schedule("report").runNow(), { ...first, duplicate: true });
+  const { holders, trouble } = await q.schedule("report").explain();
+  assert.deepEqual([ran, holders.length, trouble], [["01:00"], 1, undefined]);
+  finish();
+  await clock.advance(60 * MINUTE_MS);
+  assert.deepEqual(ran, ["01:00", "01:02", "02:00"]);
+});
+
+test("[SCH-26] a schedule is in trouble from a failed run until a run succeeds", async () => {
+  await using world = await virtual();
+  const report = world.q.schedule("report", { ...HOURLY, retry: { attempts: 1 } });
+  const errors = [new Error("disk full")];
+  report.work(() => (errors.length > 0 ? Promise.reject(errors.pop()) : undefined), {
+    onError: () => {},
+  });
+  await world.clock.advance(65 * MINUTE_MS);
+  assert.match((await report.explain()).trouble ?? "", /^the last run failed: .*disk full$/);
+  await report.runNow();
+  await world.clock.advance(1_000);
+  const { summary, trouble } = await report.explain();
+  assert.equal(trouble, undefined);
+  assert.match(
+    summary,
+    /^cron 0 \* \* \* \* \(UTC\); next 2026-01-01T02:00:00.000Z; last .* done$/,
+  );
+});
+
+test("[SCH-26] a run that no worker starts for a minute is overdue, unless the schedule is paused", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [report, stop] = [q.schedule("report", HOURLY), new AbortController()];
+  report.work(() => {}, { signal: stop.signal });
+  await clock.advance(1_000);
+  stop.abort();
+  const troubleAfter = async (minutes: number): Promise<string | undefined> => {
+    await clock.advance(minutes * MINUTE_MS);
+    return (await report.explain()).trouble;
+  };
+  assert.equal(await troubleAfter(60), undefined);
+  assert.equal(await troubleAfter(5), "overdue by 5 min: no worker has started the run");
+  await report.pause();
+  assert.equal(await troubleAfter(5), undefined);
+  await report.resume();
+  assert.equal(await troubleAfter(5), undefined, "resume skips the times that have passed");
+  await report.runNow();
+  assert.match((await troubleAfter(3)) ?? "", /^overdue by 3 min/);
+});
