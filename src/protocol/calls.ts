@@ -6,7 +6,7 @@
  * - I2 Any other method runs to its end, so that an idempotency key gets its result.
  */
 import * as z from "zod";
-import { QuorateError } from "../base/errors.ts";
+import { fail, QuorateError } from "../base/errors.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { apis } from "../mechanisms/apis.ts";
@@ -69,7 +69,7 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     const left = waitMs > 0 ? exchange.untilGone() : undefined;
     const options = left && { signal: left.signal, timeoutMs: waitMs + TIMEOUT_MS };
     const target = { commitment, name, options: options ?? {} };
-    const result = await method.call(target, input).finally(left?.stop);
+    const result = await method.call(target, input).catch(asShutdown).finally(left?.stop);
     return method.access === "read"
       ? exchange.serialize(result, method.result)
       : JSON.stringify(result);
@@ -83,6 +83,13 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
 function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentLayer {
   const { service = "client", host = "http", pid = 0 } = client ?? {};
   return { ...layer, identity: { service, host, pid } };
+}
+
+/** A caller that can still read the response has not aborted, so the server is stopping. */
+function asShutdown(error: unknown): never {
+  if (!QuorateError.is(error, "ABORTED")) throw error;
+  const { object, outcome } = error;
+  throw fail("SHUTDOWN", { object, what: "the server stops", remedy: "Ask again.", outcome });
 }
 
 /** An error that follows a write must not say that nothing happened. */
