@@ -20,6 +20,16 @@ export type {
   QueueHandle,
   Retried,
 } from "../mechanisms/assignment/queue/queue.ts";
+export type {
+  Claimed,
+  ClaimOptions,
+  CompleteOptions,
+  Extended,
+  ExtendOptions,
+  FailOptions,
+  JobClaim,
+  Settled,
+} from "../mechanisms/assignment/queue/claim-types.ts";
 export type { JobHolder, QueueExplanation } from "../mechanisms/assignment/queue/explain.ts";
 export type { ChildJob, JobPolicy } from "../mechanisms/assignment/queue/producer.ts";
 export type { ChildPolicy, JobState } from "../mechanisms/assignment/queue/layout.ts";

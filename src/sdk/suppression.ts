@@ -10,6 +10,8 @@ export type {
   OnceAttempt,
   Resolved,
 } from "../mechanisms/suppression/once/once.ts";
+export type { BeginOptions } from "../mechanisms/suppression/once/begin.ts";
+export type { Begun, OnceClaim } from "../mechanisms/suppression/once/claims.ts";
 export type { Key } from "../structures/hash.ts";
 export { blockedBloomFilter, bloomFilter } from "../structures/suppression/bloom.ts";
 export type { BloomFilter, FilterOptions } from "../structures/suppression/bloom.ts";

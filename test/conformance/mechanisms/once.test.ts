@@ -28,6 +28,40 @@ for (const variant of variants)
       assert.equal(results.filter((each) => each.ok && each.duplicate).length, 59);
     });
 
+    test("[ONC-17] one process begins a key, another finishes it, and run replays the result", async ({
+      a,
+      b,
+    }) => {
+      const [one, two] = [a.once("by id", hold), b.once("by id", hold)];
+      const begun = await one.begin("a:b", { payload: 1 });
+      assert.ok(begun.ok && !begun.duplicate);
+      const meanwhile = await two.begin("a:b", { payload: 1, waitMs: 0 });
+      assert.equal(meanwhile.ok || meanwhile.reason, "in-flight");
+      const waiting = two.run("a:b", () => "again", { payload: 1 });
+      assert.ok((await two.extend(begun.claimId)).ok);
+      assert.deepEqual(await two.finish(begun.claimId, "paid"), { ok: true, duplicate: false });
+      assert.deepEqual(await one.finish(begun.claimId, "other"), { ok: true, duplicate: true });
+      assert.deepEqual(await waiting, { ok: true, value: "paid", duplicate: true });
+    });
+
+    test("[ONC-18] explain names the keys that wait for resolve, and no others", async ({ a }) => {
+      const keys = a.once("explained", { ...hold, claimMs: DAY_MS });
+      const begin = async (key: string): Promise<string> => {
+        const begun = await keys.begin(key);
+        return begun.ok && !begun.duplicate ? begun.claimId : assert.fail(key);
+      };
+      await begin("running");
+      await keys.finish(await begin("done"));
+      await keys.forget(await begin("forgotten"));
+      for (const key of ["résolu", "stück"]) await keys.fail(await begin(key), "no reply");
+      await keys.resolve("résolu", "rerun");
+      const { summary, trouble, unknownKeys } = await keys.explain();
+      assert.equal(summary, "4 keys, 1 with an unknown outcome");
+      assert.deepEqual([trouble, unknownKeys], ["1 with an unknown outcome", ["stück"]]);
+      await keys.resolve("stück", { result: 1 });
+      assert.equal((await keys.explain()).trouble, undefined);
+    });
+
     test("[ONC-2] reusing a key with a different payload is refused, but field order does not matter", async ({
       a,
       b,

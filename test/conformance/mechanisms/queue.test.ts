@@ -4,6 +4,7 @@
  */
 import { variants } from "../variants.ts";
 import { onVariant } from "./fixture.ts";
+import { claimByIdCases } from "./queue-claims.ts";
 import { flowCases } from "./queue-flows.ts";
 import { withQueues } from "./queue-fixture.ts";
 import {
@@ -23,6 +24,7 @@ const suites = [
   orderCases,
   limitCases,
   flowCases,
+  claimByIdCases,
 ];
 
 for (const variant of variants)

@@ -80,6 +80,7 @@ export interface QueueDefinition<In = unknown, Out = In> extends QueueOptions<Ou
   readonly payload?: StandardSchema<In, Out> | undefined;
 }
 
+export const CLAIM_MS_MIN = 100;
 const DAY_MS = 86_400_000;
 const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 };
 
@@ -183,8 +184,8 @@ export function readPolicy(definition: QueueOptions<never>, label: string): Queu
   for (const [what, given] of Object.entries({ keepResultMs, keepFailedMs }))
     if (!isDuration(given))
       throw invalid(what, given, "Give a duration in milliseconds, at most 100 years.");
-  if (!(claimMs >= 100 && isDuration(claimMs)))
-    throw invalid("claimMs", claimMs, "Give at least 100 milliseconds.");
+  if (!(claimMs >= CLAIM_MS_MIN && isDuration(claimMs)))
+    throw invalid("claimMs", claimMs, `Give at least ${CLAIM_MS_MIN} milliseconds.`);
   requireHandlerTimeout(label, timeoutMs);
   for (const what of ["key", "fairBy", "weight"] as const)
     if (!["function", "undefined"].includes(typeof definition[what]))

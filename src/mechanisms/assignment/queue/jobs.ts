@@ -224,6 +224,11 @@ export class Jobs {
     return this.#hasCancelled && this.get(`x${name}`) !== undefined;
   }
 
+  cancelReason(name: string): string | undefined {
+    const kv = this.get(`x${name}`);
+    return kv && text(kv.value);
+  }
+
   markCancelled(name: string, reason: string): void {
     this.#hasCancelled = true;
     this.put(`x${name}`, utf8(reason));

@@ -19,7 +19,7 @@
  * - `z<instant><key>`: when the rate-limit state of an idle key expires.
  * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that have ready jobs.
  * - `g<tenant>`: a tenant's ticket, which is its position in the tenant queue.
- * - `w<worker>`: a worker and the deadline of its claims.
+ * - `w<worker>`: a worker and the deadline of its claims. See also `CALLER_SIGN`.
  * - `b/<worker>`: an idle worker. `b`: the worker that was woken. See `IdleWorkers` in the kit.
  * - `x<job>`: why a running job was cancelled.
  * - `y<job>`: exists while workers refuse the job's payload.
@@ -192,6 +192,8 @@ export interface Tries {
   readonly lost?: number | undefined;
   /** The revision of the expired claim, until the job is claimed again. Its outcome still counts. */
   readonly lostClaim?: number | undefined;
+  /** The latest outcome that was reported by claim id, so that a repetition is recognised. */
+  readonly receipt?: string | undefined;
   /** When the running attempt was claimed. */
   readonly startedAt?: number | undefined;
   /** When a worker first refused the payload. Cleared when a handler has run. */
@@ -204,7 +206,8 @@ export interface Tries {
 }
 
 export function triesText(tries: Tries): Bytes {
-  const isNew = tries.count === 0 && (tries.error ?? tries.slot ?? tries.history) === undefined;
+  const { count, error, slot, history, receipt } = tries;
+  const isNew = count === 0 && (error ?? slot ?? history ?? receipt) === undefined;
   return utf8(isNew ? "0" : JSON.stringify(tries));
 }
 
@@ -214,6 +217,7 @@ const triesSchema = is.either(
     count: is.count,
     lost: is.optional(is.count),
     lostClaim: is.optional(is.count),
+    receipt: is.optional(is.shortText),
     startedAt: is.optional(is.instantMs),
     refusedAt: is.optional(is.instantMs),
     error: is.optional(is.text),
@@ -278,7 +282,12 @@ const workerSchema = is.struct<WorkerRecord>({
  * hold has a worker of its own, and so a deadline of its own. The signs sort after all other names.
  */
 export const CALLER_SIGN = "|";
-export const HOLDER_SIGN = "~";
+const HOLDER_SIGN = "~";
+
+/** Returns the worker that holds the job `name` for a caller of `claim`. */
+export function holderOf(name: string): string {
+  return HOLDER_SIGN + name;
+}
 
 export function isCaller(worker: string): boolean {
   return worker.startsWith(CALLER_SIGN) || worker.startsWith(HOLDER_SIGN);

@@ -3,7 +3,8 @@ import * as z from "zod";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, read, type Target, write } from "../../kit/method.ts";
-import { durationMs, policyFields } from "./add-fields.ts";
+import { durationMs, policyFields, rate } from "./add-fields.ts";
+import { CLAIM_COST, claimId, claimInput, claimMethods, claims, settled } from "./claim-methods.ts";
 import { queueDescriptor } from "./descriptor.ts";
 import { CHILD_STATES } from "./job-info.ts";
 import { explanation, jobMethods, jobStreams } from "./job-methods.ts";
@@ -63,6 +64,34 @@ export const queueApi: Api = {
       result: is.accepted.extend({ id: z.string() }),
       call: (at, { payload, ...options }) => handle(at).add(payload, { ...options, ...at.options }),
     }),
+    claim: write({
+      summary: "claim ready jobs until a deadline",
+      cost: CLAIM_COST,
+      waits: true,
+      creates: true,
+      input: {
+        ...claimInput,
+        concurrency: is.positive
+          .optional()
+          .describe("the most jobs that may run in the whole queue"),
+        rate: rate.optional().describe("the most job starts in the whole queue"),
+      },
+      result: is.ok({ jobs: claims }),
+      call: (at, { concurrency, rate, ...options }) =>
+        queue(at, at.name, { concurrency, rate }).claim({ ...options, ...at.options }),
+    }),
+    complete: write({
+      summary: "end a claimed job successfully",
+      idempotent: true,
+      positional: ["claimId"],
+      input: {
+        claimId,
+        result: is.userValue.optional().describe("stored if the job has keepResultMs or a parent"),
+      },
+      result: settled,
+      call: (at, { claimId, result }) => handle(at).complete(claimId, { result, ...at.options }),
+    }),
+    ...claimMethods("job", handle),
     ...jobMethods(jobs),
     result: read({
       summary: "wait for the result of a job that was added with keepResultMs",

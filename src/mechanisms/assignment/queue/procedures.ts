@@ -6,6 +6,8 @@ import { type Bytes, EMPTY } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import type { CallerStep, Renewed, Taken } from "./claim-steps.ts";
+import { callerStepFields, claim, renew, report } from "./claim-steps.ts";
 import type { FlowPart } from "./flows.ts";
 import {
   addParts,
@@ -23,7 +25,9 @@ import {
   addFields,
   afterInstant,
   encodeInstant,
+  holderOf,
   instantOf,
+  isCaller,
   jobRecord,
   notesSchema,
   refFields,
@@ -59,6 +63,7 @@ interface AddStep extends JobToAdd {
 export type QueueStep = QueueArgs &
   (
     | WorkerStep
+    | CallerStep
     | AddStep
     | {
         readonly do: "extend";
@@ -75,6 +80,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
   { prefix: is.prefix },
   {
     ...workerStepFields,
+    ...callerStepFields,
     add: { ...addFields, replace: is.optional(is.flag), parts: is.optional(is.list(partSchema)) },
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
     cancel: { name: is.bytes, reason: is.text },
@@ -97,6 +103,8 @@ export type QueueReply =
   /** Another job has the id. */
   | { readonly is: "taken"; readonly name: string }
   | TurnResult
+  | Taken
+  | Renewed
   | { readonly is: "found"; readonly found: FoundJob }
   /** `started` is true if a worker has claimed the cancelled job, now or earlier. */
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined; readonly started?: boolean }
@@ -195,6 +203,12 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
     switch (step.do) {
       case "turn":
         return takeTurn(jobs, step);
+      case "claim":
+        return claim(jobs, step);
+      case "renew":
+        return renew(jobs, step);
+      case "report":
+        return report(jobs, step);
       case "add":
         return add(jobs, step);
       case "extend":
@@ -272,12 +286,20 @@ export function inspect(jobs: Jobs, name: string): QueueReply {
   const { job, state } = found;
   const notes = job.hasNotes === true ? jobs.getJson(`l${name}`, notesSchema) : undefined;
   const ahead = state === "parked" ? jobs.slotHolder(job.key ?? "") : undefined;
-  for (const worker of state === "running" ? jobs.scan("w", WORKERS_MAX) : []) {
-    const [claim, by] = [jobs.get(`c${worker.rest}/${name}`), workerOf(worker)?.by];
-    if (claim !== undefined)
-      return { is: "found", found: { ...found, notes, by, tries: triesOf(claim.value) } };
-  }
-  return { is: "found", found: { ...found, notes, ahead } };
+  const running = state === "running" ? runningAttempt(jobs, name) : undefined;
+  return { is: "found", found: { ...found, notes, ahead, ...running } };
+}
+
+/** Finds the worker that has claimed a job. */
+function runningAttempt(jobs: Jobs, name: string): Pick<FoundJob, "by" | "tries"> | undefined {
+  const attemptOf = (worker: string): Pick<FoundJob, "by" | "tries"> | undefined => {
+    const entry = jobs.get(`c${worker}/${name}`);
+    return entry && { by: workerOf(jobs.get(`w${worker}`))?.by, tries: triesOf(entry.value) };
+  };
+  let attempt = attemptOf(holderOf(name));
+  for (const { rest } of attempt === undefined ? jobs.scan("w", WORKERS_MAX) : [])
+    if (!isCaller(rest)) attempt ??= attemptOf(rest);
+  return attempt;
 }
 
 export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {

@@ -11,6 +11,7 @@ import {
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { WRITE_BYTES_MAX } from "../../../contract/procedure.ts";
 import { parseRetry } from "../../../contract/retry-options.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
@@ -161,6 +162,19 @@ function policyFor(
     keepFailedMs: keepFailedMs ?? definition.keepFailedMs,
   };
   return readPolicy(options, on.object);
+}
+
+/** Returns `error`. If the backend has refused a job as too large, names the size of its payload. */
+export function explainSize(on: PrimitiveObject, payload: unknown, error: unknown): unknown {
+  if (!QuorateError.is(error, "TOO_LARGE")) return error;
+  const bytes = utf8(JSON.stringify(payload) ?? "").length;
+  const limit =
+    bytes > WRITE_BYTES_MAX
+      ? `the limit is ${WRITE_BYTES_MAX >> 20} MiB`
+      : `the request ${error.failure.what}`;
+  const what = `the payload has ${Number((bytes / 1e6).toFixed(1))} MB; ${limit}`;
+  const remedy = `Store the data elsewhere, and put its address in the ${on.itemName}.`;
+  return new QuorateError({ ...error.failure, what, remedy }, error);
 }
 
 /** Validates a user-supplied string and encodes it for use in a key. */

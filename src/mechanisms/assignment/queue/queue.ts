@@ -34,6 +34,7 @@ import { type Accepted, notFound } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import {
   addFlow,
+  explainSize,
   JOB_OPTIONS,
   type JobOptions,
   partOf,
@@ -56,6 +57,8 @@ import {
   type JobState,
   STATE_LETTERS,
 } from "./layout.ts";
+import type { ClaimMethods } from "./claim-types.ts";
+import { Claims } from "./claims.ts";
 import { stateOf } from "../../kit/explanation.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob } from "./jobs.ts";
@@ -117,7 +120,7 @@ export type Retried =
   | Refused<"not-found" | "not-failed" | "taken" | "children">;
 
 /** Methods identify a job by the id given to `add`, or by its number, such as `#17`. */
-export interface QueueHandle<In = unknown, Out = In> {
+export interface QueueHandle<In = unknown, Out = In> extends ClaimMethods<Out> {
   readonly name: string;
   /**
    * Adds a job. Throws INVALID for an invalid payload.
@@ -209,7 +212,7 @@ export function queue(
 /**
  * Implements `QueueHandle`. Other primitives, such as the outbox, reuse it with their own `kind`.
  */
-export class Queue<In, Out, K extends string> {
+export class Queue<In, Out, K extends string> extends Claims<Out> {
   readonly name: string;
   readonly #kind: K;
   readonly #on: PrimitiveObject;
@@ -220,8 +223,10 @@ export class Queue<In, Out, K extends string> {
     definition: QueueDefinition<In, Out>,
     kind: Kind & { readonly name: K },
   ) {
+    const object = objectOf(on, kind, definition.name);
+    super(object, definition);
     this.#kind = kind.name;
-    this.#on = objectOf(on, kind, definition.name);
+    this.#on = object;
     this.name = this.#on.name;
     this.#definition = definition;
   }
@@ -256,7 +261,9 @@ export class Queue<In, Out, K extends string> {
     const hasKeyedChild = parts && parts.some((p) => p !== "end" && p.job.key !== undefined);
     if (job.key !== undefined || hasKeyedChild) call = await waitForStaged(on, call);
     const reply = await (parts === false
-      ? this.#step({ do: "add", job, ...start, replace }, call)
+      ? this.#step({ do: "add", job, ...start, replace }, call).catch((error: unknown) => {
+          throw explainSize(on, job.payload, error);
+        })
       : addFlow(on, { job, ...start }, parts, call));
     const number = "name" in reply ? formatJobNumber(reply.name) : "";
     return { ok: true, duplicate: reply.is !== "added", id: id ?? number };

@@ -29,6 +29,7 @@ import type { Job, Tries, WorkerRecord } from "./layout.ts";
 import {
   addFields,
   claimText,
+  holderOf,
   jitterOf,
   jobNumber,
   jobRecord,
@@ -121,7 +122,11 @@ export type TurnResult =
   | { readonly is: "lost" };
 
 /** The key of a claim ends the worker with `/`. */
-const workerId: is.Schema<string> = is.where(is.key, "an id without /", (id) => !id.includes("/"));
+export const workerId: is.Schema<string> = is.where(
+  is.key,
+  "an id without /",
+  (id) => !id.includes("/"),
+);
 
 const changeSchema = is.variants<Change, "do">(
   "do",
@@ -215,7 +220,7 @@ export const RULES: QueueRules = {
 };
 
 export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
-  const { worker, by, turn, claimMs, want, leaves, priority, version } = step;
+  const { worker, by, turn, claimMs, want, leaves, version } = step;
   const { tx } = jobs;
   // Claims take little room, and without them a store that is full of jobs could not drain.
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
@@ -229,7 +234,8 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     if (claim === undefined) applyLateReport(jobs, report);
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
   }
-  const { taken, pauseMs, isCutShort, isAtLimit } = claimJobs(jobs, step, claims);
+  const result = claimJobs(jobs, step, claims);
+  const { taken, isCutShort, isAtLimit } = result;
   claims = Math.max(0, claims + taken.length);
   if (leaves === true && claims === 0) removeWorker(jobs, worker, before);
   else {
@@ -238,26 +244,34 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     storeWorker(jobs, worker, { by, turn, claims, until, graceMs, version }, before?.dueAt);
   }
   const claimed = { is: "claimed", tokenBase: tx.tokenBase, jobs: taken } as const;
-  if (want > taken.length && !isCutShort && leaves !== true) {
-    const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
-    const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, tx.now + waitMs);
-    // During a deployment, another worker may have a higher concurrency or rate.
-    const isLimited = isAtLimit === true || priority !== undefined;
-    const isHeldBack = pauseMs !== undefined || (isLimited && jobs.hasReady());
-    const limits = JSON.stringify([step.concurrency, step.rate, priority]);
-    return {
-      ...claimed,
-      idleSince: jobs.idle.add(worker, limits, isHeldBack),
-      pauseMs: isAwaited ? waitMs : undefined,
-    };
-  }
+  if (want > taken.length && !isCutShort && leaves !== true)
+    return { ...claimed, ...goIdle(jobs, worker, step, result) };
   jobs.idle.remove(worker);
   if (isAtLimit !== true) jobs.wakeIfReady();
   return claimed;
 }
 
+/** Marks a worker as idle, because it got fewer jobs than it wanted. See `TurnResult`. */
+export function goIdle(
+  jobs: Jobs,
+  worker: string,
+  { concurrency, rate, priority }: Pick<Turn, "concurrency" | "rate" | "priority">,
+  { pauseMs, isAtLimit }: ClaimResult,
+): { readonly idleSince: number; readonly pauseMs: number | undefined } {
+  const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
+  const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, jobs.tx.now + waitMs);
+  // During a deployment, another worker may have a higher concurrency or rate.
+  const isLimited = isAtLimit === true || priority !== undefined;
+  const isHeldBack = pauseMs !== undefined || (isLimited && jobs.hasReady());
+  const limits = JSON.stringify([concurrency, rate, priority]);
+  return {
+    idleSince: jobs.idle.add(worker, limits, isHeldBack),
+    pauseMs: isAwaited ? waitMs : undefined,
+  };
+}
+
 /** Stores a worker. Its deadline, at `dueAt`, moves only if it would fire too late. */
-function storeWorker(
+export function storeWorker(
   jobs: Jobs,
   worker: string,
   record: Omit<WorkerRecord, "dueAt">,
@@ -271,7 +285,7 @@ function storeWorker(
   jobs.putJson(`w${worker}`, { ...record, dueAt: record.until });
 }
 
-function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
+export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
   if (record !== undefined) jobs.tx.cancelDue(record.dueAt, `${jobs.prefix}w${worker}`);
   jobs.delete(`w${worker}`);
 }
@@ -308,8 +322,17 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
   if (claims.length === page) again();
 }
 
-/** Applies a report on a job that is still claimed. Returns whether the claim has ended. */
-function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): boolean {
+/**
+ * Applies a report on a job that is still claimed. Returns whether the claim has ended. See `Tries`
+ * for `receipt`.
+ */
+export function applyReport(
+  jobs: Jobs,
+  report: Report,
+  claim: KeyValue,
+  by: string,
+  receipt?: string,
+): boolean {
   if (jobs.owner === undefined && isPlainSuccess(jobs, report, claim)) {
     jobs.tx.delete(claim.key);
     jobs.delete(`j${report.job}`);
@@ -320,7 +343,8 @@ function applyReport(jobs: Jobs, report: Report, claim: KeyValue, by: string): b
   if (report.is === "progress") storeNotes(jobs, job, report);
   else {
     jobs.tx.delete(claim.key);
-    applyOutcome(jobs, job, triesOf(claim.value), report, by);
+    const tries = triesOf(claim.value);
+    applyOutcome(jobs, job, receipt === undefined ? tries : { ...tries, receipt }, report, by);
   }
   return report.is !== "progress";
 }
@@ -334,17 +358,20 @@ function isPlainSuccess(jobs: Jobs, report: Report, claim: KeyValue): boolean {
   return modRevision > 0 && modRevision < claim.modRevision && !jobs.isCancelled(report.job);
 }
 
-/** Applies an outcome whose claim has expired, if no worker has claimed the job since. */
-function applyLateReport(jobs: Jobs, report: Report): void {
-  if (report.is === "progress" || report.is === "lost") return;
+/**
+ * Applies an outcome whose claim has expired, if no worker has claimed the job since.
+ * Returns whether it counts.
+ */
+export function applyLateReport(jobs: Jobs, report: Report, receipt?: string): boolean {
+  if (report.is === "progress" || report.is === "lost") return false;
   const found = jobs.find(report.job);
-  if (found?.tries.lostClaim !== report.claim) return;
+  if (found?.tries.lostClaim !== report.claim) return false;
   const { name, state, job } = found;
   // Take back what the expiry has recorded.
   const { lost = 1, history = [], count, refusedAt } = found.tries;
   const [earlier, { by = "", startedAt } = {}] = [history.slice(0, -1), history.at(-1)];
   const error = earlier.at(-1)?.error;
-  const tries = { count, lost: lost - 1, history: earlier, error, startedAt, refusedAt };
+  const tries = { count, lost: lost - 1, history: earlier, error, startedAt, refusedAt, receipt };
   if (state !== "failed") {
     jobs.removeEntry(found);
     applyOutcome(jobs, job, tries, report, by);
@@ -352,7 +379,8 @@ function applyLateReport(jobs: Jobs, report: Report): void {
     // The failure has freed the slot of the job's key already.
     jobs.removeEntry(found);
     succeed(jobs, job, withEnded(jobs, tries, by), report, false);
-  }
+  } else return false;
+  return true;
 }
 
 function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
@@ -490,7 +518,7 @@ function claimedJob(
   };
 }
 
-interface ClaimResult {
+export interface ClaimResult {
   readonly taken: readonly ClaimedJob[];
   readonly pauseMs?: number | undefined;
   /** True if the turn stopped early, although more jobs may be ready. */
@@ -499,10 +527,15 @@ interface ClaimResult {
   readonly isAtLimit?: boolean | undefined;
 }
 
+/** Without `worker`, each job is claimed by a holder of its own. */
+type Wanted = Pick<Turn, "want" | "concurrency" | "rate" | "priority"> & {
+  readonly worker: string | undefined;
+};
+
 /** Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. */
-function claimJobs(
+export function claimJobs(
   jobs: Jobs,
-  { worker, want, concurrency, rate, priority }: Turn,
+  { worker, want, concurrency, rate, priority }: Wanted,
   claims: number,
 ): ClaimResult {
   const { tx } = jobs;
@@ -510,7 +543,9 @@ function claimJobs(
   if (want === 0 || jobs.get("q") !== undefined) return { taken, isCutShort: false };
   let allowed = Infinity;
   if (concurrency !== undefined) {
-    const others = jobs.scan("w", WORKERS_MAX).filter(({ rest }) => rest !== worker);
+    // Each claim that is held by id is one more record.
+    const records = Math.min(WORKERS_MAX + concurrency, Number.MAX_SAFE_INTEGER);
+    const others = jobs.scan("w", records).filter(({ rest }) => rest !== worker);
     const running = others.reduce((sum, each) => sum + (workerOf(each)?.claims ?? 0), claims);
     allowed = concurrency - running;
   }
@@ -533,6 +568,8 @@ function claimJobs(
       const kv = jobs.get(`j${name}`);
       const job = kv === undefined ? undefined : readJob(kv);
       const tries = triesOf(value);
+      // Only a worker loop can hold back a job until the others have ended.
+      if (worker === undefined && taken.length > 0 && (tries.lost ?? 0) >= LOST_BEFORE_ALONE) break;
       if (job?.isUnreadable === true) {
         jobs.delete(`r${tenant}/${rest}`);
         jobs.setAside(name, job, tries, true);
@@ -554,7 +591,7 @@ function claimJobs(
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
-      jobs.put(`c${worker}/${name}`, claimText(job, tries, tx.now));
+      jobs.put(`c${worker ?? holderOf(name)}/${name}`, claimText(job, tries, tx.now));
       taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries.lost));
       bytes += kv.value.length;
     }

@@ -8,9 +8,14 @@ import { onceDescriptor } from "./descriptor.ts";
 import type { OnceExplanation } from "./inspect.ts";
 import { once, type OnceHandle } from "./once.ts";
 
-/** Only a call that begins work applies a policy. */
-const handle = (at: Target): OnceHandle => once(at, at.name, { keepMs: 1, onUnknown: "hold" });
+/** Only `begin` applies `keepMs` and `onUnknown`. The record keeps them for the later steps. */
+const handle = (at: Target, claimMs?: number): OnceHandle =>
+  once(at, at.name, { keepMs: 1, onUnknown: "hold", claimMs });
 
+const lengthMs = is.durationMs.positive();
+const claimMs = lengthMs.optional().describe("how long the claim lasts from now; default 10,000");
+const claimId = is.word.describe("the claimId that begin has returned");
+const lost = is.refused(["lost"]);
 const key = is.word.describe("the idempotency key");
 const state = z.enum(["running", "unknown", "done"]);
 const effectKey = z.string().describe("the same for all attempts; pass it on to other services");
@@ -37,6 +42,71 @@ export const onceApi: Api = {
     }),
   ),
   methods: {
+    begin: write({
+      summary: "claim a key, or get its stored result",
+      waits: true,
+      creates: true,
+      positional: ["key"],
+      input: {
+        key,
+        keepMs: lengthMs.describe("how long the result is kept"),
+        onUnknown: z
+          .enum(["rerun", "hold"])
+          .describe("after an unknown outcome: let the work run again, or wait for resolve"),
+        payload: is.userValue.optional().describe("the request; a key belongs to one payload"),
+        claimMs,
+        waitMs: is.waitMs.describe("how long to wait for work that is running"),
+      },
+      result: z.union([
+        is.ok({
+          duplicate: z.literal(false).describe("do the work now"),
+          claimId: z.string().describe("names this claim in extend, finish, fail and forget"),
+          effectKey,
+          attempt: is.positive,
+          expiresAt: is.instant,
+        }),
+        is.ok({
+          duplicate: z.literal(true).describe("the work is already done"),
+          value: is.userValue.optional(),
+        }),
+        is.refused(["in-flight", "mismatch", "unknown"], {
+          retryAfterMs: is.durationMs.optional(),
+        }),
+      ]),
+      call: (at, { key, payload, waitMs, ...policy }) =>
+        once(at, at.name, policy).begin(key, { payload, waitMs, ...at.options }),
+    }),
+    finish: write({
+      summary: "store the result of a claimed key",
+      idempotent: true,
+      positional: ["claimId", "result"],
+      input: { claimId, result: is.userValue.optional() },
+      result: z.union([is.accepted, lost]),
+      call: (at, { claimId, result }) => handle(at).finish(claimId, result, at.options),
+    }),
+    extend: write({
+      summary: "extend the claim on a key",
+      positional: ["claimId"],
+      input: { claimId, claimMs },
+      result: z.union([is.ok({ expiresAt: is.instant }), lost]),
+      call: (at, { claimId, claimMs }) => handle(at, claimMs).extend(claimId, at.options),
+    }),
+    fail: write({
+      summary: "give up work that may have had its effect",
+      idempotent: true,
+      positional: ["claimId", "error"],
+      input: { claimId, error: z.string().describe("what went wrong; 1,000 characters are kept") },
+      result: z.union([is.accepted, lost]),
+      call: (at, { claimId, error }) => handle(at).fail(claimId, error, at.options),
+    }),
+    forget: write({
+      summary: "give up work that had no effect",
+      idempotent: true,
+      positional: ["claimId"],
+      input: { claimId },
+      result: z.union([is.ok(), lost]),
+      call: (at, { claimId }) => handle(at).forget(claimId, at.options),
+    }),
     get: read({
       summary: "show one key",
       positional: ["key"],

@@ -12,27 +12,30 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
+import { requireCallback, requireCallOptions } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
-import {
-  requireCallOptions,
-  requireKnownOptions,
-  requireCallback,
-  formatValue,
-} from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { randomId } from "../../../base/ports/entropy.ts";
-import { pollChanges, waitForKey } from "../../kit/follow.ts";
-import type { WaitOptions } from "../../kit/follow.ts";
-import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
-import type { Name } from "../../kit/name.ts";
-import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
-import { objectOf } from "../../kit/object.ts";
 import { stateOf } from "../../kit/explanation.ts";
-import type { Listed, ListOptions } from "../../kit/list.ts";
-import { type Accepted, notFound } from "../../kit/results.ts";
-import { OUTAGE_MS, outageGraceMs } from "../../kit/attempt-history.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
+import { pollChanges } from "../../kit/follow.ts";
+import type { Listed, ListOptions } from "../../kit/list.ts";
+import type { Name } from "../../kit/name.ts";
+import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import { type Accepted, notFound } from "../../kit/results.ts";
+import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
+import {
+  type BeginOptions,
+  claimKey,
+  newClaim,
+  type OnceRefusal,
+  refuseInFlight,
+  refuseMismatch,
+  resultOf,
+  type Wait,
+  waitForOther,
+} from "./begin.ts";
+import { claimMethods, type OnceClaimMethods } from "./claims.ts";
 import { onceInTransaction } from "./in-transaction.ts";
 import {
   backendTime,
@@ -43,18 +46,12 @@ import {
   type OnceRecord,
   recordKey,
 } from "./inspect.ts";
-import {
-  type Finished,
-  type OnceAttempt,
-  perform,
-  type Performed,
-  releaseClaim,
-  unstorableError,
-} from "./perform.ts";
+import { type OnceOptions, requireOptions } from "./options.ts";
+import { type OnceAttempt, perform, type Performed, releaseClaim } from "./perform.ts";
 import { onceState, onceSteps } from "./procedures.ts";
 import { reserveForTx } from "./tx-marker.ts";
 
-export type { OnceAttempt, OnceExplanation, OnceRecord };
+export type { OnceAttempt, OnceExplanation, OnceOptions, OnceRecord };
 
 export const ONCE: Kind = {
   name: "once",
@@ -62,57 +59,22 @@ export const ONCE: Kind = {
   requires: { consistency: "linearizable" },
 };
 
-export interface OnceOptions {
-  /** How long a result is kept once the work has ended. After that, a duplicate counts as a new call. */
-  readonly keepMs: number;
-  /**
-   * The policy for a key whose work threw, or whose process died during the work.
-   * - `rerun`: the next call runs the work again, with the same `effectKey`.
-   * - `hold`: calls are refused until you call `resolve`.
-   */
-  readonly onUnknown: "rerun" | "hold";
-  /**
-   * The policy for a duplicate call that arrives while the work is running.
-   * - `attach` (default): wait for the result.
-   * - `reject`: return "in-flight" immediately.
-   */
-  readonly inFlight?: "attach" | "reject" | undefined;
-  /**
-   * How long an unresponsive process keeps its claim. The claim is renewed while the work runs.
-   * Default: 10,000.
-   */
-  readonly claimMs?: number | undefined;
-}
-
 /**
  * With `tx`, the key commits together with the work's writes in `tx`, so those writes happen
  * exactly once. If the work throws, `tx` can only roll back. Keys used with `tx` are stored
  * separately, and are not visible to `get` or `list`. While a name has keys that were used with
  * `tx`, a call without `tx` throws INVALID, and the other way round.
  */
-export interface OnceRunOptions extends WaitOptions, TxOptions {
-  /**
-   * The request, as JSON data or bytes. Reusing the key with a different payload is refused with
-   * "mismatch".
-   */
-  readonly payload?: unknown;
-}
+export interface OnceRunOptions extends BeginOptions, TxOptions {}
 
 export type OnceResult<T> =
   | { readonly ok: true; readonly value: T; /** True for a replay. */ readonly duplicate: boolean }
-  /**
-   * "mismatch" means that the key was used with a different payload. "unknown" means that the work
-   * may have had its effect, and an operator must call `resolve`.
-   */
-  | (Refused<"in-flight" | "mismatch" | "unknown"> & {
-      /** The suggested delay before a retry. */
-      readonly retryAfterMs?: number | undefined;
-    });
+  | OnceRefusal;
 
 /** "conflict" means that the work is running again, or the key already has a different result. */
 export type Resolved = Accepted | Refused<"not-found" | "conflict">;
 
-export interface OnceHandle {
+export interface OnceHandle extends OnceClaimMethods {
   readonly name: string;
   /**
    * Runs `work`, or returns the stored result if `key` is already done. Rethrows any error from
@@ -152,9 +114,6 @@ export interface OnceHandle {
 }
 
 const RUN_OPTIONS = { payload: true, waitMs: true, tx: true };
-const CLAIM_MS = 10_000;
-/** Upper bound of `retryAfterMs` for a key that is in flight. */
-const RETRY_MS = 1_000;
 const LATE_REPLIES_MAX = 10;
 
 /**
@@ -181,6 +140,7 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
         ended();
       }
     },
+    ...claimMethods(object, options),
     get: (key, given) => get(object, key, given),
     list: (given) => list(object, given),
     resolve: (key, decision, given) => resolve(object, key, decision, given),
@@ -191,107 +151,25 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
 
 async function run<T>(
   on: PrimitiveObject,
-  { keepMs, onUnknown, inFlight = "attach", claimMs = CLAIM_MS }: OnceOptions,
+  policy: OnceOptions,
   name: string,
   work: (once: OnceAttempt) => unknown,
   options: OnceRunOptions = {},
 ): Promise<OnceResult<T>> {
-  const key = recordKey(on, name);
   requireCallOptions(on.object, options, RUN_OPTIONS);
   requireCallback(on.object, work);
-  const { clock, sha256, entropy } = on.layer;
-  const { payload, waitMs = Infinity, signal, timeoutMs } = options;
-  const print = fingerprint(payload, sha256);
-  const [hold, claim] = [onUnknown === "hold", randomId(entropy)];
-  const begin = { do: "begin", key, claim, print, claimMs, keepMs, hold } as const;
-  const beganAt = clock.monotonicMs();
-  const wait: Wait = {
-    until: inFlight === "reject" ? 0 : beganAt + waitMs,
-    graceMs: outageGraceMs(claimMs),
-    call: () => {
-      const leftMs = timeoutMs && Math.max(1, Math.ceil(beganAt + timeoutMs - clock.monotonicMs()));
-      return { signal, timeoutMs: leftMs };
-    },
-  };
-  for (let lateReplies = 0; ;) {
-    const sentAt = clock.monotonicMs();
-    const reply = await on.step(onceSteps, begin, wait.call()).catch((error: unknown) => {
-      // The claim may have succeeded despite the error. Release it, since the work never started.
-      if (lateReplies > 0 || !QuorateError.is(error) || error.outcome === "indefinite")
-        releaseClaim(on, begin);
-      throw error;
-    });
-    switch (reply.is) {
-      case "done":
-        return resultOf(on, name, reply, true);
-      case "mismatch":
-        return refusal("mismatch", `${name} was used with another payload`);
-      case "unknown": {
-        const cause =
-          reply.error === undefined ? "its process stopped responding" : `it threw ${reply.error}`;
-        return refusal("unknown", `${name} may have happened: ${cause}`);
-      }
-      case "yours": {
-        const { attempt, effect } = reply;
-        const claimed = { key, claim, claimMs, sentAt, attempt, effect };
-        const performed = await perform(on, claimed, work);
-        if (performed !== undefined) return await afterWork(on, name, key, performed, wait);
-        // The reply came too late to rely on the claim, so renew it.
-        if (++lateReplies < LATE_REPLIES_MAX) break;
-        releaseClaim(on, begin);
-        const what = `the backend takes longer to reply than claimMs (${claimMs} ms)`;
-        throw fail("TIMEOUT", {
-          object: on.object,
-          what,
-          remedy: "Raise claimMs.",
-          outcome: "definite",
-        });
-      }
-      case "running":
-        if (!(await waitForOther(on, key, reply.leftMs, wait)))
-          return refuseInFlight(name, reply.leftMs);
-        break;
-      case "applied":
-      case "lost":
-        throw new Error(`a begin step cannot return "${reply.is}"`);
-    }
+  const wanted = newClaim(on, policy, name, options);
+  const { step, wait } = wanted;
+  // If a reply comes too late to rely on the claim, the next request renews it.
+  for (let lateReplies = 0; lateReplies < LATE_REPLIES_MAX; lateReplies++) {
+    const claimed = await claimKey(on, wanted, lateReplies > 0);
+    if ("ok" in claimed) return claimed as OnceResult<T>;
+    const performed = await perform(on, claimed, work);
+    if (performed !== undefined) return await afterWork(on, name, step.key, performed, wait);
   }
-}
-
-/** How long a call may wait for another call's work, and its remaining call options. */
-interface Wait {
-  readonly until: number;
-  readonly graceMs: number;
-  readonly call: () => CallOptions;
-}
-
-/** Waits until a running key ends or its claim may have expired. False if the call may not wait. */
-async function waitForOther(
-  on: PrimitiveObject,
-  key: Bytes,
-  claimLeftMs: number,
-  { until, graceMs, call }: Wait,
-): Promise<boolean> {
-  const { clock, keyspace } = on.layer;
-  const waitForEnd = (forMs: number): Promise<true | undefined> => {
-    const waitMs = Math.max(0, Math.min(until - clock.monotonicMs(), forMs));
-    return waitForKey(on, key, { ...call(), waitMs }, (kv) =>
-      kv === undefined || onceState.decode(kv).done === true ? true : undefined,
-    );
-  };
-  if (until <= clock.monotonicMs()) return false;
-  let wasAway = false;
-  const stopObserving = keyspace.observe((state) => (wasAway ||= state !== "connected"));
-  try {
-    if ((await waitForEnd(claimLeftMs)) === true) return true;
-    const readAt = clock.monotonicMs();
-    await on.read(key, call());
-    // The claim may have expired only because of an outage. Give its owner time to report.
-    if (wasAway || clock.monotonicMs() - readAt > OUTAGE_MS) await waitForEnd(graceMs);
-    return true;
-  } finally {
-    stopObserving();
-  }
+  releaseClaim(on, step);
+  const what = `the backend takes longer to reply than claimMs (${step.claimMs} ms)`;
+  throw fail("TIMEOUT", { object: on.object, what, remedy: "Raise claimMs.", outcome: "definite" });
 }
 
 /**
@@ -315,7 +193,12 @@ async function afterWork<T>(
       // Without a record, `keepMs` has passed and there is no other result to agree with.
       if (state === undefined) return resultOf(on, name, own, false);
       const leftMs = state.until - (await backendTime(on, wait.call()));
-      if (leftMs <= 0) return refusal("unknown", `${name} ran, but its claim was lost meanwhile`);
+      if (leftMs <= 0)
+        return {
+          ok: false,
+          reason: "unknown",
+          why: `${name} ran, but its claim was lost meanwhile`,
+        };
       if (!(await waitForOther(on, key, leftMs, wait))) return refuseInFlight(name, leftMs);
     }
   } catch (error) {
@@ -345,21 +228,6 @@ function untilInterrupted<T>(
       stopListening();
     });
   });
-}
-
-function resultOf<T>(
-  on: PrimitiveObject,
-  name: string,
-  { result, problem }: Finished,
-  duplicate: boolean,
-): OnceResult<T> {
-  if (problem !== undefined) throw unstorableError(on, name, problem);
-  return { ok: true, value: result as T, duplicate };
-}
-
-function refuseInFlight(name: string, claimLeftMs: number): OnceResult<never> {
-  const retryAfterMs = Math.min(claimLeftMs, RETRY_MS);
-  return { ...refusal("in-flight", `${name} is being worked on`), retryAfterMs };
 }
 
 async function runInTransaction<T>(
@@ -393,16 +261,9 @@ async function runInTransaction<T>(
       throw fail("INVALID", { object: on.object, what, remedy, outcome: "indefinite" });
     },
   );
-  if (is === "mismatch") return refusal("mismatch", `${name} was used with another payload`);
-  if (is === "running") return refuseInFlight(name, RETRY_MS);
+  if (is === "mismatch") return refuseMismatch(name);
+  if (is === "running") return refuseInFlight(name);
   return { ok: true, value: result as T, duplicate: is === "done" };
-}
-
-function refusal(
-  reason: "in-flight" | "mismatch" | "unknown",
-  why: string,
-): Refused<typeof reason> {
-  return { ok: false, reason, why };
 }
 
 async function resolve(
@@ -426,28 +287,4 @@ async function resolve(
   const { is } = await on.step(onceSteps, step, options);
   if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
-}
-
-function requireOptions(on: PrimitiveObject, options: OnceOptions): void {
-  if (options === undefined)
-    throw on.invalid(
-      "needs keepMs and onUnknown",
-      'Set keepMs to how long a key is kept. Set onUnknown to "rerun" or "hold", for work whose process has died.',
-    );
-  const names = { keepMs: true, onUnknown: true, inFlight: true, claimMs: true };
-  requireKnownOptions(on.object, options, names);
-  const { keepMs, onUnknown, inFlight, claimMs = CLAIM_MS } = options;
-  for (const [name, given] of Object.entries({ keepMs, claimMs }))
-    if (!(typeof given === "number" && given > 0 && given <= Number.MAX_SAFE_INTEGER))
-      throw on.invalid(
-        `${name} is ${formatValue(given)}`,
-        "Give a positive number of milliseconds.",
-      );
-  if (onUnknown !== "rerun" && onUnknown !== "hold") {
-    const remedy =
-      'Choose what happens if a process dies during the work: "rerun" runs the work again, "hold" waits for resolve().';
-    throw on.invalid(`onUnknown is ${formatValue(onUnknown)}`, remedy);
-  }
-  if (inFlight !== undefined && inFlight !== "attach" && inFlight !== "reject")
-    throw on.invalid(`inFlight is ${formatValue(inFlight)}`, 'Give "attach" or "reject".');
 }

@@ -46,6 +46,8 @@ export interface Claimed {
   readonly sentAt: number;
   readonly attempt: number;
   readonly effect: string;
+  /** When the claim expires, in ms on the backend's clock. */
+  readonly until: number;
 }
 
 /** The result of the work, or why it cannot be stored. */
@@ -60,7 +62,7 @@ export interface Performed {
   readonly stored: Promise<Finished | undefined>;
 }
 
-type Step = OnceStep extends infer S
+export type Step = OnceStep extends infer S
   ? S extends unknown
     ? Omit<S, "key" | "claim">
     : never

@@ -101,9 +101,14 @@ const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
 );
 
 export type OnceReply =
-  | { readonly is: "yours"; readonly attempt: number; readonly effect: string }
-  /** A step other than `begin` has taken effect. */
-  | { readonly is: "applied" }
+  | {
+      readonly is: "yours";
+      readonly attempt: number;
+      readonly effect: string;
+      readonly until: number;
+    }
+  /** A step other than `begin` has taken effect, now or earlier. `until` is the claim's deadline. */
+  | { readonly is: "applied"; readonly until: number; readonly duplicate?: true }
   | { readonly is: "done"; readonly result?: unknown; readonly problem?: string | undefined }
   /** Another caller holds the claim, which expires in `leftMs`. */
   | { readonly is: "running"; readonly leftMs: number }
@@ -125,8 +130,11 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     if (found !== undefined) tx.useReserve("work");
     if (step.do === "begin") return begin(tx, key, step, found);
     if (found === undefined || found.claim !== step.claim) return { is: "lost" };
-    // A repeated `finish` succeeds again. `decide` clears the claim, so its result never counts here.
-    if (found.done === true) return { is: step.do === "finish" ? "applied" : "lost" };
+    // A repeated outcome succeeds again. `decide` clears the claim, so its result never counts here.
+    const hasFailed = found.done !== true && found.error !== undefined && found.until <= tx.now;
+    if (step.do === "finish" ? found.done === true : step.do === "fail" && hasFailed)
+      return { is: "applied", until: found.until, duplicate: true };
+    if (found.done === true) return { is: "lost" };
     const put = (changed: Partial<OnceState>): void => {
       // Work can outlast `keepMs`, so the time counts from the latest change.
       const keep = (changed.until ?? tx.now) + (found.keepMs ?? 0);
@@ -144,7 +152,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         put({ until: tx.now + step.claimMs });
         break;
       case "finish":
-        put({ done: true, result: step.result, problem: step.problem });
+        put({ done: true, result: step.result, problem: step.problem, error: undefined });
         break;
       case "fail":
         put({ until: tx.now, error: step.error });
@@ -163,7 +171,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         put("result" in step ? { done: true, result: step.result, claim: "" } : { rerun: true });
         break;
     }
-    return { is: "applied" };
+    return { is: "applied", until: found.until };
   },
 );
 
@@ -182,7 +190,7 @@ function begin(
       const renewed = { ...state, until: tx.now + claimMs };
       tx.put(key, onceState.encode(renewed));
       updateIndex(tx, key, isHeld(state), renewed);
-      return { is: "yours", attempt: state.attempt, effect: state.effect };
+      return { is: "yours", attempt: state.attempt, effect: state.effect, until: renewed.until };
     }
     if (state.until > tx.now) return { is: "running", leftMs: state.until - tx.now };
     if (hold && state.rerun !== true) return { is: "unknown", error: state.error };
@@ -195,7 +203,7 @@ function begin(
   tx.put(key, onceState.encode(claimed));
   updateIndex(tx, key, state !== undefined && isHeld(state), claimed);
   sweepLater(tx, sweep, prefixOf(key), tx.now + keepMs);
-  return { is: "yours", attempt: attempt + 1, effect };
+  return { is: "yours", attempt: attempt + 1, effect, until };
 }
 
 /** Reports whether an unknown outcome makes the record wait for `resolve`. */

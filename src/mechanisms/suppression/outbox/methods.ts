@@ -1,6 +1,14 @@
 /** The methods of the outbox in the protocol and the CLI. */
 import * as z from "zod";
 import { policyFields } from "../../assignment/queue/add-fields.ts";
+import {
+  CLAIM_COST,
+  claimId,
+  claimInput,
+  claimMethods,
+  claims,
+  settled,
+} from "../../assignment/queue/claim-methods.ts";
 import { explanation, jobMethods, jobStreams } from "../../assignment/queue/job-methods.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, type Target, write } from "../../kit/method.ts";
@@ -39,6 +47,24 @@ export const outboxApi: Api = {
       call: (at, { payload, ...options }) =>
         handle(at).publish(payload, { ...options, ...at.options }),
     }),
+    claim: write({
+      summary: "claim messages to send until a deadline",
+      cost: CLAIM_COST,
+      waits: true,
+      creates: true,
+      input: claimInput,
+      result: is.ok({ messages: claims }),
+      call: (at, options) => handle(at).claim({ ...options, ...at.options }),
+    }),
+    complete: write({
+      summary: "mark a claimed message as delivered",
+      idempotent: true,
+      positional: ["claimId"],
+      input: { claimId },
+      result: settled,
+      call: (at, { claimId }) => handle(at).complete(claimId, at.options),
+    }),
+    ...claimMethods("message", handle),
     ...jobMethods(messages),
   },
   streams: jobStreams(messages),

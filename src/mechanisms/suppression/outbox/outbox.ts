@@ -16,6 +16,7 @@ import {
 } from "../../../contract/call-options.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { ClaimOptions, JobClaim, Settled } from "../../assignment/queue/claim-types.ts";
 import type { QueueExplanation } from "../../assignment/queue/explain.ts";
 import type { JobPolicy } from "../../assignment/queue/producer.ts";
 import {
@@ -48,7 +49,18 @@ export interface PublishOptions
   readonly id?: string | undefined;
 }
 
-type Shared = "name" | "get" | "list" | "retry" | "cancel" | "follow" | "pause" | "resume";
+type Shared =
+  | "name"
+  | "get"
+  | "list"
+  | "retry"
+  | "cancel"
+  | "follow"
+  | "pause"
+  | "resume"
+  | "extend"
+  | "fail"
+  | "release";
 
 export type OutboxExplanation = QueueExplanation<"outbox">;
 
@@ -69,6 +81,12 @@ export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, 
    * `concurrency` is 16 by default.
    */
   relay(send: (message: Message<Out>) => unknown, options?: WorkOptions<Message<Out>>): Work;
+  /** Claims messages to send, as `claim` does on a queue. Any process can then end each claim. */
+  claim(
+    options?: ClaimOptions,
+  ): Promise<{ readonly ok: true; readonly messages: readonly JobClaim<Out>[] }>;
+  /** Marks a claimed message as delivered, and deletes it. A repeated call gets "not-found". */
+  complete(claimId: string, options?: CallOptions): Promise<Settled>;
   /**
    * Sends all failed messages again, and all that wait for a retry. Returns their count. Works page
    * by page, so it is not atomic.
@@ -121,6 +139,14 @@ export function outbox(
         await requireSuccess(on.commitment.clock, await send(job));
       return messages.work(deliver, { ...options, concurrency });
     },
+    claim: async (options) => ({ ok: true, messages: (await messages.claim(options)).jobs }),
+    extend: (claimId, options) => messages.extend(claimId, options),
+    complete: async (claimId, options) => {
+      requireCallOptions(`outbox ${name}`, options, {});
+      return await messages.complete(claimId, options);
+    },
+    fail: (claimId, error, options) => messages.fail(claimId, error, options),
+    release: (claimId, options) => messages.release(claimId, options),
     get: (id, options) => messages.get(id, options),
     list: (options) => messages.list(options),
     retry: (id, options) => messages.retry(id, options),

@@ -223,3 +223,20 @@ describe("once in virtual time", () => {
     assert.equal(await revision(), before);
   });
 });
+
+test("[ONC-17] an expired claim is an unknown outcome, and its late result still counts", async () => {
+  await using world = await virtual({ strict: true });
+  const keys = world.q.once("late", { keepMs: 60_000, onUnknown: "hold", claimMs: 1_000 });
+  const begun = await keys.begin("k");
+  assert.ok(begun.ok && !begun.duplicate);
+  await world.clock.advance(100_000);
+  assert.deepEqual((await keys.explain()).unknownKeys, ["k"]);
+  assert.equal((await keys.finish(`forged:k`, 0)).ok, false);
+  await assert.rejects(keys.finish(":k", 0), { code: "INVALID" });
+  assert.deepEqual(await keys.finish(begun.claimId, 1), { ok: true, duplicate: false });
+  const { deleteAt, claimExpiresAt } = (await keys.get("k")) ?? {};
+  assert.ok(Math.abs(Number(deleteAt) - Number(begun.expiresAt) - 159_000) < 500);
+  assert.equal(claimExpiresAt, undefined);
+  await world.clock.advance(300_000);
+  assert.deepEqual(await world.q.explain("late"), []);
+});

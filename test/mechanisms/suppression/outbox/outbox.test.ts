@@ -100,3 +100,23 @@ test("[BOX-3] after its last attempt a message is kept as failed, and the next o
 test("the error for an invalid outbox option names the outbox", () => {
   assert.throws(() => define.outbox("a", { claimMs: 1 }), /outbox a: claimMs/);
 });
+
+test("[BOX-6] an operator sees a message that keeps failing, pauses the outbox and sends it at once", async () => {
+  await using world = await virtual({ strict: true });
+  const hooks = world.q.outbox("hooks");
+  let isDown = true;
+  const sent: unknown[] = [];
+  hooks.relay(({ payload }) => (isDown ? Promise.reject(new Error("down")) : sent.push(payload)));
+  await hooks.publish(1);
+  await world.clock.advance(600_000);
+  const { kind, trouble = "" } = await hooks.explain();
+  assert.match(`${kind}: ${trouble}`, /^outbox: a message has failed \d+ times \(Error: down\)$/);
+  isDown = false;
+  await hooks.pause();
+  assert.equal(await hooks.retryAll(), 1);
+  await world.clock.advance(100);
+  assert.deepEqual(sent, []);
+  await hooks.resume();
+  await world.clock.advance(100);
+  assert.deepEqual(sent, [1]);
+});

@@ -1,0 +1,192 @@
+/**
+ * The backend's side of claims that callers hold by id, without a worker loop. Each such claim is
+ * stored as a worker that holds one job, so outcomes and expiry follow the rules of `turn.ts`.
+ *
+ * Invariants:
+ * - I1 Each claim has its own deadline. Extending or ending one changes no other.
+ * - I2 A step names a claim by its job and token. It reaches only keys of that job and its queue.
+ * - I3 A caller that waits is an idle worker, so it is woken in turn with the others.
+ */
+import { utf8 } from "../../../base/bytes.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { type Failure, failureFields, outageGraceMs } from "../../kit/attempt-history.ts";
+import { keyPart } from "../../kit/name.ts";
+import * as is from "../../kit/schema.ts";
+import type { Jobs } from "./jobs.ts";
+import { CALLER_SIGN, holderOf, rateSchema, triesOf, workerOf } from "./layout.ts";
+import {
+  applyLateReport,
+  applyReport,
+  type ClaimedJob,
+  claimJobs,
+  goIdle,
+  IDLE_MS,
+  IDLE_TURN_MS,
+  removeWorker,
+  storeWorker,
+  type Turn,
+  workerId,
+} from "./turn.ts";
+
+interface ClaimStep extends Pick<Turn, "by" | "claimMs" | "want" | "concurrency" | "rate"> {
+  /** The name under which the caller waits, or has waited before this step. */
+  readonly waiter: string;
+  /** True if the caller waits when it gets no job. */
+  readonly waits: boolean;
+}
+
+export interface ClaimRef {
+  readonly job: string;
+  readonly token: number;
+}
+
+interface RenewStep extends ClaimRef {
+  readonly claimMs: number;
+}
+
+export interface ReportStep extends ClaimRef, Failure {
+  readonly is: "done" | "failed" | "refused" | "release";
+  readonly value?: unknown;
+}
+
+/** The requests of a caller that holds claims by id. */
+export type CallerStep =
+  | ({ readonly do: "claim" } & ClaimStep)
+  | ({ readonly do: "renew" } & RenewStep)
+  | ({ readonly do: "report" } & ReportStep);
+
+const refFields: is.FieldsOf<ClaimRef> = { job: workerId, token: is.count };
+
+export const callerStepFields: {
+  readonly claim: is.FieldsOf<ClaimStep>;
+  readonly renew: is.FieldsOf<RenewStep>;
+  readonly report: is.FieldsOf<ReportStep>;
+} = {
+  claim: {
+    by: is.shortText,
+    claimMs: is.durationMs,
+    want: is.count,
+    concurrency: is.optional(is.positive),
+    rate: is.optional(rateSchema),
+    waiter: workerId,
+    waits: is.flag,
+  },
+  renew: { ...refFields, claimMs: is.durationMs },
+  report: {
+    ...refFields,
+    is: is.oneOf("done", "failed", "refused", "release"),
+    value: is.optional(is.json),
+    ...failureFields,
+  },
+};
+
+export interface Taken {
+  readonly is: "taken-jobs";
+  readonly tokenBase: number;
+  readonly jobs: readonly ClaimedJob[];
+  /** When the claims expire, in ms. */
+  readonly until: number;
+  /** Set if the caller is idle: when it must ask again even if nothing wakes it, in ms. */
+  readonly pauseMs?: number | undefined;
+}
+
+/** Why a step on a claim was refused. `why` is the reason of a cancellation. */
+export interface ClaimEnded {
+  readonly is: "claim-ended";
+  readonly reason: "lost" | "not-found" | "cancelled" | "timeout";
+  readonly why?: string | undefined;
+}
+
+export type Renewed = { readonly is: "renewed"; readonly until: number } | ClaimEnded;
+export type Reported = { readonly is: "ok"; readonly duplicate: boolean } | ClaimEnded;
+
+export function claim(jobs: Jobs, step: ClaimStep): Taken {
+  const [{ tx }, { by, claimMs, waits }] = [jobs, step];
+  const waiter = CALLER_SIGN + step.waiter;
+  // As in a turn: without claims, a store that is full of jobs could not drain.
+  tx.useReserve("locks");
+  jobs.isInTurn = true;
+  jobs.idle.arrive(waiter);
+  const result = claimJobs(jobs, { ...step, worker: undefined }, 0);
+  const until = Math.ceil(tx.now + claimMs);
+  const held = { by, turn: 0, claims: 1, until, graceMs: outageGraceMs(claimMs) };
+  for (const { name } of result.taken) storeWorker(jobs, holderOf(name), held, undefined);
+  // The process counts as a worker between its calls too.
+  keepRegistered(jobs, CALLER_SIGN + utf8(keyPart(by)), by);
+  const taken = { is: "taken-jobs", tokenBase: tx.tokenBase, jobs: result.taken, until } as const;
+  if (waits && result.taken.length === 0 && !result.isCutShort) {
+    keepRegistered(jobs, waiter, by);
+    return { ...taken, pauseMs: goIdle(jobs, waiter, step, result).pauseMs ?? IDLE_TURN_MS };
+  }
+  const record = workerOf(jobs.get(`w${waiter}`));
+  if (record !== undefined) removeWorker(jobs, waiter, record);
+  jobs.idle.remove(waiter);
+  if (result.isAtLimit !== true) jobs.wakeIfReady();
+  return taken;
+}
+
+/** Stores a worker without jobs. Most calls write nothing, so polling an empty queue is a read. */
+function keepRegistered(jobs: Jobs, worker: string, by: string): void {
+  const [before, until] = [workerOf(jobs.get(`w${worker}`)), Math.ceil(jobs.tx.now + IDLE_MS)];
+  if (before !== undefined && before.until > until - IDLE_TURN_MS) return;
+  storeWorker(jobs, worker, { by, turn: 0, claims: 0, until, graceMs: 0 }, before?.dueAt);
+}
+
+export function renew(jobs: Jobs, step: RenewStep): Renewed {
+  const [{ job: name, claimMs }, { now }] = [step, jobs.tx];
+  const [entry, record] = [entryOf(jobs, step), workerOf(jobs.get(`w${holderOf(name)}`))];
+  const job = jobs.job(name);
+  if (job === undefined) return { is: "claim-ended", reason: "not-found" };
+  if (entry === undefined || record === undefined) return { is: "claim-ended", reason: "lost" };
+  if (jobs.isCancelled(name)) return cancellationOf(jobs, name);
+  const [{ startedAt = now }, { timeoutMs = Infinity }] = [triesOf(entry.value), job];
+  if (now - startedAt >= timeoutMs) {
+    const why = `took longer than ${timeoutMs} ms`;
+    report(jobs, { ...step, is: "failed", error: `TIMEOUT: ${why}` });
+    return { is: "claim-ended", reason: "timeout", why };
+  }
+  // A delayed request must not end the claim before a deadline that its holder has been given.
+  const until = Math.max(record.until, Math.ceil(now + claimMs));
+  const renewed = { ...record, until, graceMs: outageGraceMs(claimMs) };
+  storeWorker(jobs, holderOf(name), renewed, record.dueAt);
+  return { is: "renewed", until };
+}
+
+export function report(jobs: Jobs, step: ReportStep): Reported {
+  const { job: name, token } = step;
+  if (step.is === "release") jobs.tx.useReserve("locks");
+  const [entry, receipt] = [entryOf(jobs, step), `${step.is} ${token}`];
+  const given = { ...step, claim: token - jobs.tx.tokenBase };
+  // Unlike a worker's turn, this step claims nothing. It wakes a worker once, at its end.
+  jobs.isInTurn = true;
+  const cancellation = entry && jobs.isCancelled(name) ? cancellationOf(jobs, name) : undefined;
+  if (entry !== undefined) {
+    const record = workerOf(jobs.get(`w${holderOf(name)}`));
+    if (!applyReport(jobs, given, entry, record?.by ?? "", receipt))
+      return { is: "claim-ended", reason: "not-found" };
+    removeWorker(jobs, holderOf(name), record);
+  } else if (!applyLateReport(jobs, given, receipt)) return refusalOf(jobs, name, receipt);
+  jobs.wakeIfReady();
+  return cancellation ?? { is: "ok", duplicate: false };
+}
+
+/** Returns the state entry of a claim that still holds its job. */
+function entryOf(jobs: Jobs, { job, token }: ClaimRef): KeyValue | undefined {
+  const [kv, revision] = [jobs.get(`c${holderOf(job)}/${job}`), token - jobs.tx.tokenBase];
+  // Revision 0 stands for this transaction, and no caller can have that token yet.
+  return revision > 0 && kv?.modRevision === revision ? kv : undefined;
+}
+
+function cancellationOf(jobs: Jobs, name: string): ClaimEnded {
+  return { is: "claim-ended", reason: "cancelled", why: jobs.cancelReason(name) };
+}
+
+/** Explains why a report has changed nothing. */
+function refusalOf(jobs: Jobs, name: string, receipt: string): Reported {
+  const found = jobs.find(name);
+  if (found === undefined) return { is: "claim-ended", reason: "not-found" };
+  const running = jobs.get(`c${holderOf(name)}/${name}`);
+  const tries = running === undefined ? found.tries : triesOf(running.value);
+  if (tries.receipt === receipt) return { is: "ok", duplicate: true };
+  return { is: "claim-ended", reason: "lost" };
+}

@@ -1,0 +1,100 @@
+/** The public types of claims with an id and a deadline. */
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { WaitOptions } from "../../kit/follow.ts";
+import type { Refused } from "../../kit/object.ts";
+import type { Accepted } from "../../kit/results.ts";
+import type { When } from "../../kit/when.ts";
+import type { RunningJob } from "./running-job.ts";
+
+export interface ExtendOptions extends CallOptions {
+  /** How long the claim lasts from now, in ms. At least 100. Default: that of the definition. */
+  readonly claimMs?: number | undefined;
+}
+
+export interface ClaimOptions extends ExtendOptions, WaitOptions {
+  /** The maximum number of jobs, from 1 to 100. Default: 1. */
+  readonly limit?: number | undefined;
+}
+
+/** A job that is held until `expiresAt`. */
+export interface JobClaim<T> extends Pick<
+  RunningJob<T>,
+  "id" | "payload" | "attempt" | "token" | "plannedAt"
+> {
+  /** Names this claim in `extend`, `complete`, `fail` and `release`, in any process. It is opaque. */
+  readonly claimId: string;
+  /** When another worker may get the job, by the backend's clock. */
+  readonly expiresAt: Date;
+  /**
+   * How many earlier claims have expired. From 2 on, the job may be what kills its workers. It is
+   * then the only job of its call, and should run alone.
+   */
+  readonly lostClaims: number;
+  /** The time limit of the attempt, if the job has one. After it, `extend` fails the attempt. */
+  readonly attemptTimeoutMs?: number | undefined;
+}
+
+/** `jobs` is empty if `waitMs` has passed. */
+export interface Claimed<T> {
+  readonly ok: true;
+  readonly jobs: readonly JobClaim<T>[];
+}
+
+export interface CompleteOptions extends CallOptions {
+  /** JSON data. It is stored if the job has `keepResultMs` or a parent. */
+  readonly result?: unknown;
+}
+
+/** `at` or `delayMs` says when the next attempt starts, if any is left. Default: the retry policy. */
+export interface FailOptions extends CallOptions, When {
+  /** Where the error occurred. Up to 1,000 characters are kept. Default: the stack of the error. */
+  readonly stack?: string | undefined;
+  /** Fails the job for good, even if it has attempts left. */
+  readonly final?: boolean | undefined;
+}
+
+/**
+ * - "lost": the job was claimed again, or this claim has already reported another outcome.
+ * - "cancelled": the job was cancelled while it ran, and has now ended as cancelled.
+ * - "not-found": the job has ended and was deleted. A repeated `complete` gets this too, unless the
+ *   job has `keepResultMs`.
+ */
+export type Settled = Accepted | Refused<"lost" | "cancelled" | "not-found">;
+
+/**
+ * - "lost": the claim has expired or ended. An outcome may still count.
+ * - "cancelled": stop the work and call `fail`. The claim was not extended.
+ * - "timeout": the attempt has exceeded its time limit, and has failed.
+ */
+export type Extended =
+  | { readonly ok: true; readonly expiresAt: Date }
+  | Refused<"lost" | "cancelled" | "timeout" | "not-found">;
+
+/**
+ * Runs jobs without a worker loop, as in a serverless function. Such callers and `work` can share a
+ * queue. All methods that take a `claimId` are safe to repeat after an indefinite error. They throw
+ * INVALID for a malformed id, and cost one round trip and flush.
+ */
+export interface ClaimMethods<T> {
+  /**
+   * Claims ready jobs. Waits at most `waitMs` (default: no limit) for the first one. A job whose
+   * claim expires goes to another worker, and that does not count as a failed attempt.
+   *
+   * If `signal` aborts, the call releases what it has claimed and throws ABORTED. After an
+   * indefinite error, jobs may stay claimed for `claimMs`.
+   *
+   * Cost: one round trip and flush. Waiting adds two round trips, one flush and one watch.
+   */
+  claim(options?: ClaimOptions): Promise<Claimed<T>>;
+  /** Moves the deadline of a claim to `claimMs` from now. It never shortens the claim. */
+  extend(claimId: string, options?: ExtendOptions): Promise<Extended>;
+  /**
+   * Ends the job successfully. This counts after the deadline too, unless the job was claimed again
+   * or cancelled. The same holds for `fail` and `release`.
+   */
+  complete(claimId: string, options?: CompleteOptions): Promise<Settled>;
+  /** Records a failed attempt. `error` is an `Error` or a text, and 1,000 characters are kept. */
+  fail(claimId: string, error: unknown, options?: FailOptions): Promise<Settled>;
+  /** Makes the job ready again at once. The attempt does not count. */
+  release(claimId: string, options?: CallOptions): Promise<Settled>;
+}

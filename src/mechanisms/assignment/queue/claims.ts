@@ -1,0 +1,238 @@
+/**
+ * Claims with an id and a deadline, for callers that cannot run a worker loop. This process keeps
+ * nothing between two calls.
+ *
+ * Invariants:
+ * - I1 A request for jobs is never abandoned. If the caller has gone meanwhile, its jobs are released.
+ * - I2 A call that has waited leaves the idle workers before it ends, and passes on its wake-up.
+ */
+import { QuorateError } from "../../../base/errors.ts";
+import { id63 } from "../../../base/ports/entropy.ts";
+import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import { isDuration } from "../../../contract/retry-options.ts";
+import { processName } from "../../kit/attempt-history.ts";
+import { CallTime } from "../../kit/call-time.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { errorText, shortStack } from "../../kit/error-text.ts";
+import { waitForKey } from "../../kit/follow.ts";
+import type { PrimitiveObject, Refused } from "../../kit/object.ts";
+import { waitBounded } from "../../kit/retry-release.ts";
+import { interruptionError, isTemporary, retryWhileWaiting } from "../../kit/retry-waiting.ts";
+import { validateWithSchema } from "../../kit/standard-schema.ts";
+import { fencingToken } from "../../kit/token.ts";
+import { parseWhen } from "../../kit/when.ts";
+import type {
+  Claimed,
+  ClaimMethods,
+  ClaimOptions,
+  CompleteOptions,
+  Extended,
+  ExtendOptions,
+  FailOptions,
+  JobClaim,
+  Settled,
+} from "./claim-types.ts";
+import type {
+  CallerStep,
+  ClaimEnded,
+  ClaimRef,
+  Renewed,
+  Reported,
+  ReportStep,
+  Taken,
+} from "./claim-steps.ts";
+import { CLAIM_MS_MIN, policyOf, type QueueDefinition } from "./definition.ts";
+import { CALLER_SIGN, formatJobId, formatJobNumber, IDLE_PART } from "./layout.ts";
+import { queueTurns } from "./procedures.ts";
+
+/** The maximum number of jobs that one call claims. */
+export const CLAIM_LIMIT_MAX = 100;
+/** A claim id is the name of the job and the token. */
+const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
+
+type ClaimStep = CallerStep & { readonly do: "claim" };
+type Outcome = Omit<ReportStep, keyof ClaimRef>;
+
+export class Claims<T> implements ClaimMethods<T> {
+  readonly #on: PrimitiveObject;
+  readonly #definition: QueueDefinition<unknown, T>;
+
+  constructor(on: PrimitiveObject, definition: QueueDefinition<unknown, T>) {
+    [this.#on, this.#definition] = [on, definition];
+  }
+
+  async claim(options: ClaimOptions = {}): Promise<Claimed<T>> {
+    const on = this.#on;
+    const { clock, closing } = on.layer;
+    const step = this.#claimStep(options);
+    const [{ signal }, time] = [options, new CallTime(clock, options, Infinity)];
+    const isStopped = (): boolean => signal?.aborted === true || closing.aborted;
+    let mayBeIdle = false;
+    try {
+      while (!isStopped()) {
+        if (time.hasTimedOut)
+          throw time.timeoutError(on.object, `no ${on.itemName} is ready`, on.layer.keyspace);
+        const waits = time.waitMs > 0;
+        mayBeIdle ||= waits;
+        const take = (): Promise<Taken> =>
+          this.#take({ ...step, waits }, Math.min(TIMEOUT_MS, time.requestTimeoutMs));
+        const taken = await retryWhileWaiting(on, time, signal, take);
+        mayBeIdle = taken.pauseMs !== undefined;
+        const jobs = await this.#accept(taken);
+        if (isStopped()) await this.#releaseAll(jobs);
+        else if (jobs.length > 0 || !waits) return { ok: true, jobs };
+        else if (taken.pauseMs !== undefined)
+          await this.#sleep(step.waiter, Math.min(taken.pauseMs, time.waitMs), signal);
+      }
+      throw interruptionError(on, signal);
+    } finally {
+      if (mayBeIdle) await waitBounded(clock, this.#send({ ...step, want: 0 }));
+    }
+  }
+
+  async extend(claimId: string, options: ExtendOptions = {}): Promise<Extended> {
+    requireCallOptions(this.#on.object, options, { claimMs: true });
+    const [{ signal, timeoutMs }, ref] = [options, this.#parse(claimId)];
+    const step = { do: "renew", ...ref, claimMs: this.#claimMsOf(options) } as const;
+    const reply = await this.#send<Renewed>(step, { signal, timeoutMs });
+    if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
+    return this.#refusal(ref, reply);
+  }
+
+  async complete(claimId: string, options: CompleteOptions = {}): Promise<Settled> {
+    requireCallOptions(this.#on.object, options, { result: true });
+    const copy = toJsonData(options.result, "result");
+    if ("problem" in copy) throw this.#on.invalid(copy.problem, JSON_REMEDY);
+    return await this.#report(claimId, { is: "done", value: copy.value }, options);
+  }
+
+  async fail(claimId: string, error: unknown, options: FailOptions = {}): Promise<Settled> {
+    const on = this.#on;
+    requireCallOptions(on.object, options, { stack: true, final: true, at: true, delayMs: true });
+    const { stack = shortStack(error), final, at, delayMs } = options;
+    const { atMs: retryAtMs } = parseWhen(on.object, options);
+    if (final === true && (at ?? delayMs) !== undefined)
+      throw on.invalid("was given final and a time for the retry", "Give one of them.");
+    const failure = { error: errorText(error), stack: stack && errorText(stack), final };
+    const outcome = { is: "failed", ...failure, retryAtMs, retryAfterMs: delayMs } as const;
+    return await this.#report(claimId, outcome, options);
+  }
+
+  async release(claimId: string, options: CallOptions = {}): Promise<Settled> {
+    requireCallOptions(this.#on.object, options, {});
+    return await this.#report(claimId, { is: "release" }, options);
+  }
+
+  #claimStep(options: ClaimOptions): ClaimStep {
+    const on = this.#on;
+    requireCallOptions(on.object, options, { limit: true, claimMs: true, waitMs: true });
+    const { limit: want = 1 } = options;
+    if (!(Number.isInteger(want) && want >= 1 && want <= CLAIM_LIMIT_MAX))
+      throw on.invalid(
+        `limit is ${formatValue(want)}`,
+        `Give a whole number, 1 to ${CLAIM_LIMIT_MAX}.`,
+      );
+    const { concurrency, rate } = policyOf(this.#definition);
+    const caller = { by: processName(on), waiter: id63(on.layer.entropy).toString(36) };
+    const claimMs = this.#claimMsOf(options);
+    return { do: "claim", ...caller, claimMs, want, concurrency, rate, waits: false };
+  }
+
+  #claimMsOf({ claimMs = policyOf(this.#definition).claimMs }: ExtendOptions): number {
+    if (isDuration(claimMs) && claimMs >= CLAIM_MS_MIN) return claimMs;
+    const remedy = `Give at least ${CLAIM_MS_MIN} milliseconds.`;
+    throw this.#on.invalid(`claimMs is ${formatValue(claimMs)}`, remedy);
+  }
+
+  /** Asks for fewer jobs if so many do not fit into one transaction, as on etcd. */
+  async #take(step: ClaimStep, timeoutMs: number): Promise<Taken> {
+    try {
+      return await this.#send<Taken>(step, { timeoutMs });
+    } catch (error) {
+      if (step.want === 1 || !QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
+      return await this.#take({ ...step, want: Math.ceil(step.want / 2) }, timeoutMs);
+    }
+  }
+
+  /** Returns the jobs whose payload matches the schema. The others wait for another worker. */
+  async #accept({ jobs, tokenBase, until }: Taken): Promise<readonly JobClaim<T>[]> {
+    const claims = jobs.map(async (job): Promise<JobClaim<T>[]> => {
+      const { name, attempt, lost = 0, plannedAt, timeoutMs } = job;
+      const token = fencingToken(tokenBase, job.claim);
+      const claimId = `${name}-${token}`;
+      const parsed = await validateWithSchema(this.#definition.payload, job.payload).catch(
+        (error: unknown) => ({ problem: `it threw ${errorText(error)}` }),
+      );
+      if ("problem" in parsed) {
+        const error = errorText(
+          `the payload does not match the worker's schema: ${parsed.problem}`,
+        );
+        await waitBounded(this.#on.layer.clock, this.#report(claimId, { is: "refused", error }));
+        return [];
+      }
+      return [
+        {
+          claimId,
+          id: formatJobId(name, job),
+          payload: parsed.value,
+          attempt,
+          lostClaims: lost,
+          token,
+          expiresAt: dateOf(until),
+          ...(plannedAt !== undefined && { plannedAt: dateOf(plannedAt) }),
+          ...(timeoutMs !== undefined && { attemptTimeoutMs: timeoutMs }),
+        },
+      ];
+    });
+    return (await Promise.all(claims)).flat();
+  }
+
+  /** A claim that cannot be released expires. That costs its job no attempt either. */
+  async #releaseAll(jobs: readonly JobClaim<T>[]): Promise<void> {
+    const releases = jobs.map(({ claimId }) => this.release(claimId));
+    await waitBounded(this.#on.layer.clock, Promise.allSettled(releases));
+  }
+
+  /** Waits until the waiter is woken, or for `waitMs`. The next request reports an outage. */
+  async #sleep(waiter: string, waitMs: number, signal: AbortSignal | undefined): Promise<void> {
+    const key = this.#on.key(`${IDLE_PART}/${CALLER_SIGN}${waiter}`);
+    const options = { waitMs: Math.max(0, waitMs), signal };
+    await waitForKey(this.#on, key, options, (kv) => kv === undefined || undefined).catch(
+      (error: unknown) => {
+        if (!isTemporary(error)) throw error;
+      },
+    );
+  }
+
+  async #report(claimId: string, outcome: Outcome, call: CallOptions = {}): Promise<Settled> {
+    const [ref, { signal, timeoutMs }] = [this.#parse(claimId), call];
+    const step = { do: "report", ...ref, ...outcome } as const;
+    const reply = await this.#send<Reported>(step, { signal, timeoutMs });
+    if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
+    return this.#refusal(ref, reply) as Settled;
+  }
+
+  #parse(claimId: string): ClaimRef {
+    const [, job, token] = (typeof claimId === "string" && CLAIM_ID.exec(claimId)) || [];
+    if (job !== undefined && Number.isSafeInteger(Number(token)))
+      return { job, token: Number(token) };
+    const remedy = `Give the claimId of a ${this.#on.itemName} that claim has returned.`;
+    throw this.#on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
+  }
+
+  #refusal({ job }: ClaimRef, { reason, why = "" }: ClaimEnded): Refused<typeof reason> {
+    const what = {
+      lost: "is no longer held by this claim",
+      "not-found": "has ended and was deleted",
+      cancelled: `was cancelled: ${why}`,
+      timeout: `${why}, so this attempt has failed`,
+    }[reason];
+    return { ok: false, reason, why: `${this.#on.itemName} ${formatJobNumber(job)} ${what}` };
+  }
+
+  #send<R>(step: CallerStep, options?: CallOptions): Promise<R> {
+    return this.#on.step(queueTurns, { ...step, prefix: this.#on.prefix }, options) as Promise<R>;
+  }
+}
