@@ -33,6 +33,7 @@ export const claims: z.ZodType<readonly (Omit<JobClaim<unknown>, "token"> & { to
         lostClaims: is.count.describe("earlier claims that expired; from 2 on, run it alone"),
         token: z.int().describe("a fencing token that grows with each claim"),
         expiresAt: is.instant,
+        traceparent: z.string().optional().describe("the W3C trace context of the producer"),
         plannedAt: is.instant.optional().describe("the planned time, if a schedule has added it"),
         attemptTimeoutMs: is.durationMs
           .optional()

@@ -32,6 +32,8 @@ export interface JobClaim<T> extends Pick<
   readonly lostClaims: number;
   /** The time limit of the attempt, if the job has one. After it, `extend` fails the attempt. */
   readonly attemptTimeoutMs?: number | undefined;
+  /** The W3C trace context of the producer, if it has one. */
+  readonly traceparent?: string | undefined;
 }
 
 /** `jobs` is empty if `waitMs` has passed. */

@@ -159,7 +159,7 @@ export class Claims<T> implements ClaimMethods<T> {
   /** Returns the jobs whose payload matches the schema. The others wait for another worker. */
   async #accept({ jobs, tokenBase, until }: Taken): Promise<readonly JobClaim<T>[]> {
     const claims = jobs.map(async (job): Promise<JobClaim<T>[]> => {
-      const { name, attempt, lost = 0, plannedAt, timeoutMs } = job;
+      const { name, attempt, lost = 0, plannedAt, timeoutMs, traceparent } = job;
       const token = fencingToken(tokenBase, job.claim);
       const claimId = `${name}-${token}`;
       const parsed = await validateWithSchema(this.#definition.payload, job.payload).catch(
@@ -183,6 +183,7 @@ export class Claims<T> implements ClaimMethods<T> {
           expiresAt: dateOf(until),
           ...(plannedAt !== undefined && { plannedAt: dateOf(plannedAt) }),
           ...(timeoutMs !== undefined && { attemptTimeoutMs: timeoutMs }),
+          ...(traceparent !== undefined && { traceparent }),
         },
       ];
     });

@@ -142,8 +142,7 @@ test("[QUE-54] a caller that stops waiting delays no other, and leaves no key", 
   await Promise.all([left, jobs.add(1), clock.advance(100)]);
   assert.ok(isDone);
   await clock.advance(100_000);
-  const keys = [];
-  for await (const { key } of q.kv.range({ prefix: "q/jobs/" })) keys.push(key);
+  const keys = (await q.kv.range({ prefix: "q/jobs/" })).entries.map(({ key }) => key);
   assert.deepEqual(keys, ["q/jobs/n"]);
 });
 

@@ -77,6 +77,11 @@ test("[QUE-40] the guide's report job receives the results of its children", asy
   assert.equal(printed, "{ ok: true, value: '120, 80, failed' }\n");
 });
 
+test("[QUE-50] the guide's program without a worker loop claims its job", async () => {
+  using recipe = new Recipe("queue");
+  assert.equal(await recipe.run("drain.mjs", {}).waitForExit(), "sending to ann\n");
+});
+
 test("[QUE-34] the program in the BullMQ migration guide prints the documented output", async () => {
   using recipe = new Recipe("from-bullmq");
   const printed = await recipe.run("thumbnails.mjs", {}).waitForExit();
