@@ -11,8 +11,9 @@
  * - I2 The package contains the libraries that it uses, with their licences.
  * - I3 Names are not minified, so stack traces stay readable.
  * - I4 The CommonJS build never calls `import()`, because jest rejects it.
+ * - I5 The edge bundle imports nothing, and does not contain zod.
  */
-import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { isBuiltin } from "node:module";
 import { join, relative, sep } from "node:path";
 import type { BuildOptions, Metafile, Plugin } from "esbuild";
@@ -172,6 +173,32 @@ async function writeCommonJs(files: readonly string[]): Promise<void> {
   writeFileSync(join(folder, "package.json"), '{ "type": "commonjs" }\n');
 }
 
+/** Bundles the main entry point for edge runtimes. `NAME.edge.ts` takes the place of `NAME.ts`. */
+async function writeEdge(): Promise<void> {
+  const replacing: Plugin = {
+    name: "edge",
+    setup: (bundler) =>
+      bundler.onLoad({ filter: /\.js$/ }, ({ path }) => {
+        const edge = path.replace(/js$/, "edge.js");
+        return existsSync(edge) ? { contents: readFileSync(edge, "utf8") } : undefined;
+      }),
+  };
+  const { metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: [entryPoints.index],
+    outfile: join(target, "edge", "index.js"),
+    bundle: true,
+    format: "esm",
+    // On this platform, an import from `node:` fails the build.
+    platform: "browser",
+    target: "es2022",
+    plugins: [replacing],
+    metafile: true,
+    logLevel: "warning",
+  });
+  if (bundledPackages(metafile).includes("zod")) throw new Error("the edge bundle contains zod");
+}
+
 async function main(): Promise<void> {
   rmSync(target, { recursive: true, force: true });
   const output = { outdir: target, chunkNames: "chunks/[name]-[hash]" };
@@ -181,6 +208,7 @@ async function main(): Promise<void> {
   const separate = await build({ ...common, ...output, entryPoints: separateEntryPoints });
   const written = [library, separate].flatMap((built) => Object.keys(built.metafile.outputs));
   await writeCommonJs([...new Set(written)]);
+  await writeEdge();
   await writeDeclarations({
     root,
     target,

@@ -79,7 +79,7 @@ async function targetOf(url: string, creates: boolean): Promise<string | Backend
     return postgresBackend({ url }, creates, NEVER);
   }
   if (creates || !url.startsWith("file:")) return url;
-  const directory = (await import("../sdk/connect.ts")).filePath(url);
+  const directory = (await import("../sdk/platform.ts")).filePath(url);
   if (existsSync(directory)) return url;
   const remedy = "Check the path. Only a command that adds data creates the directory.";
   throw fail("CONFIG", { object: `data directory ${directory}`, what: "does not exist", remedy });

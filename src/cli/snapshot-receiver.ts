@@ -14,7 +14,7 @@ import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
 import type { UserCredentials } from "../sdk/address.ts";
 import { parseServerUrl, redactUrl } from "../sdk/address.ts";
 import type { ConnectOptions } from "../sdk/connect.ts";
-import { networkOf } from "../sdk/connect.ts";
+import { networkOf } from "../sdk/platform.ts";
 import { FrameReader, FrameWriter } from "../wire/native/framing.ts";
 import type { ClientMessage, ServerMessage } from "../wire/native/messages.ts";
 import {

@@ -103,6 +103,11 @@ export interface Keyspace {
    */
   readonly batchesCalls?: true | undefined;
   /**
+   * True if the requests of an edge runtime share this connection. Timers and I/O end with the
+   * request that started them, so a call must never wait for those of another call.
+   */
+  readonly spansRequests?: true | undefined;
+  /**
    * Returns the API for taking part in the user's SQL transactions. This method exists on SQL
    * backends and on lazily opened connections. On a lazy connection, the result is undefined if the
    * backend turns out not to use SQL.

@@ -9,6 +9,8 @@
  * - R3 It makes at most 96 reads and 96 writes. For a batch procedure, both limits are 1,024.
  * - R4 It uses `tx.commitRevision` only in its result.
  * - R5 Anything it does after a `Suspension` is discarded.
+ * - R6 It attaches a key only to the lease that the key has, or to the one in its top-level argument
+ *   `lease`. A handler checks that argument before it runs the procedure for one namespace.
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { KeyValue } from "./requests.ts";

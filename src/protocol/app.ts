@@ -9,6 +9,7 @@ import { type Context, Hono } from "hono";
 import { cors } from "hono/cors";
 import { fail, failure } from "../base/errors.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
+import { KEYSPACE_PATH } from "../wire/http/messages.ts";
 import { type Grant, inNamespace } from "./access.ts";
 import { refuseForeignOrigin, requireOrigins } from "./browsers.ts";
 import { calls, runCall } from "./calls.ts";
@@ -16,6 +17,7 @@ import { describe } from "./describe.ts";
 import { streamEvents } from "./events.ts";
 import type { Exchange } from "./exchange.ts";
 import { parametersOf, parseJson, readBody, validate } from "./input.ts";
+import { serveKeyspace } from "./keyspace-route.ts";
 import { loginInput } from "./login.ts";
 import { openApiDocument } from "./openapi.ts";
 import { failureOf, jsonResponse, problemResponse } from "./problem.ts";
@@ -111,6 +113,10 @@ export function createApp(options: AppOptions): App {
     route(() => (document ??= JSON.stringify(openApiDocument()))),
   );
   app.get("/v1/events", route(streamEvents));
+  app.post(
+    KEYSPACE_PATH,
+    route((exchange) => serveKeyspace(exchange, redact.length > 0)),
+  );
   for (const [path, each] of Object.entries(queries))
     app.get(
       `/v1/${path}`,

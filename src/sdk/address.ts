@@ -13,7 +13,7 @@ export interface UserCredentials {
 
 /** The supported URL forms, for use in messages. */
 export const URL_FORMS =
-  "quorate://HOST:PORT (a server; quorates:// over TLS), postgres://USER@HOST/DATABASE, etcd://HOST:PORT, file:DIRECTORY (the processes of one machine) or memory: (one process)";
+  "quorate://HOST:PORT (a server; quorates:// over TLS), postgres://USER@HOST/DATABASE, etcd://HOST:PORT, https://HOST/PATH (a protocol handler), file:DIRECTORY (the processes of one machine) or memory: (one process)";
 
 /**
  * Returns the error for a missing URL. `how` tells the user how to provide one.
@@ -24,6 +24,10 @@ export const URL_FORMS =
 export function missingUrlError(how: string): QuorateError {
   const remedy = `${how}: ${URL_FORMS}.`;
   return fail("CONFIG", { object: "url", what: "is missing or empty", remedy });
+}
+
+export function isHttpUrl(url: string): boolean {
+  return /^https?:\/\//.test(url);
 }
 
 const HIDDEN = "***";
@@ -105,7 +109,8 @@ function parseAddress(each: string, url: string): Address {
   return { kind: "tcp", host: (found[1] as string).replace(/^\[(.*)\]$/, "$1"), port };
 }
 
-function parseCredentials(part: string): UserCredentials {
+/** Parses `user:password`, both percent-encoded. */
+export function parseCredentials(part: string): UserCredentials {
   const [user = "", ...password] = part.split(":");
   const decode = (text: string): string => {
     try {

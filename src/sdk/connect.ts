@@ -4,31 +4,21 @@
  * operation. `connect.lazy` connects on the first operation instead, so it can be called at module
  * scope.
  */
-import { hostname } from "node:os";
-import { resolve } from "node:path";
 import { fail } from "../base/errors.ts";
 import type { Tracer } from "../contract/diagnostics.ts";
 import type { Guarantee, Requirement } from "../contract/guarantee.ts";
 import { unmetRequirements } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import { hostClock } from "../host/clock.ts";
 import { hostChannels } from "../host/diagnostics.ts";
-import { hostEntropy } from "../host/entropy.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
-import type { Network } from "../base/ports/network.ts";
-import type { LocalOptions } from "./embedded.ts";
-// Imported eagerly, although only memory: and file: need it. A dynamic import would add 15 ms to
-// their first connection, and the package still loads within its time budget. Modules that need
-// sockets load on demand.
-import { openMemory } from "./embedded.ts";
 import type { UserCredentials } from "./address.ts";
-import { missingUrlError, parseServerUrl, redactUrl, URL_FORMS } from "./address.ts";
+import { isHttpUrl, missingUrlError } from "./address.ts";
 import type { Backend } from "./backend.ts";
-import { closeOn } from "./close-on.ts";
 import type { LazyKeyspace } from "./lazy.ts";
 import { lazyKeyspace } from "./lazy.ts";
 import { logOutages } from "./log-outages.ts";
 import { requireOptions, requireTarget } from "./options.ts";
+import { platform } from "./platform.ts";
 import { Quorate } from "./quorate.ts";
 import { safeLogger } from "./user-code.ts";
 
@@ -65,6 +55,11 @@ export interface ConnectOptions {
    * `quorate://user:password@host:2379`.
    */
   readonly credentials?: UserCredentials | undefined;
+  /**
+   * The bearer token for `https://` or `http://`. You can also put it in the URL, percent-encoded:
+   * `https://TOKEN@example.com/quorate`.
+   */
+  readonly token?: string | undefined;
   /**
    * Receives warnings about outages, lost sessions, failed jobs, failed deadlines and stalled workers.
    * `console` and pino both work. By default, nothing is logged.
@@ -128,7 +123,7 @@ type ConnectArgs = readonly [
  * undefined.
  */
 function targetOf(args: ConnectArgs): string | Backend {
-  const target = args.length === 0 ? process.env["QUORATE_URL"] : args[0];
+  const target = args.length === 0 ? platform.defaultUrl() : args[0];
   return target ?? "";
 }
 
@@ -162,7 +157,7 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
   // The cache key includes the credentials, so that a caller never gets another user's permissions.
   const { user, password } = options.credentials ?? {};
   const target = typeof url === "string" ? url : (backend.id ?? backend.label);
-  const name = JSON.stringify([target, user, password]);
+  const name = JSON.stringify([target, user, password, options.token]);
   const found = connections.get(name);
   if (found !== undefined && !found.commitment.closing.aborted) return found;
   const { consistency = ASSUMED_GUARANTEE.consistency, fencing = ASSUMED_GUARANTEE.fencing } = {
@@ -172,8 +167,13 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
   // Primitives created before the backend opens are checked against `ASSUMED_GUARANTEE`. The real
   // backend must therefore be at least as strong.
   const atLeast = { ...options.atLeast, consistency, fencing };
-  const keyspace = lazyKeyspace(backend.label, ASSUMED_GUARANTEE, () =>
-    openChecked(backend, { ...options, atLeast }),
+  const open = (signal = options.signal): Promise<Keyspace> =>
+    openChecked(backend, { ...options, atLeast, signal });
+  const keyspace = lazyKeyspace(
+    backend.label,
+    ASSUMED_GUARANTEE,
+    open,
+    platform.endsWorkWithRequest,
   );
   const made = installListeners(new LazyQuorate(keyspace, quorateOptions(options)), options);
   connections.set(name, made);
@@ -207,6 +207,7 @@ const ASSUMED_GUARANTEE: Guarantee = {
  * `connect.lazy` takes the same arguments and returns immediately. It connects on the first call,
  * and that call throws any connection error. A process has one lazy connection per URL and user.
  * The workers of a module that is evaluated again keep running: see docs/guide/hot-reload.md.
+ * In an edge runtime, requests may share a lazy connection, and no other: see docs/guide/edge.md.
  */
 export const connect: typeof connectTo & { readonly lazy: typeof connectLazily } = Object.assign(
   connectTo,
@@ -215,7 +216,7 @@ export const connect: typeof connectTo & { readonly lazy: typeof connectLazily }
 
 function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Quorate>[1] {
   return {
-    identity: { service: options.service ?? programName(), host: hostname(), pid: process.pid },
+    identity: platform.identity(options.service),
     sessionTtlMs: options.sessionTtlMs ?? SESSION_TTL_MS,
     accept: options.accept,
     logger: options.logger,
@@ -232,12 +233,8 @@ function installListeners<Q extends Quorate>(q: Q, options: ConnectOptions): Q {
   const warn = (reason: unknown): void =>
     logger?.warn(reason instanceof Error ? reason.message : String(reason));
   if (logger !== undefined) q.onLost(warn);
-  if (signals.length > 0) closeOn(q, signals, warn);
+  if (signals.length > 0) platform.closeOn(q, signals, warn);
   return q;
-}
-
-function programName(): string {
-  return (process.argv[1] ?? "node").split("/").at(-1) ?? "node";
 }
 
 function requireLevels(keyspace: Keyspace, needed: Requirement): void {
@@ -258,103 +255,15 @@ function requireLevels(keyspace: Keyspace, needed: Requirement): void {
 function backendOf(url: string | Backend, options: ConnectOptions): Backend {
   requireOptions(options);
   requireTarget(url);
+  if (options.token !== undefined && url !== "" && !(typeof url === "string" && isHttpUrl(url))) {
+    const what = "has the option token, which only http:// and https:// use";
+    throw fail("CONFIG", { object: "connection", what, remedy: "Give credentials instead." });
+  }
   if (typeof url !== "string") return url;
-  const native = (open: Backend["open"]): Backend => ({
-    label: redactUrl(url),
-    foreign: false,
-    open,
-  });
   if (url === "") {
     const how =
       "Give one, such as process.env.QUORATE_URL, or set QUORATE_URL and call connect() without an argument";
-    return native(() => Promise.reject(missingUrlError(how)));
+    return { label: "", foreign: false, open: () => Promise.reject(missingUrlError(how)) };
   }
-  switch (/^(memory:|file:|[a-z]+:\/\/)/.exec(url)?.[1]) {
-    case "memory:":
-      return native(async () => openMemory(localOptions("memory:", options)));
-    case "file:":
-      return native(async (signal) =>
-        (await import("./data-directory.ts")).openFile(
-          filePath(url),
-          localOptions(url, options),
-          signal,
-        ),
-      );
-    case "quorate://":
-    case "quorates://":
-      return native((signal) => openOverWire(url, options, signal));
-    case "etcd://":
-      return {
-        label: redactUrl(url),
-        foreign: true,
-        open: async (...args) => (await import("./etcd.ts")).etcdFromUrl(url).open(...args),
-      };
-    case "postgres://":
-    case "postgresql://":
-      return {
-        label: redactUrl(url),
-        foreign: true,
-        open: async (...args) => (await import("./postgres.ts")).postgres({ url }).open(...args),
-      };
-    default:
-      throw fail("CONFIG", {
-        object: `url ${redactUrl(url)}`,
-        what: "has an unknown scheme",
-        remedy: `Use ${URL_FORMS}.`,
-      });
-  }
-}
-
-/** Returns the data directory of a `file:` URL. */
-export function filePath(url: string): string {
-  const path = url.slice("file:".length).replace(/^\/\//, "");
-  return resolve(path === "" ? ".quorate" : path);
-}
-
-/** Returns the options for opening a `memory:` or `file:` backend. */
-function localOptions(label: string, options: ConnectOptions): LocalOptions {
-  return {
-    label,
-    program: options.service ?? programName(),
-    strict: options.strict === true,
-    logger: safeLogger(options.logger),
-  };
-}
-
-async function openOverWire(
-  url: string,
-  options: ConnectOptions,
-  signal: AbortSignal | undefined,
-): Promise<Keyspace> {
-  const [{ openRemote, REMOTE_GUARANTEE }, network] = await Promise.all([
-    import("../backends/remote/remote.ts"),
-    networkOf(url, options),
-  ]);
-  const { addresses, credentials } = parseServerUrl(url);
-  return await openRemote(
-    {
-      addresses,
-      network,
-      clock: hostClock,
-      entropy: hostEntropy,
-      label: redactUrl(url),
-      credentials: options.credentials ?? credentials,
-      guarantee: REMOTE_GUARANTEE,
-      program: options.service ?? programName(),
-    },
-    signal,
-  );
-}
-
-/**
- * Returns a TLS network if the scheme is `quorates:` or `tls` is set. Otherwise returns a plain TCP
- * network.
- */
-export async function networkOf(
-  url: string,
-  { tls }: Pick<ConnectOptions, "tls">,
-): Promise<Network> {
-  if (tls === undefined && !url.startsWith("quorates:"))
-    return (await import("../host/network.ts")).hostNetwork;
-  return (await import("../host/tls-network.ts")).tlsNetwork(tls ?? {});
+  return platform.backendOf(url, options);
 }

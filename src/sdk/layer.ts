@@ -2,7 +2,6 @@
  * Implements a connection's `CommitmentLayer`, through which primitives reach the backend. It
  * manages the session, and keeps the process alive while work is in progress.
  */
-import { setMaxListeners } from "node:events";
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
@@ -10,6 +9,7 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
 import { causeSuffix } from "../contract/await-reply.ts";
+import { allowManyListeners } from "../host/abort-listeners.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -95,6 +95,7 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
   };
 
   const session = async (signal?: AbortSignal, timeoutMs = TIMEOUT_MS): Promise<Session> => {
+    if (keyspace.spansRequests === true) throw noSessionError(keyspace.label);
     sessionUsedAt = clock.monotonicMs();
     const until = sessionUsedAt + timeoutMs;
     for (;;) {
@@ -258,6 +259,12 @@ function waitForShared<T>(
   });
 }
 
+function noSessionError(object: string): QuorateError {
+  const what = "cannot hold a session, because its heartbeat would end with one request";
+  const remedy = "Use lease() without waitMs, or await connect() inside the request.";
+  return fail("GUARANTEE", { object, what, remedy });
+}
+
 function sessionTimeoutError(keyspace: Keyspace, timeoutMs: number): QuorateError {
   const cause = keyspace.connectionError?.();
   const what = `no session was opened within ${timeoutMs} ms${causeSuffix(cause)}`;
@@ -276,9 +283,8 @@ function anySignal(signals: readonly (AbortSignal | undefined)[]): {
   };
   for (const signal of signals) {
     if (signal === undefined) continue;
-    // Every held lock or permit adds a listener to the session's signal, so disable Node's warning
-    // about too many listeners.
-    setMaxListeners(0, signal as unknown as EventTarget);
+    // Every held lock or permit adds a listener to the session's signal.
+    allowManyListeners(signal);
     const onAbort = (): void => {
       controller.abort(signal.reason);
       stop();

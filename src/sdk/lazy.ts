@@ -5,7 +5,7 @@
  */
 import { fail } from "../base/errors.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
-import type { Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
+import type { CallOptions, Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
 
 /**
  * A keyspace that opens its backend on demand. Until then, its `guarantee` is an assumption rather
@@ -16,33 +16,40 @@ export interface LazyKeyspace extends Keyspace {
   ready(): Promise<void>;
 }
 
+/** With `spansRequests`, calls do not wait for each other. Each opens the backend until one has. */
 export function lazyKeyspace(
   label: string,
   assumed: Guarantee,
-  open: () => Promise<Keyspace>,
+  open: (signal?: AbortSignal) => Promise<Keyspace>,
+  spansRequests = false,
 ): LazyKeyspace {
   let opening: Promise<Keyspace> | undefined;
   let opened: Keyspace | undefined;
   let isClosed = false;
   const onOpen = new Set<(keyspace: Keyspace) => void>();
-  const get = (): Promise<Keyspace> => {
-    if (isClosed && opening === undefined) return Promise.reject(closedError(label));
-    opening ??= open().then(
-      (keyspace) => {
-        opened = keyspace;
-        for (const each of Array.from(onOpen)) if (onOpen.has(each)) each(keyspace);
-        keyspace.observe((state) => {
-          if (state !== "closed" || isClosed) return;
-          opening = opened = undefined;
-          void keyspace.close().catch(() => {});
-        });
-        return keyspace;
-      },
-      (error: unknown) => {
-        opening = undefined;
-        throw error;
-      },
-    );
+  const adopt = (keyspace: Keyspace): Keyspace => {
+    opened = keyspace;
+    for (const each of Array.from(onOpen)) if (onOpen.has(each)) each(keyspace);
+    keyspace.observe((state) => {
+      if (state !== "closed" || isClosed) return;
+      opening = opened = undefined;
+      void keyspace.close().catch(() => {});
+    });
+    return keyspace;
+  };
+  const getAlone = async (signal: AbortSignal | undefined): Promise<Keyspace> => {
+    const keyspace = opened ?? (await open(signal));
+    if (opened === undefined && !isClosed) return adopt(keyspace);
+    if (keyspace !== opened) await keyspace.close();
+    return opened ?? keyspace;
+  };
+  const get = (options?: CallOptions): Promise<Keyspace> => {
+    if (isClosed && (opening ?? opened) === undefined) return Promise.reject(closedError(label));
+    if (spansRequests) return getAlone(options?.signal);
+    opening ??= open().then(adopt, (error: unknown) => {
+      opening = undefined;
+      throw error;
+    });
     return opening;
   };
   return {
@@ -52,10 +59,11 @@ export function lazyKeyspace(
     get batchesCalls() {
       return opened?.batchesCalls;
     },
+    spansRequests: spansRequests || undefined,
     label,
     ready: async () => void (await get()),
-    call: async (request, options) => (await get()).call(request, options),
-    run: async (procedure, args, options) => (await get()).run(procedure, args, options),
+    call: async (request, options) => (await get(options)).call(request, options),
+    run: async (procedure, args, options) => (await get(options)).run(procedure, args, options),
     sql: async () => (await get()).sql?.(),
     watch: (request, options) =>
       opened?.watch(request, options) ??
@@ -65,7 +73,7 @@ export function lazyKeyspace(
     checkHealth: async () => (await opened?.checkHealth?.()) ?? false,
     close: async () => {
       isClosed = true;
-      const keyspace = await opening?.catch(() => undefined);
+      const keyspace = (await opening?.catch(() => undefined)) ?? opened;
       await keyspace?.close();
     },
   };

@@ -2,12 +2,12 @@
  * Validates the arguments of `connect` before anything is opened. Each INVALID error lists the
  * accepted values.
  */
-import { constants } from "node:os";
 import { fail } from "../base/errors.ts";
 import { isAbortSignal, formatValue } from "../contract/call-options.ts";
 import { CONSISTENCY, LEVELS } from "../contract/guarantee.ts";
 import type { Backend } from "./backend.ts";
 import type { ConnectOptions } from "./connect.ts";
+import { platform } from "./platform.ts";
 
 interface OptionRule {
   /** Describes the accepted values in error messages. */
@@ -37,6 +37,7 @@ const OPTIONS: Readonly<Record<keyof ConnectOptions, OptionRule>> = {
     values: "{ user, password }, both strings",
     accepts: (value) => isObject(value) && isString(value["user"]) && isString(value["password"]),
   },
+  token: { values: "a string", accepts: isString },
   logger: {
     values: "an object with the method warn, such as console",
     accepts: (value) => isObject(value) && typeof value["warn"] === "function",
@@ -104,5 +105,5 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
 }
 
 function canBeCaught(name: unknown): boolean {
-  return isString(name) && name in constants.signals && name !== "SIGKILL" && name !== "SIGSTOP";
+  return isString(name) && platform.canCatch(name);
 }

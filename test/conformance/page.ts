@@ -10,6 +10,7 @@ import type { Variant } from "./variants.ts";
 import {
   etcdVariant,
   fileVariant,
+  httpVariant,
   postgresVariant,
   serverVariant,
   strictVariant,
@@ -21,6 +22,7 @@ const BACKENDS: Readonly<Record<string, Variant>> = {
   "quorate://": serverVariant,
   "postgres://": postgresVariant,
   "etcd://": etcdVariant,
+  "http://": httpVariant,
 };
 const PAGE = join(import.meta.dirname, "../../../docs/reference/backends.md");
 const RUNNER = join(import.meta.dirname, "../../tools/run-tests.js");

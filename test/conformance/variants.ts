@@ -13,6 +13,7 @@ import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import { optimisticKeyspace } from "../support/optimistic-keyspace.ts";
 import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
+import { handling, listen } from "../backends/http/gateway.ts";
 import type { Clients, ExecutorMode } from "../backends/postgres/executor-mode.ts";
 import { clientsIn, EXECUTOR_MODE } from "../backends/postgres/executor-mode.ts";
 import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
@@ -22,6 +23,8 @@ import { startServer } from "../../src/server/index.ts";
 export interface OpenVariant {
   /** Opens another connection to the backend. */
   client(service: string, sessionTtlMs?: number): Promise<Quorate>;
+  /** Takes the requests that concern the whole store, if the backend refuses them to its clients. */
+  readonly operator?: Keyspace | undefined;
   close(): Promise<void>;
 }
 
@@ -169,6 +172,25 @@ function onPostgres(name: string, mode: ExecutorMode): Variant {
 export const postgresVariant: Variant = onPostgres("postgres://", EXECUTOR_MODE);
 const executorVariant = onPostgres("postgres:// with a changing executor", "changing");
 
+/** Connects through a protocol handler over `store`, as a user of one namespace. */
+function throughHttp(name: string, store: Variant): Variant {
+  return {
+    name,
+    skip: store.skip,
+    open: async () => {
+      const behind = await store.open();
+      const q = await behind.client("handler");
+      const gateway = await listen(handling(q, { basePath: "/ops" }));
+      const stop = (): Promise<void> => gateway.close().then(() => behind.close());
+      const clients = clientsOf(`${gateway.url("write.tenant")}/ops`, stop);
+      return { ...clients, operator: q.commitment.keyspace };
+    },
+  };
+}
+
+export const httpVariant: Variant = throughHttp("http://", strictVariant);
+const httpPostgresVariant = throughHttp("http:// over postgres://", postgresVariant);
+
 const builtIn = [strictVariant, fileVariant, serverVariant];
 const all = [
   ...builtIn,
@@ -177,6 +199,8 @@ const all = [
   etcdApiVariant,
   postgresVariant,
   executorVariant,
+  httpVariant,
+  httpPostgresVariant,
 ];
 const services = [etcdVariant, postgresVariant, executorVariant];
 const byTier: Readonly<Record<string, readonly Variant[]>> = {
@@ -194,7 +218,10 @@ const named = only === undefined ? undefined : all.filter(({ name }) => name ===
 
 /** The backends on which the primitives' tests run. */
 export const variants: readonly Variant[] = named ?? tierVariants;
-/** The backends on which the keyspace tests run. Every test tier includes the server's etcd API. */
+/**
+ * The backends on which the keyspace tests run. Every test tier includes the server's etcd API. The
+ * CI tier includes HTTP.
+ */
 export const keyspaceVariants: readonly Variant[] = named ?? [
-  ...new Set([...tierVariants, etcdApiVariant]),
+  ...new Set([...tierVariants, etcdApiVariant, ...(TIER === "ci" ? [httpPostgresVariant] : [])]),
 ];

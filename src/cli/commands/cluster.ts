@@ -9,7 +9,7 @@ import type { StatusResponse } from "../../contract/requests.ts";
 import { sendMemberCommand } from "../../backends/remote/member-command.ts";
 import { hostClock } from "../../host/clock.ts";
 import { parseServerUrl, redactUrl } from "../../sdk/address.ts";
-import { networkOf } from "../../sdk/connect.ts";
+import { networkOf } from "../../sdk/platform.ts";
 import { connect } from "../../sdk/index.ts";
 import type { Address } from "../../base/ports/network.ts";
 import { type Context, operand, type CommandHandler } from "../context.ts";

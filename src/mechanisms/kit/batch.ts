@@ -142,7 +142,8 @@ class Batcher<S, R> {
    */
   call(step: S, options: CallOptions): Promise<R> {
     const { keyspace, prefix } = this.#layer;
-    if (keyspace.batchesCalls !== true) return this.#enqueue(step, options);
+    if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true)
+      return this.#enqueue(step, options);
     return keyspace
       .run(this.#procedure, [step], { ...options, prefix })
       .then(({ result }) => unwrapStep(result[0]));

@@ -19,7 +19,7 @@ import { hostClock } from "../../host/clock.ts";
 import { hostDisk } from "../../host/disk.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import { id63 } from "../../base/ports/entropy.ts";
-import { networkOf } from "../../sdk/connect.ts";
+import { networkOf } from "../../sdk/platform.ts";
 import { parseServerUrl, redactUrl } from "../../sdk/address.ts";
 import type { TlsConnectOptions } from "../../host/tls-network.ts";
 import { discoverCluster } from "../../store/service/peers/discovery.ts";

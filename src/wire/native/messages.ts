@@ -127,7 +127,7 @@ export type ServerMessage =
 /** The version that a client sends in `hello` if it supports every message in this file. */
 export const CLIENT_VERSION = "2";
 
-const watchRequestCodec: Codec<WatchRequest> = struct<Omit<WatchRequest, "keysOnly">>({
+export const watchRequestCodec: Codec<WatchRequest> = struct<Omit<WatchRequest, "keysOnly">>({
   key: bytesCodec,
   end: optional(bytesCodec),
   startRevision: optional(intCodec),
@@ -141,7 +141,7 @@ const watchEventCodec: Codec<WatchEvent> = struct<WatchEvent>({
   kv: keyValueCodec,
   prevKv: optional(keyValueCodec),
 });
-const watchBatchCodec: Codec<WatchBatch> = memoized(
+export const watchBatchCodec: Codec<WatchBatch> = memoized(
   struct<WatchBatch>({
     revision: uintCodec,
     events: listOf(watchEventCodec),

@@ -293,15 +293,15 @@ export function dataCases(test: Case): void {
 
   test("[KS-15] status reports revision, keys and alarms, and the hash of a revision never changes", async ({
     c,
-    keyspace,
+    operator,
   }) => {
     const { revision } = await c.put("a", "1");
-    const status = await keyspace.call({ kind: "status" });
+    const status = await operator.call({ kind: "status" });
     assert.equal(status.revision, revision);
     assert.ok(status.keys > 0 && status.bytes > 0);
     assert.deepEqual(status.alarms, []);
     const hash = (at: number): Promise<number> =>
-      keyspace.call({ kind: "hash", revision: at }).then((reply) => reply.hash);
+      operator.call({ kind: "hash", revision: at }).then((reply) => reply.hash);
     const before = await hash(revision);
     await c.put("a", "2");
     assert.equal(await hash(revision), before);

@@ -81,6 +81,8 @@ export function formatEvent(fixture: Fixture, { kind, kv }: WatchEvent): string 
 
 interface CaseContext {
   readonly keyspace: Keyspace;
+  /** For requests that concern the whole store. It is `keyspace`, unless that refuses them. */
+  readonly operator: Keyspace;
   readonly c: Fixture;
 }
 
@@ -108,6 +110,7 @@ export function describeKeyspace(variant: Variant, suite: (test: Case) => void):
       });
       const context = (): CaseContext => ({
         keyspace,
+        operator: open.operator ?? keyspace,
         c: new Fixture(keyspace, `k${fixtureCount++}`),
       });
       suite((title, body) => void test(title, () => body(context())));

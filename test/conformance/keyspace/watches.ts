@@ -6,7 +6,11 @@ import type { Case } from "./fixture.ts";
 import { collectEvents, failsWith, formatEvent } from "./fixture.ts";
 
 export function watchCases(test: Case): void {
-  test("[KS-10] revoking a lease deletes all its keys in one revision", async ({ c, keyspace }) => {
+  test("[KS-10] revoking a lease deletes all its keys in one revision", async ({
+    c,
+    keyspace,
+    operator,
+  }) => {
     const granted = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 30_000 });
     assert.ok(granted.id > 0n && granted.ttlMs >= 30_000);
     await c.put("a", "1", granted.id);
@@ -15,7 +19,7 @@ export function watchCases(test: Case): void {
     assert.deepEqual([...left.keys].sort(), [c.key("a"), c.key("b")]);
     assert.ok(left.ttlMs > 20_000 && left.ttlMs <= granted.ttlMs, `${left.ttlMs} ms left`);
     assert.equal(left.grantedTtlMs, granted.ttlMs);
-    assert.ok((await keyspace.call({ kind: "leases" })).ids.includes(granted.id));
+    assert.ok((await operator.call({ kind: "leases" })).ids.includes(granted.id));
     const kept = await keyspace.call({ kind: "leaseKeepAlive", id: granted.id });
     assert.equal(kept.ttlMs, granted.ttlMs);
     assert.equal(
@@ -23,22 +27,23 @@ export function watchCases(test: Case): void {
       revision + 1,
     );
     assert.deepEqual(await c.list(), []);
-    assert.ok(!(await keyspace.call({ kind: "leases" })).ids.includes(granted.id));
+    assert.ok(!(await operator.call({ kind: "leases" })).ids.includes(granted.id));
   });
 
   test("[KS-10] lease requests report an unknown id, a duplicate id and a TTL that is too long", async ({
     keyspace,
+    operator,
   }) => {
     const id = 4_242_424_242n;
-    await keyspace.call({ kind: "leaseGrant", id, ttlMs: 30_000 });
-    await failsWith(keyspace.call({ kind: "leaseGrant", id, ttlMs: 30_000 }), "LEASE_EXISTS");
+    await operator.call({ kind: "leaseGrant", id, ttlMs: 30_000 });
+    await failsWith(operator.call({ kind: "leaseGrant", id, ttlMs: 30_000 }), "LEASE_EXISTS");
     await failsWith(keyspace.call({ kind: "leaseRevoke", id: 12_345n }), "LEASE_NOT_FOUND");
     assert.equal((await keyspace.call({ kind: "leaseKeepAlive", id: 12_345n })).ttlMs, 0);
     assert.equal((await keyspace.call({ kind: "leaseTimeToLive", id: 12_345n })).ttlMs, -1);
     await failsWith(keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 9.1e12 }), "LEASE_TTL");
-    const negative = await keyspace.call({ kind: "leaseGrant", id: -7n, ttlMs: 30_000 });
+    const negative = await operator.call({ kind: "leaseGrant", id: -7n, ttlMs: 30_000 });
     assert.equal(negative.id, -7n, "ids are signed");
-    for (const each of [id, -7n]) await keyspace.call({ kind: "leaseRevoke", id: each });
+    for (const each of [id, -7n]) await operator.call({ kind: "leaseRevoke", id: each });
   });
 
   test("[KS-10] a lease that is not renewed expires, and its keys are deleted", async ({
@@ -159,11 +164,12 @@ export function watchCases(test: Case): void {
   test("[KS-12] after compaction, reads and watches at older revisions fail with COMPACTED", async ({
     c,
     keyspace,
+    operator,
   }) => {
     const first = await c.put("a", "1");
     await c.put("a", "2");
     const { revision } = await c.put("b", "3");
-    await keyspace.call({ kind: "compact", revision, physical: true });
+    await operator.call({ kind: "compact", revision, physical: true });
     await failsWith(
       keyspace.call({ kind: "range", ...c.all, revision: first.revision }),
       "COMPACTED",
@@ -173,9 +179,9 @@ export function watchCases(test: Case): void {
       ["a=2", "b=3"],
       "the compaction revision is still readable",
     );
-    await failsWith(keyspace.call({ kind: "compact", revision }), "COMPACTED");
+    await failsWith(operator.call({ kind: "compact", revision }), "COMPACTED");
     await failsWith(
-      keyspace.call({ kind: "compact", revision: revision + 1_000_000 }),
+      operator.call({ kind: "compact", revision: revision + 1_000_000 }),
       "FUTURE_REVISION",
     );
     const error = await failsWith(

@@ -50,7 +50,10 @@ export async function decideCall(
   step: TakeStep,
   { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {},
 ): Promise<Decision> {
-  const { detector, refusals, logged } = sharedBy(on.layer);
+  const { keyspace, clock } = on.layer;
+  const { detector: shared, refusals, logged } = sharedBy(on.layer);
+  // A detector has a timer and a probe, which would end with the request that started them.
+  const detector = keyspace.spansRequests === true ? new OutageDetector(keyspace, clock) : shared;
   const outcome = await detector.send(on, step, timeoutMs, signal);
   if (outcome.is === "reply") {
     refusals.record(on.layer, step, outcome.reply);

@@ -1,0 +1,194 @@
+/**
+ * The HTTP backend: implements the Keyspace contract with one POST for each call. The handler keeps
+ * no state, so it cannot recognise a repeated request.
+ *
+ * Invariants:
+ * - I1 A write is sent again only if it has certainly not happened. Otherwise its error is
+ *   indefinite.
+ * - I2 A read is repeated until its timeout, and its errors are definite.
+ * - I3 A call that timed out or was aborted is cancelled, and never sent later.
+ *
+ * Cost: one round trip per call, plus one to connect.
+ */
+import type { Failure } from "../../base/errors.ts";
+import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
+import type { CallState } from "../../contract/await-reply.ts";
+import { awaitReply, changesState, connectAbortedError } from "../../contract/await-reply.ts";
+import type { Guarantee } from "../../contract/guarantee.ts";
+import { decodeData, encodeArgs } from "../../contract/json-data.ts";
+import type * as keyspace from "../../contract/keyspace.ts";
+import { TIMEOUT_MS } from "../../contract/keyspace.ts";
+import type { Procedure } from "../../contract/procedure.ts";
+import type { Command, Reply, Request, ResponseOf } from "../../contract/requests.ts";
+import { validateRequest } from "../../contract/validate.ts";
+import { watchStream } from "../../contract/watch-stream.ts";
+import { BODY_BYTES_MAX, CALL_MS_MAX, encodeBody } from "../../wire/http/messages.ts";
+import { brokenRequest, closedError } from "./errors.ts";
+import type { LinkOptions, Received } from "./link.ts";
+import { Link } from "./link.ts";
+import { Turns } from "./turns.ts";
+import { HttpWatch } from "./watch.ts";
+
+export interface HttpOptions extends LinkOptions {
+  /** The most calls in flight. With `Infinity`, no call ever waits for another. */
+  readonly callsMax: number;
+}
+
+/**
+ * Asks the handler for its guarantee. Throws UNAVAILABLE if it cannot be reached, CONFIG if another
+ * program replies, and the handler's error if it refuses the credentials. All are definite.
+ */
+export async function openHttp(
+  options: HttpOptions,
+  signal?: AbortSignal,
+): Promise<keyspace.Keyspace> {
+  const { label } = options;
+  const isAborted = (): boolean => signal?.aborted === true;
+  const link = new Link(options);
+  const reply = isAborted() ? undefined : await link.hello(signal);
+  if (reply === undefined || isAborted()) throw connectAbortedError(label, signal?.reason);
+  if (reply.kind === "hello") return new Http(options, link, reply.guarantee);
+  const reason = { ...failureOf(label, reply), outcome: "definite" } as const;
+  const isOtherProgram = reply.kind === "lost" && Number(reason.details?.["status"]) < 500;
+  throw isOtherProgram ? fail("CONFIG", { ...reason, retry: "never" }) : new QuorateError(reason);
+}
+
+/** A call that has no reply yet. */
+interface Call {
+  readonly request: Request;
+  readonly state: CallState;
+  /** When the call times out, by the monotonic clock. */
+  readonly deadlineMs: number;
+  /** Aborts when nobody waits for the call any more. */
+  readonly signal: AbortSignal;
+}
+
+class Http implements keyspace.Keyspace {
+  readonly guarantee: Guarantee;
+  readonly label: string;
+  readonly #options: HttpOptions;
+  readonly #link: Link;
+  readonly #turns: Turns;
+  readonly #closing = new AbortController();
+
+  constructor(options: HttpOptions, link: Link, guarantee: Guarantee) {
+    this.guarantee = guarantee;
+    this.label = options.label;
+    this.#options = options;
+    this.#link = link;
+    this.#turns = new Turns(options.callsMax);
+  }
+
+  async call<R extends Request>(
+    request: R,
+    options?: keyspace.CallOptions,
+  ): Promise<ResponseOf[R["kind"]]> {
+    const { clock, label } = this.#options;
+    const { signal: closing } = this.#closing;
+    const refused = closing.aborted ? closedError(label) : validateRequest(request as Command);
+    if (refused !== undefined) throw new QuorateError(refused);
+    const abandoned = new AbortController();
+    const abandon = (): QuorateError | undefined => {
+      abandoned.abort();
+      return this.#link.connectionError;
+    };
+    const send: Parameters<typeof awaitReply>[4] = (state, done) => {
+      const deadlineMs = clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
+      const stopListening = onAbort(closing, () => {
+        abandoned.abort();
+        const outcome = state.sent && changesState(request) ? "indefinite" : "definite";
+        done({ ok: false, failure: { ...closedError(label), outcome } });
+      });
+      void this.#send({ request, state, deadlineMs, signal: abandoned.signal }).then((reply) => {
+        stopListening();
+        if (reply !== undefined) done(reply);
+      });
+    };
+    return await awaitReply(clock, label, request, options, send, abandon);
+  }
+
+  /** Sends `call` until it has a reply. Returns undefined if it was abandoned. Never rejects. */
+  async #send(call: Call): Promise<Reply | undefined> {
+    const { request, state, signal } = call;
+    // A session's heartbeat must not wait behind a backlog of calls.
+    const isHeartbeat = request.kind === "leaseKeepAlive";
+    if (!isHeartbeat && !(await this.#turns.take(signal))) return undefined;
+    try {
+      for (;;) {
+        const reply = await this.#attempt(call);
+        if (reply === undefined || signal.aborted) return undefined;
+        if (reply.kind === "response" && reply.of === request.kind)
+          return { ok: true, response: reply.response };
+        const reason = failureOf(this.label, reply);
+        const hasNoEffect = reason.outcome === "definite" || !changesState(request);
+        if (reply.kind !== "lost" || !(hasNoEffect || isHeartbeat))
+          return { ok: false, failure: hasNoEffect ? { ...reason, outcome: "definite" } : reason };
+        if (hasNoEffect && !isHeartbeat) state.sent = false;
+      }
+    } finally {
+      if (!isHeartbeat) this.#turns.giveBack();
+    }
+  }
+
+  async #attempt({ request, state, deadlineMs, signal }: Call): Promise<Received | undefined> {
+    await this.#link.whenReachable(signal);
+    if (signal.aborted) return undefined;
+    const leftMs = Math.ceil(deadlineMs - this.#options.clock.monotonicMs());
+    // The timer of the call is due. It reports the timeout.
+    if (leftMs <= 0) return undefined;
+    const body = encodeCall(request, Math.min(leftMs, CALL_MS_MAX), this.label);
+    if (typeof body !== "string") return { kind: "failed", failure: body };
+    state.sent = true;
+    return await this.#link.ask(body, signal);
+  }
+
+  async run<A, R>(
+    { name }: Procedure<A, R>,
+    args: A,
+    options: keyspace.RunOptions = {},
+  ): Promise<keyspace.ProcedureResult<R>> {
+    const request = { procedure: name, args: encodeArgs(args, name), prefix: options.prefix };
+    const { result, revision } = await this.call({ kind: "run", ...request }, options);
+    return { result: decodeData(result) as R, revision };
+  }
+
+  watch(request: keyspace.WatchRequest, options?: keyspace.CallOptions): keyspace.Watch {
+    return watchStream((sink) => {
+      const watch = new HttpWatch(this.#options, request, sink);
+      void watch.run(this.#link, this.#closing.signal);
+      return watch;
+    }, options?.signal);
+  }
+
+  observe(listener: (state: keyspace.WireState) => void): () => void {
+    return this.#link.observe(listener);
+  }
+
+  connectionError(): QuorateError | undefined {
+    return this.#link.connectionError;
+  }
+
+  close(): Promise<void> {
+    this.#closing.abort();
+    this.#link.close();
+    return Promise.resolve();
+  }
+}
+
+function encodeCall(request: Request, timeoutMs: number, label: string): string | Failure {
+  const object = `${request.kind} at ${label}`;
+  try {
+    const body = encodeBody({ kind: "call", request, timeoutMs });
+    if (body.length <= BODY_BYTES_MAX) return body;
+    const what = `is longer than ${BODY_BYTES_MAX} bytes when it is encoded`;
+    return failure("TOO_LARGE", { object, what, remedy: "Send less at once." });
+  } catch (error) {
+    const remedy = "Check that each field has the declared type.";
+    return failure("INVALID", { object, what: `cannot be encoded: ${String(error)}`, remedy });
+  }
+}
+
+function failureOf(label: string, reply: Received): Failure {
+  return "failure" in reply ? reply.failure : brokenRequest(label, "it fits another request");
+}

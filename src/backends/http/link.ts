@@ -1,0 +1,171 @@
+/**
+ * Sends requests to the keyspace route, and tracks whether it can be reached.
+ *
+ * Invariants:
+ * - I1 During an outage, only `hello` is sent, with growing pauses. Calls wait, so a write that
+ *   times out meanwhile has certainly not happened.
+ * - I2 Callers share only plain data, never a timer or a promise. An edge runtime may drop a caller
+ *   at any moment, together with its timers.
+ */
+import type { Failure } from "../../base/errors.ts";
+import { QuorateError } from "../../base/errors.ts";
+import { Backoff } from "../../base/ports/backoff.ts";
+import type { Clock } from "../../base/ports/clock.ts";
+import { sleep } from "../../base/ports/clock.ts";
+import type { Entropy } from "../../base/ports/entropy.ts";
+import type { HttpPost } from "../../base/ports/http.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
+import type { WireState } from "../../contract/keyspace.ts";
+import type { ServerMessage } from "../../wire/http/messages.ts";
+import { decodeEvents, encodeBody, EVENT_STREAM } from "../../wire/http/messages.ts";
+import { brokenRequest, unexpectedResponse } from "./errors.ts";
+
+const HELLO_MS = 5_000;
+/** How often a waiting caller looks whether another caller has ended the outage. */
+const LOOK_MS = 100;
+/** A call that is given up begins an outage if nothing at all has arrived for this long. */
+const SILENCE_MS = 2_000;
+
+export interface LinkOptions {
+  readonly post: HttpPost;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly label: string;
+}
+
+/** A message of the route, or `lost` if the request did not get through to a working handler. */
+export type Received = ServerMessage | { readonly kind: "lost"; readonly failure: Failure };
+
+export class Link {
+  readonly #options: LinkOptions;
+  readonly #backoff: Backoff;
+  readonly #observers = new Set<(state: WireState) => void>();
+  #state: WireState = "connected";
+  #error: QuorateError | undefined;
+  #nextHelloAt = 0;
+  #receivedAt = -Infinity;
+
+  constructor(options: LinkOptions) {
+    this.#options = options;
+    this.#backoff = new Backoff(options);
+  }
+
+  get state(): WireState {
+    return this.#state;
+  }
+
+  /** The cause of the current outage. */
+  get connectionError(): QuorateError | undefined {
+    return this.#error;
+  }
+
+  observe(listener: (state: WireState) => void): () => void {
+    this.#observers.add(listener);
+    listener(this.#state);
+    return () => this.#observers.delete(listener);
+  }
+
+  close(): void {
+    this.#setState("closed");
+  }
+
+  /**
+   * Posts `body` and yields the response's messages. Never throws. It gives up if it has to wait
+   * `silenceMs` for a message. Aborting `signal` ends it without beginning an outage.
+   */
+  async *exchange(
+    body: string,
+    signal?: AbortSignal,
+    silenceMs?: number,
+  ): AsyncGenerator<Received> {
+    const { post, clock, label } = this.#options;
+    const request = new AbortController();
+    const stopListening = onAbort(signal, () => request.abort());
+    const startTimer = (): (() => void) =>
+      silenceMs === undefined
+        ? () => {}
+        : clock.after(silenceMs, () => request.abort(new Error(`silent for ${silenceMs} ms`)));
+    let stopTimer = startTimer();
+    let hasEnded = false;
+    try {
+      const response = await post(body, request.signal);
+      if (response.status !== 200 || response.type !== EVENT_STREAM) {
+        const failure = await unexpectedResponse(label, response);
+        const isLost = failure.code === "UNAVAILABLE";
+        return yield isLost ? this.#lose(failure) : this.#receive({ kind: "failed", failure });
+      }
+      for await (const message of decodeEvents(response.body)) {
+        stopTimer();
+        yield this.#receive(message);
+        stopTimer = startTimer();
+      }
+      hasEnded = true;
+    } catch (error) {
+      if (signal?.aborted !== true) yield this.#lose(brokenRequest(label, error));
+    } finally {
+      stopTimer();
+      stopListening();
+      if (!hasEnded) request.abort();
+    }
+  }
+
+  /** Posts `body` and returns the one message of the response. */
+  async ask(body: string, signal?: AbortSignal, silenceMs?: number): Promise<Received> {
+    const { clock, label } = this.#options;
+    const sentAt = clock.monotonicMs();
+    let first: Received | undefined;
+    // Read to the end, so that the connection can be used again.
+    for await (const message of this.exchange(body, signal, silenceMs)) first ??= message;
+    if (first !== undefined) return first;
+    if (signal?.aborted !== true) return this.#lose(brokenRequest(label, "the response ended"));
+    const silentMs = Math.round(clock.monotonicMs() - Math.max(sentAt, this.#receivedAt));
+    const failure = brokenRequest(label, `silent for ${silentMs} ms`);
+    return silentMs >= SILENCE_MS ? this.#lose(failure) : { kind: "lost", failure };
+  }
+
+  hello(signal: AbortSignal | undefined): Promise<Received> {
+    return this.ask(encodeBody({ kind: "hello" }), signal, HELLO_MS);
+  }
+
+  /** Resolves when no outage is known, or when `signal` aborts. */
+  async whenReachable(signal: AbortSignal): Promise<void> {
+    const { clock } = this.#options;
+    while (this.#state === "suspended" && !signal.aborted) {
+      const waitMs = this.#nextHelloAt - clock.monotonicMs();
+      if (waitMs > 0) {
+        await sleep(clock, Math.min(waitMs, LOOK_MS), signal);
+        continue;
+      }
+      this.#planHello();
+      await this.hello(signal);
+    }
+  }
+
+  #planHello(): void {
+    this.#nextHelloAt = this.#options.clock.monotonicMs() + this.#backoff.nextMs();
+  }
+
+  #receive(message: ServerMessage): Received {
+    if (message.kind === "failed" && message.failure.code === "SHUTDOWN")
+      return this.#lose({ ...message.failure, code: "UNAVAILABLE", object: this.#options.label });
+    this.#receivedAt = this.#options.clock.monotonicMs();
+    // A proxy may pass `hello` and fail every call. The pauses must then go on growing.
+    if (message.kind !== "hello") this.#backoff.reset();
+    this.#error = undefined;
+    this.#setState("connected");
+    return message;
+  }
+
+  #lose(failure: Failure): Received {
+    if (this.#state === "connected") this.#planHello();
+    this.#error = new QuorateError(failure);
+    this.#setState("suspended");
+    return { kind: "lost", failure };
+  }
+
+  #setState(state: WireState): void {
+    if (this.#state === state || this.#state === "closed") return;
+    this.#state = state;
+    for (const listener of Array.from(this.#observers)) listener(state);
+  }
+}

@@ -1,0 +1,23 @@
+/** The HTTP client port. It posts JSON to one address, and neither retries nor follows redirects. */
+
+/** A request that got no response, or a response that was cut. */
+export class HttpFault extends Error {
+  override readonly name = "HttpFault";
+  /** True if the request certainly did not reach any server. */
+  readonly unsent: boolean;
+  constructor(message: string, unsent: boolean) {
+    super(message);
+    this.unsent = unsent;
+  }
+}
+
+export interface HttpResponse {
+  readonly status: number;
+  /** The media type, in lower case and without parameters. */
+  readonly type: string;
+  /** Throws `HttpFault` if the connection breaks. */
+  readonly body: AsyncIterable<string>;
+}
+
+/** Rejects with `HttpFault`. Aborting `signal` frees the connection, unless the body has ended. */
+export type HttpPost = (json: string, signal: AbortSignal) => Promise<HttpResponse>;

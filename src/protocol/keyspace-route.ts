@@ -1,0 +1,89 @@
+/**
+ * The route behind `connect("https://…")`. It carries the calls of the keyspace contract, so the
+ * SDK's handles work through it unchanged. It belongs to the SDK, not to the OpenAPI document.
+ */
+import { Malformed } from "../base/codec.ts";
+import { fail, type Failure } from "../base/errors.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
+import type { ClientMessage, ServerMessage } from "../wire/http/messages.ts";
+import { CALL_MS_MAX, decodeBody, encodeEvent, EVENT_STREAM } from "../wire/http/messages.ts";
+import type { Exchange } from "./exchange.ts";
+import { ConfinedCall } from "./keyspace/call.ts";
+import { watchMessages } from "./keyspace/watch.ts";
+import { failureOf, HEADERS } from "./problem.ts";
+
+/** The last header stops nginx from buffering a watch. */
+const headers = { ...HEADERS, "content-type": EVENT_STREAM, "x-accel-buffering": "no" };
+
+/** `isRedacting` says whether the handler hides fields from callers who may only read. */
+export async function serveKeyspace(exchange: Exchange, isRedacting: boolean): Promise<Response> {
+  const { grant } = exchange;
+  if (isRedacting && grant.access !== "write")
+    throw fail("PERMISSION_DENIED", {
+      object: "request",
+      what: "would read stored values in full, but this handler hides some of their fields",
+      remedy: "Use credentials that may write, or the routes of the protocol.",
+    });
+  const message = parse(await exchange.json());
+  const { guarantee } = grant.commitment.keyspace;
+  if (message.kind === "hello") return respond({ kind: "hello", guarantee });
+  if (message.kind === "watch") return stream(exchange, message);
+  const { request } = message;
+  const { signal, stop } = exchange.untilGone();
+  const timeoutMs = Math.max(1, Math.min(message.timeoutMs, CALL_MS_MAX));
+  try {
+    const response = await new ConfinedCall(grant, { signal, timeoutMs }).perform(request);
+    return respond({ kind: "response", of: request.kind, response });
+  } catch (error) {
+    return respond(failed(error, grant.commitment));
+  } finally {
+    stop();
+  }
+}
+
+function parse(body: unknown): ClientMessage {
+  try {
+    return decodeBody(body);
+  } catch (error) {
+    if (!(error instanceof Malformed)) throw error;
+    const remedy = "Use the same version of Quorate in the client and in the handler.";
+    throw fail("INVALID", { object: "request", what: `contains ${error.message}`, remedy });
+  }
+}
+
+function respond(message: ServerMessage): Response {
+  return new Response(encodeEvent(message), { headers });
+}
+
+function stream(exchange: Exchange, { request }: ClientMessage & { kind: "watch" }): Response {
+  const { commitment } = exchange.grant;
+  const cancelled = new AbortController();
+  const gone = exchange.untilGone();
+  const { signal } = commitment.anySignal([gone.signal, cancelled.signal]);
+  const messages = watchMessages(exchange.grant, request, signal);
+  const encoder = new TextEncoder();
+  const cancel = (): void => (cancelled.abort(), gone.stop());
+  const pull = async (body: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {
+    const next = await messages.next().then(
+      ({ value }) => value,
+      (error: unknown) => failed(error, commitment),
+    );
+    if (cancelled.signal.aborted) return;
+    if (next !== undefined) return body.enqueue(encoder.encode(encodeEvent(next)));
+    cancel();
+    body.close();
+  };
+  return new Response(new ReadableStream({ pull, cancel }, { highWaterMark: 0 }), { headers });
+}
+
+/** Reports an error as the caller sees it, and without the address of the handler's backend. */
+function failed(error: unknown, layer: CommitmentLayer): ServerMessage {
+  const reason = failureOf(error, layer.logger ?? layer.standardError);
+  const hide = (text: string): string => text.replaceAll(layer.keyspace.label, "the backend");
+  const failure: Failure = { ...reason, object: hide(reason.object), what: hide(reason.what) };
+  // If the caller had aborted, it would not read this. So the handler itself is stopping.
+  if (reason.code !== "ABORTED" && reason.code !== "CLOSED") return { kind: "failed", failure };
+  const stopping = { code: "SHUTDOWN", retry: "backoff", what: "is stopping" } as const;
+  const remedy = "Read the state before you repeat a write.";
+  return { kind: "failed", failure: { ...failure, ...stopping, remedy } };
+}
