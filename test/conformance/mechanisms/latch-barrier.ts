@@ -73,7 +73,11 @@ export function latchBarrierConformance(variant: Variant): void {
       assert.equal(await a.latch("first", { count: 2 }).countDown(), 1);
       const other = b.latch("first", { count: 9 });
       assert.deepEqual(await other.explain(), {
-        object: "latch first",
+        kind: "latch",
+        name: "first",
+        summary: "closed, 1 of 2 are missing",
+        holders: [],
+        waiters: [],
         count: 1,
         of: 2,
       });
