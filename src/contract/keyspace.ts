@@ -113,6 +113,8 @@ export interface Keyspace {
    * backend turns out not to use SQL.
    */
   sql?(): Promise<SqlSupport | undefined>;
+  /** True while the backend refuses every write of this client, which then runs no deadlines. */
+  isReadOnly?(): boolean;
   /**
    * Stops or restarts the backend's own polling. After a restart, it resolves when overdue work is
    * done. Never rejects.

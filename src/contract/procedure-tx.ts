@@ -47,6 +47,8 @@ export interface ReadSource {
   get(key: Bytes): KeyValue | undefined;
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[];
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[];
+  /** Throws if the caller may only read. Absent if every caller may write. */
+  authorizeWrite?(): void;
   /** Throws unless the caller may set and cancel deadlines of `object`. Absent if everyone may. */
   authorizeDue?(object: Bytes): void;
   /** Returns the caller's permissions below `prefix`, or undefined if they cover all of it. */
@@ -213,6 +215,7 @@ export class ProcedureTx implements Tx {
 
   #write(write: Write): void {
     this.#checkUsable();
+    this.#source.authorizeWrite?.();
     const key = requireBytes(write.key, "key");
     if (key === "") throw this.#invalid("writes an empty key");
     const before = this.#writes.get(key);

@@ -24,7 +24,11 @@ export interface PgClient {
   on(event: "error", listener: () => void): unknown;
   on(
     event: "notification",
-    listener: (message: { channel: string; payload?: string | undefined }) => void,
+    listener: (message: {
+      channel: string;
+      payload?: string | undefined;
+      processId: number;
+    }) => void,
   ): unknown;
   ref?(): void;
   unref?(): void;
@@ -82,7 +86,9 @@ export async function fromUrl(url: string): Promise<SqlConnect> {
 
 function sessionOf(client: PgClient, events: SqlEvents, end: () => void): SqlSession {
   client.on("error", () => events.broken());
-  client.on("notification", ({ channel, payload }) => events.notified(channel, payload ?? ""));
+  client.on("notification", ({ channel, payload, processId }) =>
+    events.notified(channel, payload ?? "", processId),
+  );
   client.unref?.();
   return {
     query: async (text, values) => {

@@ -1,7 +1,7 @@
 /**
  * Fires deadlines on backends that do not run Quorate's code. Every active client polls,
  * regardless of which primitives it uses. An idle client wakes only for the next deadline that it
- * has seen.
+ * has seen. A read-only client fires nothing.
  *
  * Invariants:
  * - I1 The transaction that fires a record also deletes it, so concurrent pollers are safe.
@@ -108,6 +108,7 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
 
   /** Polls once. Returns the time until this client should process the next deadline, in ms. */
   const poll = async (): Promise<number> => {
+    if (keyspace.isReadOnly?.() === true) return Infinity;
     const [first] = (await keyspace.run(readEarliest, { from: DUE_PREFIX, limit: 1 }, { signal }))
       .result;
     const hasMoved = first?.key !== firstKey;

@@ -109,6 +109,10 @@ export class Evaluation implements ReadSource {
     return { ranges: [...ranges.values()], keys: [...keys] };
   }
 
+  authorizeWrite(): void {
+    this.#backend.requireWritable?.();
+  }
+
   get(key: Bytes): KeyValue | undefined {
     const kv = this.#lookUp(key);
     if (kv !== undefined) this.#see(kv);

@@ -9,7 +9,7 @@
  * - B4 A message is identified by its caller and sequence number. It is answered at most once, and
  *   never after it was withdrawn or after its `until`.
  *
- * Notifications are hints. They may be lost, late or repeated.
+ * Notifications are hints. They may be lost, late or repeated, but never forged.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -26,6 +26,8 @@ export interface ExecutorBackend {
   readonly keyBytesMax: number;
   /** Estimates the store's time, in ms since 1970. */
   now(): number;
+  /** Throws a definite error if this client may only read. */
+  requireWritable?(): void;
   /** Reports whether `key` stands for a row outside the keyspace, which a call can delete once. */
   isExternal(key: Bytes): boolean;
   /** Waits for a connection and lends it to `work`. The commit lock is released when `work` ends. */

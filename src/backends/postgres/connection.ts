@@ -100,7 +100,7 @@ export class Connection {
     // The session may break before `#connect` returns it. Its first statement then fails.
     let session: SqlSession | undefined = undefined;
     session = await this.#connect({
-      notified: (channel, payload) => this.#events?.notified(channel, payload),
+      notified: (...notification) => this.#events?.notified(...notification),
       broken: () => {
         if (this.#session === session) this.drop();
       },

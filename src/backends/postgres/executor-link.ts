@@ -6,6 +6,7 @@ import { asciiJson } from "../../contract/json-data.ts";
 import type * as port from "../executor/port.ts";
 import { Interrupted } from "../executor/port.ts";
 import type { Runner } from "../executor/runner.ts";
+import type { Access } from "./access.ts";
 import type { Connection } from "./connection.ts";
 import { failureOf, isCancelled, isTooSlow, isTransient, sqlState } from "./errors.ts";
 import type { Lane } from "./lane.ts";
@@ -33,6 +34,7 @@ interface LinkOptions {
   /** The lane that owns `connection`. */
   readonly lane: Lane;
   readonly messages: Messages;
+  readonly access: Access;
   readonly isNotified: () => boolean;
 }
 
@@ -63,8 +65,13 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     this.#options = options;
   }
 
+  /** A read-only client says no, so that it neither posts nor claims the role. */
   get isNotified(): boolean {
-    return this.#options.isNotified();
+    return !this.#options.access.isReadOnly && this.#options.isNotified();
+  }
+
+  requireWritable(): void {
+    this.#options.access.requireWritable();
   }
 
   now(): number {
@@ -163,8 +170,15 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 }
 
-/** Passes a notification on the client's own channel to `runner`. */
-export function forwardNotification(payload: string, runner: Runner): void {
+/**
+ * Passes a notification on the client's own channel to `runner`. Without `payload`, the runner looks
+ * for both an answer and posts.
+ */
+export function forwardNotification(payload: string | undefined, runner: Runner): void {
+  if (payload === undefined) {
+    runner.onMissedNotifications();
+    return runner.onPosted(undefined);
+  }
   const [, sequence, answer] = /^answer (\d+)(?: (.*))?$/s.exec(payload) ?? [];
   if (sequence !== undefined) return runner.onAnswered(Number(sequence), answer);
   const [, caller, number, until, calls = ""] =

@@ -10,6 +10,7 @@
  *   other clients would get the notifications.
  * - I4 The listener subscribes to the store's channel only while the client has watches, and for
  *   `LINGER_MS` afterwards. Every commit would otherwise wake this process.
+ * - I5 Only the payloads of trusted senders are passed on. See `senders.ts`.
  */
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -18,6 +19,7 @@ import type { Entropy } from "../../base/ports/entropy.ts";
 import type { SqlConnect } from "../../base/ports/sql.ts";
 import { Connection } from "./connection.ts";
 import { isTransient } from "./errors.ts";
+import { TrustedSenders } from "./senders.ts";
 
 const CHECK_MS = 1_000;
 const LINGER_MS = 2_000;
@@ -30,14 +32,16 @@ export interface ListenerOptions {
   readonly connect: SqlConnect;
   readonly clock: Clock;
   readonly entropy: Entropy;
+  readonly schema: string;
   /** The store's channel, on which every commit sends a notice. */
   readonly channel: string;
   /** A channel that only this client listens to. */
   readonly ownChannel: string;
   /** A second connection, which sends the test notification that shows whether LISTEN works. */
   readonly sender: Connection;
-  readonly onNotice: (payload: string) => void;
-  readonly onOwn: (payload: string) => void;
+  /** For both channels, `payload` is undefined if its sender is not trusted. */
+  readonly onNotice: (payload: string | undefined) => void;
+  readonly onOwn: (payload: string | undefined) => void;
   readonly needsNotices: () => boolean;
   /** Called when LISTEN starts or stops working, or notices begin. Some may have been missed. */
   readonly changed: () => void;
@@ -51,6 +55,7 @@ export class Listener {
   isSubscribed = false;
   readonly connection: Connection;
   readonly #options: ListenerOptions;
+  readonly #senders: TrustedSenders;
   readonly #afterError: Backoff;
   readonly #whenUnsupported: Backoff;
   #nextCheckAt = 0;
@@ -62,14 +67,16 @@ export class Listener {
 
   constructor(options: ListenerOptions) {
     this.#options = options;
+    this.#senders = new TrustedSenders(options.schema, options.clock);
     this.#afterError = new Backoff(options, AFTER_ERROR);
     this.#whenUnsupported = new Backoff(options, WHEN_UNSUPPORTED);
     this.connection = new Connection(options.connect, options.clock, {
-      notified: (channel, payload) => {
-        if (channel === options.channel) options.onNotice(payload);
+      notified: (channel, payload, senderId) => {
+        const trusted = this.#senders.has(senderId) ? payload : undefined;
+        if (channel === options.channel) options.onNotice(trusted);
         else if (channel !== options.ownChannel) return;
         else if (payload === "") this.#probed.abort();
-        else options.onOwn(payload);
+        else options.onOwn(trusted);
       },
       broken: () => this.#set(false),
     });
@@ -101,8 +108,9 @@ export class Listener {
   /** Returns the time until the next check, in ms. */
   async #check(clock: Clock): Promise<number> {
     try {
-      if (this.works) await this.connection.query(this.#checkStatement());
+      if (this.works) await this.#renew();
       else if (await this.probe(clock)) {
+        await this.#senders.refresh(this.connection);
         this.#lostProbes = 0;
         this.#set(true);
         if (this.#options.needsNotices()) this.subscribe();
@@ -121,13 +129,15 @@ export class Listener {
     return CHECK_MS;
   }
 
-  /** Returns a statement that tests the connection, and ends a subscription that nobody needs. */
-  #checkStatement(): string {
+  /** Ends a subscription that nobody needs, and refreshes the senders. That tests the connection. */
+  async #renew(): Promise<void> {
     const { clock, channel, needsNotices } = this.#options;
     if (needsNotices()) this.#neededAt = clock.monotonicMs();
-    if (!this.#wantsNotices || clock.monotonicMs() - this.#neededAt < LINGER_MS) return "select 1";
-    this.#wantsNotices = this.isSubscribed = false;
-    return `unlisten "${channel}"`;
+    if (this.#wantsNotices && clock.monotonicMs() - this.#neededAt >= LINGER_MS) {
+      this.#wantsNotices = this.isSubscribed = false;
+      await this.connection.query(`unlisten "${channel}"`);
+    }
+    await this.#senders.refresh(this.connection);
   }
 
   /** Listens to the own channel. Returns true if a probe notification reaches this connection. */

@@ -9,6 +9,7 @@
  * - I3 While polling is on, the client reads the revision every second. Watches advance and leases
  *   expire even if no notification arrives.
  * - I4 The client is suspended until both reads and commits work.
+ * - I5 A read-only client leaves expired leases and staged calls to the others. See `access.ts`.
  *
  * Cost: one round trip per call. Concurrent calls share a round trip. For procedures, see
  * `executor/runner.ts`.
@@ -37,6 +38,7 @@ import { onAbort } from "../../base/ports/on-abort.ts";
 import type { SqlConnect, SqlRow } from "../../base/ports/sql.ts";
 import type { RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
+import { Access } from "./access.ts";
 import type { Executed, Reader, Result } from "./commands.ts";
 import { addPage, Command } from "./commands.ts";
 import { Connection, LIMIT_MS } from "./connection.ts";
@@ -47,7 +49,7 @@ import { channelOf } from "./executor-sql.ts";
 import { isHealthy } from "./health.ts";
 import type { Store } from "./install.ts";
 import { ensureStore, requireStore } from "./install.ts";
-import type { Entry, LaneOptions } from "./lane.ts";
+import type { Entry, LaneOptions, Send } from "./lane.ts";
 import { Lane } from "./lane.ts";
 import { Listener } from "./listener.ts";
 import type { Reply } from "./messages.ts";
@@ -166,6 +168,7 @@ class Postgres implements keyspace.Keyspace {
   readonly label: string;
   readonly schema: string;
   readonly #store: Store;
+  readonly #access: Access;
   readonly #mover: Mover;
   readonly #options: PostgresOptions;
   readonly #readConnection: Connection;
@@ -197,6 +200,7 @@ class Postgres implements keyspace.Keyspace {
     this.label = label;
     this.schema = schema;
     this.#store = store;
+    this.#access = new Access(schema, label);
     this.#mover = new Mover(this, options);
     this.#dialer = dialer;
     this.#options = options;
@@ -208,10 +212,12 @@ class Postgres implements keyspace.Keyspace {
       connect,
       clock,
       entropy,
+      schema,
       channel: `quorate ${store.id}`,
       ownChannel: channelOf(postCaller),
       sender: reading,
       onNotice: (payload) => {
+        if (payload === undefined) return this.#pause.abort();
         const notice = parseNotice(payload);
         if (notice !== undefined) this.#watches.handleNotice(notice);
       },
@@ -240,7 +246,7 @@ class Postgres implements keyspace.Keyspace {
     this.#slowReads = slowLane;
     this.#reads = laneOn(reading, READ_LIMIT_MS, { message: readOn(reading), slowLane });
     this.#commits = laneOn(this.#commitConnection, LIMIT_MS, {
-      message: (entries) => this.#messages.commit(this.#commitConnection, entries),
+      message: (entries) => this.#commitMessage(entries),
     });
     const link = new ExecutorLink({
       schema,
@@ -251,6 +257,7 @@ class Postgres implements keyspace.Keyspace {
       connection: this.#commitConnection,
       lane: this.#commits,
       messages: this.#messages,
+      access: this.#access,
       // A slow read holds up the notifications on its connection.
       isNotified: () => this.#listener.works && !this.#slowReads.isBusy,
     });
@@ -266,9 +273,18 @@ class Postgres implements keyspace.Keyspace {
   }
 
   async start(): Promise<void> {
+    const [reading, committing] = [this.#readConnection, this.#commitConnection];
+    await Promise.all([
+      this.#access.check(reading),
+      committing.open(),
+      this.#listener.connection.open(),
+    ]);
     // An empty commit revokes the leases that expired while no client was connected.
-    const send = this.#messages.commit(this.#commitConnection, []);
-    await Promise.all([send(LIMIT_MS, false), this.#listener.connection.open()]);
+    await this.#commitMessage([])(LIMIT_MS, false);
+  }
+
+  isReadOnly(): boolean {
+    return this.#access.isReadOnly;
   }
 
   async setPolling(isOn: boolean): Promise<void> {
@@ -280,7 +296,7 @@ class Postgres implements keyspace.Keyspace {
     void this.#listener.run(signal);
     await Promise.all([
       new Promise<void>((polled) => void this.#poll(signal, polled)),
-      new Promise<void>((moved) => void this.#mover.run(signal, moved)),
+      new Promise<void>((moved) => void this.#runMover(signal, moved)),
     ]);
   }
 
@@ -338,7 +354,10 @@ class Postgres implements keyspace.Keyspace {
   sql(): Promise<SqlSupport> {
     return Promise.resolve({
       join: (tx, options) => this.#join(tx, options),
-      awaitStaged: (options = {}) => this.#mover.awaitMoved(options, this.#closing.signal),
+      awaitStaged: async (options = {}) => {
+        // A read-only client has staged nothing, and there may be no client that could move a call.
+        if (!this.#access.isReadOnly) await this.#mover.awaitMoved(options, this.#closing.signal);
+      },
       guardTable: new Guards(
         this.#options.clock,
         this.#options.entropy,
@@ -348,10 +367,15 @@ class Postgres implements keyspace.Keyspace {
     });
   }
 
-  #join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction> {
-    if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
+  async #join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction> {
+    if (this.#state === "closed") throw new QuorateError(this.#closedError());
+    this.#access.requireWritable();
     const { entropy } = this.#options;
-    return join({ keyspace: this, store: this.#store, mover: this.#mover, entropy }, tx, options);
+    return await join(
+      { keyspace: this, store: this.#store, mover: this.#mover, entropy },
+      tx,
+      options,
+    );
   }
 
   observe(listener: (state: keyspace.WireState) => void): () => void {
@@ -398,6 +422,7 @@ class Postgres implements keyspace.Keyspace {
     options: keyspace.CallOptions | undefined,
   ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(new QuorateError(this.#closedError()));
+    if (command.changes) this.#access.requireWritable();
     const bytes = requestBytes(request as contract.Command);
     if (bytes > COMMIT_BYTES_MAX) return Promise.reject(new QuorateError(tooLarge(bytes)));
     let entry: Entry | undefined;
@@ -435,6 +460,25 @@ class Postgres implements keyspace.Keyspace {
     return command.unwrap(result);
   }
 
+  /** A read-only client has only empty commands here, which test the connection. */
+  #commitMessage(entries: readonly Entry[]): Send {
+    const connection = this.#commitConnection;
+    if (!this.#access.isReadOnly) return this.#messages.commit(connection, entries);
+    return (limitMs) => this.#messages.read(connection, entries, limitMs);
+  }
+
+  /** Runs the mover as soon as this client may write. A read-only one asks again every second. */
+  async #runMover(polling: AbortSignal, onMoved: () => void): Promise<void> {
+    while (this.#access.isReadOnly && !polling.aborted) {
+      // The lanes report an outage.
+      await this.#access.check(this.#readConnection).catch(() => {});
+      if (!this.#access.isReadOnly) break;
+      onMoved();
+      await sleep(idle(this.#options.clock), POLL_MS, polling);
+    }
+    await this.#mover.run(polling, onMoved);
+  }
+
   async #poll(polling: AbortSignal, onPolled: () => void): Promise<void> {
     const clock = idle(this.#options.clock);
     while (!polling.aborted) {
@@ -445,7 +489,8 @@ class Postgres implements keyspace.Keyspace {
         );
         // An empty commit is enough, because every commit first corrects the time and revokes
         // expired leases.
-        if (this.#messages.isClockBehind || this.#nextExpiry <= this.#messages.now())
+        const isDue = this.#messages.isClockBehind || this.#nextExpiry <= this.#messages.now();
+        if (isDue && !this.#access.isReadOnly)
           await this.#submitInBackground(this.#commits, new Command());
       } catch {
         // Ignore the error. The application's own calls will hit it too and report it.
@@ -461,7 +506,7 @@ class Postgres implements keyspace.Keyspace {
   }
 
   #onReply({ revision, nextExpiry, notice }: Reply): void {
-    this.#nextExpiry = nextExpiry ?? Infinity;
+    this.#nextExpiry = this.#access.isReadOnly ? Infinity : (nextExpiry ?? Infinity);
     if (notice !== undefined && notice !== null) this.#watches.handleNotice(notice);
     else if (!this.#listener.isSubscribed) this.#watches.advanceTo(revision);
   }

@@ -14,7 +14,8 @@ export interface SqlSession {
 }
 
 export interface SqlEvents {
-  notified(channel: string, payload: string): void;
+  /** `senderId` is the id of the server process whose session has sent the notification. */
+  notified(channel: string, payload: string, senderId: number): void;
   /** Called when the connection breaks. */
   broken(): void;
 }

@@ -191,11 +191,12 @@ function badSchema(found: string, remedy: string): Check {
   return { name: "schema", verdict: "fail", found, remedy };
 }
 
-async function checkNotifications({ connect, connection }: Database): Promise<Check> {
+async function checkNotifications({ connect, connection, schema }: Database): Promise<Check> {
   const listener = new Listener({
     connect,
     clock: hostClock,
     entropy: hostEntropy,
+    schema,
     channel: "",
     ownChannel: `quorate probe ${process.pid}`,
     sender: connection,
