@@ -1,21 +1,40 @@
 /** Compares docs/reference/cli.md with the tables in the code, and tests small CLI helpers. */
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
-import { COMMANDS } from "./catalogue/catalogue.ts";
+import { COMMANDS } from "./catalogue/commands.ts";
+import { inSections } from "./catalogue/sections.ts";
 import { parseSubject } from "./commands/explain.ts";
 import { EXIT } from "./exit-codes.ts";
+import { helpOf } from "./program.ts";
 import { suggest } from "./suggest.ts";
 import { flagOf, SETTINGS, variableOf } from "./settings.ts";
 
-const page = readFileSync(new URL("../../../docs/reference/cli.md", import.meta.url), "utf8");
+const path = new URL("../../../docs/reference/cli.md", import.meta.url);
+const page = readFileSync(path, "utf8");
 
-test("[CLI-8] docs/reference/cli.md lists every command with its summary", () => {
-  for (const { path, operands, summary } of COMMANDS) {
-    const row = `| \`${`${path} ${operands}`.trim()}\` | ${summary} |`;
-    assert.ok(page.includes(row), row);
-  }
+test("[CLI-8] docs/reference/cli.md lists every command with its summary, in its section", () => {
+  const rows = inSections(COMMANDS).flatMap(({ title, specs }) => [
+    `| **${title}** | |`,
+    ...specs.map(
+      ({ path, operands, summary }) => `| \`${`${path} ${operands}`.trim()}\` | ${summary} |`,
+    ),
+  ]);
+  const table = `| command | what it does |\n|---|---|\n${rows.join("\n")}\n\n`;
+  const wanted = page.replace(/\| command \|.*?\n\n/s, () => table);
+  if (process.env["QUORATE_REWRITE"] === "1") writeFileSync(path, wanted);
+  else assert.equal(page, wanted, "run npm test -- --match cli/documents --rewrite");
+});
+
+test("[CLI-39] the help groups all commands by task, and begins with explain and the queue", () => {
+  const help = helpOf(COMMANDS, [], {}) ?? "";
+  assert.match(
+    help,
+    /^Usage.*\n\n.*\n\nSee what is happening:\n {2}explain [^]*?\n\nRun work:\n {2}queue /,
+  );
+  assert.match(help, /Examples:\n.*quorate queue emails add.*\n.*quorate explain\n/);
+  assert.doesNotMatch(help, /^Other:/m, "add the command to sections.ts");
 });
 
 test("[CLI-1] docs/reference/cli.md lists every setting with its default and description", () => {

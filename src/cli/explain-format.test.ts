@@ -24,46 +24,42 @@ describe("explain", { timeout: 60_000 }, () => {
 
   /** Waits until the object's summary matches `pattern`. */
   async function waitForSummary(kind: Primitive, pattern: RegExp): Promise<void> {
-    for (;;) {
+    const sentenceOf = async (): Promise<string> => {
       const [found] = await q.explain("a/b", { kind });
-      const sentence = found === undefined ? "" : summarize(found);
-      if (pattern.test(sentence)) return;
-      // Keep polling only if the mismatch could mean that a waiter has not queued yet. Otherwise
-      // fail the test.
-      assert.match(sentence, /^$|waiting|\d of \d|held|led/);
+      return found === undefined ? "" : summarize(found);
+    };
+    // A waiter needs a few turns of the event loop to queue.
+    for (let turn = 0; turn < 1_000 && !pattern.test(await sentenceOf()); turn++)
       await new Promise((resolve) => setImmediate(resolve));
-    }
+    assert.match(await sentenceOf(), pattern);
   }
 
   test("[CLI-16] each primitive has a one-line summary", async () => {
     const who = `${SERVICE}@\\S+ \\(pid \\d+\\)`;
     await q.lock("a/b").acquire();
     wait(q.lock("a/b").acquire({ signal }));
-    await waitForSummary("lock", new RegExp(`^lock a/b is held by ${who} for 0 s; 1 waiting$`));
+    await waitForSummary("lock", new RegExp(`^lock a/b: held by ${who} for 0 s; 1 waiting$`));
     await q.rwlock("a/b").acquire({ mode: "read" });
     await q.rwlock("a/b").acquire({ mode: "read" });
-    await waitForSummary(
-      "rwlock",
-      new RegExp(`^rwlock a/b is held by ${who} and 1 other for 0 s$`),
-    );
+    await waitForSummary("rwlock", new RegExp(`^rwlock a/b: read by ${who} and 1 other for 0 s$`));
     await q.semaphore("a/b", { permits: 4 }).acquire({ weight: 3 });
-    await waitForSummary("semaphore", /^semaphore a\/b is held by .* for 0 s \(3 of 4 permits\)$/);
+    await waitForSummary("semaphore", /^semaphore a\/b: held by .* for 0 s \(3 of 4 permits\)$/);
     await q.election("a/b").campaign({ value: "v" });
-    await waitForSummary("election", new RegExp(`^election a/b is led by ${who} for 0 s$`));
+    await waitForSummary("election", new RegExp(`^election a/b: led by ${who} for 0 s$`));
     await q.latch("a/b", { count: 3 }).countDown();
-    await waitForSummary("latch", /^latch a\/b is closed: 2 of 3 are missing$/);
+    await waitForSummary("latch", /^latch a\/b: closed, 2 of 3 are missing$/);
     wait(q.barrier("a/b", { parties: 2 }).arrive({ signal }));
     await waitForSummary("barrier", /^barrier a\/b: 1 of 2 have arrived$/);
     await q.doubleBarrier("a/b", { parties: 1 }).enter();
     await waitForSummary("double-barrier", /^double-barrier a\/b: 0 of 1 have arrived; 1 inside$/);
     await q.guard("a/b").admit({ token: 7, holder: "k" });
-    await waitForSummary("guard", /^guard a\/b accepted token 7 of k last$/);
+    await waitForSummary("guard", /^guard a\/b: last admitted token 7 of k$/);
     await q.counter("a/b").add(5);
     await waitForSummary("counter", /^counter a\/b: value 5$/);
     await q.limit("a/b", { rate: "9/h", onOutage: "open" }).allow(["tenant", "ann"]);
-    await waitForSummary("limit", /^limit a\/b: keys 1$/);
+    await waitForSummary("limit", /^limit a\/b: 1 key in use$/);
     await q.once("a/b", { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1);
-    await waitForSummary("once", /^once a\/b: keys 1$/);
+    await waitForSummary("once", /^once a\/b: 1 key$/);
   });
 
   test("[CLI-16] explain supports every primitive and escapes control characters", async () => {

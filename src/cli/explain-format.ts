@@ -48,7 +48,7 @@ export function partyTable({ holders, waiters }: Explanation, now: number): Tabl
 export function objectTable(all: readonly Located[], now: number): Table {
   const rows = all.map(({ namespace = [], kind, name, summary, trouble = "", holders }) => {
     const left = holders[0] === undefined ? "" : formatTimeLeft(holders[0], now);
-    return [namespace.join("/"), kind, name, trouble, left, summary].map(escapeText);
+    return [namespace.join(" > "), kind, name, trouble, left, summary].map(escapeText);
   });
   const heading = ["namespace", "kind", "name", "needs attention", "time left", "state"];
   return withoutEmptyColumns(heading, rows);

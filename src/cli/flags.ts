@@ -24,6 +24,11 @@ export class Flags {
     return this.#values[camelCase(name)] === true;
   }
 
+  /** Reports whether the flag was given, with or without a value. */
+  has(name: string): boolean {
+    return this.#values[camelCase(name)] !== undefined;
+  }
+
   text(name: string): string | undefined {
     const value = this.#values[camelCase(name)];
     return typeof value === "string" ? value : undefined;

@@ -4,11 +4,13 @@
  * Invariants:
  * - I1 Parsing returns an exit code and never exits the process.
  * - I2 A usage error has exit code 2 and suggests the closest command or flag.
+ * - I3 A fixed command, such as `get`, does not load the methods of the primitives.
  */
-import { Command, CommanderError, Option } from "commander";
+import { Command, CommanderError, Help, Option } from "commander";
 import { fail, type QuorateError } from "../base/errors.ts";
 import { missingUrlError, redactQuoted, redactUrl } from "../sdk/address.ts";
-import { COMMANDS, type CommandSpec, GROUPS } from "./catalogue/catalogue.ts";
+import { type CommandSpec, FIXED_COMMANDS, GROUPS, NAMESPACE } from "./catalogue/catalogue.ts";
+import { inSections } from "./catalogue/sections.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, EXIT_MEANING, type ExitCode } from "./exit-codes.ts";
 import { DELAY_MAX_MS, Flags, parseInteger } from "./flags.ts";
@@ -29,7 +31,12 @@ export async function main(
   interrupt: AbortSignal,
 ): Promise<ExitCode> {
   let code: ExitCode = EXIT.ok;
-  const program = build(environment, async (spec, operands, flags) => {
+  const words = normalizeArgv(argv);
+  const word = commandWord(words);
+  const isCalled = ({ path }: CommandSpec): boolean => path.split(" ")[0] === word;
+  const fixed = FIXED_COMMANDS.filter(isCalled);
+  const commands = fixed.length > 0 ? fixed : (await import("./catalogue/commands.ts")).COMMANDS;
+  const program = build(commands, environment, async (spec, operands, flags) => {
     // Commander drops `--`, but `lock NAME -- explain` differs from `lock NAME explain`.
     const at = argv.indexOf("--");
     const afterSeparator = at < 0 ? undefined : String(argv.length - at - 1);
@@ -37,14 +44,15 @@ export async function main(
   });
   try {
     if (argv.length === 0) program.outputHelp();
-    else await program.parseAsync(normalizeArgv(argv), { from: "user" });
+    else await program.parseAsync(words, { from: "user" });
   } catch (error) {
     if (!(error instanceof CommanderError)) throw error;
     if (error.exitCode === 0) return EXIT.ok;
     // A command group was given without a subcommand. Commander has printed the group's help.
     if (error.code === "commander.help") return EXIT.usage;
     const format = wantsJson(argv, environment) ? "json" : "table";
-    return await report({ terminal: processTerminal(format), interrupt }, usageError(error));
+    const invalid = usageError(error, commands.some(isCalled) ? `help ${word}` : "--help");
+    return await report({ terminal: processTerminal(format), interrupt }, invalid);
   }
   return code;
 }
@@ -60,6 +68,12 @@ function normalizeArgv(argv: readonly string[]): string[] {
     : [...argv];
 }
 
+/** Returns the first word that is neither a flag nor the value of a global flag. */
+function commandWord(argv: readonly string[]): string | undefined {
+  const flags = GLOBAL_FLAGS.flatMap(({ usage }) => usage.split(/,? /).slice(0, -1));
+  return argv.find((word, at) => !word.startsWith("-") && !flags.includes(argv[at - 1] ?? ""));
+}
+
 function wantsVersion(argv: readonly string[]): boolean {
   return argv.length === 1 && (argv[0] === "--version" || argv[0] === "-V");
 }
@@ -70,10 +84,10 @@ function wantsJson(argv: readonly string[], environment: Environment): boolean {
   return argv.includes("--output=json") || environment["QUORATE_OUTPUT"] === "json";
 }
 
-function usageError(error: CommanderError): QuorateError {
+function usageError(error: CommanderError, help: string): QuorateError {
   const [what = "", ...suggestion] = error.message.replace(/^error: /, "").split("\n");
   const hint = suggestion.join(" ").replace(/^\(|\)$/g, "");
-  const remedy = `${hint === "" ? "" : `${hint} `}See quorate help COMMAND.`;
+  const remedy = `${hint === "" ? "" : `${hint} `}See quorate ${help}.`;
   return fail("INVALID", {
     object: "command line",
     what: redactQuoted(what.replace(/\.$/, "")),
@@ -82,8 +96,12 @@ function usageError(error: CommanderError): QuorateError {
 }
 
 /** Returns the help for the command at `path`, or for the whole program if `path` is empty. */
-export function helpOf(path: readonly string[], environment: Environment): string | undefined {
-  let command: Command | undefined = build(environment, async () => {});
+export function helpOf(
+  commands: readonly CommandSpec[],
+  path: readonly string[],
+  environment: Environment,
+): string | undefined {
+  let command: Command | undefined = build(commands, environment, async () => {});
   for (const word of path) command = command?.commands.find((each) => each.name() === word);
   if (command === undefined) return undefined;
   let text = "";
@@ -154,13 +172,12 @@ function credentialsOf(given: unknown): Context["credentials"] {
   return { user, password: password.join(":") };
 }
 
-function build(environment: Environment, run: Run): Command {
+function build(commands: readonly CommandSpec[], environment: Environment, run: Run): Command {
   const program = new Command("quorate");
   program
     .description(
-      "Locks, elections and other coordination for programs on many machines. To start: quorate serve.",
+      "Queues, locks, schedules, sagas and other coordination for programs on many machines. To start: quorate serve.",
     )
-    .configureHelp({ showGlobalOptions: true, helpWidth: 110 })
     .helpCommand(false)
     .addHelpText(
       "after",
@@ -173,14 +190,30 @@ function build(environment: Environment, run: Run): Command {
     program.addOption(new Option(usage, meaning).default(value, shown));
   }
   prepare(program);
-  for (const spec of COMMANDS) add(program, spec, run);
-  return program;
+  for (const { title, specs } of inSections(commands)) {
+    program.commandsGroup(`${title}:`);
+    for (const spec of specs) add(program, spec, run);
+  }
+  return program.configureHelp({
+    helpWidth: HELP_WIDTH,
+    subcommandTerm: (command) => command.name(),
+    formatHelp: commandsBeforeFlags,
+  });
 }
 
+function commandsBeforeFlags(command: Command, help: Help): string {
+  const blocks = Help.prototype.formatHelp.call(help, command, help).trimEnd().split("\n\n");
+  const rank = (block: string): number => Number(block.startsWith("Options:"));
+  return `${blocks.toSorted((a, b) => rank(a) - rank(b)).join("\n\n")}\n`;
+}
+
+const HELP_WIDTH = 110;
+
 const EXAMPLES = [
-  "quorate put greeting hello",
-  "quorate get greeting",
+  `quorate queue emails add '{"to":"ann"}'`,
+  "quorate explain",
   "quorate lock deploy -- echo deploying",
+  "quorate help queue",
 ];
 
 function exitCodes(): string {
@@ -199,6 +232,8 @@ function add(program: Command, spec: CommandSpec, run: Run): void {
   command.summary(spec.summary).description(`${spec.summary}.${details}`);
   for (const flag of spec.flags) {
     if (flag.required === true) command.requiredOption(flag.usage, flag.meaning);
+    else if (flag === NAMESPACE)
+      command.option(flag.usage, flag.meaning, (name, outer: string[] = []) => [...outer, name]);
     else if (flag.repeatable === true)
       command.option(flag.usage, flag.meaning, (value, before?: string) =>
         before === undefined ? value : `${before},${value}`,
@@ -227,6 +262,6 @@ function prepare(command: Command): void {
   command
     .exitOverride()
     .showSuggestionAfterError(true)
-    .configureHelp({ showGlobalOptions: true, helpWidth: 110 });
+    .configureHelp({ showGlobalOptions: true, helpWidth: HELP_WIDTH });
   command.configureOutput({ outputError: () => {} });
 }

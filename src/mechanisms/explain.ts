@@ -15,7 +15,6 @@ import type { QueueExplanation } from "./assignment/queue/explain.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/explanation.ts";
 import { descriptors } from "./descriptors.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
-import type { Explanation as Common } from "./kit/explanation.ts";
 import type { Name } from "./kit/name.ts";
 import { prefixEnd } from "./kit/name.ts";
 import { objectOf, withObjectName } from "./kit/object.ts";
@@ -28,24 +27,22 @@ import type { LatchExplanation } from "./selection/latch/latch.ts";
 import type { WaitingRoomExplanation } from "./selection/waiting-room/waiting-room.ts";
 import type { OnceExplanation } from "./suppression/once/once.ts";
 
-type Named<N extends string, E> = N extends string ? Common<N> & Omit<E, "kind"> : never;
-
 type AnyExplanation =
-  | Named<"lock" | "rwlock" | "semaphore" | "election", LockExplanation>
-  | Named<"guard", GuardExplanation>
-  | Named<"inventory", InventoryExplanation>
-  | Named<"latch", LatchExplanation>
-  | Named<"barrier" | "double-barrier", BarrierExplanation>
-  | Named<"waiting-room", WaitingRoomExplanation>
-  | Named<"dispatch", DispatchExplanation>
-  | Named<"saga", SagaExplanation>
-  | Named<"two-phase", TwoPhaseExplanation>
-  | Named<"queue" | "outbox", QueueExplanation<"queue" | "outbox">>
-  | Named<"schedule", ScheduleExplanation>
-  | Named<"limit", LimitExplanation>
-  | Named<"counter", CounterExplanation>
-  | Named<"config", ConfigExplanation>
-  | Named<"once", OnceExplanation>;
+  | LockExplanation
+  | GuardExplanation
+  | InventoryExplanation
+  | LatchExplanation
+  | BarrierExplanation
+  | WaitingRoomExplanation
+  | DispatchExplanation
+  | SagaExplanation
+  | TwoPhaseExplanation
+  | QueueExplanation<"queue" | "outbox">
+  | ScheduleExplanation
+  | LimitExplanation
+  | CounterExplanation
+  | ConfigExplanation
+  | OnceExplanation;
 
 /** The kind of an object, such as `queue`. */
 export type Primitive = AnyExplanation["kind"];
@@ -125,9 +122,7 @@ export async function explainStored(
   options: CallOptions,
 ): Promise<Explained> {
   const handle = descriptor.handle(on, name as never, descriptor.inspectOptions as never) as {
-    explain(options: CallOptions): Promise<object>;
+    explain(options: CallOptions): Promise<Explained>;
   };
-  const common = { summary: "", holders: [], waiters: [] };
-  const own = { kind: descriptor.name, name: objectOf(on, descriptor, name).name };
-  return { ...own, ...common, ...(await handle.explain(options)), ...own } as never;
+  return await handle.explain(options);
 }

@@ -8,7 +8,7 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { COMMANDS } from "../../src/cli/catalogue/catalogue.ts";
+import { COMMANDS } from "../../src/cli/catalogue/commands.ts";
 import { completionScript } from "../../src/cli/completion.ts";
 import { Shell } from "./shell.ts";
 

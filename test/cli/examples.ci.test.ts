@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { COMMANDS } from "../../src/cli/catalogue/catalogue.ts";
+import { COMMANDS } from "../../src/cli/catalogue/commands.ts";
 import { helpOf } from "../../src/cli/program.ts";
 import { isLong } from "../support/effort.ts";
 import { Shell } from "./shell.ts";
@@ -30,7 +30,7 @@ describe("help examples", () => {
   after(() => shell.close());
 
   for (const { path } of [{ path: "" }, ...COMMANDS]) {
-    const examples = examplesOf(helpOf(path === "" ? [] : path.split(" "), {}) ?? "");
+    const examples = examplesOf(helpOf(COMMANDS, path === "" ? [] : path.split(" "), {}) ?? "");
     test(`[CLI-8] the help of quorate ${path} has two to four examples`, () => {
       assert.ok(
         examples.length >= 2 && examples.length <= 4,

@@ -16,6 +16,6 @@ test("[INV-18] the CLI can stock, hold, confirm and explain a seat", async (cont
   await run("stock A11,A12");
   const { id } = JSON.parse(await run("hold 2 --for ann -o json")) as { id: string };
   assert.match(await run("hold 2 --for ann"), /already existed/);
-  await run(`confirm ${id} --idempotency-key p1 --only A12`);
-  assert.equal(await run("explain A12"), "A12: sold to ann\n");
+  await run(`confirm ${id} --hold-key p1 --only A12`);
+  assert.equal(await run("explain-unit A12"), "A12: sold to ann\n");
 });

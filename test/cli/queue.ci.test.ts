@@ -16,9 +16,9 @@ test("[QUE-46] add rejects malformed JSON and accepts other text unchanged", asy
   await run("add 'to {ann}'");
   await run(`add '"[draft]"'`);
   const { stdout } = await run("list -o json");
-  const { found } = JSON.parse(stdout) as { found: { payload: unknown }[] };
+  const { items } = JSON.parse(stdout) as { items: { payload: unknown }[] };
   assert.deepEqual(
-    found.map(({ payload }) => payload),
+    items.map(({ payload }) => payload),
     ["to {ann}", "[draft]"],
   );
 });

@@ -1,7 +1,7 @@
 /** Checks that every watch and every call that waits outlasts the faults of its backend. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { descriptors } from "../../src/mechanisms/descriptors.ts";
+import { apis } from "../../src/mechanisms/apis.ts";
 import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { MemoryParticipant } from "../support/agreement/participant.ts";
@@ -96,20 +96,19 @@ const STREAMS: Readonly<Record<string, readonly [Act, Stream, Act | undefined]>>
   ],
 };
 
-const streams = descriptors.flatMap(({ name: kind, handle, inspectOptions = {}, methods }) => {
+const streams = apis.flatMap(({ descriptor, streams: own = {} }) => {
+  const { name: kind, handle, inspectOptions = {} } = descriptor;
   const watch: Stream = (q) =>
     (
       handle(q, "a" as never, inspectOptions as never) as { watch: () => ReturnType<Stream> }
     ).watch();
-  return Object.entries(methods)
-    .filter(([, method]) => method.streams)
-    .map(([method]) => {
-      const name = `${kind} ${method}`;
-      return {
-        name,
-        row: method === "watch" ? ([() => {}, watch, CHANGES[kind]] as const) : STREAMS[name],
-      };
-    });
+  return Object.keys(own).map((method) => {
+    const name = `${kind} ${method}`;
+    return {
+      name,
+      row: method === "watch" ? ([() => {}, watch, CHANGES[kind]] as const) : STREAMS[name],
+    };
+  });
 });
 
 for (const { name, row } of streams)

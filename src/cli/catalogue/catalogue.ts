@@ -11,7 +11,6 @@ import type { CommandHandler } from "../context.ts";
 import { AUTH } from "./auth.ts";
 import { CLUSTER, UP } from "./cluster.ts";
 import { POSTGRES } from "./postgres.ts";
-import { PRIMITIVE_COMMANDS } from "./primitives.ts";
 import { SERVING } from "./server.ts";
 
 /** The syntax and help text of a flag. */
@@ -34,8 +33,21 @@ export interface CommandSpec {
   readonly details?: string | undefined;
   readonly flags: readonly FlagSpec[];
   readonly examples: readonly string[];
+  /** For the command of a primitive: selects its section of the help. */
+  readonly mechanism?: string | undefined;
   readonly load: () => Promise<CommandHandler>;
 }
+
+export const NAMESPACE: FlagSpec = {
+  usage: "--namespace <name>",
+  meaning: "work in this namespace; repeat the flag for a namespace inside it",
+};
+
+const LIST_FLAGS: readonly FlagSpec[] = [
+  { usage: "--prefix <text>", meaning: "with list: only names that start with this text" },
+  { usage: "--limit <n>", meaning: "with list: at most this many; default 100" },
+  { usage: "--after <cursor>", meaning: "with list: continue after this cursor" },
+];
 
 const ESCAPES: FlagSpec = {
   usage: "-x, --escapes",
@@ -242,6 +254,8 @@ extend-lease ID TTL-MS or release-lease ID. explain shows the id of a lease. quo
       HOLD,
       TTL,
       { usage: "--reason <text>", meaning: "with revoke: the reason that the holder sees" },
+      ...LIST_FLAGS,
+      NAMESPACE,
     ],
     examples: [
       "quorate lock deploy -- echo deploying",
@@ -255,12 +269,15 @@ extend-lease ID TTL-MS or release-lease ID. explain shows the id of a lease. quo
     operands: "<name> [command...]",
     summary: "Run COMMAND while holding a permit of a semaphore",
     details: `At most --permits permits are held at a time. Otherwise it works like quorate lock, with the same variables and
-exit codes. Its methods are explain and watch.`,
+exit codes. Its methods are explain, watch, lease --permits N --ttl-ms MS, extend-lease ID TTL-MS and release-lease ID.
+quorate semaphore list shows all semaphores.`,
     flags: [
-      { usage: "--permits <n>", meaning: "the number of permits (required, except for methods)" },
+      { usage: "--permits <n>", meaning: "the number of permits (required to acquire or lease)" },
       { usage: "--weight <n>", meaning: "hold this many permits (default 1)" },
       ...WAIT_FLAGS,
       TTL,
+      ...LIST_FLAGS,
+      NAMESPACE,
     ],
     examples: [
       "quorate semaphore builds --permits 4 -- echo building",
@@ -275,8 +292,8 @@ exit codes. Its methods are explain and watch.`,
     details: `It waits until there is no other leader. Others can read VALUE, for example the leader's address. Exit code 5 if
 leadership is lost.
 
-explain, leader and watch are methods, and do not campaign. To use one as VALUE, put -- in front of it. quorate elect list
-shows all elections.`,
+The methods of quorate election, such as explain, leader and watch, work here too and do not campaign. To use such a word as
+VALUE, put -- in front of it. quorate elect list shows all elections.`,
     flags: [
       {
         usage: "--observe",
@@ -284,6 +301,8 @@ shows all elections.`,
       },
       { usage: "--events <n>", meaning: "with --observe: exit after this many leaders" },
       TTL,
+      ...LIST_FLAGS,
+      NAMESPACE,
     ],
     examples: ["quorate elect poller pod-1", "quorate elect poller --observe"],
     load: async () => (await import("../commands/elect.ts")).run,
@@ -291,11 +310,13 @@ shows all elections.`,
   {
     path: "explain",
     operands: "[name]",
-    summary: "Show the holders and waiters of a lock, or the state of any other object",
-    details: `Without NAME it lists all objects: first the held ones, longest held first, then counters, limits and so on. NAME matches
-objects of every kind. To select one kind, use a prefix, as in lock/NAME or counter/NAME.
+    summary: "List all queues, locks and other objects, or show the state of one",
+    details: `Without NAME it lists the objects of all kinds and namespaces. Those that need attention come first, then the longest
+held. quorate KIND list shows one kind, page by page.
+
+NAME matches objects of every kind. To select one kind, use a prefix, as in lock/NAME or queue/NAME.
 Exit code 1 if no object has that name.`,
-    flags: [],
+    flags: [NAMESPACE],
     examples: [
       "quorate lock backup --hold 1m -- echo saving",
       "quorate explain",
@@ -328,13 +349,12 @@ Exit code 1 if no object has that name.`,
   },
 ];
 
-/** All commands, in the order in which the help lists them. */
-export const COMMANDS: readonly CommandSpec[] = [
+/** The commands that are not made from a primitive's methods. `commands.ts` has all. */
+export const FIXED_COMMANDS: readonly CommandSpec[] = [
   ...SERVING.start,
   UP,
   ...KEYS,
   ...COORDINATION,
-  ...PRIMITIVE_COMMANDS,
   ...AUTH,
   ...CLUSTER,
   ...POSTGRES,

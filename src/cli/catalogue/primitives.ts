@@ -1,107 +1,88 @@
 /**
- * Generates CLI commands such as `quorate counter NAME add 5` from each primitive's descriptor (the
- * table of its methods). Methods that need a session, such as acquiring a lock, have hand-written
- * commands.
+ * Makes a command such as `quorate counter NAME add 5` from the methods of each primitive. Holding
+ * with a session, as `quorate lock` does, needs a hand-written command.
  */
-import { descriptors } from "../../mechanisms/descriptors.ts";
-import { type Descriptor, type Method, readMethod } from "../../mechanisms/kit/descriptor.ts";
-import type { Schema } from "../../mechanisms/kit/schema.ts";
-import { flag, integer, json } from "../../mechanisms/kit/schema.ts";
-import type { CommandSpec, FlagSpec } from "./catalogue.ts";
-
-/** The `explain` method, which every generated command has. */
-export const EXPLAIN: Method = readMethod("show its current state", json);
-
-/** These primitives have a hand-written command of the same name. */
-const HAND_WRITTEN: ReadonlySet<string> = new Set(["lock", "semaphore"]);
-
-/** Converts a name such as `countDown` to `count-down`. */
-export function kebabCase(name: string): string {
-  return name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
-}
-
-/** Returns the flag name for an option. `--key` is reserved for the TLS private key. */
-export function flagOf(name: string): string {
-  return name === "key" ? "idempotency-key" : kebabCase(name);
-}
-
-/**
- * Returns a method's flags: its own options, the options of the primitive itself, and `--wait-ms`
- * if the method can wait.
- */
-export function flagsOf(
-  { options }: Descriptor,
-  { input, positional = [], waits }: Method,
-): ReadonlyMap<string, Schema<unknown>> {
-  const own = Object.entries(input.fields).filter(([name]) => !positional.includes(name));
-  const shared = Object.entries(options?.fields ?? {}).filter(([, { help }]) => help !== undefined);
-  const waiting = { ...integer, help: "wait at most this long (default: no limit)" };
-  return new Map([...shared, ...own, ...(waits === true ? [["waitMs", waiting] as const] : [])]);
-}
-
-function usageOf(descriptor: Descriptor): readonly FlagSpec[] {
-  const methods = Object.values(descriptor.methods);
-  const all = new Map<string, Schema<unknown>>();
-  // If several methods share a flag, the help uses the first method's description of it.
-  for (const [name, schema] of methods.flatMap((method) => [...flagsOf(descriptor, method)]))
-    if (!all.has(name)) all.set(name, schema);
-  const flags = [...all].map(([name, { accepts, help }]) => {
-    const isSwitch = accepts === flag.accepts;
-    const about = isSwitch || accepts === "text" ? [help] : [help, accepts];
-    const usage = `--${flagOf(name)}${isSwitch ? "" : " <value>"}`;
-    return { usage, meaning: about.filter((each) => each !== undefined).join(": ") };
-  });
-  return methods.some(needsConfirmation) ? [...flags, ...CONFIRMATION_FLAGS] : flags;
-}
+import { apis } from "../../mechanisms/apis.ts";
+import type { Api } from "../../mechanisms/kit/method.ts";
+import {
+  accepts,
+  callsOf,
+  describeValues,
+  EXPLAIN,
+  type Field,
+  fieldsOf,
+  isSwitch,
+  LIST,
+  previewOf,
+  type Syntax,
+} from "../methods/fields.ts";
+import { type CommandSpec, FIXED_COMMANDS, type FlagSpec, NAMESPACE } from "./catalogue.ts";
 
 const CONFIRMATION_FLAGS: readonly FlagSpec[] = [
   { usage: "--yes", meaning: "do not ask for confirmation" },
   { usage: "--dry-run", meaning: "only show what would change (for methods that ask first)" },
 ];
 
-/** Reports whether the command asks for confirmation before it calls the method. */
-export function needsConfirmation({ deletes, preview }: Method): boolean {
-  return deletes === true || preview !== undefined;
-}
-
-/** Returns one help line per method, with its usage and description. */
-function methodLines({ methods }: Descriptor): string {
-  const own = Object.entries(methods);
-  const hasExplain = own.some(
-    ([name, { positional }]) => name === "explain" && positional === undefined,
+/** Returns each flag once. Its help names the methods that take it. */
+function flagsOf(api: Api): readonly FlagSpec[] {
+  const calls = [...callsOf(api), [`${api.descriptor.name} list`, LIST] as const];
+  const uses = calls.flatMap(([word, call]) =>
+    fieldsOf(api.descriptor, call).flatMap((field) => (field.flag ? [{ word, field }] : [])),
   );
-  const all = (hasExplain ? own : [...own, ["explain", EXPLAIN] as const]).map(([name, method]) => {
-    const { positional = [], needs = [] } = method;
-    const summary = needsConfirmation(method) ? `${method.summary} (asks first)` : method.summary;
-    const values = positional.map((each) => ` <${kebabCase(each)}>`);
-    const flags = needs.map((each) => ` --${flagOf(each)} <value>`);
-    return [`${kebabCase(name)}${[...values, ...flags].join("")}`, summary] as const;
+  const flags = [...new Map(uses.map(({ field }) => [field.flag, field])).values()].map((field) => {
+    const wordsByHelp = new Map<string, Set<string>>();
+    for (const { word, field: use } of uses.filter((each) => each.field.flag === field.flag))
+      wordsByHelp.set(helpOf(use), (wordsByHelp.get(helpOf(use)) ?? new Set<string>()).add(word));
+    const meanings = [...wordsByHelp].map(([help, words]) => `${[...words].join(", ")}: ${help}`);
+    return { usage: usageOf(field), meaning: meanings.join(". ") };
   });
-  const width = Math.max(...all.map(([usage]) => usage.length));
-  return all.map(([usage, summary]) => `  ${usage.padEnd(width)}  ${summary}`).join("\n");
+  const asks = calls.some(([, call]) => previewOf(call) !== undefined);
+  return [...flags, ...(asks ? CONFIRMATION_FLAGS : []), NAMESPACE];
 }
 
-/**
- * Removes the methods that acquire something, because it would be released when the command exits.
- * Used for primitives that have no CLI examples of their own.
- */
-export function withoutHolding(descriptor: Descriptor): Descriptor {
-  const examples = ["jobs explain", "jobs explain --output json"];
-  const kept = Object.entries(descriptor.methods).filter(([, { holds }]) => holds !== true);
-  return { ...descriptor, methods: Object.fromEntries(kept), examples };
+function helpOf(field: Field): string {
+  const help = field.schema.description ?? field.types[0]?.description;
+  const isPlain = field.types.every(({ type }) => ["string", "number", "boolean"].includes(type));
+  if (help === undefined) return describeValues(field);
+  return isPlain ? help : `${help} (${describeValues(field)})`;
 }
 
-export const PRIMITIVE_COMMANDS: readonly CommandSpec[] = descriptors
-  .filter(({ name }) => !HAND_WRITTEN.has(name))
-  .map((descriptor) =>
-    descriptor.examples === undefined ? withoutHolding(descriptor) : descriptor,
-  )
-  .map((descriptor) => ({
-    path: descriptor.name,
-    operands: `<name> ${descriptor.lists === true ? "[method]" : "<method>"} [values...]`,
-    summary: descriptor.summary,
-    details: `${descriptor.lists === true ? `quorate ${descriptor.name} list shows all of them. ` : ""}Exit code 1 if the call is refused or no object has that name.\n\nMethods:\n${methodLines(descriptor)}`,
-    flags: usageOf(descriptor),
-    examples: (descriptor.examples ?? []).map((each) => `quorate ${descriptor.name} ${each}`),
-    load: async () => (await import("../commands/primitive.ts")).createHandler(descriptor),
-  }));
+function usageOf(field: Field): string {
+  if (field.flag === undefined)
+    return field.isOptional ? `[${field.label.slice(1, -1)}]` : field.label;
+  if (isSwitch(field)) return field.label;
+  return `${field.label} <${accepts(field, "number") && field.types.length === 1 ? "n" : "value"}>`;
+}
+
+/** Returns one help line per method, with its operands and its required flags. */
+function methodLines(api: Api): string {
+  const calls: (readonly [string, Syntax])[] = [["explain", EXPLAIN], ...callsOf(api)];
+  const lines = calls.map(([word, call]) => {
+    const shown = fieldsOf(api.descriptor, call).filter((each) => !each.flag || !each.isOptional);
+    const summary = previewOf(call) === undefined ? call.summary : `${call.summary} (asks first)`;
+    return [[word, ...shown.map(usageOf)].join(" "), summary] as const;
+  });
+  const width = Math.max(...lines.map(([usage]) => usage.length));
+  return lines.map(([usage, summary]) => `  ${usage.padEnd(width)}  ${summary}`).join("\n");
+}
+
+function commandOf(api: Api): CommandSpec {
+  const { name, summary, mechanism, examples = ["list", "jobs explain"] } = api.descriptor;
+  return {
+    path: name,
+    operands: "<name> [method] [values...]",
+    summary,
+    mechanism,
+    details: `quorate ${name} list shows all of them. Exit code 1 if the call is refused or no object has that name.
+
+Methods:\n${methodLines(api)}`,
+    flags: flagsOf(api),
+    examples: examples.map((each) => `quorate ${name} ${each}`),
+    load: async () => (await import("../commands/primitive.ts")).createHandler(api),
+  };
+}
+
+export const PRIMITIVE_COMMANDS: readonly CommandSpec[] = apis
+  .filter(({ explanation }) => explanation !== undefined)
+  .filter(({ descriptor }) => !FIXED_COMMANDS.some(({ path }) => path === descriptor.name))
+  .map(commandOf);

@@ -1,6 +1,6 @@
 /** `quorate completion bash|zsh` prints the tab-completion script for that shell. */
 import { fail } from "../../base/errors.ts";
-import { COMMANDS } from "../catalogue/catalogue.ts";
+import { COMMANDS } from "../catalogue/commands.ts";
 import { completionScript } from "../completion.ts";
 import { type Context, operand } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";

@@ -6,14 +6,14 @@
  * - I1 The command resigns before it exits.
  * - I2 The exit code is 5 if leadership is lost.
  */
-import { withConnection, type Context, operand, holderOptions } from "../context.ts";
+import { withPrimitives, type Context, operand, holderOptions } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { escapeText } from "../explain-format.ts";
 import { holdUntilInterrupted } from "../hold-until-interrupted.ts";
 import type { Party } from "../../mechanisms/selection/contention/explain.ts";
 import { runMethodForm } from "./method-form.ts";
-import type { Quorate } from "../../sdk/index.ts";
+import type { Primitives } from "../../sdk/quorate.ts";
 
 export async function run(
   context: Context,
@@ -25,9 +25,9 @@ export async function run(
   if (code !== undefined) return code;
   if (flags.on("observe")) {
     const events = flags.integer("events", 1) ?? Infinity;
-    return await withConnection(context, (q) => observe(context, q, name, events));
+    return await withPrimitives(context, (q) => observe(context, q, name, events));
   }
-  return await withConnection(
+  return await withPrimitives(
     context,
     (q) => lead(context, q, name, operands[1]),
     holderOptions(flags),
@@ -36,7 +36,7 @@ export async function run(
 
 async function lead(
   context: Context,
-  q: Quorate,
+  q: Primitives,
   name: string,
   value: string | undefined,
 ): Promise<ExitCode> {
@@ -54,7 +54,7 @@ async function lead(
 
 async function observe(
   context: Context,
-  q: Quorate,
+  q: Primitives,
   name: string,
   events: number,
 ): Promise<ExitCode> {

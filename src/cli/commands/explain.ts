@@ -23,7 +23,6 @@ import {
   summarize,
 } from "../explain-format.ts";
 import { table } from "../output.ts";
-import { printRefusal } from "../result-format.ts";
 import { suggest } from "../suggest.ts";
 
 /** A misspelt name is compared with at most this many names. */
@@ -96,21 +95,24 @@ async function printMissing(
   const nearest = suggest(name, names);
   const hint = nearest === undefined ? "" : `; did you mean ${nearest}?`;
   const why = `${kind === undefined ? "" : `${kind} `}${name}: there is nothing of that name${hint}`;
-  return printRefusal(context.terminal, { ok: false, reason: "not-found", why });
+  const { terminal } = context;
+  if (terminal.format === "json") terminal.json({ ok: false, reason: "not-found", why });
+  else terminal.note(escapeText(why));
+  return EXIT.no;
 }
 
-/** Prints the objects of one kind in one namespace. Without `limit`, it prints all. */
+/** Prints a page of the objects of one kind in one namespace. */
 export async function printKind(
   context: Context,
   q: Primitives,
   kind: Primitive,
-  { limit, ...from }: ListNamesOptions,
+  { limit, ...from }: ListNamesOptions & { readonly limit: number },
 ): Promise<ExitCode> {
   const { terminal } = context;
   const call = callOptions(context);
   // One more object than asked for shows whether the listing goes on.
-  const found = await collect(q.list({ kind, ...from, limit: limit && limit + 1, ...call }));
-  const next = found.length > (limit ?? Infinity) ? found.at(-2)?.cursor : undefined;
+  const found = await collect(q.list({ kind, ...from, limit: limit + 1, ...call }));
+  const next = found.length > limit ? found.at(-2)?.cursor : undefined;
   const items = found.slice(0, limit).map(({ cursor: _, ...item }) => item);
   if (terminal.format === "json") {
     terminal.json({ ok: true, items, next });

@@ -3,7 +3,7 @@
  * no connection.
  */
 import { ERROR_CODES, type ErrorCode, fail } from "../../base/errors.ts";
-import { COMMANDS } from "../catalogue/catalogue.ts";
+import { COMMANDS } from "../catalogue/commands.ts";
 import type { Context } from "../context.ts";
 import { ERROR_HELP, errorHelp } from "../error-help.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -20,7 +20,7 @@ export async function run(context: Context, operands: readonly string[]): Promis
     else context.terminal.line(errorHelp(code));
     return EXIT.ok;
   }
-  const text = helpOf(operands, context.environment);
+  const text = helpOf(COMMANDS, operands, context.environment);
   if (text === undefined) throw unknownSubject(subject);
   if (context.terminal.format === "json") context.terminal.json({ help: text });
   else context.terminal.line(text);

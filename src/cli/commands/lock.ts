@@ -10,13 +10,13 @@ import { fail } from "../../base/errors.ts";
 import type { AcquireOptions } from "../../mechanisms/selection/contention/api.ts";
 import type { Held as Acquired } from "../../mechanisms/kit/session-hold.ts";
 import type { NotHeld } from "../../mechanisms/selection/contention/api.ts";
-import { withConnection, type Context, operand, holderOptions } from "../context.ts";
+import { withPrimitives, type Context, operand, holderOptions } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { type Held, runHolding } from "../run-under-lock.ts";
 import { holdUntilInterrupted } from "../hold-until-interrupted.ts";
 import { runMethodForm } from "./method-form.ts";
-import type { Quorate } from "../../sdk/index.ts";
+import type { Primitives } from "../../sdk/quorate.ts";
 
 const KILL_AFTER_MS = 1000;
 
@@ -24,7 +24,7 @@ const KILL_AFTER_MS = 1000;
 interface Target {
   readonly primitive: "lock" | "semaphore";
   acquire(
-    q: Quorate,
+    q: Primitives,
     label: string | undefined,
     options: AcquireOptions,
   ): Promise<Acquired | NotHeld>;
@@ -79,7 +79,7 @@ async function acquireAndRun(
   const waitMs = flags.integer("wait-ms");
   const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
   const label = labelOf(command, flags);
-  return await withConnection(
+  return await withPrimitives(
     context,
     async (q) => {
       const result = await target.acquire(q, label, {
@@ -118,7 +118,7 @@ async function holdFor(
     });
   const killAfterMs = flags.delayMs("kill-after-ms") ?? KILL_AFTER_MS;
   const [name = "", ...command] = operands;
-  const use = async (q: Quorate): Promise<ExitCode> => {
+  const use = async (q: Primitives): Promise<ExitCode> => {
     const { interrupt: signal, timeoutMs } = context;
     const sentAt = performance.now();
     const lock = q.lock(name, { label: labelOf(command, flags) });
@@ -153,7 +153,7 @@ async function holdFor(
       clearTimeout(timer);
     }
   };
-  return await withConnection(context, use, { creates: true });
+  return await withPrimitives(context, use, { creates: true });
 }
 
 function holdExpiredError(name: string): Error {

@@ -10,12 +10,14 @@ import { after, describe, test } from "node:test";
 import { MemoryParticipant } from "../../../test/support/agreement/participant.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { connect, JobError } from "../../sdk/index.ts";
-import { COMMANDS } from "../catalogue/catalogue.ts";
+import { COMMANDS } from "../catalogue/commands.ts";
 import type { Context } from "../context.ts";
 import type { ExitCode } from "../exit-codes.ts";
 import { Flags } from "../flags.ts";
 import type { Format } from "../output.ts";
-import { descriptors } from "../../mechanisms/descriptors.ts";
+import { apis } from "../../mechanisms/apis.ts";
+import { EXPLAINABLE } from "../../mechanisms/explain.ts";
+import { callsOf, fieldsOf, LIST } from "../methods/fields.ts";
 
 describe("generated commands for primitives", { timeout: 60_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-"));
@@ -43,7 +45,8 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       },
       url: `file:${directory}`,
       timeoutMs: 10_000,
-      namespace: [],
+      namespace: (flags["namespace"] ?? []) as readonly string[],
+      tls: flags["tls"] as Context["tls"],
       interrupt,
       environment: {},
     };
@@ -75,14 +78,17 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.equal(code, 1);
     assert.match(why, /max 6/);
     assert.deepEqual(await run("counter seats add -2", {}, "json"), [0, '{"ok":true,"value":3}']);
-    assert.deepEqual(await run("counter seats get", {}, "json"), [0, '{"result":3}']);
+    assert.deepEqual(await run("counter seats get", {}, "json"), [0, '{"ok":true,"value":3}']);
     assert.deepEqual(await run("limit api allow 42", { rate: "9/h" }), [0, "remaining 8"]);
     assert.deepEqual(await run("guard report admit", { token: "7", holder: "k" }), [0, "done"]);
     assert.deepEqual(await run("guard report last"), [0, "token 7, holder k"]);
     await using q = await connect(`file:${directory}`);
     await q.once("pay", { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1);
-    assert.deepEqual(await run("once pay list", { state: "unknown" }, "json"), [0, '{"found":[]}']);
-    assert.equal((await run("once pay resolve key rerun"))[0], 1);
+    assert.deepEqual(await run("once pay list", { state: "unknown" }, "json"), [
+      0,
+      '{"ok":true,"items":[]}',
+    ]);
+    assert.equal((await run("once pay resolve key rerun", { yes: true }))[0], 1);
   });
 
   test("[CLI-32] a config is set, refused and rolled back, and null is stored as JSON", async () => {
@@ -91,7 +97,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.deepEqual([code, why], [1, `config flags has ${first}, not 0`]);
     await run('config flags set {"a":1}');
     const [, third] = await run(`config flags rollback ${first.replace("revision ", "")}`);
-    const current = { value: null, revision: Number(third.replace("revision ", "")) };
+    const current = { ok: true, value: null, revision: Number(third.replace("revision ", "")) };
     assert.deepEqual(await run("config flags get", {}, "json"), [0, JSON.stringify(current)]);
     assert.match((await run("config flags history"))[1], /null.*\n.*{"a":1}.*\n.*null/);
   });
@@ -101,11 +107,10 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.match((await run("help CONFIG"))[1], /Remedy/);
   });
 
-  test("[CLI-33] `quorate KIND NAME explain` works for every kind of primitive", async () => {
+  test("[CLI-33] `KIND NAME explain`, `KIND list` and `explain` work for every kind of primitive", async () => {
     await using q = await connect(`file:${directory}`);
     const create: Readonly<Record<string, (name: string) => Promise<unknown>>> = {
       lock: (name) => q.lock(name).acquire(),
-      locks: (name) => q.locks([name]).acquire(),
       rwlock: (name) => q.rwlock(name).acquire(),
       semaphore: (name) => q.semaphore(name, { permits: 1 }).acquire(),
       election: (name) => q.election(name).campaign(),
@@ -127,20 +132,71 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       once: (name) => q.once(name, { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1),
       outbox: (name) => q.outbox(name).publish(1),
     };
-    for (const { name: kind } of descriptors) {
+    for (const { name: kind } of EXPLAINABLE) {
       const line = `${kind} my-${kind} explain`;
       const [missing, why] = await run(line);
       assert.equal(missing, 1);
-      assert.match(
-        why,
-        new RegExp(
-          `^${kind === "locks" ? "lock" : kind} my-${kind}: there is nothing of that name`,
-        ),
-      );
+      assert.match(why, new RegExp(`^${kind} my-${kind}: there is nothing of that name`));
       await create[kind]?.(`my-${kind}`);
       const [code, printed] = await run(line);
       assert.equal(code, 0, line);
-      assert.match(printed, new RegExp(` my-${kind}`));
+      assert.match(printed, new RegExp(`^${kind} my-${kind}: \\w`));
+      const row = new RegExp(`^${kind} +my-${kind} `, "m");
+      assert.match((await run(`${kind} list`))[1], row);
+      assert.match((await run("explain"))[1], row);
+    }
+  });
+
+  test("[CLI-16] explain lists all namespaces, and first what needs attention", async () => {
+    await using q = await connect(`file:${directory}`);
+    const namespace = ["acme/eu", "shop"];
+    await run("counter hits add 2", { namespace });
+    await run("lock held", { namespace, hold: "1h" });
+    const jobs = q.namespace("acme/eu").namespace("shop").queue("jobs");
+    await jobs.add(1);
+    const stop = new AbortController();
+    await jobs.work(() => {
+      stop.abort();
+      throw new JobError("disk full", { retry: false });
+    }, stop).done;
+    const [, all] = await run("explain", { namespace: ["acme/eu"] });
+    assert.match(all, /\nacme\/eu > shop +queue +jobs +1 failed.*\n.* lock +held .*\n.* hits .*2$/);
+    assert.match((await run("explain"))[1], /\nacme\/eu > shop +queue +jobs /);
+    assert.match((await run("queue jobs explain", { namespace }))[1], /needs attention: 1 failed/);
+    assert.equal((await run("queue jobs explain"))[0], 1);
+    assert.match((await run("queue list"))[1], /try --namespace acme\/eu/);
+  });
+
+  test("[CLI-38] KIND list prints pages of the names that have a prefix", async () => {
+    for (const name of ["p/1", "p/2", "p/3", "p0"]) await run(`counter ${name} add 1`);
+    const list = async (after?: string): Promise<{ items: { name: string }[]; next?: string }> =>
+      JSON.parse((await run("counter list", { prefix: "p/", limit: "2", after }, "json"))[1]);
+    const first = await list();
+    const second = await list(first.next);
+    const names = [first, second].map(({ items }) => items.map(({ name }) => name));
+    assert.deepEqual([names, second.next], [[["p/1", "p/2"], ["p/3"]], undefined]);
+  });
+
+  test("[CLI-38] a filtered list goes on past empty pages", async () => {
+    await using q = await connect(`file:${directory}`);
+    await Promise.all(Array.from({ length: 1_200 }, () => q.queue("heap").add("hay")));
+    await q.queue("heap").add("needle");
+    assert.match((await run("queue heap list", { search: "needle" }))[1], /#1201 /);
+  });
+
+  test("[CLI-32] every field of every method has a flag of its own or an operand", () => {
+    for (const api of apis.filter(({ explanation }) => explanation !== undefined)) {
+      const { descriptor } = api;
+      const spec = COMMANDS.find(({ path }) => path === descriptor.name);
+      const usages = spec?.flags.map(({ usage }) => usage.split(" ")[0]) ?? [];
+      for (const call of [...callsOf(api).values(), LIST])
+        for (const { flag, label } of fieldsOf(descriptor, call))
+          if (flag !== undefined)
+            assert.equal(
+              usages.filter((each) => each === label).length,
+              1,
+              `${spec?.path} ${label}`,
+            );
     }
   });
 
@@ -173,45 +229,39 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     for (const key of keys)
       await q.once("odd", { keepMs: 60_000, onUnknown: "hold" }).run(key, () => 1);
     let cursor: string | undefined;
-    for (const key of keys) {
-      cursor = /--after (\w+)$/.exec(
-        (await run("once odd list", { limit: "1", after: cursor }))[1],
-      )?.[1];
+    for (const key of keys.slice(0, -1)) {
+      const [, page] = await run("once odd list", { limit: "1", after: cursor });
+      cursor = /--after (\w+)$/.exec(page)?.[1];
       assert.ok(cursor, key);
     }
-    assert.deepEqual(await run("once odd list", { after: cursor }), [0, "there are none"]);
+    assert.match((await run("once odd list", { after: cursor }))[1], /^key .*\nä\\x0a [^\n]*$/);
     for (const wrong of ["job-1", "", cursor?.slice(0, -2)])
       for (const kind of ["once", "queue", "outbox", "inventory"])
         await assert.rejects(run(`${kind} my-${kind} list`, { after: wrong }), /INVALID/);
   });
 
   test("[CLI-35] every get of a missing item exits 1 and names the item and the object", async () => {
-    for (const { name, methods } of descriptors) {
-      if (methods["get"]?.positional === undefined) continue;
-      const [code, printed] = await run(`${name} my-${name} get no`);
+    for (const { descriptor, methods } of apis) {
+      const { name } = descriptor;
+      // A limit has no missing keys: each begins with the full rate.
+      if (methods["get"]?.positional === undefined || name === "limit") continue;
+      const [code, printed] = await run(`${name} my-${name} get nope`);
       assert.equal(code, 1, name);
-      assert.match(printed, new RegExp(`^${name} my-${name}: .*"no"`));
+      assert.match(printed, new RegExp(`^${name} my-${name}: .*nope`));
     }
   });
 
-  test("[CLI-35] every watch and follow of a handle is a command", async () => {
-    await using q = await connect(`file:${directory}`);
-    for (const { name, methods, handle, inspectOptions } of descriptors) {
-      if (inspectOptions === undefined) continue;
-      const object = handle(q, "a" as never, inspectOptions as never);
-      for (const method of ["watch", "follow"])
-        assert.equal(method in methods, method in object, `${name} ${method}`);
-      if (!("watch" in methods)) continue;
+  test("[CLI-35] every watch is a command", async () => {
+    for (const { name } of EXPLAINABLE)
       await run(`${name} a watch`, {}, "table", AbortSignal.timeout(100)).then(
         ([code]) => assert.equal(code, 0, name),
         (error: unknown) => assert.ok(QuorateError.is(error, "ABORTED"), String(error)),
       );
-    }
   });
 
   test("[CLI-34] a word before -- is a method and never a program", async () => {
     await run("lock leased", { hold: "1h" });
-    const [, id] = /lease ([0-9a-f]+)/.exec((await run("lock leased explain"))[1]) ?? [];
+    const [, id] = /leaseId ([0-9a-f]+)/.exec((await run("lock leased explain"))[1]) ?? [];
     assert.match((await run("lock list"))[1], /leased/);
     assert.match((await run("lock leased revoke", { reason: "x" }))[1], /revocable/);
     assert.deepEqual(await run(`lock leased release-lease ${id}`), [0, "done"]);
@@ -230,7 +280,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
 
   test("[CLI-32] a day that does not exist is invalid", async () => {
     for (const at of ["2027-02-30", "2027-02-29T01:00Z", "2027-04-31"])
-      await assert.rejects(run("queue dates add 1", { at }), /is not an instant/);
+      await assert.rejects(run("queue dates add 1", { at }), /--at: .* expected an instant/);
     assert.equal((await run("queue dates add 1", { at: "2028-02-29T23:30-05:00" }))[0], 0);
   });
 
@@ -238,7 +288,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     await run("counter visits add 7");
     const [code, printed] = await run("counter visits reset", { dryRun: true, yes: true });
     assert.equal(code, 0);
-    assert.match(printed, /value 7.*nothing was changed/);
+    assert.match(printed, /visits: .*7.*nothing was changed/);
     await assert.rejects(run("counter visits add 1", { dryRun: true }), /takes no --dry-run/);
     assert.deepEqual(await run("counter visits get"), [0, "7"]);
   });
@@ -259,15 +309,15 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     }, stop);
     await done;
     assert.match((await run("queue mail follow it"))[1], /state failed.*disk full/);
-    assert.match((await run("queue parts retry-all", { dryRun: true }))[1], /failed 1/);
-    assert.deepEqual(await run("queue parts retry-all", { yes: true }), [0, "1"]);
+    assert.match((await run("queue parts retry-all", { dryRun: true }))[1], /1 failed/);
+    assert.deepEqual(await run("queue parts retry-all", { yes: true }), [0, "count 1"]);
     assert.deepEqual(await run("queue mail retry it"), [0, "done"]);
     await run("queue mail pause");
-    assert.match((await run("explain mail"))[1], /blocked 1.*paused true/);
+    assert.match((await run("explain mail"))[1], /paused.*1 blocked|1 blocked.*paused/);
     await run("queue mail resume");
-    assert.match((await run("queue mail explain"))[1], /paused false/);
+    assert.doesNotMatch((await run("queue mail explain"))[1], /paused/);
     assert.match((await run("queue mail cancel it", { dryRun: true }))[1], /ann.*nothing was/);
-    assert.deepEqual(await run("queue mail cancel-all blocked", { yes: true }), [0, "1"]);
+    assert.deepEqual(await run("queue mail cancel-all blocked", { yes: true }), [0, "count 1"]);
     for (const method of ["get", "follow"])
       assert.equal((await run(`queue mail ${method} it`))[0], 1);
   });
@@ -288,8 +338,11 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     await assertInvalid("counter seats add five", /a whole number/);
     await assertInvalid("limit api allow ann", /--rate/);
     await assertInvalid("limit api reset ann", /--cost/, { cost: "2", yes: true });
+    await assertInvalid("queue mail add 1", /--retry.attempts: /, { retry: '{"attempts":0}' });
+    await assertInvalid("queue mail add 1", /Give --job-key/, { tls: { key: "ann" } });
+    await assertInvalid("queue mail", /needs a method. Use explain, add/);
     await assertInvalid("once pay list", /running or unknown or done/, { state: "lost" });
     if (!process.stdin.isTTY) await assertInvalid("counter seats reset", /--yes/);
-    assert.deepEqual(await run("counter seats reset", { yes: true }), [0, "3"]);
+    assert.deepEqual(await run("counter seats reset", { yes: true }), [0, "previous 3"]);
   });
 });

@@ -6,7 +6,9 @@
  * - I2 Nothing is printed on standard output before the server is ready.
  * - I3 If the replica stops by itself, the process reports the error and exits.
  */
+import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
+import { delimiter, join } from "node:path";
 import { QuorateError, fail } from "../../base/errors.ts";
 import { startServer } from "../../server/index.ts";
 import { type Context, report } from "../context.ts";
@@ -131,15 +133,19 @@ function printBanner(context: Context, settings: ServeSettings, url: string): vo
   const { terminal } = context;
   if (terminal.format === "json")
     return terminal.json({ url, dataDir: settings.dataDir, pid: process.pid });
-  // In a source checkout, `quorate` is not on the PATH.
-  const program =
-    context.environment["npm_lifecycle_event"] === "start" ? "npx quorate" : "quorate";
+  const program = isOnPath(context.environment["PATH"]) ? "quorate" : "npx quorate";
   const at = `--url ${quoteForShell(url)}`;
   terminal.line(`quorate serves ${url}, data in ${settings.dataDir}`);
   terminal.line("");
   terminal.line("Try next, in another terminal:");
-  terminal.line(`  ${program} put greeting hello ${at}`);
-  terminal.line(`  ${program} watch greeting ${at}`);
+  terminal.line(`  ${program} queue emails add '{"to":"ann"}' ${at}`);
+  terminal.line(`  ${program} explain ${at}`);
   terminal.line(`  ${program} lock deploy ${at} -- echo deploying`);
-  terminal.line(`  ${program} status ${at}`);
+  terminal.line(`  ${program} --help`);
+}
+
+/** Reports whether another terminal finds `quorate`. npm adds its folders to this process only. */
+function isOnPath(path = ""): boolean {
+  const folders = path.split(delimiter).filter((each) => !each.includes("node_modules"));
+  return folders.some((each) => existsSync(join(each, "quorate")));
 }

@@ -12,7 +12,8 @@ import { object, ok } from "./method-schemas.ts";
 
 const PAGE_BYTES = 150_000;
 const VALUE_LENGTH = 1_000;
-const ITEMS = 100;
+/** The default `limit` of a page. */
+export const PAGE_ITEMS = 100;
 /** `scanPage` stops after it has passed over this many items, or has read this much JSON. */
 const SKIPPED_MAX = 400;
 const SCANNED_LENGTH_MAX = 1_000_000;
@@ -24,7 +25,12 @@ export const paging: {
   readonly limit: z.ZodOptional<z.ZodNumber>;
   readonly after: z.ZodOptional<z.ZodString>;
 } = {
-  limit: z.int().min(1).max(1_000).optional().describe(`at most this many items; default ${ITEMS}`),
+  limit: z
+    .int()
+    .min(1)
+    .max(1_000)
+    .optional()
+    .describe(`at most this many items; default ${PAGE_ITEMS}`),
   after: z.string().optional().describe("continue after this cursor: `next` of the last page"),
 };
 
@@ -56,7 +62,7 @@ export function pageOf<Shape extends z.ZodRawShape>(
 /** Reads one page from a listing, and ends the listing. */
 export async function page<T extends { readonly cursor: string }>(
   listing: AsyncIterable<T>,
-  limit: number = ITEMS,
+  limit: number = PAGE_ITEMS,
 ): Promise<Page<Omit<T, "cursor">>> {
   const items: Omit<T, "cursor">[] = [];
   let bytes = 0;

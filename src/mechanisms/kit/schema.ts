@@ -1,10 +1,9 @@
 /**
- * Schemas for stored records, the arguments of procedures, and the arguments and results of
- * methods. A schema validates an untrusted value and returns a typed copy.
+ * Schemas for stored records and the arguments of procedures. A schema validates an untrusted
+ * value and returns a typed copy.
  */
 
 import { dateOf } from "./date-of.ts";
-import type { Name } from "./name.ts";
 
 export interface Schema<T> {
   /** Describes the accepted values in messages, such as `a whole number`. */
@@ -15,8 +14,6 @@ export interface Schema<T> {
   readonly parts?: ((value: unknown) => readonly Part[]) | undefined;
   /** True if an object may omit this field. */
   readonly optional?: true | undefined;
-  /** The help text. A handle option without help text gets no CLI flag. */
-  readonly help?: string | undefined;
 }
 
 type Part = readonly [name: string | number, schema: Schema<unknown>, value: unknown];
@@ -139,17 +136,6 @@ export function list<T>(of: Schema<T>, lengthMax: number = Infinity): Schema<rea
       return items.includes(undefined) ? undefined : (items as readonly T[]);
     },
   };
-}
-
-/** Accepts the name of an object or key, as a string or an array of parts. */
-export const name: Schema<Name> = schema(
-  "text",
-  (value): value is Name => typeof value === "string" || Array.isArray(value),
-);
-
-/** Returns a copy of a schema with a help text. */
-export function withHelp<S extends Schema<unknown>>(what: string, of: S): S {
-  return { ...of, help: what };
 }
 
 export function optional<T>(of: Schema<T>): Schema<T> & { readonly optional: true } {

@@ -172,7 +172,7 @@ export function locksConformance(variant: Variant): void {
       const held = await two.acquire();
       const [found, ...more] = await b.explain("odd/2");
       assert.ok(found !== undefined && "holders" in found && more.length === 0);
-      assert.deepEqual([found.kind, found.holders[0]?.token], ["lock", held.token]);
+      assert.equal(found.kind === "lock" && found.holders[0]?.token, held.token);
       await held.release();
     });
 

@@ -4,6 +4,7 @@ import { describe, test } from "node:test";
 import type { Guarantee } from "../../../src/contract/guarantee.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { ErrorCode, Outcome } from "../../../src/sdk/index.ts";
+import { apis } from "../../../src/mechanisms/apis.ts";
 import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { connect, QuorateError } from "../../../src/sdk/index.ts";
 import { Primitives } from "../../../src/sdk/quorate.ts";
@@ -327,6 +328,7 @@ describe("connection", { timeout: 120_000 }, () => {
     const others = new Set([
       "constructor",
       "explain",
+      "list",
       "kv",
       "transact",
       "namespace",
@@ -345,14 +347,40 @@ describe("connection", { timeout: 120_000 }, () => {
         assert.ok(text.length >= 5);
   });
 
-  test("[API-7] every handle has `explain` and all the methods that its descriptor lists", async () => {
+  test("[API-7] every descriptor has its methods, in the same order", () => {
+    assert.deepEqual(
+      apis.map(({ descriptor }) => descriptor),
+      descriptors,
+    );
+    for (const { descriptor, explanation } of apis)
+      assert.equal(explanation === undefined, descriptor.inspectOptions === undefined);
+  });
+
+  test("[API-7] the methods of a handle are those that its Api describes, and `explain`", async () => {
     await using q = await connect("memory:");
-    for (const { name, handle, inspectOptions = {}, methods } of descriptors) {
-      const called = name === "locks" ? ["a"] : "a";
-      const made = handle(q, called as never, inspectOptions as never);
-      const missing = [...Object.keys(methods), "explain"].filter((method) => !(method in made));
-      assert.deepEqual(missing, [], name);
-    }
+    const differences = apis.flatMap(({ descriptor, methods, streams, sdkOnly }) => {
+      const { name, handle, inspectOptions = {} } = descriptor;
+      const made = handle(q, (name === "locks" ? ["a"] : "a") as never, inspectOptions as never);
+      const inherited = Object.getOwnPropertyNames(Object.getPrototypeOf(made));
+      const offered = [...Object.keys(made), ...inherited].filter(
+        (each) => !(each in Object.prototype) && typeof Reflect.get(made, each) === "function",
+      );
+      const described = Object.keys({ explain: true, ...methods, ...streams, ...sdkOnly });
+      return [
+        ...offered
+          .filter((each) => !described.includes(each))
+          .map((each) => `${name}.${each} is not described`),
+        ...described
+          .filter((each) => !offered.includes(each))
+          .map((each) => `${name}.${each} does not exist`),
+      ];
+    });
+    assert.deepEqual(differences, [
+      // The SDK has it as `explain(unit)`.
+      "inventory.explainUnit does not exist",
+      // The outbox calls it. It is not part of the queue's public type.
+      "queue.retryDelayed is not described",
+    ]);
   });
 
   test("[API-11] passing one signal to many calls causes no listener leak warning", async () => {

@@ -1,8 +1,8 @@
 /** Checks that all primitives follow docs/reference/conventions.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { descriptors } from "../../../src/mechanisms/descriptors.ts";
-import { flag } from "../../../src/mechanisms/kit/schema.ts";
+import * as z from "zod";
+import { apis } from "../../../src/mechanisms/apis.ts";
 import { idempotentFetch } from "../../../src/sdk/http/idempotent-fetch.ts";
 import { define, JobError, type Listed, type ListOptions } from "../../../src/sdk/index.ts";
 import { policy } from "../../../src/sdk/resilience.ts";
@@ -13,7 +13,9 @@ type Methods = Readonly<Record<string, (...given: readonly unknown[]) => unknown
 const ONCE = { keepMs: 60_000, onUnknown: "hold" } as const;
 const INVALID = { code: "INVALID" };
 /** Excludes `q.locks`, which only acquires several `q.lock` objects and has no state of its own. */
-const objectKinds = descriptors.filter(({ name }) => name !== "locks");
+const objectKinds = apis
+  .filter(({ descriptor }) => descriptor.name !== "locks")
+  .map((api) => ({ ...api.descriptor, methods: api.methods }));
 
 async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all = [];
@@ -21,20 +23,23 @@ async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   return all;
 }
 
-test("[API-15] [API-16] [API-17] [API-20] all descriptors follow the conventions for names and results", () => {
-  for (const { name: kind, options, methods } of descriptors)
-    for (const [name, { input, result, positional }] of Object.entries(methods)) {
-      const where = `${kind} ${name}`;
-      const given = { ...options?.fields, ...input.fields };
-      assert.notEqual(result.accepts, flag.accepts, where);
-      assert.doesNotMatch(result.accepts, /\b(repeated|replayed|since|until|\w+AtMs):/, where);
+test("[API-15] [API-16] [API-17] [API-20] all methods follow the conventions for names and results", () => {
+  for (const { descriptor, methods, streams } of apis) {
+    assert.equal(streams?.["watch"]?.positional, undefined, descriptor.name);
+    for (const [name, { input, result, preview }] of Object.entries(methods)) {
+      const where = `${descriptor.name} ${name}`;
+      const given = input.shape;
+      const returned = JSON.stringify(z.toJSONSchema(result, { io: "input" }));
+      assert.doesNotMatch(returned, /"(repeated|replayed|since|until|\w+AtMs)":/, where);
       assert.doesNotMatch(name, /^(remove|clear|destroy|drop)$/, where);
       assert.equal("at" in given, "delayMs" in given, where);
-      assert.ok(!("attempts" in given || "claimMs" in input.fields), where);
-      if (name === "watch") assert.equal(positional, undefined, where);
-      if (result.accepts.startsWith("a list"))
-        assert.ok("state" in given && "limit" in given && "after" in given, where);
+      assert.ok(!("attempts" in given), where);
+      if (name === "list") assert.ok("state" in given, where);
+      assert.equal("limit" in given && "after" in given, returned.includes('"next":'), where);
+      if (preview !== undefined && preview !== "explain")
+        assert.equal(methods[preview]?.access, "read", where);
     }
+  }
 });
 
 test("[API-17] for a missing item, get returns undefined and updates return `not-found`", async () => {
@@ -49,6 +54,8 @@ test("[API-17] for a missing item, get returns undefined and updates return `not
         continue;
       // Cancelling an unknown dispatch job succeeds, because the job may still be offered later.
       if (kind === "dispatch" && name === "cancel") continue;
+      // A limit has no missing keys: each begins with the full rate.
+      if (kind === "limit" && name === "get") continue;
       const result = JSON.stringify(await made[name]?.(...positional));
       if (name === "get") assert.equal(result, undefined, kind);
       else

@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { descriptors } from "../../../src/mechanisms/descriptors.ts";
-import type { Descriptor } from "../../../src/mechanisms/kit/descriptor.ts";
+import { apis } from "../../../src/mechanisms/apis.ts";
+import type { Api } from "../../../src/mechanisms/kit/method.ts";
 
 const path = new URL("../../../../docs/reference/primitives.md", import.meta.url);
 
@@ -19,18 +19,26 @@ function rows(heading: readonly string[], all: readonly (readonly string[])[]): 
   return [line(heading), `|${"---|".repeat(heading.length)}`, ...all.map(line)].join("\n");
 }
 
-function sectionOf({ name, answers, failureModes, layout, methods }: Descriptor): string {
-  const called = Object.entries(methods).map(([method, { summary, cost }]) => [
-    `\`${method}\``,
-    summary,
-    cost,
-  ]);
+function sectionOf({ descriptor, methods, streams = {}, sdkOnly = {} }: Api): string {
+  const { name, answers, failureModes, layout } = descriptor;
+  const described = (where: string, all: Api["methods"] | typeof streams): string[][] =>
+    Object.entries(all).map(([method, { summary, cost }]) => [
+      `\`${method}\``,
+      summary,
+      cost,
+      where,
+    ]);
+  const called = [
+    ...Object.entries(sdkOnly).map(([method, facts]) => [`\`${method}\``, ...facts, "SDK"]),
+    ...described("all", methods),
+    ...described("SDK, CLI", streams),
+  ];
   const list = (items: readonly string[]): string => items.map((each) => `- ${each}`).join("\n");
   return `## ${name}
 
 Determines ${answers.what}. How: ${answers.how}. If a process fails: ${answers.failure}.
 
-${rows(["method", "what it does", "cost"], called)}
+${rows(["method", "what it does", "cost", "offered by"], called)}
 
 What can go wrong:
 
@@ -43,6 +51,7 @@ ${list(layout.map((each) => `\`${each.replaceAll("`", "")}\``))}
 }
 
 function page(): string {
+  const descriptors = apis.map(({ descriptor }) => descriptor);
   const all = descriptors.map(({ name, mechanism, summary, guarantee, session }) => [
     `[${name}](#${name})`,
     mechanism,
@@ -55,9 +64,12 @@ function page(): string {
 This page is generated from the descriptors in \`src/mechanisms\`. State that needs a session is removed when its process ends. All other state stays
 until it is deleted or expires.
 
+Every primitive also has \`explain\`. A method that is offered by "all" is in the SDK, the CLI and the HTTP protocol. \`quorate help KIND\`
+shows its arguments. The other methods need a session, your code, or a stream.
+
 ${rows(["primitive", "mechanism", "what it is", "guarantee", "session"], all)}
 
-${descriptors.map(sectionOf).join("\n")}`;
+${apis.map(sectionOf).join("\n")}`;
 }
 
 test("[API-7] docs/reference/primitives.md matches the descriptors", () => {

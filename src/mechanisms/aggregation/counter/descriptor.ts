@@ -1,18 +1,10 @@
 /** Describes the counter for the docs, the CLI and `explain`. */
-import { type Descriptor, readMethod, writeMethod, streamMethod } from "../../kit/descriptor.ts";
-import { flag, integer, withHelp, oneOf, optional, shape, text } from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { counter, COUNTER } from "./counter.ts";
-
-const byFirst = { positional: ["by"] };
-const counted = shape({
-  ...{ ok: flag, value: integer },
-  ...{ reason: optional(oneOf("max", "min")), why: optional(text) },
-});
 
 export const counterDescriptor: Descriptor = {
   ...COUNTER,
   mechanism: "aggregation",
-  createdBy: ["add"],
   layer: "commitment",
   summary: "An exact integer shared by all processes, with optional bounds",
   answers: {
@@ -30,26 +22,6 @@ export const counterDescriptor: Descriptor = {
     "if a process adds 1 and dies, nothing subtracts the 1: use a semaphore to count resources in use",
   ],
   layout: ["counter/<name>/value", 'value: JSON {"layout":1,"value"}; no key at 0'],
-  options: shape({
-    min: withHelp("lower bound of the value", optional(integer)),
-    max: withHelp("upper bound of the value", optional(integer)),
-  }),
-  methods: {
-    add: writeMethod(
-      "add to the value; a negative number subtracts",
-      counted,
-      { by: integer },
-      byFirst,
-    ),
-    get: readMethod("show the value", integer),
-    reset: writeMethod(
-      "set the counter to 0 and return the previous value",
-      integer,
-      {},
-      { deletes: true },
-    ),
-    watch: streamMethod("show the value, then each change"),
-  },
   examples: ["seats add 5 --max 100", "seats get", "seats add -2 --min 0 --output json"],
   handle: counter,
   inspectOptions: {},

@@ -1,20 +1,11 @@
 /** Describes the saga for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
-import { changeResult, listInput, readMethod, writeMethod } from "../../kit/descriptor.ts";
-import * as is from "../../kit/schema.ts";
 import { SAGA } from "./definition.ts";
-import { RUN_STATES } from "./layout.ts";
 import { saga } from "./saga.ts";
-
-const { integer, json, list, optional, text, withHelp: means } = is;
-const one = { positional: ["id"] } as const;
-const watches = { ...one, cost: "1 round trip, 1 watch" } as const;
-const withReason = { id: text, reason: means("the reason, for the run's record", optional(text)) };
 
 export const sagaDescriptor: Descriptor = {
   ...SAGA,
   mechanism: "agreement",
-  createdBy: ["start"],
   layer: "commitment",
   summary: "Runs steps in other systems, and undoes them if the run cannot finish",
   answers: {
@@ -41,91 +32,12 @@ export const sagaDescriptor: Descriptor = {
     "saga/<name>/S<state>…<id>: index by state; keys with a lowercase letter hold jobs, as in a queue",
     "saga-lock/<lock>/<ticket>: a run that holds a semantic lock or waits for it",
   ],
-  methods: {
-    start: writeMethod(
-      "start a run; the CLI does not check the input, and keeps the run for 24 hours",
-      json,
-      { input: json, id: means("start nothing if a run has this id", optional(text)) },
-      { positional: ["input"] },
-    ),
-    list: readMethod("list runs", list(json), listInput(...RUN_STATES), {
-      cost: "2 round trips for 32 runs",
-    }),
-    get: readMethod("show a run, and what it waits for", optional(json), { id: text }, one),
-    follow: readMethod(
-      "show a run until it has finished",
-      json,
-      { id: text },
-      { ...watches, streams: true },
-    ),
-    result: readMethod(
-      "wait until a run has finished or needs attention",
-      json,
-      { id: text, waitMs: means("how long to wait", optional(integer)) },
-      { ...watches, waits: true },
-    ),
-    explain: readMethod(
-      "count the runs in each state, and show the workers",
-      json,
-      {},
-      { cost: "2 round trips" },
-    ),
-    watch: readMethod(
-      "show the counts whenever they change",
-      json,
-      {},
-      { streams: true, cost: "2 round trips a second" },
-    ),
-    signal: writeMethod(
-      "send a signal to a run",
-      changeResult,
-      { id: text, name: text, value: json },
-      { positional: ["id", "name", "value"] },
-    ),
-    cancel: writeMethod(
-      "compensate a run that has not reached its pivot",
-      changeResult,
-      withReason,
-      { ...one, preview: "get" },
-    ),
-    retry: writeMethod(
-      "repeat the failed step of a run that needs attention",
-      changeResult,
-      { id: text },
-      one,
-    ),
-    retryAll: writeMethod(
-      "retry all runs that need attention",
-      integer,
-      {},
-      { cost: "2 round trips for 32 runs", isBulk: true, preview: "explain" },
-    ),
-    skip: writeMethod(
-      "continue a run that needs attention without its failed step",
-      changeResult,
-      { id: text, result: means("the result that later steps see", optional(json)) },
-      { ...one, preview: "get" },
-    ),
-    compensate: writeMethod(
-      "undo a run that needs attention, even after its pivot",
-      changeResult,
-      withReason,
-      { ...one, preview: "get" },
-    ),
-    delete: writeMethod(
-      "delete a run that has finished or needs attention, without compensating it",
-      changeResult,
-      { id: text },
-      { ...one, deletes: true, preview: "get" },
-    ),
-  },
   examples: [
     "orders start '{\"cents\":500}' --id order-7",
     "orders signal order-7 approved true",
     "orders list --state needs-attention",
     "orders cancel order-7 --reason duplicate --yes",
   ],
-  lists: true,
   handle: saga,
   inspectOptions: {},
 };

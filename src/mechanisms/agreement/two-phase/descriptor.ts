@@ -1,7 +1,5 @@
 /** Describes two-phase commit for the docs, the CLI and `explain`. */
-import { type Descriptor, listInput, readMethod, streamMethod } from "../../kit/descriptor.ts";
-import { json, list } from "../../kit/schema.ts";
-import { STATES } from "./procedures.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { TWO_PHASE, twoPhase } from "./two-phase.ts";
 
 export const twoPhaseDescriptor: Descriptor = {
@@ -28,10 +26,6 @@ export const twoPhaseDescriptor: Descriptor = {
     'two-phase/<name>/identity: JSON {"layout":1,"id","tokenBase"}; the ids of transactions start with it',
     'two-phase/<name>/t/<id>: JSON {"layout":1,"state","waitingFor","coordinator","begunAt","recoverAt"}',
   ],
-  methods: {
-    list: readMethod("list the transactions in doubt", list(json), listInput(...STATES)),
-    watch: streamMethod("show the numbers in doubt, then each change", "2 round trips a second"),
-  },
   handle: twoPhase,
   inspectOptions: {},
 };

@@ -1,26 +1,6 @@
 /** Describes the schedule for the docs, the CLI and `explain`. */
-import {
-  changeResult,
-  type Descriptor,
-  readMethod,
-  writeMethod,
-  streamMethod,
-} from "../../kit/descriptor.ts";
-import {
-  date,
-  flag,
-  integer,
-  json,
-  number,
-  oneOf,
-  optional,
-  shape,
-  text,
-} from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { schedule, SCHEDULE } from "./schedule.ts";
-
-const span = { from: date, to: date };
-const positional = ["from", "to"];
 
 export const scheduleDescriptor: Descriptor = {
   ...SCHEDULE,
@@ -48,46 +28,12 @@ export const scheduleDescriptor: Descriptor = {
     "schedule/<name>/state",
     'value: JSON {"layout":1,"plan","since","last","run","ended","skipped","paused","resumedAt","backfill","added","dueAt"}',
   ],
-  options: shape({
-    cron: optional(text),
-    timeZone: optional(text),
-    everyMs: optional(integer),
-    at: optional(date),
-    delayMs: optional(number),
-    overlap: optional(oneOf("skip", "wait", "allow")),
-    misfire: optional(oneOf("latest", "all", "skip")),
-    retry: optional(
-      shape({ attempts: optional(integer), minMs: optional(number), maxMs: optional(number) }),
-    ),
-    claimMs: optional(integer),
-  }),
-  methods: {
-    pause: writeMethod("stop starting runs until the schedule is resumed", changeResult),
-    resume: writeMethod("continue from the next planned time", changeResult),
-    pastTimes: readMethod("list the planned times in a past time range", json, span, {
-      positional,
-    }),
-    backfill: writeMethod(
-      "run the planned times in a past time range, even if they already ran",
-      shape({ ok: flag, duplicate: flag, count: integer }),
-      span,
-      { positional, preview: "pastTimes", cost: "2 round trips, 1 flush" },
-    ),
-    delete: writeMethod(
-      "delete the schedule and stop its workers",
-      changeResult,
-      {},
-      { deletes: true },
-    ),
-    watch: streamMethod("show the status, then each change"),
-  },
   examples: [
     "list",
     "report pause",
     "report resume",
     "report backfill 2026-03-01 2026-03-08 --dry-run",
   ],
-  lists: true,
   handle: schedule,
   inspectOptions: { everyMs: 1_000 },
 };

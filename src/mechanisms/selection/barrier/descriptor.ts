@@ -1,6 +1,5 @@
 /** Describes the barrier for the docs, the CLI and `explain`. */
-import { type Descriptor, writeMethod, streamMethod } from "../../kit/descriptor.ts";
-import { flag, integer, withHelp, optional, shape, text } from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { barrier, BARRIER } from "./barrier.ts";
 
 export const barrierDescriptor: Descriptor = {
@@ -28,19 +27,6 @@ export const barrierDescriptor: Descriptor = {
     "barrier/<name>/at/<generation>/<lease in hex>[-<n>]",
     'value: JSON {"layout":1,"service","host","pid","label","since"}',
   ],
-  options: shape({
-    parties: withHelp("how many parties must arrive", integer),
-    label: withHelp("a description that others see", optional(text)),
-  }),
-  methods: {
-    arrive: writeMethod(
-      "arrive and wait for the others",
-      shape({ ok: flag, generation: optional(integer), why: optional(text) }),
-      {},
-      { needs: ["parties"], waits: true, cost: "1 round trip, 1 flush, 1 watch" },
-    ),
-    watch: streamMethod("show the parties, then each change"),
-  },
   examples: ["release arrive --parties 1", "release arrive --parties 1 --wait-ms 1000"],
   handle: barrier,
   inspectOptions: { parties: 1 },

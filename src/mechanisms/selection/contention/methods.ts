@@ -160,5 +160,7 @@ export function sessionMethods(wakeUp: string): NonNullable<Api["sdkOnly"]> {
   return {
     tryAcquire: ["acquire it if it is free in time", cost],
     acquire: ["wait until it is acquired", cost],
+    tryRun: ["run work while holding it, if it is free in time", "as tryAcquire, and a release"],
+    run: ["wait for it, and run work while holding it", "as acquire, and a release"],
   };
 }

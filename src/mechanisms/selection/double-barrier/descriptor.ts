@@ -1,6 +1,5 @@
 /** Describes the double barrier for the docs, the CLI and `explain`. */
-import { type Descriptor, streamMethod } from "../../kit/descriptor.ts";
-import { integer, optional, shape, text } from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { doubleBarrier, DOUBLE_BARRIER } from "./double-barrier.ts";
 
 export const doubleBarrierDescriptor: Descriptor = {
@@ -30,18 +29,6 @@ export const doubleBarrierDescriptor: Descriptor = {
     "double-barrier/<name>/at/<generation>/<lease in hex>[-<n>]",
     'value: JSON {"layout":1,"service","host","pid","label","since"}',
   ],
-  options: shape({ parties: integer, label: optional(text) }),
-  methods: {
-    enter: {
-      summary: "enter and wait for the others",
-      input: shape({}),
-      result: shape({ generation: integer }),
-      holds: true,
-      waits: true,
-      cost: "1 round trip, 1 flush, 1 watch; the same to leave",
-    },
-    watch: streamMethod("show the parties, then each change"),
-  },
   handle: doubleBarrier,
   inspectOptions: { parties: 1 },
 };

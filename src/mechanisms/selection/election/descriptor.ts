@@ -1,7 +1,6 @@
 /** Describes the election for the docs, the CLI and `explain`. */
-import { type Descriptor, readMethod, streamMethod } from "../../kit/descriptor.ts";
-import { flag, integer, json, optional, shape, text } from "../../kit/schema.ts";
-import { LOCK_ANSWERS, HELD, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
+import { LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { election, ELECTION } from "./election.ts";
 
 export const electionDescriptor: Descriptor = {
@@ -23,19 +22,6 @@ export const electionDescriptor: Descriptor = {
     'value: JSON {"layout":1,"service","host","pid","label","since","value","priority","bell"}',
     "election/<name>/policy/grant, while a grant names the leader",
   ],
-  options: shape({ label: optional(text), etcdName: optional(flag) }),
-  methods: {
-    campaign: {
-      summary: "wait until this process leads",
-      input: shape({ value: optional(text), priority: optional(integer) }),
-      result: HELD,
-      holds: true,
-      waits: true,
-      cost: "1 round trip, 1 flush; 2 watches if it has to wait",
-    },
-    leader: readMethod("show who leads", json),
-    watch: streamMethod("show the candidates, then each change"),
-  },
   handle: election,
   inspectOptions: {},
 };

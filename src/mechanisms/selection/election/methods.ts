@@ -27,5 +27,7 @@ export const electionApi: Api = {
       "wait until this process leads",
       "1 round trip, 1 flush; 2 watches if it has to wait",
     ],
+    lead: ["run work whenever this process leads", "as campaign, for each term"],
+    observe: ["yield the leader, then each new one", "1 round trip, 1 watch"],
   },
 };

@@ -1,23 +1,10 @@
 /** Describes the guard for the docs, the CLI and `explain`. */
-import {
-  changeResult,
-  type Descriptor,
-  readMethod,
-  writeMethod,
-  streamMethod,
-} from "../../kit/descriptor.ts";
-import { integer, withHelp, shape, text } from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { GUARD, storedGuard } from "./stored-guard.ts";
-
-const owner = {
-  token: withHelp("the fencing token", integer),
-  holder: withHelp("the holder of the token", text),
-};
 
 export const guardDescriptor: Descriptor = {
   ...GUARD,
   mechanism: "selection",
-  createdBy: ["admit"],
   layer: "commitment",
   summary: "Refuses a holder that has been replaced, in any process",
   answers: {
@@ -34,12 +21,6 @@ export const guardDescriptor: Descriptor = {
     "after an indefinite error the token may have been stored; retrying is safe",
   ],
   layout: ["guard/<name>/last", 'value: JSON {"layout":1,"token","holder"}'],
-  methods: {
-    admit: writeMethod("admit a token, or refuse a lower one", shape({}), owner),
-    last: readMethod("show the last admitted token and its holder", shape(owner)),
-    delete: writeMethod("delete the stored token", changeResult, {}, { deletes: true }),
-    watch: streamMethod("show the last token, then each change", "1 poll a second"),
-  },
   examples: ["report admit --token 7 --holder nightly", "report last"],
   handle: storedGuard,
   inspectOptions: {},

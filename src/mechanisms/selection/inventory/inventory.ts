@@ -35,6 +35,7 @@ import { endResultOf, expectReply, holdOf, resultOf, stockResultOf } from "./res
 export const INVENTORY: Kind = {
   name: "inventory",
   keyPrefix: "inv",
+  itemName: "hold",
   requires: { consistency: "linearizable" },
 };
 

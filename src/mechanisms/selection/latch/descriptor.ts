@@ -1,18 +1,10 @@
 /** Describes the latch for the docs, the CLI and `explain`. */
-import {
-  changeResult,
-  type Descriptor,
-  readMethod,
-  writeMethod,
-  streamMethod,
-} from "../../kit/descriptor.ts";
-import { integer, withHelp, optional, shape } from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { latch, LATCH } from "./latch.ts";
 
 export const latchDescriptor: Descriptor = {
   ...LATCH,
   mechanism: "selection",
-  createdBy: ["countDown"],
   layer: "commitment",
   summary: "Opens for everybody after a number of countdowns",
   answers: {
@@ -30,14 +22,6 @@ export const latchDescriptor: Descriptor = {
     "an open latch stays in the store until you delete it",
   ],
   layout: ["latch/<name>/state", 'value: JSON {"layout":1,"count","of"}'],
-  options: shape({ count: withHelp("how many countdowns open it", integer) }),
-  methods: {
-    countDown: writeMethod("count down", integer, { by: optional(integer) }, { needs: ["count"] }),
-    wait: readMethod("wait until it is open", shape({}), {}, { waits: true }),
-    count: readMethod("show how many countdowns remain", integer),
-    delete: writeMethod("delete it", changeResult, {}, { deletes: true }),
-    watch: streamMethod("show the count, then each change"),
-  },
   examples: ["warm count-down --count 2", "warm count-down --count 2 --by 1", "warm wait"],
   handle: latch,
   inspectOptions: { count: 1 },

@@ -1,10 +1,7 @@
 /** Describes the lock for the docs, the CLI and `explain`. */
-import { type Descriptor, writeMethod, streamMethod } from "../../kit/descriptor.ts";
-import { flag, integer, json, number, optional, shape, text } from "../../kit/schema.ts";
-import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
+import { LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { lock, LOCK } from "./lock.ts";
-
-const lease = shape({ id: text, token: integer, expiresAt: json });
 
 export const lockDescriptor: Descriptor = {
   ...LOCK,
@@ -28,26 +25,6 @@ export const lockDescriptor: Descriptor = {
     'value: JSON {"layout":1,"key","created","since","token"}',
     "selection/waits/<held key>/<place>, for waiters that hold another lock",
   ],
-  options: shape({ label: optional(text), etcdName: optional(flag) }),
-  methods: {
-    ...acquireMethods(
-      shape({
-        priority: optional(integer),
-        revocable: optional(flag),
-      }),
-      "2 watches",
-    ),
-    revoke: writeMethod("ask the holder to release it", shape({}), { reason: text }),
-    lease: writeMethod("hold it until a deadline, without a session", lease, { ttlMs: number }),
-    extendLease: writeMethod(
-      "move the deadline of a lease",
-      shape({ expiresAt: json }),
-      { id: text, ttlMs: number },
-      { positional: ["id", "ttlMs"] },
-    ),
-    releaseLease: writeMethod("end a lease", shape({}), { id: text }, { positional: ["id"] }),
-    watch: streamMethod("show the holder and waiters, then each change"),
-  },
   handle: lock,
   inspectOptions: {},
 };

@@ -1,7 +1,6 @@
 /** Describes `q.locks` for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
-import { optional, shape, text } from "../../kit/schema.ts";
-import { acquireMethods, LOCK_ANSWERS } from "../contention/descriptor.ts";
+import { LOCK_ANSWERS } from "../contention/descriptor.ts";
 import { locks, LOCKS } from "./locks.ts";
 
 export const locksDescriptor: Descriptor = {
@@ -27,7 +26,5 @@ export const locksDescriptor: Descriptor = {
     "lock/<name>/<lease in hex>[-<n>], for each name, with the same create revision",
     'value: JSON {"layout":1,"service","host","pid","label","since","with":[prefix,…]}',
   ],
-  options: shape({ label: optional(text) }),
-  methods: acquireMethods(shape({}), "1 round trip more for each name at most"),
   handle: locks,
 };

@@ -1,7 +1,6 @@
 /** Describes the read/write lock for the docs, the CLI and `explain`. */
-import { type Descriptor, streamMethod } from "../../kit/descriptor.ts";
-import { oneOf, optional, shape, text } from "../../kit/schema.ts";
-import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
+import { LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { rwlock, RWLOCK } from "./rwlock.ts";
 
 export const rwlockDescriptor: Descriptor = {
@@ -22,14 +21,6 @@ export const rwlockDescriptor: Descriptor = {
     "rwlock/<name>/<lease in hex>[-<n>]",
     'value: JSON {"layout":1,"service","host","pid","label","since","mode"}',
   ],
-  options: shape({ label: optional(text) }),
-  methods: {
-    ...acquireMethods(
-      shape({ mode: optional(oneOf("read", "write")) }),
-      "2 watches, or 1 watch and 1 round trip for a reader,",
-    ),
-    watch: streamMethod("show the holders and waiters, then each change"),
-  },
   handle: rwlock,
   inspectOptions: {},
 };

@@ -1,7 +1,6 @@
 /** Describes the semaphore for the docs, the CLI and `explain`. */
-import { type Descriptor, streamMethod } from "../../kit/descriptor.ts";
-import { integer, optional, shape, text } from "../../kit/schema.ts";
-import { acquireMethods, LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
+import { LOCK_ANSWERS, HOLDER_FAILURES } from "../contention/descriptor.ts";
 import { semaphore, SEMAPHORE } from "./semaphore.ts";
 
 export const semaphoreDescriptor: Descriptor = {
@@ -25,14 +24,6 @@ export const semaphoreDescriptor: Descriptor = {
     "semaphore/<name>/policy/permits",
     'value: the number, or JSON {"layout":1,"permits","kept"} after a change while somebody was a holder',
   ],
-  options: shape({ permits: integer, label: optional(text) }),
-  methods: {
-    ...acquireMethods(
-      shape({ weight: optional(integer) }),
-      "1 round trip more for each release; 2 if it changes the permits",
-    ),
-    watch: streamMethod("show the holders and waiters, then each change"),
-  },
   handle: semaphore,
   inspectOptions: { permits: 1 },
 };

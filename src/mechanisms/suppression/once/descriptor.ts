@@ -1,13 +1,5 @@
 /** Describes `once` for the docs, the CLI and `explain`. */
-import {
-  changeResult,
-  type Descriptor,
-  listInput,
-  readMethod,
-  writeMethod,
-  streamMethod,
-} from "../../kit/descriptor.ts";
-import { json, list, number, oneOf, optional, shape, text } from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { once, ONCE } from "./once.ts";
 
 export const onceDescriptor: Descriptor = {
@@ -37,25 +29,6 @@ export const onceDescriptor: Descriptor = {
     "o/<name>/\\xff: a record of the same form, while the name is used with tx",
     'o/<name>/\\xff<key>: the deadline of the claim, while a key with onUnknown "hold" is unfinished',
   ],
-  options: shape({
-    keepMs: number,
-    onUnknown: oneOf("rerun", "hold"),
-    inFlight: optional(oneOf("attach", "reject")),
-    claimMs: optional(number),
-  }),
-  methods: {
-    get: readMethod("show one key", json, { key: text }, { positional: ["key"] }),
-    list: readMethod("list the keys", list(json), listInput("running", "unknown", "done"), {
-      cost: "1 round trip for each 1,000 keys",
-    }),
-    resolve: writeMethod(
-      'resolve a key whose outcome is unknown: rerun, or {"result": …}',
-      changeResult,
-      { key: text, decision: json },
-      { positional: ["key", "decision"], cost: "2 round trips, 1 flush" },
-    ),
-    watch: streamMethod("show the totals, then each change", "1 poll a second"),
-  },
   examples: ["payments list", "payments list --state unknown --output json"],
   handle: once,
   inspectOptions: { keepMs: 1, onUnknown: "hold" },

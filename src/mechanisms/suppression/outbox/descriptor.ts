@@ -1,21 +1,7 @@
 /** Describes the outbox for the docs, the CLI and `explain`. */
-import {
-  changeResult,
-  type Descriptor,
-  listInput,
-  readMethod,
-  writeMethod,
-  streamMethod,
-} from "../../kit/descriptor.ts";
-import { json, list, withHelp, oneOf, optional, shape, text } from "../../kit/schema.ts";
+import type { Descriptor } from "../../kit/descriptor.ts";
 import { outbox } from "./outbox.ts";
 import { OUTBOX } from "./definition.ts";
-
-const one = { positional: ["id"] } as const;
-const state = withHelp(
-  "only this state (delayed: waiting for a retry; parked: waiting for an earlier message)",
-  optional(oneOf("ready", "running", "delayed", "parked", "failed")),
-);
 
 export const outboxDescriptor: Descriptor = {
   ...OUTBOX,
@@ -38,28 +24,6 @@ export const outboxDescriptor: Descriptor = {
     "a message that always fails blocks its key until it is cancelled or retry.attempts is reached",
   ],
   layout: ["outbox/<name>/…: as for a queue"],
-  methods: {
-    get: readMethod("show one message", json, { id: text }, one),
-    list: readMethod(
-      "list undelivered messages",
-      list(json),
-      { ...listInput(), state },
-      { cost: "2 round trips for 32 messages" },
-    ),
-    retry: writeMethod("send a failed message again", changeResult, { id: text }, one),
-    cancel: writeMethod(
-      "delete a message",
-      changeResult,
-      { id: text },
-      { ...one, deletes: true, preview: "get" },
-    ),
-    watch: streamMethod("show the message counts, then each change", "1 poll a second"),
-    follow: {
-      ...streamMethod("show a message until its delivery has ended", "1 poll a second"),
-      input: shape({ id: text }),
-      ...one,
-    },
-  },
   examples: ["hooks list", "hooks list --state delayed --output json"],
   handle: outbox,
   inspectOptions: {},

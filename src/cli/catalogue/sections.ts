@@ -1,0 +1,37 @@
+/** Groups the commands by task, for the help and the reference. */
+import type { CommandSpec } from "./catalogue.ts";
+
+/** Each section lists first words of commands. A mechanism stands for its other primitives. */
+const SECTIONS: Readonly<Record<string, string>> = {
+  "See what is happening": "explain console status top",
+  "Run work": "queue outbox assignment saga suppression dispatch two-phase",
+  "Take turns": "lock semaphore elect selection",
+  "Limit, count and share": "aggregation inventory waiting-room agreement",
+  "Read and write keys": "put get range txn watch del lease",
+  "Run a server": "serve up etcd cluster auth postgres",
+  "Maintain a store": "snapshot compact defrag alarm log doctor",
+  "Test and learn": "conformance check sim lab",
+  "About this program": "help completion version",
+};
+
+const WORDS = Object.values(SECTIONS).join(" ").split(" ");
+
+interface Section {
+  readonly title: string;
+  readonly specs: readonly CommandSpec[];
+}
+
+/** Returns the sections that have commands, in order. The last has any that no section lists. */
+export function inSections(commands: readonly CommandSpec[]): readonly Section[] {
+  const sorted = commands.toSorted((a, b) => WORDS.indexOf(wordOf(a)) - WORDS.indexOf(wordOf(b)));
+  return Object.entries({ ...SECTIONS, Other: "" })
+    .map(([title, words]) => ({
+      title,
+      specs: sorted.filter((spec) => words.split(" ").includes(wordOf(spec))),
+    }))
+    .filter(({ specs }) => specs.length > 0);
+}
+
+function wordOf({ path, mechanism = "" }: CommandSpec): string {
+  return [path.split(" ")[0] ?? "", mechanism].find((word) => WORDS.includes(word)) ?? "";
+}
