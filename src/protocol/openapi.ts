@@ -31,21 +31,17 @@ const PARAMETERS = {
 
 export function openApiDocument(): object {
   const schemas: Record<string, JsonSchema> = {};
-  /** Stores a schema under a name. Its references to itself then go through that name. */
-  const content = (name: string, schema: JsonSchema, type = "application/json"): object => {
-    const $ref = `#/components/schemas/${name}`;
-    const json = JSON.stringify(schema).replaceAll('"$ref":"#', () => `"$ref":"${$ref}`);
-    schemas[name] = JSON.parse(json) as JsonSchema;
-    return { [type]: { schema: { $ref } } };
-  };
+  const content = (title: string, schema: JsonSchema, type = "application/json"): object => ({
+    [type]: { schema: forGenerators({ ...schema, title }, schemas) },
+  });
   const operation = (operationId: string, tag: string, summary: string, result: z.ZodType) => {
-    const body = content(`${operationId}Result`, resultSchema(result));
+    const body = content(`${operationId}-result`, resultSchema(result));
     const responses = { 200: { description: "The result.", content: body }, ...ERRORS };
     return { operationId, tags: [tag], summary, responses };
   };
   const requestBody = (operationId: string, input: z.ZodType): object => ({
     required: true,
-    content: content(`${operationId}Input`, inputSchema(input)),
+    content: content(`${operationId}-input`, inputSchema(input)),
   });
   const post = ({ kind, name, method, body }: Call): object => {
     const id = camelCase(`${kind}-${name}`);
@@ -75,11 +71,32 @@ export function openApiDocument(): object {
   for (const call of calls) paths[`/v1/${call.kind}/${call.name}`] = { post: post(call) };
   const problem = {
     description: "An error. `outcome` says whether the request may have had an effect.",
-    content: content("Problem", resultSchema(problemSchema), "application/problem+json"),
+    content: content("problem", resultSchema(problemSchema), "application/problem+json"),
   };
   const securitySchemes = { token: { type: "http", scheme: "bearer" } };
   const components = { schemas, parameters: PARAMETERS, responses: { problem }, securitySchemes };
   return { ...HEAD, paths, components };
+}
+
+/**
+ * Returns a schema from which generators make good types. Each schema with a title moves into
+ * `named`. Each default moves into the description, because generators make its field required.
+ */
+function forGenerators(schema: JsonSchema, named: Record<string, JsonSchema>): unknown {
+  return JSON.parse(JSON.stringify(schema), (key, node: JsonSchema | null) => {
+    // The keys of `properties` are the names of fields, not keywords.
+    if (key === "properties" || typeof node !== "object" || node === null || Array.isArray(node))
+      return node;
+    const { title, default: fallback, ...rest } = node;
+    if (fallback !== undefined)
+      rest["description"] = [rest["description"], `default ${JSON.stringify(fallback)}`]
+        .filter(Boolean)
+        .join("; ");
+    if (typeof title !== "string") return rest;
+    const name = camelCase(`-${title}`);
+    named[name] = rest;
+    return { $ref: `#/components/schemas/${name}` };
+  });
 }
 
 const HEAD = {

@@ -35,12 +35,19 @@ function query<Input extends z.ZodRawShape, Result extends z.ZodType>(given: {
 /** A search for trouble examines this many objects for each page. */
 const EXAMINED_MAX = 200;
 
-const explainable = apis.flatMap(({ descriptor, explanation }) =>
-  explanation === undefined ? [] : [{ kind: descriptor.name as Primitive, explanation }],
-);
+const cut = z.array(z.string()).optional().describe("in a list: the fields that were too long");
+
+const explainable = apis.flatMap(({ descriptor, explanation: own }) => {
+  if (own === undefined) return [];
+  const kind = descriptor.name as Primitive;
+  const exact = (own as z.ZodObject).extend({ kind: z.literal(kind), cut });
+  return [{ kind, explanation: exact.meta({ title: `${kind}-explanation` }) as z.ZodType }];
+});
 
 export const kindSchema: z.ZodType<Primitive> = z.enum(explainable.map(({ kind }) => kind));
-export const anyExplanation: z.ZodType = z.union(explainable.map((each) => each.explanation));
+export const anyExplanation: z.ZodType = z
+  .union(explainable.map((each) => each.explanation))
+  .meta({ title: "explanation" });
 
 const listing = {
   prefix: z.string().optional().describe("only names that begin with this text"),
@@ -55,9 +62,7 @@ const objectListing = {
     .describe("only objects that need a person; a page can then be empty and still have `next`"),
 };
 
-function pageOfObjects(explanations: readonly z.ZodType[]): z.ZodType {
-  const cut = z.array(z.string()).optional().describe("the fields that were too long to list");
-  const item = z.union(explanations.map((each) => (each as z.ZodObject).extend({ cut })));
+function pageOfObjects(item: z.ZodType): z.ZodType {
   return is.ok({ items: z.array(item), next: z.string().optional() });
 }
 
@@ -87,7 +92,7 @@ function objectsOfKind({ kind, explanation }: (typeof explainable)[number]): Que
     result: z.union([
       is.ok({ object: explanation }),
       is.refused(["not-found"]),
-      pageOfObjects([explanation]),
+      pageOfObjects(explanation),
     ]),
     async call(on, { name, ...list }) {
       if (name === undefined) return await objects(on, kind, list);
@@ -106,7 +111,7 @@ export const queries: Readonly<Record<string, Query>> = {
   objects: query({
     summary: "List the objects of all kinds",
     input: { kind: kindSchema.optional(), ...objectListing },
-    result: pageOfObjects(explainable.map(({ explanation }) => explanation)),
+    result: pageOfObjects(anyExplanation),
     call: (on, { kind, ...list }) => objects(on, kind, list),
   }),
   namespaces: query({
