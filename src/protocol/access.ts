@@ -37,10 +37,10 @@ export interface Grant extends OnCommitment {
 }
 
 /** Returns the grant that `authorize` gives to a request. Throws UNAUTHENTICATED. */
-export async function grantOf(
+export async function grantOf<R>(
   on: OnCommitment,
-  authorize: Authorize,
-  request: Request,
+  authorize: (request: R) => ReturnType<Authorize>,
+  request: R,
 ): Promise<Grant> {
   const decide = async (): Promise<OnCommitment & Pick<Grant, "access">> => {
     const permission = await authorize(request);

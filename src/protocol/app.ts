@@ -4,6 +4,7 @@
  * Invariants:
  * - I1 Origin, content type and permission are checked before the body is parsed.
  * - I2 A name is never part of a path, because clients and proxies rewrite paths.
+ * - I3 `c.req.raw` may be only a `RequestHead`. The rest of a request comes from its `Transport`.
  */
 import { type Context, Hono } from "hono";
 import { cors } from "hono/cors";
@@ -15,24 +16,15 @@ import { refuseForeignOrigin, requireOrigins } from "./browsers.ts";
 import { calls, runCall } from "./calls.ts";
 import { describe } from "./describe.ts";
 import { streamEvents } from "./events.ts";
-import type { Exchange } from "./exchange.ts";
-import { parametersOf, parseJson, readBody, validate } from "./input.ts";
+import type { Exchange, RequestHead } from "./exchange.ts";
+import { parametersOf, parseJson, validate } from "./input.ts";
 import { serveKeyspace } from "./keyspace-route.ts";
 import { loginInput } from "./login.ts";
 import { openApiDocument } from "./openapi.ts";
-import { failureOf, jsonResponse, problemResponse } from "./problem.ts";
+import { failureOf, problemResponse } from "./problem.ts";
 import { queries } from "./queries.ts";
 import { redacting } from "./redact.ts";
-
-/** What the transport knows about a request, beyond the `Request`. */
-export interface Transport {
-  /** Reads the body. The default reads it from the `Request`. */
-  readonly body?: (() => Promise<Uint8Array>) | undefined;
-  /** Returns a signal that aborts when the caller disconnects. The default is the request's. */
-  readonly signal?: (() => AbortSignal) | undefined;
-  /** The common name in the client's certificate. */
-  readonly peerName?: string | undefined;
-}
+import type { Transport } from "./transport.ts";
 
 /** The options that users choose. */
 export interface SharedOptions {
@@ -51,7 +43,7 @@ export interface SharedOptions {
 
 export interface AppOptions extends SharedOptions {
   /** Throws UNAUTHENTICATED or PERMISSION_DENIED. */
-  readonly grant: (request: Request, transport: Transport) => Promise<Grant>;
+  readonly grant: (request: RequestHead, transport: Transport) => Promise<Grant>;
   /** Returns a bearer token. Throws UNAUTHENTICATED. */
   readonly login?: ((user: string, password: string) => Promise<string>) | undefined;
   /** Ends long polls and streams when it aborts. */
@@ -68,11 +60,10 @@ export function createApp(options: AppOptions): App {
   requireOrigins(allowOrigins);
   const app = new Hono<Env>().basePath(basePathOf(options));
   const serialize = redacting(redact);
-  const json = async ({ req, env }: Context<Env>): Promise<unknown> =>
-    parseJson(await (env.body?.() ?? readBody(req.raw.body)));
+  const json = async ({ env }: Context<Env>): Promise<unknown> => parseJson(await env.body());
 
   const exchangeOf = async (c: Context<Env>): Promise<Exchange> => {
-    const request = c.req.raw;
+    const request: RequestHead = c.req.raw;
     const given = await options.grant(request, c.env);
     const query = queryOf(request.url);
     const commitment = inNamespace(given.commitment, query.getAll("namespace"));
@@ -82,14 +73,14 @@ export function createApp(options: AppOptions): App {
       access: options.readOnly ? "read" : given.access,
     } as const;
     const untilGone: Exchange["untilGone"] = () =>
-      commitment.anySignal([c.env.signal?.() ?? request.signal, options.stopping]);
+      commitment.anySignal([c.env.signal(), options.stopping]);
     return { request, query, grant, serialize, json: () => json(c), untilGone };
   };
   const route =
     (respond: (exchange: Exchange) => string | Response | Promise<string | Response>) =>
     async (c: Context<Env>): Promise<Response> => {
       const response = await respond(await exchangeOf(c));
-      return typeof response === "string" ? jsonResponse(response) : response;
+      return typeof response === "string" ? c.env.jsonResponse(response) : response;
     };
 
   if (allowOrigins.length > 0) app.use(cors({ origin: [...allowOrigins], credentials: true }));
@@ -133,7 +124,7 @@ export function createApp(options: AppOptions): App {
   if (login !== undefined)
     app.post("/v1/login", async (c) => {
       const { user, password } = validate("login", loginInput, await json(c));
-      return jsonResponse(JSON.stringify({ ok: true, token: await login(user, password) }));
+      return c.env.jsonResponse(JSON.stringify({ ok: true, token: await login(user, password) }));
     });
   app.notFound(({ req }) => noRoute(req.method, req.path));
   app.onError((error) => problemResponse(failureOf(error, options.logger)));

@@ -8,11 +8,15 @@
  * Source: the Fetch standard, and W3C Fetch Metadata Request Headers.
  */
 import { fail, type QuorateError } from "../base/errors.ts";
+import type { RequestHead } from "./exchange.ts";
 
 const ADDRESS = /^(localhost|[\d.]+|\[[\da-f:.]+\])(:\d+)?$/i;
 
 /** Throws PERMISSION_DENIED if a page of another origin sent the request (I1). */
-export function refuseForeignOrigin({ headers, url }: Request, allowed: readonly string[]): void {
+export function refuseForeignOrigin(
+  { headers, url }: RequestHead,
+  allowed: readonly string[],
+): void {
   const origin = headers.get("origin");
   if (origin === null || allowed.includes(origin)) return;
   // A proxy may change the Host header. A page cannot set this one.

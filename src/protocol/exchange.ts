@@ -3,8 +3,15 @@ import type { CommitmentLayer } from "../contract/layer.ts";
 import type { Grant } from "./access.ts";
 import type { Serialize } from "./redact.ts";
 
+/** The part of a `Request` that the routes read. A whole one is slow to construct in Node. */
+export interface RequestHead {
+  readonly method: string;
+  readonly url: string;
+  readonly headers: Pick<Headers, "get">;
+}
+
 export interface Exchange {
-  readonly request: Request;
+  readonly request: RequestHead;
   readonly query: URLSearchParams;
   /** The store as the caller sees it, inside the namespace that the query names. */
   readonly grant: Grant;

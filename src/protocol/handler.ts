@@ -5,6 +5,7 @@ import type { OnCommitment } from "../contract/layer.ts";
 import { type Authorize, grantOf } from "./access.ts";
 import { type App, createApp, type SharedOptions } from "./app.ts";
 import { type NodeRequest, type NodeResponse, serveNode } from "./node.ts";
+import { fetchTransport } from "./transport.ts";
 
 export interface HandlerOptions extends SharedOptions {
   /** Decides what each request may do. There is no default, because none is safe. */
@@ -39,7 +40,7 @@ export function appFor(on: OnCommitment, options: HandlerOptions): App {
   const { closing, logger, standardError } = on.commitment;
   return createApp({
     ...shared,
-    grant: (request) => grantOf(on, authorize, request),
+    grant: (_, { request }) => grantOf(on, authorize, request()),
     stopping: closing,
     logger: logger ?? standardError,
   });
@@ -47,7 +48,7 @@ export function appFor(on: OnCommitment, options: HandlerOptions): App {
 
 export function handlerOf(app: App): Handler {
   return {
-    fetch: async (request) => await app.fetch(request, {}),
+    fetch: async (request) => await app.fetch(request, fetchTransport(request)),
     node: (request, response) => serveNode(app, request, response),
   };
 }

@@ -1,11 +1,15 @@
 /**
  * Serves the application to Node's request and response objects, as Express, Fastify and our own
  * server have them. It changes no globals, and accepts a body that a framework has already parsed.
+ *
+ * In Node, a `Request` and a `Response` with a body cost more than most calls. So a `Request` is made
+ * only for a user's function, and JSON is sent without a stream, in one write.
  */
-import { fail, failure } from "../base/errors.ts";
+import { fail, failure, QuorateError } from "../base/errors.ts";
 import type { App } from "./app.ts";
+import type { RequestHead } from "./exchange.ts";
 import { BODY_BYTES_MAX, bodyTooLarge } from "./input.ts";
-import { problemResponse } from "./problem.ts";
+import { JSON_HEADERS, problemResponse } from "./problem.ts";
 
 /** The parts of `http.IncomingMessage` that the handler uses. */
 export interface NodeRequest {
@@ -24,7 +28,7 @@ export interface NodeResponse {
   readonly destroyed: boolean;
   writeHead(status: number, headers: Record<string, string | number>): unknown;
   write(part: Uint8Array): boolean;
-  end(last?: Uint8Array): unknown;
+  end(last?: string): unknown;
   once(event: "close" | "drain", listener: () => void): unknown;
 }
 
@@ -38,18 +42,25 @@ export async function serveNode(
   outgoing: NodeResponse,
   peerName?: string,
 ): Promise<void> {
-  const signal = (): AbortSignal => {
-    const gone = new AbortController();
-    if (outgoing.destroyed) gone.abort();
-    else outgoing.once("close", () => gone.abort());
-    return gone.signal;
-  };
-  const request = requestOf(incoming);
-  const response =
-    request === undefined
-      ? problemResponse(MALFORMED)
-      : await app.fetch(request, { body: () => bodyOf(incoming), signal, peerName });
-  await send(response, outgoing);
+  const head = headOf(incoming);
+  if (head === undefined) return await sendStream(problemResponse(MALFORMED), outgoing);
+  let json: string | undefined;
+  const response = await app.fetch(head as Request, {
+    request: () => requestOf(head, incoming),
+    body: () => bodyOf(incoming),
+    signal: () => signalOf(outgoing),
+    // The empty response collects the headers that middleware adds.
+    jsonResponse: (given) => ((json = given), new Response()),
+    peerName,
+  });
+  if (json === undefined || response.body !== null) return await sendStream(response, outgoing);
+  if (outgoing.destroyed) return;
+  outgoing.writeHead(response.status, {
+    ...JSON_HEADERS,
+    ...Object.fromEntries(response.headers),
+    "content-length": Buffer.byteLength(json),
+  });
+  outgoing.end(head.method === "HEAD" ? "" : json);
 }
 
 const MALFORMED = failure("INVALID", {
@@ -58,18 +69,29 @@ const MALFORMED = failure("INVALID", {
   remedy: "Use GET or POST.",
 });
 
-function requestOf({ method = "GET", url = "/", headers }: NodeRequest): Request | undefined {
+function headOf({ method = "GET", url = "/", headers }: NodeRequest): RequestHead | undefined {
+  if (!url.startsWith("/")) return undefined;
+  const get = (name: string): string | null => headers[name.toLowerCase()]?.toString() ?? null;
+  // The Host header is untrusted, so it stays out of the URL.
+  return { method, url: `http://localhost${url}`, headers: { get } };
+}
+
+function requestOf({ method, url }: RequestHead, { headers }: NodeRequest): Request {
   const fields = Object.entries(headers).flatMap(([name, value]): [string, string][] =>
     value === undefined || name.startsWith(":") ? [] : [[name, String(value)]],
   );
   try {
-    // The Host header is untrusted, so it stays out of the URL.
-    return url.startsWith("/")
-      ? new Request(`http://localhost${url}`, { method, headers: fields })
-      : undefined;
+    return new Request(url, { method, headers: fields });
   } catch {
-    return undefined;
+    throw new QuorateError(MALFORMED);
   }
+}
+
+function signalOf(outgoing: NodeResponse): AbortSignal {
+  const gone = new AbortController();
+  if (outgoing.destroyed) gone.abort();
+  else outgoing.once("close", () => gone.abort());
+  return gone.signal;
 }
 
 function bodyOf(incoming: NodeRequest): Promise<Uint8Array> {
@@ -99,7 +121,7 @@ function bodyOf(incoming: NodeRequest): Promise<Uint8Array> {
   });
 }
 
-async function send(response: Response, outgoing: NodeResponse): Promise<void> {
+async function sendStream(response: Response, outgoing: NodeResponse): Promise<void> {
   const headers = Object.fromEntries(response.headers);
   const reader = response.body?.getReader();
   let resume = (): void => {};

@@ -80,9 +80,7 @@ export const HEADERS: Readonly<Record<string, string>> = {
   "cache-control": "no-store",
 };
 
-export function jsonResponse(json: string): Response {
-  return new Response(json, { headers: { ...HEADERS, "content-type": "application/json" } });
-}
+export const JSON_HEADERS: typeof HEADERS = { ...HEADERS, "content-type": "application/json" };
 
 /** Converts a thrown value. Logs an unexpected error, and hides it from the caller (I2). */
 export function failureOf(error: unknown, logger: CommitmentLayer["logger"]): Failure {

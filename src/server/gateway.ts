@@ -15,9 +15,10 @@ import { fail } from "../base/errors.ts";
 import { isLoopback } from "../base/ports/network.ts";
 import { must } from "../base/assert.ts";
 import type { OnCommitment } from "../contract/layer.ts";
-import { type Authorize, grantOf } from "../protocol/access.ts";
+import { grantOf, type Permission } from "../protocol/access.ts";
 import { createApp, type SharedOptions } from "../protocol/app.ts";
 import { refuseForeignName } from "../protocol/browsers.ts";
+import type { RequestHead } from "../protocol/exchange.ts";
 import { serveNode } from "../protocol/node.ts";
 import { DRAIN_MS } from "../store/service/acceptor.ts";
 import { addressNeedingAuth, bindAll, parseListen } from "./net/addresses.ts";
@@ -59,7 +60,7 @@ export async function startGateway(
       what: "is an address that other machines can reach, but callers are not authenticated",
       remedy: "Set --token-file, or pass --insecure-bind if the network is trusted.",
     });
-  const anybody: Authorize = ({ headers }) => {
+  const anybody = ({ headers }: RequestHead): Permission => {
     const names = { host: headers.get("host"), origin: headers.get("origin") };
     refuseForeignName(names, allowOrigins, isLoopback(address.host));
     return { access: "write" };

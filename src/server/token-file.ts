@@ -11,7 +11,8 @@ import { readFileSync, statSync } from "node:fs";
 import * as z from "zod";
 import { fail } from "../base/errors.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
-import type { Authorize, Permission } from "../protocol/access.ts";
+import type { Permission } from "../protocol/access.ts";
+import type { RequestHead } from "../protocol/exchange.ts";
 
 const entries = z.array(
   is.object({
@@ -31,7 +32,10 @@ export function digestOf(secret: string): string {
 }
 
 /** Throws CONFIG if the file is missing or invalid now. Later problems go to `warn`. */
-export function authorizeByFile(path: string, warn: (message: string) => void): Authorize {
+export function authorizeByFile(
+  path: string,
+  warn: (message: string) => void,
+): (request: RequestHead) => Permission | undefined {
   let version = versionOf(path);
   let tokens = readTokens(path);
   return ({ headers }) => {

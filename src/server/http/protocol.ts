@@ -13,8 +13,10 @@ import { type Identity, ROOT } from "../../contract/auth.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { hostClock } from "../../host/clock.ts";
 import type { Grant } from "../../protocol/access.ts";
-import { createApp, type Transport } from "../../protocol/app.ts";
+import { createApp } from "../../protocol/app.ts";
+import type { RequestHead } from "../../protocol/exchange.ts";
 import { serveNode } from "../../protocol/node.ts";
+import type { Transport } from "../../protocol/transport.ts";
 import { commitmentLayer } from "../../sdk/layer.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import { wrapDriver } from "../../store/driver/wrap.ts";
@@ -50,7 +52,7 @@ const SESSION_TTL_MS = 10_000;
 export function protocolServer(parts: ProtocolParts): ServeProtocol {
   const { driver, authenticator, allowOrigins, stopping, warn } = parts;
   const callers = new Map<string, Caller>();
-  const grant = async ({ headers }: Request, { peerName }: Transport): Promise<Grant> => {
+  const grant = async ({ headers }: RequestHead, { peerName }: Transport): Promise<Grant> => {
     const isOpen = !driver.users.state.enabled;
     const header = isOpen ? undefined : (headers.get("authorization") ?? undefined);
     const key = header === undefined ? `peer ${peerName ?? ""}` : digestOf(header);

@@ -1,0 +1,26 @@
+/** What the routes need from a transport: the Fetch API, or Node's request and response objects. */
+import { readBody } from "./input.ts";
+import { JSON_HEADERS } from "./problem.ts";
+
+/** The transport of one request. Each part is a function, because most requests need only some. */
+export interface Transport {
+  /** Returns the request, for a user's function. It may lack the body. */
+  readonly request: () => Request;
+  /** Reads the body, once. Throws INVALID or TOO_LARGE. */
+  readonly body: () => Promise<Uint8Array>;
+  /** Returns a signal that aborts when the caller disconnects. */
+  readonly signal: () => AbortSignal;
+  /** Returns the response with status 200 that this transport sends fastest. */
+  readonly jsonResponse: (json: string) => Response;
+  /** The common name in the client's certificate. */
+  readonly peerName?: string | undefined;
+}
+
+export function fetchTransport(request: Request): Transport {
+  return {
+    request: () => request,
+    body: () => readBody(request.body),
+    signal: () => request.signal,
+    jsonResponse: (json) => new Response(json, { headers: JSON_HEADERS }),
+  };
+}
