@@ -19,9 +19,11 @@ const root = join(import.meta.dirname, "../../../..");
 const PACKED_BYTES_MAX = 5 << 20;
 
 /** A typical user program. It must compile with the strictest settings. */
-const CONSUMER = `import { connect, QuorateError } from "quorate";
+const CONSUMER = `import { createServer } from "node:http";
+import { connect, QuorateError } from "quorate";
 import type { Guarantee } from "quorate";
 import { etcd } from "quorate/etcd";
+import { protocolHandler } from "quorate/protocol";
 import { guard, lock } from "quorate/selection";
 import { startServer } from "quorate/server";
 import { simulate, virtual } from "quorate/testing";
@@ -38,6 +40,10 @@ const given: Guarantee["consistency"] = q.commitment.keyspace.guarantee.consiste
 const held = await lock(q, "a").acquire();
 const token: number = held.token;
 await held.release();
+const handler = protocolHandler(q, {
+  authorize: ({ headers }) => (headers.has("cookie") ? { access: "read" } : undefined),
+});
+createServer(handler.node);
 await q.close();
 await server.close();
 const refused: unknown = await connect("nonsense:").catch((error: unknown) => error);
@@ -208,10 +214,11 @@ describe("the package", { timeout: 480_000 }, () => {
       import * as fastify from "quorate/fastify";
       import * as fetched from "quorate/fetch";
       import * as hono from "quorate/hono";
+      import { protocolHandler } from "quorate/protocol";
       import { lock } from "quorate/selection";
       import { startServer } from "quorate/server";
       import { virtual } from "quorate/testing";
-      export const used = [QuorateError, etcd, startServer, virtual];
+      export const used = [QuorateError, etcd, protocolHandler, startServer, virtual];
       export const http = [express, fastify, fetched, hono].map(({ idempotent }) => idempotent);
       export async function isLost(): Promise<boolean> {
         const held = await lock(await connect("memory:", { closeOn: ["SIGTERM"] }), "a").acquire();
@@ -228,6 +235,36 @@ describe("the package", { timeout: 480_000 }, () => {
     const result = spawnSync(process.execPath, [compiler, "-p", config], { encoding: "utf8" });
     assert.equal(result.stdout, "");
     assert.equal(result.status, 0);
+  });
+
+  test("[PRO-21] quorate/protocol works in both module formats, with a connection of either", () => {
+    const program = `Promise.all([import("quorate"), import("quorate/protocol")]).then(async ([sdk, protocol]) => {
+      for (const { connect } of [sdk, require("quorate")])
+        for (const { protocolHandler } of [protocol, require("quorate/protocol")]) {
+          const q = await connect("memory:");
+          const { fetch } = protocolHandler(q, { authorize: () => ({ access: "write" }) });
+          const headers = { "content-type": "application/json" };
+          const init = { method: "POST", headers, body: '{"name":"a","by":2}' };
+          const response = await fetch(new Request("http://localhost/v1/counter/add", init));
+          console.log(response.status, await q.counter("a").get());
+          await q.close();
+        }
+    })`;
+    const output = execFileSync(process.execPath, ["--input-type=commonjs", "-e", program], {
+      cwd: folder,
+      encoding: "utf8",
+    });
+    assert.equal(output, "200 2\n".repeat(4));
+  });
+
+  test("[PRO-21] the libraries of the protocol have their licences, and no declaration imports them", () => {
+    const built = join(root, "dist", "package");
+    const licences = readFileSync(join(built, "LICENSES.txt"), "utf8");
+    for (const name of ["hono", "zod"]) assert.match(licences, new RegExp(`^${name} \\d`, "m"));
+    const importing = readdirSync(built, { recursive: true, encoding: "utf8" })
+      .filter((name) => name.endsWith(".d.ts"))
+      .filter((name) => /"(zod|hono)["/]/.test(readFileSync(join(built, name), "utf8")));
+    assert.deepEqual(importing, []);
   });
 
   test("[PKG-10] the CommonJS build contains no `import()`, because jest rejects it", () => {
