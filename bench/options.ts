@@ -11,6 +11,7 @@ export interface BenchOptions {
   readonly driver: string | undefined;
   readonly keys: number;
   readonly json: string | undefined;
+  readonly http: Pick<BenchOptions, "inFlight" | "rounds" | "seconds">;
   readonly postgres: PostgresOptions;
   readonly saga: SagaOptions;
 }
@@ -47,6 +48,8 @@ const USAGE = `npm run bench -- [NAME…] [options]
                    against pg-boss, graphile-worker and plain SQL; pg-boss needs Node 22
   saga             runs of three steps, against DBOS on PostgreSQL and Restate; needs Node 22
   tx               jobs added in the application's transactions on PostgreSQL, against a plain insert
+  http             the HTTP protocol against etcd's JSON gateway; by default 1 and 64 callers,
+                   and 3 rounds of 1 second
   etcd-put etcd-range etcd-lock
                    put, get and lock through the etcd API, with the same driver for both servers
   watch-fanout     changes delivered to 1,000 watchers, one change at a time
@@ -107,6 +110,11 @@ export function readOptions(): BenchOptions {
     driver: values.driver,
     keys: parsePositiveInteger("keys", values.keys ?? "1000000"),
     json: values.json,
+    http: {
+      inFlight: parseIntegers("in-flight", values["in-flight"] ?? "1,64"),
+      rounds: parsePositiveInteger("rounds", values.rounds ?? "3"),
+      seconds: parsePositiveInteger("seconds", values.seconds ?? "1"),
+    },
     postgres: {
       rows: rowsOf("postgres", ROW_NAMES),
       products: parseChoices("products", values.products, PRODUCTS),

@@ -5,6 +5,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { checkBench } from "./check.ts";
 import { floodsBench } from "./floods.ts";
+import { httpBench } from "./http.ts";
 import { inventoryBench } from "./inventory.ts";
 import { keysBench } from "./keys.ts";
 import { CLUSTER, etcdApiBench, loadBench } from "./load.ts";
@@ -37,6 +38,7 @@ const BENCHES: Readonly<Record<string, Bench>> = {
   postgres: postgresBench,
   saga: sagaBench,
   tx: transactionsBench,
+  http: httpBench,
   "etcd-put": (options, report) => etcdApiBench("put", options, report),
   "etcd-range": (options, report) => etcdApiBench("get", options, report),
   "etcd-lock": (options, report) => etcdApiBench("lock", options, report),
