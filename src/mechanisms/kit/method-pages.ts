@@ -8,6 +8,7 @@
  */
 import * as z from "zod";
 import { utf8 } from "../../base/bytes.ts";
+import type { OnCommitment } from "../../contract/layer.ts";
 import { object, ok } from "./method-schemas.ts";
 
 const PAGE_BYTES = 150_000;
@@ -15,8 +16,11 @@ const VALUE_LENGTH = 1_000;
 /** The default `limit` of a page. */
 export const PAGE_ITEMS = 100;
 /** `scanPage` stops after it has passed over this many items, or has read this much JSON. */
-const SKIPPED_MAX = 400;
+const SKIPPED_MAX = 512;
 const SCANNED_LENGTH_MAX = 1_000_000;
+/** On a slow backend it stops after this time. It always passes over `SKIPPED_MIN` items first. */
+const SCAN_MS = 150;
+const SKIPPED_MIN = 32;
 /** A caller passes these fields to other methods, so they are never cut. */
 const IDENTIFIERS: ReadonlySet<string> = new Set(["id", "key", "name", "cursor"]);
 
@@ -83,10 +87,12 @@ export async function page<T extends { readonly cursor: string }>(
  * bounded part of the listing, so a page can be short or empty and still have a `next`.
  */
 export async function scanPage<T extends { readonly cursor: string }>(
+  { commitment: { clock } }: OnCommitment,
   listing: AsyncIterable<T>,
   limit: number | undefined,
   isWanted: (item: T) => boolean,
 ): Promise<Page<Omit<T, "cursor">>> {
+  const endsAt = clock.monotonicMs() + SCAN_MS;
   let stoppedAt: string | undefined;
   async function* wanted(): AsyncGenerator<T, void> {
     let [skipped, length] = [0, 0];
@@ -94,7 +100,8 @@ export async function scanPage<T extends { readonly cursor: string }>(
       if (isWanted(item)) yield item;
       else skipped++;
       length += JSON.stringify(item).length;
-      if (skipped < SKIPPED_MAX && length < SCANNED_LENGTH_MAX) continue;
+      const hasTime = skipped < SKIPPED_MIN || clock.monotonicMs() < endsAt;
+      if (hasTime && skipped < SKIPPED_MAX && length < SCANNED_LENGTH_MAX) continue;
       stoppedAt = item.cursor;
       return;
     }

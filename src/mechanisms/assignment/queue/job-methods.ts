@@ -106,7 +106,7 @@ export function jobMethods({ item, handle, missing, retryAll }: Jobs): Api["meth
       },
       result: pageOf(job),
       call: (at, { state, search, limit, after }) =>
-        scanPage(handle(at).list({ state, after, ...at.options }), limit, containing(search)),
+        scanPage(at, handle(at).list({ state, after, ...at.options }), limit, containing(search)),
     }),
     retry: write({
       summary: `requeue a failed ${item}, or end the delay of a delayed one`,

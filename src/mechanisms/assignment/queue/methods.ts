@@ -121,6 +121,7 @@ export const queueApi: Api = {
       }),
       call: (at, { id, state, limit, after }) =>
         scanPage(
+          at,
           handle(at).children(id, { after, ...at.options }),
           limit,
           (child) => child.state === (state ?? child.state),

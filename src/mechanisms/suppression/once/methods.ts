@@ -127,6 +127,7 @@ export const onceApi: Api = {
       result: pageOf(record),
       call: (at, { state, limit, after }) =>
         scanPage(
+          at,
           handle(at).list({ after, ...at.options }),
           limit,
           (each) => each.state === (state ?? each.state),
