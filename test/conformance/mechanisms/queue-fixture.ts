@@ -4,7 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
-import type { ClaimedJob, Report } from "../../../src/mechanisms/assignment/queue/turn.ts";
+import type { ClaimedJob } from "../../../src/mechanisms/assignment/queue/claiming.ts";
+import type { Report } from "../../../src/mechanisms/assignment/queue/reports.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import type {
   Handler,

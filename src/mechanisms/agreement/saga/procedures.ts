@@ -7,9 +7,14 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
 import { afterInstant, instantOf } from "../../assignment/queue/layout.ts";
 import { cancel, inspect, ripen, settle } from "../../assignment/queue/procedures.ts";
-import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
-import { claimsOf, expireArgs, expireWorker } from "../../assignment/queue/turn.ts";
-import { takeTurn, workerStepFields } from "../../assignment/queue/turn.ts";
+import {
+  claimsOf,
+  takeTurn,
+  type TurnResult,
+  type WorkerStep,
+  workerStepFields,
+} from "../../assignment/queue/turn.ts";
+import { expireArgs, expireWorker } from "../../assignment/queue/worker-records.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { deadlineProcedure } from "../../kit/procedure.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";

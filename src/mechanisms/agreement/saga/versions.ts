@@ -8,7 +8,7 @@
  *   outlives all workers.
  */
 import type { Jobs } from "../../assignment/queue/jobs.ts";
-import { workersOf } from "../../assignment/queue/turn.ts";
+import { workersOf } from "../../assignment/queue/worker-records.ts";
 import * as is from "../../kit/schema.ts";
 import type { PlannedStep } from "./layout.ts";
 

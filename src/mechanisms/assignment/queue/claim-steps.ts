@@ -1,6 +1,6 @@
 /**
  * The backend's side of claims that callers hold by id, without a worker loop. Each such claim is
- * stored as a worker that holds one job, so outcomes and expiry follow the rules of `turn.ts`.
+ * stored as a worker that holds one job, so outcomes and expiry follow the same rules.
  *
  * Invariants:
  * - I1 Each claim has its own deadline. Extending or ending one changes no other.
@@ -13,20 +13,11 @@ import { type Failure, failureFields, outageGraceMs } from "../../kit/attempt-hi
 import { keyPart } from "../../kit/name.ts";
 import * as is from "../../kit/schema.ts";
 import type { Jobs } from "./jobs.ts";
-import { CALLER_SIGN, holderOf, rateSchema, triesOf, workerOf } from "./layout.ts";
-import {
-  applyLateReport,
-  applyReport,
-  type ClaimedJob,
-  claimJobs,
-  goIdle,
-  IDLE_MS,
-  IDLE_TURN_MS,
-  removeWorker,
-  storeWorker,
-  type Turn,
-  workerId,
-} from "./turn.ts";
+import { CALLER_SIGN, holderOf, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
+import { type ClaimedJob, claimJobs } from "./claiming.ts";
+import { applyLateReport, applyReport } from "./reports.ts";
+import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
+import { removeWorker, storeWorker } from "./worker-records.ts";
 
 interface ClaimStep extends Pick<Turn, "by" | "claimMs" | "want" | "concurrency" | "rate"> {
   /** The name under which the caller waits, or has waited before this step. */

@@ -10,7 +10,7 @@ import { type JobState, STATE_LETTERS } from "./layout.ts";
 import type { QueueHandle } from "./queue.ts";
 
 /** The methods of a queue that an outbox has too. */
-export type SharedMethods = Pick<
+type SharedMethods = Pick<
   QueueHandle,
   "get" | "list" | "retry" | "retryAll" | "cancel" | "follow" | "pause" | "resume"
 >;
@@ -78,7 +78,11 @@ export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
   }),
 );
 
-export function jobMethods({ item, handle, missing, retryAll }: Jobs): Api["methods"] {
+export function jobMethods(jobs: Jobs): Api["methods"] {
+  return { ...readMethods(jobs), ...repairMethods(jobs) };
+}
+
+function readMethods({ item, handle, missing }: Jobs): Api["methods"] {
   const notFound = (at: Target, id: string): Refused<"not-found"> => {
     const why = `there is no ${item} ${id} in ${at.name}; ${missing}`;
     return { ok: false, reason: "not-found", why };
@@ -108,6 +112,11 @@ export function jobMethods({ item, handle, missing, retryAll }: Jobs): Api["meth
       call: (at, { state, search, limit, after }) =>
         scanPage(at, handle(at).list({ state, after, ...at.options }), limit, containing(search)),
     }),
+  };
+}
+
+function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
+  return {
     retry: write({
       summary: `requeue a failed ${item}, or end the delay of a delayed one`,
       positional: ["id"],

@@ -1,44 +1,44 @@
 /**
- * The state transitions of a queue's jobs within a transaction. Each ordering key has a number of
- * slots, which limits how many of its jobs run at once.
+ * The state transitions of a queue's jobs within a transaction. `key-slots.ts` and
+ * `tenants.ts` decide their order.
  *
  * Invariants:
  * - I1 Each job has a record and exactly one state entry.
- * - I2 A job holds a slot while it is ready or claimed. It keeps the slot while it waits for a
- *   retry or for the key's rate limit. It holds no slot at any other time.
- * - I3 A job is in the `parked` state only while every slot of its key is taken.
- * - I4 A tenant is in the tenant queue if and only if it has ready jobs.
- * - I5 An unreadable record is never rewritten. Only a cancellation deletes it.
+ * - I2 An unreadable record is never rewritten. Only a cancellation deletes it.
  */
-import { text, utf8, type Bytes } from "../../../base/bytes.ts";
+import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
 import type { Procedure, ProcedureName, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { RULES, type Policy, type State } from "../../aggregation/limit/algorithms.ts";
 import { IdleWorkers } from "../../kit/idle-workers.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import { PAGE_BYTES } from "../../kit/procedure.ts";
+import { readJson } from "../../kit/record.ts";
+import { count, type Schema, struct } from "../../kit/schema.ts";
 import type { Start } from "../../kit/when.ts";
 import { block, detachChildren, notifyParent } from "./flows.ts";
-import type { Job, JobState, Notes, Tries } from "./layout.ts";
+import { freeSlot, takeSlot } from "./key-slots.ts";
 import {
   addFields,
   encodeInstant,
   IDLE_PART,
   instantOf,
+  type Job,
   jobName,
   jobNumber,
   jobRecord,
+  type JobState,
+  type Notes,
   priorityText,
   readJob,
   REFUSED_PART,
   SET_ASIDE,
   STATE_LETTERS,
+  type Tries,
   triesOf,
   triesText,
 } from "./layout.ts";
-import { readJson } from "../../kit/record.ts";
-import { count, type Schema, struct } from "../../kit/schema.ts";
-import { fail } from "../../../base/errors.ts";
-import { PAGE_BYTES } from "../../kit/procedure.ts";
+import { addTenant, requeueTenant } from "./tenants.ts";
 
 /**
  * Timers for delayed jobs are rounded up to a multiple of this interval. Timers that delete old
@@ -50,32 +50,12 @@ const KEPT_STEP_MS = 1_000;
 const JOBS_PER_WAKE_UP = 36;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
-/**
- * The maximum number of waiting jobs that become ready when a job with the same ordering key ends.
- */
-const UNPARK_MAX = 2;
-/**
- * The tenant with the lowest ticket number is served next. Serving one job adds
- * `TICKETS_PER_JOB / weight` to the tenant's ticket number.
- */
-const TICKETS_PER_JOB = 1_000_000;
-const TICKET_DIGITS = 10;
 
 export interface Entry {
   /** The rest of the key, after the queue's prefix and the scanned prefix. */
   readonly rest: string;
   readonly value: Bytes;
   readonly modRevision: number;
-}
-
-/**
- * The current usage of an ordering key: its occupied concurrency slots and its rate-limit state.
- */
-interface KeyUsage {
-  readonly slots: number;
-  /** The number of the job that took a slot most recently. */
-  readonly holder: number;
-  readonly rate: State;
 }
 
 /** How a job ended. A cancelled job is deleted immediately. */
@@ -290,7 +270,7 @@ export class Jobs {
   /** Deletes the state entry of a job that is not running. */
   removeEntry({ name, state, job, entry = "" }: FoundJob): void {
     this.delete(entry);
-    if (state === "ready") this.requeueTenant(job.tenant ?? "", 0);
+    if (state === "ready") requeueTenant(this, job.tenant ?? "", 0);
     if (state === "delayed") this.delete(`i${name}`);
   }
 
@@ -321,30 +301,15 @@ export class Jobs {
   admit(name: string, job: Job, before: Tries): void {
     const [{ key }, { slot }] = [job, before];
     const tries = slot === true ? { ...before, slot: undefined } : before;
-    if (key !== undefined && slot !== true) {
-      const usage = this.#keyUsage(key);
-      if (usage.slots >= (job.slots ?? 1) || this.scan(`p${key}/`, 1).length > 0)
-        return this.put(`p${key}/${name}`, triesText(tries));
-      this.#setKeyUsage(key, { ...usage, slots: usage.slots + 1, holder: jobNumber(name) });
-    }
+    if (key !== undefined && slot !== true && !takeSlot(this, name, key, job.slots))
+      return this.put(`p${key}/${name}`, triesText(tries));
     this.ready(name, job, tries);
   }
 
   /** Marks a job as ready to be claimed, and wakes a worker if one is needed. */
   ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries): void {
     this.put(`r${tenant}/${priorityText(priority)}${name}`, triesText(tries));
-    let isFirst = false;
-    if (this.get(`g${tenant}`) === undefined) {
-      // Enqueue the tenant as if it had just been served. This keeps a tenant from jumping ahead of
-      // others by going idle and coming back.
-      const [first] = this.scan("t", 1);
-      isFirst = first === undefined;
-      this.#enqueueTenant(
-        tenant,
-        (first === undefined ? 0 : ticketOf(first)) + ticketsFor(1, weight),
-        weight,
-      );
-    }
+    const isFirst = addTenant(this, tenant, weight);
     if (this.isInTurn) return;
     if (isFirst) this.idle.wake();
     else if (jobNumber(name) % JOBS_PER_WAKE_UP === 0) this.idle.wakeAnother();
@@ -363,7 +328,7 @@ export class Jobs {
   delay(name: string, tries: Tries, atMs: number): void {
     this.put(`d${encodeInstant(atMs)}${name}`, triesText(tries));
     this.put(`i${name}`, encodeInstant(atMs));
-    this.#scheduleRipen("d", atMs);
+    this.scheduleRipen("d", atMs);
   }
 
   /**
@@ -383,9 +348,9 @@ export class Jobs {
       const until = this.tx.now + keepMs;
       this.put(`j${name}`, jobRecord.encode({ ...job, end: { is, result, until } }));
       this.put(STATE_LETTERS[is] + encodeInstant(until) + name, triesText(tries));
-      this.#scheduleRipen(STATE_LETTERS[is], until);
+      this.scheduleRipen(STATE_LETTERS[is], until);
     } else this.forget(name, job, is === "cancelled");
-    if (job.key !== undefined && hasSlot) this.#freeSlot(job.key);
+    if (job.key !== undefined && hasSlot) freeSlot(this, job.key);
     notifyParent(this, name, job, {
       state: is,
       result,
@@ -408,7 +373,7 @@ export class Jobs {
     if (this.isCancelled(name)) return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
     const error = `this version cannot read the record ${text(`${this.prefix}j${name}` as Bytes)}`;
     this.put(SET_ASIDE + name, triesText({ count, lost, error }));
-    if (job.key !== undefined && hasSlot) this.#freeSlot(job.key);
+    if (job.key !== undefined && hasSlot) freeSlot(this, job.key);
   }
 
   /** Returns the job that replaces the running job with this id. */
@@ -436,116 +401,11 @@ export class Jobs {
    * Sets a timer for `atMs` or slightly later. The timer releases delayed jobs and deletes expired
    * entries.
    */
-  #scheduleRipen(letter: string, atMs: number): void {
+  scheduleRipen(letter: string, atMs: number): void {
     const delayedAt = Math.ceil(atMs / DELAYED_STEP_MS) * DELAYED_STEP_MS;
     const dueAt = letter === "d" ? delayedAt : retentionTimerAt(this.tx.now, atMs);
     this.tx.due(dueAt, this.prefix, this.deadlines.ripen, { prefix: this.prefix });
   }
-
-  #keyUsage(key: string): KeyUsage {
-    const [slots = 0, holder = 0, ...rate] = this.numbers(`k${key}`);
-    return { slots, holder, rate };
-  }
-
-  /** Returns the job that took a slot of `key` most recently, unless it has ended. */
-  slotHolder(key: string): string | undefined {
-    const name = jobName(this.#keyUsage(key).holder);
-    const job = this.job(name);
-    return job === undefined || job.end !== undefined ? undefined : name;
-  }
-
-  #setKeyUsage(key: string, { slots, holder, rate }: KeyUsage): void {
-    const [until = 0] = rate;
-    if (slots > 0 || until > this.tx.now) this.put(`k${key}`, [slots, holder, ...rate].join(" "));
-    else this.delete(`k${key}`);
-    // If no job uses the ordering key, schedule its usage record to be deleted when the rate-limit
-    // state expires.
-    if (slots > 0 || until <= this.tx.now) return;
-    this.put(`z${encodeInstant(until)}${key}`, "");
-    this.#scheduleRipen("z", until);
-  }
-
-  /** Deletes the usage of an idle ordering key if its rate-limit state has expired. */
-  expireKeyUsage(key: string): void {
-    const usage = this.#keyUsage(key);
-    if (usage.slots === 0) this.#setKeyUsage(key, usage);
-  }
-
-  #freeSlot(key: string): void {
-    const usage = this.#keyUsage(key);
-    let [slots, { holder }] = [Math.max(0, usage.slots - 1), usage];
-    for (const { rest: name, value } of this.scan(`p${key}/`, UNPARK_MAX)) {
-      const job = this.job(name);
-      if (job !== undefined && slots >= (job.slots ?? 1)) break;
-      this.delete(`p${key}/${name}`);
-      if (job === undefined) continue;
-      [slots, holder] = [slots + 1, jobNumber(name)];
-      this.ready(name, job, triesOf(value));
-    }
-    this.#setKeyUsage(key, { ...usage, slots, holder });
-  }
-
-  /**
-   * Counts a job start against the rate of its key and returns undefined. If the rate is exhausted,
-   * returns the earliest start time instead.
-   */
-  chargeKeyRate({ key, rate }: Job): number | undefined {
-    if (key === undefined || rate === undefined) return undefined;
-    const usage = this.#keyUsage(key);
-    const counted = chargeRate(usage.rate, this.tx.now, rate);
-    if (typeof counted === "number") return counted;
-    this.#setKeyUsage(key, { ...usage, rate: counted });
-    return undefined;
-  }
-
-  /**
-   * Returns the next tenant to serve, and how many jobs it may start before another tenant's turn.
-   */
-  nextTenant(): { readonly tenant: string; readonly turns: number } | undefined {
-    const [first, second] = this.scan("t", 2);
-    if (first === undefined) return undefined;
-    const tenant = first.rest.slice(TICKET_DIGITS + 1);
-    if (second === undefined) return { tenant, turns: Infinity };
-    const ahead = ticketOf(second) - ticketOf(first);
-    const turns = Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1;
-    // A damaged ticket or weight gives NaN or a negative number.
-    return { tenant, turns: turns >= 1 ? turns : 1 };
-  }
-
-  /**
-   * Moves a tenant back in the tenant queue after `served` of its jobs were taken. Removes the
-   * tenant if it has no ready jobs left.
-   */
-  requeueTenant(tenant: string, served: number): void {
-    const ticket = this.get(`g${tenant}`)?.value;
-    if (ticket === undefined) return;
-    const weight = Number(this.get(`t${ticket}/${tenant}`)?.value ?? 1);
-    const isEmpty = this.scan(`r${tenant}/`, 1).length === 0;
-    // The tenant keeps its position if none of its jobs were taken, or if it is the only tenant.
-    if (!isEmpty && (served === 0 || this.scan("t", 2).length === 1)) return;
-    this.delete(`t${ticket}/${tenant}`);
-    this.delete(`g${tenant}`);
-    if (!isEmpty)
-      this.#enqueueTenant(tenant, Number.parseInt(ticket, 36) + ticketsFor(served, weight), weight);
-  }
-
-  #enqueueTenant(tenant: string, at: number, weight = 1): void {
-    const ticket = at.toString(36).padStart(TICKET_DIGITS, "0");
-    this.put(`t${ticket}/${tenant}`, String(weight));
-    this.put(`g${tenant}`, ticket);
-  }
-}
-
-/**
- * Counts one job start against a rate and returns the new state. If the rate is exhausted, returns
- * the earliest start time instead.
- */
-export function chargeRate(state: State, now: number, rate: readonly number[]): State | number {
-  const [most = 1, periodMs = 1] = rate;
-  const policy: Policy = { algorithm: "sliding-counter", count: most, periodMs, burst: most };
-  const rules = RULES[policy.algorithm];
-  const at = rules.availableAt(state, now, policy, 1);
-  return at > now ? at : rules.take(state, now, policy, 1, at);
 }
 
 /** Rounds up the end of a retention period, so that many records share one timer. */
@@ -553,12 +413,4 @@ export function retentionTimerAt(now: number, atMs: number): number {
   const lateMs = 2 ** Math.floor(Math.log2(Math.max(1, atMs - now) * LATE_SHARE));
   const step = Math.max(KEPT_STEP_MS, lateMs);
   return Math.ceil(atMs / step) * step;
-}
-
-function ticketsFor(jobs: number, weight = 1): number {
-  return Math.max(1, Math.round((jobs * TICKETS_PER_JOB) / weight));
-}
-
-function ticketOf({ rest }: Entry): number {
-  return Number.parseInt(rest.slice(0, TICKET_DIGITS), 36);
 }

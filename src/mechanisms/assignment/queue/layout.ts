@@ -252,6 +252,16 @@ export function triesOf(value: Bytes): Tries {
   return typeof read === "number" ? { count: read } : read;
 }
 
+/** The key of a claim ends the worker with `/`. */
+export const workerId: is.Schema<string> = is.where(
+  is.key,
+  "an id without /",
+  (id) => !id.includes("/"),
+);
+
+/** The maximum number of worker records that one operation reads. */
+export const WORKERS_MAX = 900;
+
 export interface WorkerRecord {
   /** The worker's process, such as `billing@pod-7`. */
   readonly by: string;

@@ -7,7 +7,7 @@ import { errorText } from "../../kit/error-text.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
 import { definitionOf, QUEUE, type QueueDefinition } from "./definition.ts";
 import { JOB_OPTIONS, type JobOptions, prepareJob } from "./producer.ts";
-import { type Change, CHANGES_MAX } from "./turn.ts";
+import { type Change, CHANGES_MAX } from "./reports.ts";
 
 /**
  * Up to 8 changes that take effect exactly once, if and when the job succeeds. They are dropped if

@@ -1,6 +1,6 @@
 /**
  * The procedures of a queue. They handle the requests of producers and workers, and deadlines.
- * `jobs.ts` and `turn.ts` list the invariants.
+ * The modules that they call list the invariants.
  */
 import { type Bytes, EMPTY } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -20,7 +20,7 @@ import {
 } from "./flows.ts";
 import type { ExpireArgs, FoundJob, JobToAdd, QueueArgs, SettleArgs } from "./jobs.ts";
 import { Jobs } from "./jobs.ts";
-import type { JobRef } from "./layout.ts";
+import { expireKeyUsage, slotHolder } from "./key-slots.ts";
 import {
   addFields,
   afterInstant,
@@ -29,26 +29,20 @@ import {
   instantOf,
   isCaller,
   jobRecord,
+  type JobRef,
   notesSchema,
   refFields,
   SET_ASIDE,
   triesOf,
   workerOf,
+  WORKERS_MAX,
 } from "./layout.ts";
 import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import type { TurnResult, WorkerStep } from "./turn.ts";
-import {
-  claimsOf,
-  ENDED_PAGE,
-  expireWorker,
-  takeTurn,
-  expireArgs,
-  workerStepFields,
-  WORKERS_MAX,
-} from "./turn.ts";
+import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
+import { ENDED_PAGE, expireArgs, expireWorker } from "./worker-records.ts";
 
 interface AddStep extends JobToAdd {
   readonly do: "add";
@@ -132,7 +126,7 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
         if (jobs.isPageFull) return tx.due(tx.now, prefix, ripen, { prefix });
         jobs.delete(letter + rest);
         const name = afterInstant(rest);
-        if (letter === "z") jobs.expireKeyUsage(name);
+        if (letter === "z") expireKeyUsage(jobs, name);
         if (letter === "d") jobs.delete(`i${name}`);
         const job = letter === "z" ? undefined : jobs.job(name);
         if (job === undefined) continue;
@@ -285,7 +279,7 @@ export function inspect(jobs: Jobs, name: string): QueueReply {
   if (found === undefined) return { is: "none" };
   const { job, state } = found;
   const notes = job.hasNotes === true ? jobs.getJson(`l${name}`, notesSchema) : undefined;
-  const ahead = state === "parked" ? jobs.slotHolder(job.key ?? "") : undefined;
+  const ahead = state === "parked" ? slotHolder(jobs, job.key ?? "") : undefined;
   const running = state === "running" ? runningAttempt(jobs, name) : undefined;
   return { is: "found", found: { ...found, notes, ahead, ...running } };
 }

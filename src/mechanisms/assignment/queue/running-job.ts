@@ -9,7 +9,8 @@ import type { Prepared, Task } from "../../kit/work-source.ts";
 import { type ChildInfo, childrenOf } from "./job-info.ts";
 import { LOG_LINES_MAX } from "./layout.ts";
 import { type OnSuccess, StagedChanges } from "./on-success.ts";
-import type { ClaimedJob, Report } from "./turn.ts";
+import type { ClaimedJob } from "./claiming.ts";
+import type { Report } from "./reports.ts";
 
 /** The argument passed to a job handler. */
 export interface RunningJob<T> {

@@ -22,7 +22,8 @@ import { policyOf, type QueueDefinition } from "./definition.ts";
 import { formatJobId, IDLE_PART } from "./layout.ts";
 import { queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
-import { IDLE_TURN_MS, type Report, type TurnResult, type WorkerStep } from "./turn.ts";
+import type { Report } from "./reports.ts";
+import { IDLE_TURN_MS, type TurnResult, type WorkerStep } from "./turn.ts";
 
 type Request = kit.TurnRequest<JobTask, JobData>;
 

@@ -12,7 +12,7 @@ import { runRecord } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import type { RunRequest } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
 import { sagaRequests, sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
 import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.ts";
-import type { Report } from "../../../../src/mechanisms/assignment/queue/turn.ts";
+import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 

@@ -8,12 +8,9 @@ import type {
   QueueStep,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import {
-  type ClaimedJob,
-  IDLE_MS,
-  type Report,
-  RULES,
-} from "../../../../src/mechanisms/assignment/queue/turn.ts";
+import type { ClaimedJob } from "../../../../src/mechanisms/assignment/queue/claiming.ts";
+import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
+import { IDLE_MS, RULES } from "../../../../src/mechanisms/assignment/queue/turn.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { anyClaim } from "./injected-bugs.ts";
@@ -309,6 +306,12 @@ class Comparison {
       assert.equal(reply.is, is);
       if (job.state === "running") [job.isCancelled, job.next] = [true, undefined];
       else [job.state, job.hasSlot] = ["gone", false];
+    } else if (job.state === "waiting") {
+      // Only a delayed job is changed. Between `from` and `latest`, its delay may have ended.
+      const { now } = this.store;
+      if (now < job.from || now > job.latest)
+        assert.equal(reply.is, now < job.from ? "ok" : "none");
+      if (reply.is === "ok") [job.from, job.latest] = [now, now];
     } else if (job.state !== "failed") assert.equal(reply.is, "none");
     else {
       const isTaken =

@@ -1,0 +1,236 @@
+/**
+ * Applies a worker's report to a job: its outcome, or its progress.
+ *
+ * Invariants:
+ * - I1 An outcome counts only if its claim is the job's latest. That claim may have expired.
+ * - I2 A cancelled job ends as cancelled, whatever its handler does.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import {
+  type Failure,
+  failureFields,
+  hasLostTooMany,
+  LOST_ERROR,
+  withAttempt,
+} from "../../kit/attempt-history.ts";
+import * as is from "../../kit/schema.ts";
+import {
+  addFields,
+  jitterOf,
+  type Job,
+  jobNumber,
+  jobRecord,
+  linesSchema,
+  LOG_LINES_MAX,
+  notesSchema,
+  PLAIN,
+  retryDelay,
+  type Tries,
+  triesOf,
+  workerId,
+} from "./layout.ts";
+import type { Jobs, JobToAdd, QueueArgs } from "./jobs.ts";
+
+/** A change that commits together with a job's success. A key without a value is deleted. */
+export type Change =
+  | { readonly do: "write"; readonly key: string; readonly value?: string | undefined }
+  | ({ readonly do: "add" } & QueueArgs & JobToAdd);
+
+/** A transaction on etcd has room for this many added jobs, beside the end of one job. */
+export const CHANGES_MAX = 8;
+
+/** A worker's report on one of its jobs. `Outcome` in the kit explains the values of `is`. */
+export interface Report extends Failure {
+  readonly job: string;
+  /** The revision of the claim. */
+  readonly claim: number;
+  /** The worker's name when it claimed the job, if it has a new name now. */
+  readonly worker?: string | undefined;
+  readonly is: "done" | "failed" | "refused" | "lost" | "release" | "progress";
+  readonly isUnstarted?: boolean | undefined;
+  readonly value?: unknown;
+  readonly changes?: readonly Change[] | undefined;
+  /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
+  readonly retry?: readonly number[] | undefined;
+  /** The log of this attempt. Only in `progress` reports. */
+  readonly lines?: readonly string[] | undefined;
+}
+
+const changeSchema = is.variants<Change, "do">(
+  "do",
+  {},
+  {
+    write: { key: is.key, value: is.optional(is.bytes) },
+    add: { prefix: is.prefix, ...addFields },
+  },
+);
+
+export const reportSchema: is.Schema<Report> = is.struct<Report>({
+  job: is.bytes,
+  claim: is.count,
+  worker: is.optional(workerId),
+  is: is.oneOf("done", "failed", "refused", "lost", "release", "progress"),
+  isUnstarted: is.optional(is.flag),
+  value: is.optional(is.json),
+  changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
+  retry: is.optional(is.list(is.durationMs, 3)),
+  lines: is.optional(linesSchema),
+  ...failureFields,
+});
+
+/** A job whose payload workers refuse waits this long for one that accepts it. Then it fails. */
+const REFUSED_MS = 3_600_000;
+const REFUSED_RETRY_MS = 5_000;
+
+/**
+ * Applies a report on a job that is still claimed. Returns whether the claim has ended. See `Tries`
+ * for `receipt`.
+ */
+export function applyReport(
+  jobs: Jobs,
+  report: Report,
+  claim: KeyValue,
+  by: string,
+  receipt?: string,
+): boolean {
+  if (jobs.owner === undefined && isPlainSuccess(jobs, report, claim)) {
+    jobs.tx.delete(claim.key);
+    jobs.delete(`j${report.job}`);
+    return true;
+  }
+  const job = jobs.job(report.job);
+  if (job === undefined) return false;
+  if (report.is === "progress") storeNotes(jobs, job, report);
+  else {
+    jobs.tx.delete(claim.key);
+    const tries = triesOf(claim.value);
+    applyOutcome(jobs, job, receipt === undefined ? tries : { ...tries, receipt }, report, by);
+  }
+  return report.is !== "progress";
+}
+
+/** Reports whether the job only has to be deleted, so that its record need not be decoded. */
+function isPlainSuccess(jobs: Jobs, report: Report, claim: KeyValue): boolean {
+  if (report.is !== "done" || report.changes !== undefined || !claim.value.startsWith(PLAIN))
+    return false;
+  // The record must not have changed since the claim. Revision 0 stands for this transaction.
+  const { modRevision = 0 } = jobs.get(`j${report.job}`) ?? {};
+  return modRevision > 0 && modRevision < claim.modRevision && !jobs.isCancelled(report.job);
+}
+
+/**
+ * Applies an outcome whose claim has expired, if no worker has claimed the job since.
+ * Returns whether it counts.
+ */
+export function applyLateReport(jobs: Jobs, report: Report, receipt?: string): boolean {
+  if (report.is === "progress" || report.is === "lost") return false;
+  const found = jobs.find(report.job);
+  if (found?.tries.lostClaim !== report.claim) return false;
+  const { name, state, job } = found;
+  // Take back what the expiry has recorded.
+  const { lost = 1, history = [], count, refusedAt } = found.tries;
+  const [earlier, { by = "", startedAt } = {}] = [history.slice(0, -1), history.at(-1)];
+  const error = earlier.at(-1)?.error;
+  const tries = { count, lost: lost - 1, history: earlier, error, startedAt, refusedAt, receipt };
+  if (state !== "failed") {
+    jobs.removeEntry(found);
+    applyOutcome(jobs, job, tries, report, by);
+  } else if (report.is === "done" && (job.id === undefined || jobs.ownerOf(job.id) === name)) {
+    // The failure has freed the slot of the job's key already.
+    jobs.removeEntry(found);
+    succeed(jobs, job, withEnded(jobs, tries, by), report, false);
+  } else return false;
+  return true;
+}
+
+function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
+  const { job: name, is: outcome, error, stack } = report;
+  const { now } = jobs.tx;
+  const isCancelled = jobs.isCancelled(name);
+  // Most jobs succeed and are not kept, so they need no history.
+  if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0 && jobs.owner === undefined)
+    return succeed(jobs, job, tries, report, true);
+  if (outcome === "refused" || report.isUnstarted === true) jobs.owner?.returned(name, job);
+  const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
+  if (isCancelled) return jobs.end(name, job, uncounted, { is: "cancelled", result: report.value });
+  if (outcome === "release") return endAttempt(jobs, name, job, uncounted, false);
+  if (outcome === "lost") {
+    const lost = asLost(jobs, tries, by);
+    return endAttempt(jobs, name, job, lost, isCulprit(job, lost));
+  }
+  if (outcome === "refused") {
+    const { refusedAt = now } = tries;
+    jobs.put(`y${name}`, "");
+    const isFinal = now - refusedAt >= REFUSED_MS;
+    const refused = { ...uncounted, error, refusedAt };
+    // Idle workers take turns. After a fixed delay, a job could meet the same one every time.
+    const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + now - refusedAt);
+    return endAttempt(jobs, name, job, refused, isFinal, now + Math.ceil(delayMs));
+  }
+  if (tries.refusedAt !== undefined) jobs.delete(`y${name}`);
+  const ended = { ...withEnded(jobs, tries, by, error, stack), refusedAt: undefined };
+  if (outcome === "done") return succeed(jobs, job, ended, report, true);
+  const failures = tries.count - (tries.lost ?? 0);
+  const { retry = job.retry } = report;
+  const isFinal = report.final === true || failures >= (retry[0] ?? 1);
+  const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), retry);
+  const retryAt = Math.max(now, report.retryAtMs ?? now + delayMs);
+  const isRejected = report.final === true && report.hasSucceeded !== true;
+  endAttempt(jobs, name, job, ended, isFinal, retryAt, isRejected);
+}
+
+function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report, hasSlot: boolean): void {
+  jobs.end(report.job, job, tries, { is: "done", result: report.value }, hasSlot);
+  for (const change of report.changes ?? []) {
+    if (change.do === "add")
+      jobs
+        .other(change.prefix)
+        .create({ ...change.job, id: undefined, isParent: undefined }, change);
+    else if (change.value === undefined) jobs.tx.delete(change.key as Bytes);
+    else jobs.tx.put(change.key as Bytes, change.value as Bytes);
+  }
+}
+
+/** Ends an unsuccessful attempt. The job runs again at `retryAt`, or by default at once. */
+export function endAttempt(
+  jobs: Jobs,
+  name: string,
+  job: Job,
+  tries: Tries,
+  isFinal: boolean,
+  retryAt?: number,
+  isRejected?: boolean,
+): void {
+  const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
+  if (isReplaced || jobs.isCancelled(name)) jobs.end(name, job, tries, { is: "cancelled" });
+  else if (isFinal) jobs.end(name, job, tries, { is: "failed", isRejected });
+  else if (retryAt === undefined) jobs.ready(name, job, tries);
+  else jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, retryAt);
+}
+
+/** Adds the running attempt to the history. */
+function withEnded(jobs: Jobs, tries: Tries, by: string, error?: string, stack?: string): Tries {
+  const { now: endedAt } = jobs.tx;
+  const { startedAt = endedAt, ...others } = tries;
+  const ended = { attempt: tries.count, by, startedAt, endedAt, error, stack };
+  return { ...others, error: error ?? tries.error, history: withAttempt(tries.history, ended) };
+}
+
+export function asLost(jobs: Jobs, tries: Tries, by: string): Tries {
+  return { ...withEnded(jobs, tries, by, LOST_ERROR), lost: (tries.lost ?? 0) + 1 };
+}
+
+export function isCulprit({ retry: [attempts = 1] }: Job, { lost = 0 }: Tries): boolean {
+  return hasLostTooMany(lost, attempts);
+}
+
+function storeNotes(jobs: Jobs, job: Job, { job: name, claim, value, lines = [] }: Report): void {
+  const old = jobs.getJson(`l${name}`, notesSchema);
+  const all = old?.earlier.concat(old.claim === claim ? [] : old.lines) ?? [];
+  const earlier = all.slice(Math.max(0, all.length + lines.length - LOG_LINES_MAX));
+  const progress = value === undefined ? old?.progress : value;
+  jobs.putJson(`l${name}`, { claim, progress, earlier, lines });
+  if (old === undefined && job.isUnreadable !== true)
+    jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
+}

@@ -1,0 +1,79 @@
+/**
+ * Stores the workers of a queue, and ends the claims of one that has stopped reporting.
+ *
+ * Invariant: lost claims fail a job only if its worker held no other job.
+ */
+import { OUTAGE_MS } from "../../kit/attempt-history.ts";
+import * as is from "../../kit/schema.ts";
+import { triesOf, workerId, workerOf, type WorkerRecord, WORKERS_MAX } from "./layout.ts";
+import type { ExpireArgs, Jobs } from "./jobs.ts";
+import { asLost, endAttempt, isCulprit } from "./reports.ts";
+
+export const expireArgs: is.Schema<ExpireArgs> = is.struct({
+  prefix: is.prefix,
+  worker: workerId,
+  by: is.optional(is.shortText),
+});
+
+/**
+ * The maximum number of jobs that a deadline ends in one transaction. Ending a job touches up to 30
+ * keys, because it may release waiting jobs, unblock a parent or create a replacement job.
+ */
+export const ENDED_PAGE = 3;
+
+/** Stores a worker. Its deadline, at `dueAt`, moves only if it would fire too late. */
+export function storeWorker(
+  jobs: Jobs,
+  worker: string,
+  record: Omit<WorkerRecord, "dueAt">,
+  dueAt: number | undefined,
+): void {
+  const { tx, prefix } = jobs;
+  if (dueAt !== undefined && dueAt <= record.until)
+    return jobs.putJson(`w${worker}`, { ...record, dueAt });
+  if (dueAt !== undefined) tx.cancelDue(dueAt, `${prefix}w${worker}`);
+  tx.due(record.until, `${prefix}w${worker}`, jobs.deadlines.expire, { prefix, worker });
+  jobs.putJson(`w${worker}`, { ...record, dueAt: record.until });
+}
+
+export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
+  if (record !== undefined) jobs.tx.cancelDue(record.dueAt, `${jobs.prefix}w${worker}`);
+  jobs.delete(`w${worker}`);
+}
+
+/** Ends one page of the claims of a worker that has stopped reporting. */
+export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_PAGE): void {
+  const { tx, prefix } = jobs;
+  const { worker } = args;
+  const record = workerOf(jobs.get(`w${worker}`));
+  if (record !== undefined) {
+    const { until, claims, graceMs } = record;
+    if (until > tx.now) return storeWorker(jobs, worker, record, undefined);
+    if (claims > 0 && graceMs > 0 && tx.now - until > OUTAGE_MS) {
+      const extended = { ...record, until: Math.ceil(tx.now + graceMs), graceMs: 0 };
+      return storeWorker(jobs, worker, extended, undefined);
+    }
+  }
+  jobs.delete(`w${worker}`);
+  jobs.idle.remove(worker);
+  // The ended claims may have kept other workers at the queue's concurrency limit.
+  if ((record?.claims ?? 0) > 0) jobs.wakeIfReady();
+  const by = record?.by ?? args.by ?? "";
+  const again = (): void =>
+    tx.due(tx.now, `${prefix}w${worker}`, jobs.deadlines.expire, { prefix, worker, by });
+  const claims = jobs.scan(`c${worker}/`, page);
+  for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
+    const job = jobs.job(name);
+    if (at > 0 && jobs.isPageFull) return again();
+    jobs.delete(`c${worker}/${name}`);
+    if (job === undefined) continue;
+    const tries = { ...asLost(jobs, triesOf(value), by), lostClaim: modRevision };
+    endAttempt(jobs, name, job, tries, isCulprit(job, tries) && record?.claims === 1);
+  }
+  if (claims.length === page) again();
+}
+
+/** Returns the readable records of the workers. */
+export function workersOf(jobs: Jobs): readonly WorkerRecord[] {
+  return jobs.scan("w", WORKERS_MAX).flatMap((each) => workerOf(each) ?? []);
+}
