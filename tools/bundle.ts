@@ -37,6 +37,7 @@ const entryPoints = {
   postgres: join(compiled, "sdk", "postgres.js"),
   etcd: join(compiled, "sdk", "etcd.js"),
   protocol: join(compiled, "protocol", "index.js"),
+  metrics: join(compiled, "sdk", "metrics", "index.js"),
   server: join(compiled, "server", "index.js"),
   testing: join(compiled, "testing", "index.js"),
 };

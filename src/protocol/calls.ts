@@ -16,6 +16,7 @@ import { requireWrite } from "./access.ts";
 import type { Exchange } from "./exchange.ts";
 import { runOnce } from "./idempotency.ts";
 import { parametersOf, validate } from "./input.ts";
+import { withTraceContext } from "./trace-context.ts";
 
 /** Proxies end a silent request after about a minute. */
 export const WAIT_MS_MAX = 60_000;
@@ -63,7 +64,7 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     validate(`query of ${object}`, NO_PARAMETERS, parametersOf(exchange.query));
   const given = await exchange.json();
   const { name, client, ...input } = validate(object, call.body, given) as Body;
-  const commitment = withClient(grant.commitment, client);
+  const commitment = withClient(withTraceContext(grant.commitment, request), client);
   const { waitMs = 0 } = input;
   const run = async (): Promise<string> => {
     const left = waitMs > 0 ? exchange.untilGone() : undefined;

@@ -10,6 +10,7 @@ import { problemSchema } from "./problem-schema.ts";
 import { queries } from "./queries.ts";
 
 const NAMESPACE = { $ref: "#/components/parameters/namespace" };
+const TRACEPARENT = { $ref: "#/components/parameters/traceparent" };
 const IDEMPOTENCY_KEY = { $ref: "#/components/parameters/idempotencyKey" };
 const PROBLEM = { $ref: "#/components/responses/problem" };
 const ERRORS = { "4XX": PROBLEM, "5XX": PROBLEM };
@@ -20,6 +21,12 @@ const PARAMETERS = {
     in: "query",
     description: "A namespace inside the caller's own. Repeat it for nested namespaces.",
     schema: inputSchema(z.array(z.string().min(1))),
+  },
+  traceparent: {
+    name: "traceparent",
+    in: "header",
+    description: "A W3C trace context. It is stored with the job, message or run that is added.",
+    schema: inputSchema(z.string()),
   },
   idempotencyKey: {
     name: "Idempotency-Key",
@@ -48,7 +55,8 @@ export function openApiDocument(): object {
     return {
       ...operation(id, kind, method.summary, method.result),
       description: `Needs ${method.access} access. Cost: ${method.cost}.`,
-      parameters: method.access === "write" ? [NAMESPACE, IDEMPOTENCY_KEY] : [NAMESPACE],
+      parameters:
+        method.access === "write" ? [NAMESPACE, IDEMPOTENCY_KEY, TRACEPARENT] : [NAMESPACE],
       requestBody: requestBody(id, body),
     };
   };

@@ -20,6 +20,8 @@ import { createApp, type SharedOptions } from "../protocol/app.ts";
 import { refuseForeignName } from "../protocol/browsers.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 import { serveNode } from "../protocol/node.ts";
+import { collectMetrics } from "../sdk/metrics/index.ts";
+import { objectsPage } from "../sdk/metrics/objects.ts";
 import { DRAIN_MS } from "../store/service/acceptor.ts";
 import { addressNeedingAuth, bindAll, parseListen } from "./net/addresses.ts";
 import { authorizeByFile } from "./token-file.ts";
@@ -83,6 +85,14 @@ export async function startGateway(
     void served.finally(() => running.delete(served)).catch(() => {});
   });
   const { listener, authority } = must((await bindAll([address]))[0], "one address");
+  const [objects, own] = [objectsPage(on.commitment), collectMetrics()];
+  app.get("/metrics", async (c) => {
+    // The page is public, so it has names only for a caller who may read the whole store.
+    const grant = await grantOf(on, authorize, c.req.raw).catch(() => undefined);
+    const showsNames = grant?.commitment.prefix === on.commitment.prefix;
+    const text = (await objects(showsNames)) + (showsNames ? await own.text() : "");
+    return c.body(text, 200, { "content-type": own.contentType });
+  });
   const sockets = new Set<Socket>();
   listener.on("connection", (socket) => {
     sockets.add(socket.once("close", () => sockets.delete(socket)));
@@ -95,6 +105,7 @@ export async function startGateway(
     async close() {
       listener.close();
       stopping.abort();
+      own.stop();
       const late = once(AbortSignal.timeout(DRAIN_MS), "abort");
       await Promise.race([Promise.allSettled(running), late]);
       server.close();

@@ -50,7 +50,7 @@ import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { GrpcConnection } from "./http/http2-connection.ts";
 import { HttpRouter } from "./http/router.ts";
-import type { PageSource } from "./http/status-pages.ts";
+import type { Caller, PageSource } from "./http/status-pages.ts";
 import type { Connections } from "./metrics.ts";
 import { leaderChangeCounter, ServerMetrics } from "./metrics.ts";
 import { OperatorLog } from "./operator-log.ts";
@@ -213,6 +213,8 @@ class Running implements RunningServer {
   readonly #settings: EtcdSettings;
   readonly #sockets = new Set<Socket>();
   readonly #metrics: ServerMetrics;
+  /** Loaded at the first scrape, because it imports the descriptors of all primitives. */
+  #objectMetrics: Promise<(caller: Caller) => Promise<string>> | undefined;
   readonly #rpcs: RpcMetrics;
   readonly #http: HttpRouter;
   readonly #log: OperatorLog | undefined;
@@ -258,7 +260,7 @@ class Running implements RunningServer {
     const pages: PageSource = {
       etcdVersion: this.#settings.version,
       status: () => driver.status(),
-      metrics: () => this.#metrics.render(driver.status(), this.#connectionStats()),
+      metrics: (caller) => this.#renderMetrics(caller),
       isLearner: () => this.#cluster.isLearner,
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
@@ -404,6 +406,15 @@ class Running implements RunningServer {
       return handler;
     });
     handler?.received(first);
+  }
+
+  async #renderMetrics(caller: Caller): Promise<string> {
+    this.#objectMetrics ??= import("./object-metrics.ts").then(({ objectMetrics }) =>
+      objectMetrics(this.driver, this.#authenticator),
+    );
+    const renderObjects = await this.#objectMetrics;
+    const own = await this.#metrics.render(this.driver.status(), this.#connectionStats());
+    return own + (await renderObjects(caller));
   }
 
   #connectionStats(): Connections {

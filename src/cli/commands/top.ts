@@ -1,6 +1,6 @@
 /**
- * `quorate top` shows the server's load live. Each update sends one status request and reads
- * `/metrics` if available.
+ * `quorate top` shows the server's load live. Each update sends one status request, explains the
+ * first queues, and reads `/metrics` if available.
  *
  * Invariants:
  * - I1 In a terminal, the command redraws one screen and restores the previous content on exit.
@@ -8,11 +8,11 @@
  * - I2 In a terminal, the command shows an error and keeps polling if the server becomes
  *   unreachable.
  */
-import type { Keyspace } from "../../contract/keyspace.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { redactUrl } from "../../sdk/address.ts";
-import { callOptions, type Context, withKeyspace } from "../context.ts";
+import type { Primitives } from "../../sdk/quorate.ts";
+import { callOptions, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { formatSize } from "./status.ts";
@@ -23,12 +23,14 @@ const SCREEN = {
   redraw: "\x1b[H\x1b[J",
 };
 const BAR_WIDTH = 30;
+const QUEUES_MAX = 10;
 
 interface Sample {
   readonly atMs: number;
   readonly status: StatusResponse;
   readonly roundTripMs: number;
   readonly metrics: ReadonlyMap<string, number>;
+  readonly queues: Stats["queues"];
 }
 
 /** The values shown in one refresh of `quorate top`. Also the shape of the JSON output. */
@@ -47,6 +49,8 @@ interface Stats {
   readonly residentBytes: number | undefined;
   readonly roundTripMs: number;
   readonly alarms: readonly string[];
+  /** The state of the first queues in words, by name. */
+  readonly queues: Readonly<Record<string, string>>;
 }
 
 export async function run(
@@ -57,14 +61,14 @@ export async function run(
   const everyMs = flags.delayMs("every-ms", 50) ?? 1_000;
   const updates = flags.integer("updates", 1) ?? Infinity;
   const live = process.stdout.isTTY && context.terminal.format === "table";
-  return await withKeyspace(context, async (keyspace) => {
+  return await withPrimitives(context, async (q) => {
     if (live) process.stdout.write(SCREEN.enter);
     try {
       let before: Sample | undefined;
       for (let at = 0; at < updates && !context.interrupt.aborted; at++) {
         if (at > 0) await pause(everyMs, context.interrupt);
         if (context.interrupt.aborted) break;
-        before = await show(context, keyspace, before, live);
+        before = await show(context, q, before, live);
       }
     } finally {
       if (live) process.stdout.write(SCREEN.leave);
@@ -75,12 +79,12 @@ export async function run(
 
 async function show(
   context: Context,
-  keyspace: Keyspace,
+  q: Primitives,
   before: Sample | undefined,
   live: boolean,
 ): Promise<Sample | undefined> {
   try {
-    const now = await takeSample(context, keyspace);
+    const now = await takeSample(context, q);
     const stats = computeStats(before, now);
     if (live)
       process.stdout.write(SCREEN.redraw + formatScreen(redactUrl(context.url), now.status, stats));
@@ -95,11 +99,25 @@ async function show(
   }
 }
 
-async function takeSample(context: Context, keyspace: Keyspace): Promise<Sample> {
+async function takeSample(context: Context, q: Primitives): Promise<Sample> {
   const sentAt = performance.now();
-  const status = await keyspace.call({ kind: "status" }, callOptions(context));
+  const status = await q.commitment.keyspace.call({ kind: "status" }, callOptions(context));
   const atMs = performance.now();
-  return { atMs, status, roundTripMs: atMs - sentAt, metrics: await fetchMetrics(context) };
+  const [metrics, queues] = await Promise.all([fetchMetrics(context), readQueues(context, q)]);
+  return { atMs, status, roundTripMs: atMs - sentAt, metrics, queues };
+}
+
+/** Returns no queues to a user who may not list them. */
+async function readQueues(context: Context, q: Primitives): Promise<Stats["queues"]> {
+  const queues: (readonly [string, string])[] = [];
+  try {
+    const listed = q.list({ kind: "queue", limit: QUEUES_MAX, ...callOptions(context) });
+    for await (const { name, summary, trouble } of listed)
+      queues.push([name, trouble === undefined ? summary : `${summary} (! ${trouble})`]);
+  } catch (error) {
+    if (!QuorateError.is(error, "PERMISSION_DENIED")) throw error;
+  }
+  return Object.fromEntries(queues);
 }
 
 /** Fetches the server's metrics. Returns an empty map if they are unavailable. */
@@ -146,6 +164,7 @@ function computeStats(before: Sample | undefined, now: Sample): Stats {
     residentBytes: metrics.get("process_resident_memory_bytes"),
     roundTripMs: round(roundTripMs),
     alarms: status.alarms,
+    queues: now.queues,
   };
 }
 
@@ -177,6 +196,7 @@ function formatScreen(url: string, { version, term, time }: StatusResponse, stat
     ["watchers", String(stats.watchers)],
     ["connections", mapDefined(stats.connections, String)],
     ["alarms", stats.alarms.length === 0 ? "none" : stats.alarms.join(", ")],
+    ...Object.entries(stats.queues).map(([name, state]) => ["queue", printable(`${name}: ${state}`)] as const),
   ];
   const shown = rows.flatMap(([name, text]) =>
     text === undefined ? [] : [`  ${name.padEnd(12)}${text}`],
@@ -195,7 +215,7 @@ function formatBar(bytes: number, quota: number): string {
   return `[${"#".repeat(filled)}${".".repeat(BAR_WIDTH - filled)}] ${formatSize(bytes)} of ${formatSize(quota)}`;
 }
 
-function formatLine(stats: Stats): string {
+function formatLine({ queues: _, ...stats }: Stats): string {
   return Object.entries(stats)
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${name}=${String(value)}`)

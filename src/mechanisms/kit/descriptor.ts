@@ -4,6 +4,7 @@
  */
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
+import type { Metric } from "./metric.ts";
 import type { Name } from "./name.ts";
 import type { Kind } from "./object.ts";
 
@@ -54,6 +55,8 @@ export interface Descriptor extends Kind {
    * skips this primitive. Omit them if another primitive already explains the same keys.
    */
   readonly inspectOptions?: object | undefined;
+  /** The metrics that are read from the explanation, besides `COMMON_METRICS`. */
+  readonly metrics?: readonly Metric<never>[] | undefined;
   /**
    * Reports whether the object exists, for `explain`. By default, an object exists if it has any
    * key.

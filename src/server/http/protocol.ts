@@ -24,6 +24,7 @@ import { asUser } from "../../store/service/auth/as-user.ts";
 import type { Authenticator } from "../../store/service/auth/authenticator.ts";
 import { digestOf } from "../token-file.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
+import { identifier } from "./identify.ts";
 
 export interface ProtocolParts {
   /** Forwards requests to the leader. */
@@ -56,7 +57,8 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
     const isOpen = !driver.users.state.enabled;
     const header = isOpen ? undefined : (headers.get("authorization") ?? undefined);
     const key = header === undefined ? `peer ${peerName ?? ""}` : digestOf(header);
-    const caller = callers.get(key) ?? callerOf(parts, await identifier(parts, header, peerName));
+    const caller =
+      callers.get(key) ?? callerOf(parts, await identifier(authenticator, header, peerName));
     const check = (): Promise<void> => {
       const refused = driver.authorize({ kind: "attend" }, caller.identify());
       return refused === undefined ? Promise.resolve() : Promise.reject(new QuorateError(refused));
@@ -73,19 +75,6 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
     authenticator.login(user, password);
   const app = createApp({ grant, login, allowOrigins, stopping, logger: { warn } });
   return (request, response, peerName) => serveNode(app, request, response, peerName);
-}
-
-/** Returns the function that identifies the caller. Throws UNAUTHENTICATED for a wrong password. */
-async function identifier(
-  { authenticator }: ProtocolParts,
-  header: string | undefined,
-  peerName: string | undefined,
-): Promise<() => Identity> {
-  const basic = /^basic (.*)$/i.exec(header ?? "")?.[1];
-  if (basic === undefined) return () => authenticator.identify({ token: header, peerName });
-  const [user = "", ...password] = Buffer.from(basic, "base64").toString().split(":");
-  const known = await authenticator.authenticate(user, password.join(":"));
-  return () => (known.kind === "user" ? authenticator.revalidate(known) : known);
 }
 
 function callerOf({ driver, warn }: ProtocolParts, identify: () => Identity): Caller {

@@ -120,7 +120,7 @@ export class HttpRouter {
     if (PROTOCOL_PATH.test(path)) return void this.#toProtocol(request, response, socket);
     if (isCrossSite(request)) return sendStatus(response, 403);
     if (isGateway(path)) return this.#gateway(path, request, response);
-    void this.#page(path, search, request, response);
+    void this.#page(path, search, request, response, socket);
   }
 
   /** Reports whether it has refused the request. */
@@ -173,12 +173,14 @@ export class HttpRouter {
   async #page(
     path: string,
     search: string,
-    { method }: HttpRequest,
+    { method, headers }: HttpRequest,
     response: HttpResponse,
+    socket: Socket,
   ): Promise<void> {
     if (method !== "GET" && method !== "HEAD")
       return sendStatus(response, 405, { Allow: "GET, HEAD" });
-    const page = await pageAt(path, new URLSearchParams(search), this.#source);
+    const caller = { authorization: headers.authorization, peerName: peerNameOf(socket) };
+    const page = await pageAt(path, new URLSearchParams(search), this.#source, caller);
     if (page === undefined) return sendStatus(response, 404);
     const { status, type, body } = page;
     const length = Buffer.byteLength(body);

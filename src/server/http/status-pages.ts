@@ -7,12 +7,18 @@
 import type { StatusResponse } from "../../contract/requests.ts";
 import { VERSION } from "../../store/driver/driver.ts";
 
+/** The credentials of a request. Every page is public, but `/metrics` shows more to some users. */
+export interface Caller {
+  readonly authorization: string | undefined;
+  readonly peerName: string | undefined;
+}
+
 /** Supplies the data for the status pages. */
 export interface PageSource {
   /** The etcd version to report. */
   readonly etcdVersion: string;
   status(): StatusResponse;
-  metrics(): Promise<string>;
+  metrics(caller: Caller): Promise<string>;
   /** Returns whether this member is a non-voting learner. */
   isLearner(): boolean;
   /** False while the server drains. */
@@ -64,10 +70,11 @@ export async function pageAt(
   path: string,
   query: URLSearchParams,
   source: PageSource,
+  caller: Caller,
 ): Promise<Page | undefined> {
   const [, root = "", one, ...more] = path.split("/");
   const names = root === "livez" ? LIVE : root === "readyz" ? READY : undefined;
-  if (names === undefined) return await PAGES[path]?.(source, query);
+  if (names === undefined) return await PAGES[path]?.(source, query, caller);
   if (one === undefined) return await runChecks(names, source, query.has("verbose"));
   return names.includes(one) && more.length === 0
     ? await runChecks([one], source, query.has("verbose"))
@@ -91,7 +98,10 @@ async function runChecks(
 }
 
 const PAGES: Readonly<
-  Record<string, (source: PageSource, query: URLSearchParams) => Page | Promise<Page>>
+  Record<
+    string,
+    (source: PageSource, query: URLSearchParams, caller: Caller) => Page | Promise<Page>
+  >
 > = {
   "/health": (source, query) => {
     const excluded = query.getAll("exclude");
@@ -111,10 +121,10 @@ const PAGES: Readonly<
       body: `${JSON.stringify(GIVES_REASON.test(source.etcdVersion) ? { health, reason } : { health })}\n`,
     };
   },
-  "/metrics": async (source) => ({
+  "/metrics": async (source, _query, caller) => ({
     status: 200,
     type: "text/plain; version=0.0.4; charset=utf-8",
-    body: await source.metrics(),
+    body: await source.metrics(caller),
   }),
   "/version": ({ etcdVersion }) => ({
     status: 200,

@@ -24,6 +24,8 @@ import { connect, QuorateError } from "quorate";
 import type { Guarantee } from "quorate";
 import { etcd } from "quorate/etcd";
 import { protocolHandler } from "quorate/protocol";
+import { collectMetrics } from "quorate/metrics";
+import { openTelemetry } from "quorate/otel";
 import { guard, lock } from "quorate/selection";
 import { startServer } from "quorate/server";
 import { simulate, virtual } from "quorate/testing";
@@ -35,7 +37,8 @@ const worlds = await simulate({ faults: [], faultsMs: 1_000 }, (world: World) =>
   world.process("one", ({ q: own }) => own.lock("a").tryRun(() => world.note("ran")));
 });
 const server = await startServer({ listen: "127.0.0.1:0" });
-const q = await connect(server.url, { service: "consumer" });
+const q = await connect(server.url, { service: "consumer", tracer: openTelemetry() });
+using metrics = collectMetrics({ objects: q });
 const given: Guarantee["consistency"] = q.commitment.keyspace.guarantee.consistency;
 const held = await lock(q, "a").acquire();
 const token: number = held.token;
@@ -44,6 +47,7 @@ const handler = protocolHandler(q, {
   authorize: ({ headers }) => (headers.has("cookie") ? { access: "read" } : undefined),
 });
 createServer(handler.node);
+if (!(await metrics.text()).includes("quorate_releases_total{")) throw new Error("no metrics");
 await q.close();
 await server.close();
 const refused: unknown = await connect("nonsense:").catch((error: unknown) => error);
@@ -127,7 +131,7 @@ describe("the package", { timeout: 480_000 }, () => {
   test("[PKG-1] the tarball is at most 5 MiB and contains only bundles, types and documents", () => {
     assert.ok((packed?.size ?? Infinity) <= PACKED_BYTES_MAX, `${packed?.size ?? 0} bytes`);
     const allowed =
-      /^(package\.json|(README|CHANGELOG|SECURITY)\.md|LICENSE|docs\/(guide|lab|reference)\/.*\.(md|svg)|dist\/package\/.*)$/;
+      /^(package\.json|(README|CHANGELOG|SECURITY)\.md|LICENSE|docs\/(guide|lab|reference)\/.*\.(md|svg|yml|json)|dist\/package\/.*)$/;
     assert.deepEqual(
       packed?.files.map((file) => file.path).filter((path) => !allowed.test(path)),
       [],
@@ -145,6 +149,7 @@ describe("the package", { timeout: 480_000 }, () => {
     assert.ok(files.size <= 20, `${files.size} files: ${names.join(" ")}`);
     const sources = [...files].map((path) => readFileSync(path, "utf8"));
     assert.ok(!sources.some((each) => each.includes("SimulationError")), "the simulator is loaded");
+    assert.ok(!sources.some((each) => each.includes("node_modules/prom-client")), "prom-client");
     const hasStructure = (source: string): boolean => source.includes("src/structures/");
     assert.ok(!sources.some(hasStructure), "a structure is loaded");
     assert.ok(hasStructure(readFileSync(join(root, "dist", "package", "ordering.js"), "utf8")));

@@ -2,6 +2,8 @@
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { SAGA } from "./definition.ts";
 import { saga } from "./saga.ts";
+import { WORKERS } from "../../kit/metric.ts";
+import type { SagaExplanation } from "./explanation.ts";
 
 export const sagaDescriptor: Descriptor = {
   ...SAGA,
@@ -40,4 +42,14 @@ export const sagaDescriptor: Descriptor = {
   ],
   handle: saga,
   inspectOptions: {},
+  metrics: [
+    {
+      name: "quorate_saga_runs",
+      help: "Open runs of a saga, by state.",
+      read: ({ running, waiting, compensating, needsAttention }: SagaExplanation) => {
+        return { running, waiting, compensating, "needs-attention": needsAttention };
+      },
+    },
+    WORKERS,
+  ],
 };

@@ -1,6 +1,7 @@
 /** Describes two-phase commit for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { TWO_PHASE, twoPhase } from "./two-phase.ts";
+import type { TwoPhaseExplanation } from "./in-doubt.ts";
 
 export const twoPhaseDescriptor: Descriptor = {
   ...TWO_PHASE,
@@ -28,4 +29,13 @@ export const twoPhaseDescriptor: Descriptor = {
   ],
   handle: twoPhase,
   inspectOptions: {},
+  metrics: [
+    {
+      name: "quorate_two_phase_transactions",
+      help: "Open transactions of a two-phase commit, by state.",
+      read: ({ preparing, committing, aborting }: TwoPhaseExplanation) => {
+        return { preparing, committing, aborting };
+      },
+    },
+  ],
 };

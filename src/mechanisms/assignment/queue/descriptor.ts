@@ -2,6 +2,7 @@
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { QUEUE } from "./definition.ts";
 import { queue } from "./queue.ts";
+import { JOB_METRICS } from "./metrics.ts";
 
 export const queueDescriptor: Descriptor = {
   ...QUEUE,
@@ -39,4 +40,5 @@ export const queueDescriptor: Descriptor = {
   ],
   handle: queue,
   inspectOptions: {},
+  metrics: JOB_METRICS,
 };

@@ -1,6 +1,7 @@
 /** Describes the schedule for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { schedule, SCHEDULE } from "./schedule.ts";
+import { PAUSED } from "../../kit/metric.ts";
 
 export const scheduleDescriptor: Descriptor = {
   ...SCHEDULE,
@@ -36,4 +37,5 @@ export const scheduleDescriptor: Descriptor = {
   ],
   handle: schedule,
   inspectOptions: { everyMs: 1_000 },
+  metrics: [PAUSED],
 };

@@ -1,6 +1,7 @@
 /** Describes the inventory for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { INVENTORY, inventory } from "./inventory.ts";
+import type { InventoryExplanation } from "./handle.ts";
 
 export const inventoryDescriptor: Descriptor = {
   ...INVENTORY,
@@ -35,4 +36,11 @@ export const inventoryDescriptor: Descriptor = {
   ],
   handle: inventory,
   inspectOptions: {},
+  metrics: [
+    {
+      name: "quorate_inventory_units",
+      help: "Units of an inventory, by state.",
+      read: ({ free, held, sold }: InventoryExplanation) => ({ free, held, sold }),
+    },
+  ],
 };

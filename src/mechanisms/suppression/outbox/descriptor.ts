@@ -2,6 +2,7 @@
 import type { Descriptor } from "../../kit/descriptor.ts";
 import { outbox } from "./outbox.ts";
 import { OUTBOX } from "./definition.ts";
+import { JOB_METRICS } from "../../assignment/queue/metrics.ts";
 
 export const outboxDescriptor: Descriptor = {
   ...OUTBOX,
@@ -27,4 +28,5 @@ export const outboxDescriptor: Descriptor = {
   examples: ["hooks list", "hooks list --state delayed --output json"],
   handle: outbox,
   inspectOptions: {},
+  metrics: JOB_METRICS,
 };

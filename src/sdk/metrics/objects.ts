@@ -1,0 +1,51 @@
+/** Exports a survey of the objects as gauges, which read it whenever they are scraped. */
+import type { CommitmentLayer } from "../../contract/layer.ts";
+import { Gauge, Registry } from "../../host/prom-client.ts";
+import { EXPLAINABLE } from "../../mechanisms/explain.ts";
+import type { Metric } from "../../mechanisms/kit/metric.ts";
+import { metricsOf, Survey } from "./survey.ts";
+import { type Sample, Tally } from "./tally.ts";
+
+/** Returns a function that renders the objects for a server, whose callers differ in their rights. */
+export function objectsPage(layer: CommitmentLayer): (showsNames: boolean) => Promise<string> {
+  const [survey, named, unnamed] = [new Survey(layer), new Registry(), new Registry()];
+  registerObjects(named, survey, false);
+  registerObjects(unnamed, survey, true);
+  return (showsNames) => (showsNames ? named : unnamed).metrics();
+}
+
+/** With `hidesNames`, all objects of a kind share the name `(hidden)`. */
+export function registerObjects(registry: Registry, survey: Survey, hidesNames: boolean): void {
+  const metrics = new Map(EXPLAINABLE.flatMap(metricsOf).map((each) => [each.name, each]));
+  for (const metric of metrics.values()) {
+    const gauge: Gauge = new Gauge({
+      name: metric.name,
+      help: metric.help,
+      labelNames: ["kind", "name", "state"],
+      registers: [registry],
+      collect: async () => {
+        await survey.refresh();
+        const samples = survey.samplesOf(metric);
+        gauge.reset();
+        for (const { labels, value } of hidesNames ? withoutNames(metric, samples) : samples)
+          gauge.set(labels, value);
+      },
+    });
+  }
+  const age: Gauge = new Gauge({
+    name: "quorate_objects_age_seconds",
+    help: "Age of the oldest value in the metrics of objects.",
+    registers: [registry],
+    collect: async () => {
+      await survey.refresh();
+      age.set(survey.ageMs / 1_000);
+    },
+  });
+}
+
+function withoutNames(metric: Metric<never>, samples: readonly Sample[]): readonly Sample[] {
+  const tally = new Tally();
+  for (const { labels, value } of samples)
+    tally.add(metric, { labels: { ...labels, name: "(hidden)" }, value });
+  return tally.samplesOf(metric);
+}
