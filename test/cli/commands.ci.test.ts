@@ -221,6 +221,7 @@ describe("commands against a server", () => {
   test("[CLI-20] in a terminal, top redraws one screen and restores the previous screen on exit", async (t) => {
     if (spawnSync("script", ["--version"]).error !== undefined)
       return t.skip("script (util-linux) is not installed");
+    await shell.run("quorate queue 0-shown add 1");
     const { code, stdout } = await shell.run(
       `script -qec "quorate top --updates 2 --every-ms 100" /dev/null`,
     );
@@ -230,6 +231,7 @@ describe("commands against a server", () => {
     assert.equal(stdout.split("\x1b[H\x1b[J").length, 3, "drawn twice");
     assert.match(stdout, /writes +\d+\/s, at revision \d+/);
     assert.match(stdout, /store +\[[#.]+\] .* of /);
+    assert.match(stdout, /queue +0-shown: 1 ready, no worker/);
     const plain = await shell.run("quorate top --updates 1");
     assert.match(plain.stdout, /^revision=\d+ writesPerS=0 flushesPerS=\d+ .*alarms=\n$/);
   });

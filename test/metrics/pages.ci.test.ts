@@ -12,6 +12,8 @@ import { connect } from "../../src/sdk/index.ts";
 import { startGateway } from "../../src/server/gateway.ts";
 import { startServer } from "../../src/server/index.ts";
 import { onPostgres } from "../backends/postgres/fixture.ts";
+import { Recipe } from "../docs/guide/recipe.ts";
+import { freePorts } from "../support/free-ports.ts";
 import { until } from "../support/until.ts";
 import { sumOf, valueOf } from "./samples.ts";
 
@@ -63,6 +65,49 @@ test("[MON-6] with authentication, the server shows names only to a user who may
   assert.equal(valueOf(await scrape(url, basic("monitor:p")), readyIn("secret-a")), 1);
   for (const header of [undefined, basic("tenant:p"), basic("monitor:wrong"), "Bearer made-up"])
     assertHidden(await scrape(url, header));
+});
+
+test("[MON-6] in a cluster, only the leader exports the objects", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-metrics-"));
+  const ports = await freePorts(2);
+  const initialCluster = ports.map((port) => ({
+    name: `m${port}`,
+    peerUrls: [`http://127.0.0.1:${port}`],
+  }));
+  const servers = await Promise.all(
+    ports.map((port) => {
+      const member = { memberName: `m${port}`, peerListen: `127.0.0.1:${port}`, initialCluster };
+      return startServer({ listen: "127.0.0.1:0", dataDir: join(folder, `${port}`), ...member });
+    }),
+  );
+  t.after(async () => {
+    await Promise.all(servers.map((server) => server.close()));
+    rmSync(folder, { recursive: true });
+  });
+  await until(
+    () => servers.every(({ driver }) => driver.status().leader !== 0n),
+    () => "a leader",
+  );
+  await using q = await connect(servers[0]?.url);
+  await q.queue("emails").add(1);
+  const pages = await Promise.all(servers.map(({ clientUrls }) => scrape(clientUrls[0])));
+  const shown = pages.map((text) =>
+    [valueOf(text, "etcd_server_is_leader"), valueOf(text, readyIn("emails"))].join(),
+  );
+  assert.deepEqual(shown.toSorted(), ["0,", "1,1"]);
+});
+
+test("[MON-1] the program in the guide serves the metrics of objects", async (t) => {
+  const server = await startServer({ listen: "127.0.0.1:0" });
+  t.after(() => server.close());
+  await using q = await connect(server.url);
+  await q.queue("emails").add(1);
+  using recipe = new Recipe("monitoring");
+  const [port] = await freePorts(1);
+  await recipe
+    .run("monitored.mjs", { QUORATE_URL: server.url, PORT: `${port}` })
+    .waitForOutput("listening");
+  assert.equal(valueOf(await scrape(`http://127.0.0.1:${port}`), readyIn("emails")), 1);
 });
 
 onPostgres("the gateway's metrics", 1, (test) => {

@@ -53,6 +53,16 @@ test("[MON-5] the user's registry gets waits, holds and refusals, until the metr
   assert.deepEqual(registry.getMetricsAsArray(), []);
 });
 
+test("[MON-5] a hold whose session ends counts as lost, in a series that began at 0", async () => {
+  using metrics = collectMetrics();
+  await using q = await connect("memory:");
+  const lost = 'quorate_releases_total{kind="lock",name="a",outcome="lost"}';
+  await q.lock("a").run(() => {});
+  assert.equal(valueOf(await metrics.text(), lost), 0);
+  await q.lock("a").run(async () => (await q.commitment.session()).markExpired());
+  assert.equal(valueOf(await metrics.text(), lost), 1);
+});
+
 test("[MON-5] invalid options are INVALID", () => {
   for (const options of [{ objects: {} }, { registry: null }, { prefix: "a" }])
     assert.throws(() => collectMetrics(options as never), { code: "INVALID" });

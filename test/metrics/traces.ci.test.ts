@@ -117,3 +117,15 @@ test("[MON-11] the traceparent header of the protocol reaches the handler, unles
   await post("queue/add", { name: "from-http" }, `00-${traceId}-${parentId}-01${"x".repeat(999)}`);
   assert.equal((await spanOf("process from-http", 1)).parentId, undefined);
 });
+
+test("[MON-11] claim returns the traceparent of the request that added the job", async () => {
+  const traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+  for (const [kind, add] of [
+    ["queue", "add"],
+    ["outbox", "publish"],
+  ]) {
+    await post(`${kind}/${add}`, { name: "claimed" }, traceparent);
+    const claimed = await post(`${kind}/claim`, { name: "claimed" });
+    assert.ok(JSON.stringify(claimed).includes(`"traceparent":"${traceparent}"`), kind);
+  }
+});

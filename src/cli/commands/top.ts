@@ -9,12 +9,14 @@
  *   unreachable.
  */
 import type { StatusResponse } from "../../contract/requests.ts";
+import { utf8 } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { redactUrl } from "../../sdk/address.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 import { callOptions, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
+import { escapeBytes } from "../output.ts";
 import { formatSize } from "./status.ts";
 
 const SCREEN = {
@@ -196,7 +198,9 @@ function formatScreen(url: string, { version, term, time }: StatusResponse, stat
     ["watchers", String(stats.watchers)],
     ["connections", mapDefined(stats.connections, String)],
     ["alarms", stats.alarms.length === 0 ? "none" : stats.alarms.join(", ")],
-    ...Object.entries(stats.queues).map(([name, state]) => ["queue", printable(`${name}: ${state}`)] as const),
+    ...Object.entries(stats.queues).map(
+      ([name, state]) => ["queue", escapeBytes(utf8(`${name}: ${state}`))] as const,
+    ),
   ];
   const shown = rows.flatMap(([name, text]) =>
     text === undefined ? [] : [`  ${name.padEnd(12)}${text}`],
