@@ -104,9 +104,9 @@ test("[MON-1] the program in the guide serves the metrics of objects", async (t)
   await q.queue("emails").add(1);
   using recipe = new Recipe("monitoring");
   const [port] = await freePorts(1);
-  await recipe
-    .run("monitored.mjs", { QUORATE_URL: server.url, PORT: `${port}` })
-    .waitForOutput("listening");
+  const program = recipe.run("monitored.mjs", { QUORATE_URL: server.url, PORT: `${port}` });
+  t.after(() => program.child.kill("SIGKILL"));
+  await program.waitForOutput("listening");
   assert.equal(valueOf(await scrape(`http://127.0.0.1:${port}`), readyIn("emails")), 1);
 });
 
