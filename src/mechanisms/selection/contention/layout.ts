@@ -154,6 +154,7 @@ export function newerLayoutError(object: string): QuorateError {
 /** Returns a contender's name for messages: `billing@pod-7 (pid 12)`. */
 export function describe(record: SeenRecord, key: string): string {
   if (record.service === undefined) return `a foreign client (key ${key})`;
-  const label = record.label === undefined ? "" : `, ${record.label}`;
-  return `${record.service}@${record.host ?? "?"} (pid ${record.pid ?? 0}${label})`;
+  // A client of the HTTP protocol need not give a pid.
+  const details = [record.pid && `pid ${record.pid}`, record.label].filter(Boolean).join(", ");
+  return `${record.service}@${record.host ?? "?"}${details && ` (${details})`}`;
 }
