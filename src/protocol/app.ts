@@ -67,10 +67,11 @@ export function createApp(options: AppOptions): App {
     const given = await options.grant(request, c.env);
     const query = queryOf(request.url);
     const commitment = inNamespace(given.commitment, query.getAll("namespace"));
+    const isReadOnly = options.readOnly === true || commitment.keyspace.isReadOnly?.() === true;
     const grant = {
       ...given,
       commitment,
-      access: options.readOnly ? "read" : given.access,
+      access: isReadOnly ? "read" : given.access,
     } as const;
     const untilGone: Exchange["untilGone"] = () =>
       commitment.anySignal([c.env.signal(), options.stopping]);

@@ -53,6 +53,7 @@ export async function withBackgroundWork(
     ...(keyspace.sql !== undefined && { sql }),
     observe: (listener) => keyspace.observe(listener),
     connectionError: () => keyspace.connectionError?.(),
+    isReadOnly: () => keyspace.isReadOnly?.() ?? false,
     checkHealth: async () => (await keyspace.checkHealth?.()) ?? false,
     close: () => keyspace.close(),
   };

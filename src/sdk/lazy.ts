@@ -70,6 +70,7 @@ export function lazyKeyspace(
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
     observe: (listener) => observeEach(opened, onOpen, listener),
     connectionError: () => opened?.connectionError?.(),
+    isReadOnly: () => opened?.isReadOnly?.() ?? false,
     checkHealth: async () => (await opened?.checkHealth?.()) ?? false,
     close: async () => {
       isClosed = true;

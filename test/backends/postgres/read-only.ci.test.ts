@@ -12,6 +12,7 @@ import { add } from "../../../src/mechanisms/aggregation/counter/procedures.ts";
 import { apis } from "../../../src/mechanisms/apis.ts";
 import { stateOf } from "../../../src/mechanisms/kit/explanation.ts";
 import type { Target } from "../../../src/mechanisms/kit/method.ts";
+import { protocolHandler } from "../../../src/protocol/index.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { SAMPLES } from "../../releases/samples.ts";
 import { until } from "../../support/until.ts";
@@ -170,6 +171,17 @@ onPostgres("a read-only role of PostgreSQL", 2, (test) => {
     const orders = reader.saga("orders");
     const [missing] = await Promise.all([orders.get("a"), assert.rejects(orders.start(1), DENIED)]);
     assert.equal(missing, undefined);
+  });
+
+  test("[PG-25] the protocol tells its callers that a reader's connection can only read", async (fixture) => {
+    const writer = await fixture.client();
+    const reader = await fixture.client(await readerUrl(fixture));
+    const accessOf = async (q: Quorate): Promise<unknown> => {
+      const handler = protocolHandler(q, { authorize: () => ({ access: "write" }) });
+      const response = await handler.fetch(new Request("http://localhost/v1"));
+      return ((await response.json()) as { readonly access: unknown }).access;
+    };
+    assert.deepEqual([await accessOf(writer), await accessOf(reader)], ["write", "read"]);
   });
 
   test("[PG-25] a reader leaves overdue work alone, without a busy loop, until it may write", async (fixture) => {

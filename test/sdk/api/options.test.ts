@@ -46,7 +46,7 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q.config("c"), "get set:1 rollback:1 history follow delete watch explain"],
     [
       q.limit("m", { rate: "9/s", onOutage: "open" }),
-      "allow:k reserve:k wait:k reset:k explain:k follow:k watch",
+      "allow:k reserve:k wait:k reset:k get:k follow:k explain watch",
     ],
     [
       q.once("o", { keepMs: 1_000, onUnknown: "rerun" }),
@@ -60,7 +60,7 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q.saga("s"), "start:1 result:k signal:k:go:1 cancel:k retry:k skip:k compensate:k delete:k"],
     [q.saga("s"), "get:k list follow:k explain watch"],
     [q, "schedule:a"],
-    [q.schedule("t", { everyMs: 60_000 }), "work:work pause resume delete explain watch"],
+    [q.schedule("t", { everyMs: 60_000 }), "work:work runNow pause resume delete explain watch"],
     [q.kv, "get:k put:k:v delete:k range:k watch:k"],
     [{ etcd }, "etcd"],
   ];
