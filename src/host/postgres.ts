@@ -58,11 +58,18 @@ export function fromPool(pool: PgPool): SqlConnect {
     });
 }
 
+/** The bundler of Next.js treats a missing module as optional only if `try` surrounds its import. */
+async function loadPg() {
+  try {
+    return await import("pg");
+  } catch (error) {
+    throw driverError("PostgreSQL backend", "pg", error);
+  }
+}
+
 /** Returns a function that connects to `url`. Errors: BACKEND_MISSING (definite). */
 export async function fromUrl(url: string): Promise<SqlConnect> {
-  const { default: pg } = await import("pg").catch((error: unknown) => {
-    throw driverError("PostgreSQL backend", "pg", error);
-  });
+  const { default: pg } = await loadPg();
   return async (events) => {
     const client = new pg.Client({
       connectionString: url,
