@@ -12,7 +12,16 @@ import { suggest } from "./suggest.ts";
 import { flagOf, SETTINGS, variableOf } from "./settings.ts";
 
 const path = new URL("../../../docs/reference/cli.md", import.meta.url);
-const page = readFileSync(path, "utf8");
+
+/** Checks the rows of the table with this heading. With `--rewrite`, it replaces them. */
+function assertTable(heading: string, rows: readonly string[]): void {
+  const blocks = readFileSync(path, "utf8").split("\n\n");
+  const at = blocks.findIndex((block) => block.startsWith(heading));
+  const table = [heading, heading.replaceAll(/[^|]+/g, "---"), ...rows].join("\n");
+  if (process.env["QUORATE_REWRITE"] === "1")
+    writeFileSync(path, blocks.with(at, table).join("\n\n"));
+  else assert.equal(blocks[at], table, "run npm test -- --match cli/documents --rewrite");
+}
 
 test("[CLI-8] docs/reference/cli.md lists every command with its summary, in its section", () => {
   const rows = inSections(COMMANDS).flatMap(({ title, specs }) => [
@@ -21,10 +30,7 @@ test("[CLI-8] docs/reference/cli.md lists every command with its summary, in its
       ({ path, operands, summary }) => `| \`${`${path} ${operands}`.trim()}\` | ${summary} |`,
     ),
   ]);
-  const table = `| command | what it does |\n|---|---|\n${rows.join("\n")}\n\n`;
-  const wanted = page.replace(/\| command \|.*?\n\n/s, () => table);
-  if (process.env["QUORATE_REWRITE"] === "1") writeFileSync(path, wanted);
-  else assert.equal(page, wanted, "run npm test -- --match cli/documents --rewrite");
+  assertTable("| command | what it does |", rows);
 });
 
 test("[CLI-39] the help groups all commands by task, and begins with explain and the queue", () => {
@@ -38,14 +44,15 @@ test("[CLI-39] the help groups all commands by task, and begins with explain and
 });
 
 test("[CLI-1] docs/reference/cli.md lists every setting with its default and description", () => {
-  for (const { key, operand, defaultValue, meaning } of SETTINGS) {
+  const rows = SETTINGS.map(({ key, operand, defaultValue, meaning }) => {
     const flag = `${flagOf(key)}${operand === undefined ? "" : ` ${operand}`}`;
-    const row = `| \`${flag}\` | \`${variableOf(key)}\` | \`${key}\` | ${defaultValue} | ${meaning} |`;
-    assert.ok(page.includes(row), row);
-  }
+    return `| \`${flag}\` | \`${variableOf(key)}\` | \`${key}\` | ${defaultValue} | ${meaning} |`;
+  });
+  assertTable("| flag | variable | key | default | meaning |", rows);
 });
 
 test("[CLI-6] docs/reference/cli.md lists every exit code", () => {
+  const page = readFileSync(path, "utf8");
   for (const code of Object.values(EXIT)) assert.match(page, new RegExp(`^\\| ${code} \\|`, "m"));
 });
 

@@ -1,7 +1,7 @@
 /** Tests the CLI behaviour that scripts rely on: exit codes, output streams and JSON. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { Shell } from "./shell.ts";
@@ -38,6 +38,7 @@ describe("commands against a server", () => {
         /INVALID \(definite\) command line: unknown command 'gett'.*Did you mean get\?/,
       ],
       ["quorate get", /missing required argument 'key'/],
+      ["quorate -o table queue a add --nope", /unknown option '--nope'.*See quorate help queue\./],
       ["quorate get a --limt 3", /unknown option '--limt'.*Did you mean --limit\?/],
       ["quorate get a --limit many", /--limit: "many" is not a whole number/],
       ["quorate get a --prefix --range-end b", /cannot be combined/],
@@ -151,12 +152,12 @@ describe("commands against a server", () => {
     );
   });
 
-  test("[CLI-10] `quorate --help` loads the list of commands, but no command, backend or server implementation", async () => {
-    const coverage = join(shell.directory, "coverage");
-    // Run the unbundled program, because the bundle hides module names.
+  /** Returns the modules that a command loads. The bundle hides their names, so it is not used. */
+  function modulesOf(...argv: readonly string[]): readonly string[] {
+    const coverage = mkdtempSync(join(shell.directory, "coverage-"));
     const main = join(import.meta.dirname, "../../src/cli/main.js");
-    const env = { ...process.env, NODE_V8_COVERAGE: coverage };
-    execFileSync(process.execPath, [main, "--help"], { env });
+    const env = { ...shell.environment, NODE_V8_COVERAGE: coverage };
+    execFileSync(process.execPath, [main, ...argv], { env });
     const loaded = readdirSync(coverage).flatMap((file) => {
       const { result } = JSON.parse(readFileSync(join(coverage, file), "utf8")) as {
         readonly result: readonly { readonly url: string }[];
@@ -164,11 +165,23 @@ describe("commands against a server", () => {
       return result.map(({ url }) => url).filter((url) => url.startsWith("file:"));
     });
     assert.ok(loaded.some((url) => url.endsWith("/cli/catalogue/catalogue.js")));
-    const heavy = /\/(cli\/commands|sdk(?!\/address)|server|store|backends|wire)\//;
+    return loaded;
+  }
+
+  test("[CLI-10] `quorate --help` loads the list of commands, but no command, backend or server implementation", () => {
+    const heavy = /\/src\/(cli\/commands|sdk(?!\/address)|server|store|backends|wire)\//;
     assert.deepEqual(
-      loaded.filter((url) => heavy.test(url)),
+      modulesOf("--help").filter((url) => heavy.test(url)),
       [],
     );
+  });
+
+  test("[CLI-10] a command that calls no method of a primitive does not load zod", () => {
+    for (const line of ["--version", "-o json put k v", "lock a -- true"])
+      assert.deepEqual(
+        modulesOf(...line.split(" ")).filter((url) => url.includes("/zod/")),
+        [],
+      );
   });
 
   test("[CLI-25] txn runs a transaction, and exits with 1 if a condition is false", async () => {

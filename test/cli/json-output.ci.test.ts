@@ -92,8 +92,9 @@ const SHAPES: readonly (readonly [string, number, unknown])[] = [
   ["cluster promote default", 2, refusedCommand],
   ["cluster remove default", 2, refusedCommand],
   ["cluster transfer default", 0, { members: [member], leader: s, term: n }],
-  ["explain k", 1, { name: s, found: [] }],
-  ["explain", 0, { found: [] }],
+  ["explain k", 1, { ok: b, reason: s, why: s }],
+  ["explain", 0, { ok: b, items: [] }],
+  ["queue list", 0, { ok: b, items: [] }],
   ["elect e --observe --events 1", 0, { election: s, leader: "null" }],
   ["compact", 2, failed],
   ["compact --all", 0, { compactRevision: n }],
@@ -181,14 +182,17 @@ describe("JSON output", { timeout: 480_000 }, () => {
     const permit = await shell.run("quorate semaphore p --permits 1 --weight 2 --wait-ms 0");
     assert.deepEqual([permit.code, shapeOf(JSON.parse(permit.stderr))], [2, failed]);
     const waiting = shell.start("quorate lock a");
-    let explained: { readonly found: readonly { readonly waiters: readonly unknown[] }[] };
+    let explained: { readonly object: { readonly waiters: readonly unknown[] } };
     do explained = JSON.parse((await shell.run("quorate explain lock/a")).stdout) as never;
-    while (explained.found[0]?.waiters.length !== 1);
-    const waiters = [{ ...party, position: n, why: s }];
-    const found = [{ kind: s, name: s, object: s, holders: [party], waiters }];
-    assert.deepEqual(shapeOf(explained), { name: s, found });
+    while (explained.object.waiters.length !== 1);
+    const object = {
+      ...{ kind: s, name: s, summary: s, since: s, holding: n, waiting: n },
+      holders: [party],
+      waiters: [{ ...party, position: n, why: s }],
+    };
+    assert.deepEqual(shapeOf(explained), { ok: b, object });
     const all: unknown = JSON.parse((await shell.run("quorate explain")).stdout);
-    assert.deepEqual(shapeOf(all), { found: found.map((each) => ({ ...each, namespace: s })) });
+    assert.deepEqual(shapeOf(all), { ok: b, items: [{ ...object, namespace: [] }] });
     const leader = shell.start("quorate elect e v");
     assert.deepEqual(shapeOf(JSON.parse(await leader.until(/\n/))), {
       leads: b,

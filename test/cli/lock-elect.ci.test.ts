@@ -23,7 +23,7 @@ describe("locks, semaphores and elections from a shell", () => {
 
   test("[CLI-33] `lock NAME explain` describes the lock, but `lock NAME -- explain` runs a program named explain", async () => {
     await shell.run("quorate lock shown --hold 1h");
-    assert.match((await shell.run("quorate lock shown explain")).stdout, /lock shown is held/);
+    assert.match((await shell.run("quorate lock shown explain")).stdout, /lock shown: held/);
     assert.equal((await shell.run("quorate semaphore shown explain")).code, 1);
     assert.match((await shell.run("quorate semaphore shown -- true")).stderr, /needs --permits/);
     writeFileSync(`${shell.directory}/explain`, "#!/bin/sh\nexit 7\n", { mode: 0o755 });
@@ -52,8 +52,8 @@ describe("locks, semaphores and elections from a shell", () => {
     const third = shell.start("quorate semaphore slots --permits 2 -- echo third");
     for (;;) {
       const { stdout } = await shell.run("quorate explain semaphore/slots --output json");
-      const { found } = JSON.parse(stdout) as { found: readonly Record<string, unknown>[] };
-      assert.equal(found[0]?.["permits"], 2);
+      const { object } = JSON.parse(stdout) as { object: { permits: number } };
+      assert.equal(object.permits, 2);
       if (/"position":1/.test(stdout)) break;
     }
     second.signal("SIGTERM");

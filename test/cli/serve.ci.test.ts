@@ -31,6 +31,15 @@ describe("quorate serve", () => {
     assert.deepEqual(readdirSync(shell.directory).sort(), ["bad.json", "quorate"]);
   });
 
+  test("[CLI-39] the suggested commands work, and use npx unless quorate is installed", async () => {
+    const banner = await (await shell.serve()).until(/quorate --help\n/);
+    const [add = "", explain = ""] = banner.match(/(?<=^ {2})quorate .*/gm) ?? [];
+    assert.equal((await shell.run(add)).code, 0);
+    assert.match((await shell.run(explain)).stdout, /queue +emails /);
+    const local = shell.start("env PATH=/app/node_modules/.bin ./quorate serve --data-dir other");
+    assert.match(await local.until(/--help\n/), /^ {2}npx quorate explain /m);
+  });
+
   test("[CLI-11] on SIGTERM the server drains, exits with 0 and keeps its data", async () => {
     const first = await shell.serve("--data-dir ./data");
     assert.equal((await shell.run("quorate put kept 1")).code, 0);

@@ -88,6 +88,8 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       0,
       '{"ok":true,"items":[]}',
     ]);
+    await q.once("pay", { keepMs: 60_000, onUnknown: "hold" }).run("json", () => ({ a: '"' }));
+    assert.match((await run("once pay list"))[1], /deleteAt[^]* {"a":"\\""}/);
     assert.equal((await run("once pay resolve key rerun", { yes: true }))[0], 1);
   });
 
@@ -132,6 +134,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       once: (name) => q.once(name, { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1),
       outbox: (name) => q.outbox(name).publish(1),
     };
+    const rowOf = (kind: string): RegExp => new RegExp(`^${kind} +my-${kind} `, "m");
     for (const { name: kind } of EXPLAINABLE) {
       const line = `${kind} my-${kind} explain`;
       const [missing, why] = await run(line);
@@ -141,10 +144,10 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       const [code, printed] = await run(line);
       assert.equal(code, 0, line);
       assert.match(printed, new RegExp(`^${kind} my-${kind}: \\w`));
-      const row = new RegExp(`^${kind} +my-${kind} `, "m");
-      assert.match((await run(`${kind} list`))[1], row);
-      assert.match((await run("explain"))[1], row);
+      assert.match((await run(`${kind} list`))[1], rowOf(kind));
     }
+    const [, all] = await run("explain");
+    for (const { name: kind } of EXPLAINABLE) assert.match(all, rowOf(kind));
   });
 
   test("[CLI-16] explain lists all namespaces, and first what needs attention", async () => {
@@ -252,11 +255,14 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
   });
 
   test("[CLI-35] every watch is a command", async () => {
-    for (const { name } of EXPLAINABLE)
-      await run(`${name} a watch`, {}, "table", AbortSignal.timeout(100)).then(
+    await using _ = await connect(`file:${directory}`);
+    const watches = EXPLAINABLE.map(({ name }) =>
+      run(`${name} a watch`, {}, "table", AbortSignal.timeout(500)).then(
         ([code]) => assert.equal(code, 0, name),
         (error: unknown) => assert.ok(QuorateError.is(error, "ABORTED"), String(error)),
-      );
+      ),
+    );
+    await Promise.all(watches);
   });
 
   test("[CLI-34] a word before -- is a method and never a program", async () => {

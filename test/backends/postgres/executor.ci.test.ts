@@ -67,6 +67,8 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     const [q = assert.fail()] = clients;
     for (let call = 0; call < 100; call++) await q.counter("alone").add(1);
     assert.equal(await executorOf(q), undefined);
+    // PostgreSQL has no members and no quota.
+    assert.doesNotMatch((await quorate("status", "--url", url)).stdout, /member|cluster|of 0 B/);
     const added = await contend(clients, async () =>
       /executor +shop@\S+ \(pid \d+\)/.test((await quorate("status", "--url", url)).stdout),
     );

@@ -50,6 +50,14 @@ async function throws(code: ErrorCode, work: () => unknown, expected: Expected):
   );
 }
 
+function methodsOf(object: object): readonly string[] {
+  if (object === Object.prototype) return [];
+  const own = Object.entries(Object.getOwnPropertyDescriptors(object))
+    .filter(([name, { value }]) => typeof value === "function" && name !== "constructor")
+    .map(([name]) => name);
+  return [...own, ...methodsOf(Object.getPrototypeOf(object) as object)];
+}
+
 describe("connection", { timeout: 120_000 }, () => {
   test("[API-3] each error has an outcome, an object and a remedy", async () => {
     const q = await connect("memory:", { service: "table" });
@@ -361,10 +369,7 @@ describe("connection", { timeout: 120_000 }, () => {
     const differences = apis.flatMap(({ descriptor, methods, streams, sdkOnly }) => {
       const { name, handle, inspectOptions = {} } = descriptor;
       const made = handle(q, (name === "locks" ? ["a"] : "a") as never, inspectOptions as never);
-      const inherited = Object.getOwnPropertyNames(Object.getPrototypeOf(made));
-      const offered = [...Object.keys(made), ...inherited].filter(
-        (each) => !(each in Object.prototype) && typeof Reflect.get(made, each) === "function",
-      );
+      const offered = methodsOf(made);
       const described = Object.keys({ explain: true, ...methods, ...streams, ...sdkOnly });
       return [
         ...offered

@@ -54,6 +54,8 @@ test("[API-17] for a missing item, get returns undefined and updates return `not
         continue;
       // Cancelling an unknown dispatch job succeeds, because the job may still be offered later.
       if (kind === "dispatch" && name === "cancel") continue;
+      // A claim id has a fixed form, so any other text is invalid.
+      if (positional[0] === "claimId") continue;
       // A limit has no missing keys: each begins with the full rate.
       if (kind === "limit" && name === "get") continue;
       const result = JSON.stringify(await made[name]?.(...positional));
