@@ -219,9 +219,9 @@ function formatBar(bytes: number, quota: number): string {
   return `[${"#".repeat(filled)}${".".repeat(BAR_WIDTH - filled)}] ${formatSize(bytes)} of ${formatSize(quota)}`;
 }
 
-function formatLine({ queues: _, ...stats }: Stats): string {
+function formatLine(stats: Stats): string {
   return Object.entries(stats)
-    .filter(([, value]) => value !== undefined)
+    .filter(([name, value]) => value !== undefined && name !== "queues")
     .map(([name, value]) => `${name}=${String(value)}`)
     .join(" ");
 }
