@@ -174,7 +174,7 @@ async function writeCommonJs(files: readonly string[]): Promise<void> {
   writeFileSync(join(folder, "package.json"), '{ "type": "commonjs" }\n');
 }
 
-/** Bundles the main entry point for edge runtimes. `NAME.edge.ts` takes the place of `NAME.ts`. */
+/** Bundles two entry points for edge runtimes. `NAME.edge.ts` takes the place of `NAME.ts`. */
 async function writeEdge(): Promise<void> {
   const replacing: Plugin = {
     name: "edge",
@@ -186,8 +186,8 @@ async function writeEdge(): Promise<void> {
   };
   const { metafile } = await build({
     absWorkingDir: root,
-    entryPoints: [entryPoints.index],
-    outfile: join(target, "edge", "index.js"),
+    entryPoints: { index: entryPoints.index, fetch: separateEntryPoints.fetch },
+    outdir: join(target, "edge"),
     bundle: true,
     format: "esm",
     // On this platform, an import from `node:` fails the build.

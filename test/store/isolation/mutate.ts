@@ -77,7 +77,7 @@ export function* randomAttacks(
   samples: readonly Sample[],
   count: number,
   random: Prng,
-): Generator<readonly [Sample, Attack]> {
+): Generator<readonly [Sample, Attack], void> {
   const names = [...new Set(samples.map(({ procedure }) => procedure))];
   const groups = names.map((name) => samples.filter(({ procedure }) => procedure === name));
   for (let round = 0; round < count; round++) {

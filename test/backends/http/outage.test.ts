@@ -1,0 +1,83 @@
+/** Tests the timers of the HTTP backend in simulated time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { openHttp, type HttpOptions } from "../../../src/backends/http/http.ts";
+import { utf8 } from "../../../src/base/bytes.ts";
+import { HttpFault, type HttpPost, type HttpResponse } from "../../../src/base/ports/http.ts";
+import { FILE_GUARANTEE } from "../../../src/backends/embedded/embedded.ts";
+import { hostEntropy } from "../../../src/host/entropy.ts";
+import * as wire from "../../../src/wire/http/messages.ts";
+import { failsWith } from "../../conformance/keyspace/fixture.ts";
+import { SimClock } from "../../support/sim-clock.ts";
+
+const key = utf8("a");
+const HELLO = { kind: "hello", guarantee: FILE_GUARANTEE } as const;
+
+const hang = (signal: AbortSignal): Promise<never> =>
+  new Promise((_, reject) =>
+    signal.addEventListener("abort", () => reject(new HttpFault("aborted", false))),
+  );
+
+/** Returns a response with one message. With `signal`, it then stays open and silent. */
+function reply(message: wire.ServerMessage, signal?: AbortSignal): Promise<HttpResponse> {
+  async function* body(): AsyncGenerator<string> {
+    yield wire.encodeEvent(message);
+    if (signal !== undefined) await hang(signal);
+  }
+  return Promise.resolve({ status: 200, type: wire.EVENT_STREAM, body: body() });
+}
+
+/** Connects, and then gives every request to `post`. */
+async function connected(post: HttpPost) {
+  const clock = new SimClock();
+  const sent: wire.ClientMessage[] = [];
+  let isOpen = false;
+  const options: HttpOptions = {
+    ...{ clock, entropy: hostEntropy, label: "http://test", callsMax: 64 },
+    post: (json, signal) => {
+      if (!isOpen) return reply(HELLO);
+      sent.push(wire.decodeBody(JSON.parse(json)));
+      return post(json, signal);
+    },
+  };
+  const keyspace = await openHttp(options);
+  isOpen = true;
+  const runUntil = async (untilMs: number): Promise<void> => {
+    clock.after(untilMs - clock.monotonicMs(), () => {});
+    do await setImmediate();
+    while (clock.step(untilMs));
+  };
+  return { keyspace, sent, runUntil };
+}
+
+const OUTAGES: Readonly<Record<string, HttpPost>> = {
+  "refuses connections": () => Promise.reject(new HttpFault("refused", true)),
+  hangs: (_, signal) => hang(signal),
+};
+
+for (const [name, post] of Object.entries(OUTAGES))
+  test(`[HTB-3] a handler that ${name} gets at most 40 requests in 20 s, and no write`, async () => {
+    const { keyspace, sent, runUntil } = await connected(post);
+    const first = failsWith(keyspace.call({ kind: "range", key }, { timeoutMs: 2_000 }), "TIMEOUT");
+    await runUntil(2_000);
+    await first;
+    keyspace.watch({ key });
+    const writes = Array.from({ length: 10 }, () =>
+      failsWith(keyspace.call({ kind: "put", key, value: key }, { timeoutMs: 18_000 }), "TIMEOUT"),
+    );
+    await runUntil(20_000);
+    await Promise.all(writes);
+    assert.ok(sent.length > 5 && sent.length <= 40, `${sent.length} requests`);
+    assert.deepEqual(new Set(sent.slice(1).map(({ kind }) => kind)), new Set(["hello"]));
+  });
+
+test("[HTB-4] a silent watch is opened again at its next revision", async () => {
+  const { keyspace, sent, runUntil } = await connected((_, signal) =>
+    sent.at(-1)?.kind === "hello" ? reply(HELLO) : reply({ kind: "started", revision: 7 }, signal),
+  );
+  keyspace.watch({ key });
+  await runUntil(16_000);
+  const starts = sent.flatMap((each) => (each.kind === "watch" ? each.request.startRevision : []));
+  assert.deepEqual(starts, [0, 8]);
+});
