@@ -18,6 +18,7 @@ import { isBuiltin } from "node:module";
 import { join, relative, sep } from "node:path";
 import type { BuildOptions, Metafile, Plugin } from "esbuild";
 import { build } from "esbuild";
+import { buildConsole } from "./build-console.ts";
 import { writeDeclarations } from "./declarations.ts";
 
 const root = join(import.meta.dirname, "..", "..");
@@ -38,6 +39,7 @@ const entryPoints = {
   etcd: join(compiled, "sdk", "etcd.js"),
   protocol: join(compiled, "protocol", "index.js"),
   metrics: join(compiled, "sdk", "metrics", "index.js"),
+  console: join(compiled, "console", "index.js"),
   server: join(compiled, "server", "index.js"),
   testing: join(compiled, "testing", "index.js"),
 };
@@ -121,10 +123,12 @@ function externalImports(metafile: Metafile): readonly string[] {
   return [...new Set(external.map((each) => each.path))].filter((path) => !PEERS.includes(path));
 }
 
-/** Returns the names of the packages that the bundle contains. */
-function bundledPackages(metafile: Metafile): readonly string[] {
+/** Returns the names of the packages that the bundles contain. */
+function bundledPackages(...bundles: readonly Metafile[]): readonly string[] {
   const ofPackage = /(?:^|\/)node_modules\/((?:@[^/]+\/)?[^/]+)\//;
-  const names = Object.keys(metafile.inputs).map((path) => ofPackage.exec(path)?.[1]);
+  const names = bundles
+    .flatMap(({ inputs }) => Object.keys(inputs))
+    .map((path) => ofPackage.exec(path)?.[1]);
   return [...new Set(names.filter((name) => name !== undefined))].sort();
 }
 
@@ -202,6 +206,7 @@ async function writeEdge(): Promise<void> {
 
 async function main(): Promise<void> {
   rmSync(target, { recursive: true, force: true });
+  const pages = await buildConsole(root);
   const output = { outdir: target, chunkNames: "chunks/[name]-[hash]" };
   const draft = await build({ ...common, ...output, entryPoints, write: false });
   const plugins = [sharedCorePlugin(draft.metafile), importBuiltinsPlugin];
@@ -232,7 +237,7 @@ async function main(): Promise<void> {
     [target, library] as const,
     [join(target, "cli"), commandLine] as const,
   ])
-    writeFileSync(join(folder, "LICENSES.txt"), formatLicences(bundledPackages(metafile)));
+    writeFileSync(join(folder, "LICENSES.txt"), formatLicences(bundledPackages(metafile, pages)));
   console.log("bundled into dist/package");
 }
 

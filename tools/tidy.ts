@@ -21,7 +21,7 @@ const files = listFiles(".");
 const pages = files.filter((path) => path.endsWith(".md"));
 
 function* checkSourceFiles(): Generator<string> {
-  for (const path of files.filter((each) => /(?<!\.test)\.ts$/.test(each))) {
+  for (const path of files.filter((each) => /(?<!\.test)\.tsx?$/.test(each))) {
     if (!/^(#!.*\n)?\/\*\*/.test(read(path))) yield `${path}: begin the file with a doc comment`;
     if (/^(utils|helpers|common|types|misc)\.ts$/.test(basename(path)))
       yield `${path}: name the file after what it contains`;

@@ -8,6 +8,7 @@
  */
 import type { Bytes } from "../base/bytes.ts";
 import { fail, type QuorateError } from "../base/errors.ts";
+import type { ClusterMember } from "../contract/cluster.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
 import { type Name, nameText, prefixOf } from "../mechanisms/kit/name.ts";
 
@@ -34,6 +35,8 @@ export interface Grant extends OnCommitment {
   readonly access: Permission["access"];
   /** Throws UNAUTHENTICATED or PERMISSION_DENIED if the permission has ended. */
   check(): Promise<void>;
+  /** Lists the cluster's members. Only a server that is a member has this. */
+  members?(): readonly ClusterMember[];
 }
 
 /** Returns the grant that `authorize` gives to a request. Throws UNAUTHENTICATED. */

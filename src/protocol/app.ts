@@ -14,6 +14,7 @@ import { KEYSPACE_PATH } from "../wire/http/messages.ts";
 import { type Grant, inNamespace } from "./access.ts";
 import { refuseForeignOrigin, requireOrigins } from "./browsers.ts";
 import { calls, runCall } from "./calls.ts";
+import { acceptsGzip, compressedJson } from "./compression.ts";
 import { describe } from "./describe.ts";
 import { streamEvents } from "./events.ts";
 import type { Exchange, RequestHead } from "./exchange.ts";
@@ -58,7 +59,7 @@ export type App = Hono<Env>;
 export function createApp(options: AppOptions): App {
   const { allowOrigins = [], redact = [], login } = options;
   requireOrigins(allowOrigins);
-  const app = new Hono<Env>().basePath(basePathOf(options));
+  const app = new Hono<Env>({ strict: false }).basePath(basePathOf(options));
   const serialize = redacting(redact);
   const json = async ({ env }: Context<Env>): Promise<unknown> => parseJson(await env.body());
 
@@ -95,10 +96,12 @@ export function createApp(options: AppOptions): App {
       415,
     );
   });
-  app.on(
-    "GET",
-    ["/v1", "/v1/"],
-    route(({ grant }) => JSON.stringify(describe(grant, redact))),
+  app.get(
+    "/v1",
+    route(({ grant, request }) => {
+      const json = JSON.stringify(describe(grant, redact));
+      return acceptsGzip(request.headers.get("accept-encoding")) ? compressedJson(json) : json;
+    }),
   );
   app.get(
     "/v1/openapi.json",

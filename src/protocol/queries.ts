@@ -11,6 +11,7 @@ import { waitGraph } from "../mechanisms/selection/contention/wait-graph.ts";
 import { waitGraphSchema } from "../mechanisms/selection/contention/wait-graph-schema.ts";
 import { fail } from "../base/errors.ts";
 import type { Grant } from "./access.ts";
+import { readStatus, statusSchema } from "./status.ts";
 
 export interface Query {
   readonly summary: string;
@@ -125,6 +126,12 @@ export const queries: Readonly<Record<string, Query>> = {
     input: {},
     result: waitGraphSchema,
     call: async (on) => ({ ok: true as const, ...(await waitGraph(on)) }),
+  }),
+  status: query({
+    summary: "Show the health of the store",
+    input: { usage: z.stringbool().optional().describe("also estimate what takes the space") },
+    result: statusSchema,
+    call: (on, { usage = false }) => readStatus(on, usage),
   }),
   ...Object.fromEntries(explainable.map((each) => [each.kind, objectsOfKind(each)])),
 };

@@ -1,5 +1,5 @@
 /**
- * A server that speaks the HTTP protocol over any connection, such as one to PostgreSQL or etcd.
+ * A server that serves the HTTP protocol and the console over any connection, such as to PostgreSQL.
  * It stores nothing, so several can run behind a load balancer.
  *
  * Invariants:
@@ -14,6 +14,7 @@ import type { Socket } from "node:net";
 import { fail } from "../base/errors.ts";
 import { isLoopback } from "../base/ports/network.ts";
 import { must } from "../base/assert.ts";
+import { withPages } from "../console/pages.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { grantOf, type Permission } from "../protocol/access.ts";
 import { createApp, type SharedOptions } from "../protocol/app.ts";
@@ -75,6 +76,7 @@ export async function startGateway(
     stopping: stopping.signal,
     logger: { warn },
   });
+  withPages(app);
   app.get("/livez", (c) => c.text("ok"));
   app.get("/readyz", async (c) => ((await isReady(on)) ? c.text("ok") : c.text("not ready", 503)));
 

@@ -268,6 +268,7 @@ class Running implements RunningServer {
     this.#http = new HttpRouter((token) => this.#methodsFor({ token }), pages, scheduler, {
       driver: this.#forwarding,
       authenticator,
+      members: () => cluster.members(),
       allowOrigins: options.allowOrigins ?? [],
       isLoopback: bound.every(({ authority }) => isLoopback(parseListen(authority).host)),
       warn: options.warn ?? ((): void => {}),

@@ -11,6 +11,7 @@ const serveFlags: readonly FlagSpec[] = [
     meaning: `${setting.meaning} (default ${setting.defaultValue}; ${variableOf(setting.key)}; file: ${setting.key})`,
   })),
   { usage: "--config <FILE>", meaning: "a JSON file with these settings (QUORATE_CONFIG)" },
+  { usage: "--demo", meaning: "run a small shop on a temporary store, to try the console" },
 ];
 
 const etcdFlags: readonly FlagSpec[] = [
@@ -68,6 +69,39 @@ With --backend, the server stores nothing. It serves the HTTP protocol over your
         "quorate serve --name m4 --learner --join quorate://127.0.0.1:2379 --listen 127.0.0.1:42379 --data-dir ./m4",
       ],
       load: async () => (await import("../commands/serve.ts")).run,
+    },
+    {
+      path: "console",
+      operands: "",
+      summary: "Serve the console for the backend at --url until ^C",
+      details: `The console is a web page that shows what needs attention, who holds what, and why a job failed. A Quorate server
+has it on its own port. This command is for PostgreSQL, etcd and data directories, and for a view that is read-only or hides fields.
+
+Whoever can reach the address acts with the permissions of this command. An address other than loopback needs TLS and tokens.`,
+      flags: [
+        { usage: "--listen <HOST:PORT>", meaning: "the address (default 127.0.0.1:2378)" },
+        { usage: "--read-only", meaning: "refuse every change" },
+        {
+          usage: "--redact <FIELDS>",
+          meaning: "hide these fields of payloads and results, separated by commas",
+        },
+        {
+          usage: "--token-file <FILE>",
+          meaning: "a JSON file of the bearer tokens that may sign in",
+        },
+        { usage: "--cert-file <FILE>", meaning: "the console's TLS certificate, PEM" },
+        { usage: "--key-file <FILE>", meaning: "the private key of --cert-file, PEM" },
+        {
+          usage: "--allow-origins <ORIGINS>",
+          meaning: "the origins under which a proxy serves the console",
+        },
+        { usage: "--insecure-bind", meaning: "allow any address without TLS and tokens" },
+      ],
+      examples: [
+        "quorate console",
+        "quorate console --url postgres://reader@127.0.0.1/app --read-only --redact email,token",
+      ],
+      load: async () => (await import("../commands/console.ts")).run,
     },
     {
       path: "conformance",

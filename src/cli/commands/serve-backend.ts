@@ -23,6 +23,7 @@ export async function run(
   if (terminal.format === "json") terminal.json({ url, pid: process.pid });
   else {
     terminal.line(`quorate serves ${url} over ${redactUrl(backend)}`);
+    terminal.line(`Console: ${url}/`);
     terminal.line(`\nTry next, in another terminal:\n  curl ${url}/v1/objects`);
   }
   await notifyManager("READY=1", environment, warn);

@@ -10,7 +10,7 @@ import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 import { QuorateError, fail } from "../../base/errors.ts";
-import { startServer } from "../../server/index.ts";
+import { type RunningServer, startServer } from "../../server/index.ts";
 import { type Context, report } from "../context.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
@@ -40,6 +40,8 @@ export async function run(
     warn(`the environment variable ${name} is not known; did you mean ${suggestion}?`);
   const settings = await loadSettings(flags, environment);
   prepareProcess();
+  if (flags.on("demo"))
+    return await (await import("./serve-demo.ts")).run(context, flags, settings);
   if (settings.backend !== undefined)
     return await (await import("./serve-backend.ts")).run(context, settings.backend, settings);
   const server = await startWithProgress(context, settings);
@@ -49,7 +51,7 @@ export async function run(
       process.exitCode = exitCodeOf(failure);
     });
   });
-  printBanner(context, settings, server.url);
+  printBanner(context, settings, server);
   const notified = notifyManager("READY=1", environment, warn);
   const stopRequested = new Promise<"requested">((resolve) => {
     if (environment["QUORATE_UNTIL_STDIN_ENDS"] === "1") whenStdinEnds(() => resolve("requested"));
@@ -113,7 +115,7 @@ async function readConfigFile(path: string): Promise<string> {
 async function startWithProgress(
   context: Context,
   settings: ServeSettings,
-): Promise<Awaited<ReturnType<typeof startServer>>> {
+): Promise<RunningServer> {
   const began = performance.now();
   const log = serverLog(context.terminal);
   const progress = setInterval(() => {
@@ -129,13 +131,15 @@ async function startWithProgress(
   }
 }
 
-function printBanner(context: Context, settings: ServeSettings, url: string): void {
+function printBanner(context: Context, settings: ServeSettings, server: RunningServer): void {
   const { terminal } = context;
+  const { url, clientUrls } = server;
   if (terminal.format === "json")
     return terminal.json({ url, dataDir: settings.dataDir, pid: process.pid });
   const program = isOnPath(context.environment["PATH"]) ? "quorate" : "npx quorate";
   const at = `--url ${quoteForShell(url)}`;
   terminal.line(`quorate serves ${url}, data in ${settings.dataDir}`);
+  terminal.line(`Console: ${clientUrls[0]}/`);
   terminal.line("");
   terminal.line("Try next, in another terminal:");
   terminal.line(`  ${program} queue emails add '{"to":"ann"}' ${at}`);

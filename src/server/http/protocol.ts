@@ -1,5 +1,5 @@
 /**
- * Serves the HTTP protocol on the server's port, with the server's users and roles.
+ * Serves the HTTP protocol and the console on the server's port, with the server's users and roles.
  *
  * Invariants:
  * - I1 Every operation runs as the caller, so the replica decides what it may touch.
@@ -9,6 +9,7 @@ import { hostname } from "node:os";
 import { embeddedKeyspace } from "../../backends/embedded/embedded.ts";
 import { REMOTE_GUARANTEE } from "../../backends/remote/remote.ts";
 import { QuorateError } from "../../base/errors.ts";
+import { withPages } from "../../console/pages.ts";
 import { type Identity, ROOT } from "../../contract/auth.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { hostClock } from "../../host/clock.ts";
@@ -30,6 +31,7 @@ export interface ProtocolParts {
   /** Forwards requests to the leader. */
   readonly driver: Driver;
   readonly authenticator: Authenticator;
+  readonly members: NonNullable<Grant["members"]>;
   readonly allowOrigins: readonly string[];
   readonly stopping: AbortSignal;
   readonly warn: (message: string) => void;
@@ -69,11 +71,11 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
     const [oldest = ""] = callers.keys();
     if (callers.size > CALLERS_MAX) callers.delete(oldest);
     const access = isOpen || mayWrite(driver, caller.identify()) ? "write" : "read";
-    return { commitment: caller.commitment, access, check };
+    return { commitment: caller.commitment, access, check, members: parts.members };
   };
   const login = (user: string, password: string): Promise<string> =>
     authenticator.login(user, password);
-  const app = createApp({ grant, login, allowOrigins, stopping, logger: { warn } });
+  const app = withPages(createApp({ grant, login, allowOrigins, stopping, logger: { warn } }));
   return (request, response, peerName) => serveNode(app, request, response, peerName);
 }
 

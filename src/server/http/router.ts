@@ -28,7 +28,8 @@ import { pageAt } from "./status-pages.ts";
 
 /** Timeout for receiving the headers of the next request, including idle time. */
 const IDLE_TIMEOUT_MS = 10_000;
-const PROTOCOL_PATH = /^\/v1(\/|$)/;
+/** Matches the paths of the protocol, and the root, where the console is. */
+const PROTOCOL_PATH = /^\/($|v1(\/|$))/;
 const HEAD_BYTES_MAX: number = 16 << 10;
 
 /** Methods keyed by gateway path. */

@@ -1,0 +1,40 @@
+/** `quorate console` serves the console over any backend until it is stopped. */
+import { once } from "node:events";
+import { redactUrl } from "../../sdk/address.ts";
+import { startGateway } from "../../server/gateway.ts";
+import { type Context, withConnection } from "../context.ts";
+import { EXIT, type ExitCode } from "../exit-codes.ts";
+import type { Flags } from "../flags.ts";
+import { serverLog } from "../server-log.ts";
+
+export function run(
+  context: Context,
+  _operands: readonly string[],
+  flags: Flags,
+): Promise<ExitCode> {
+  const { terminal, interrupt } = context;
+  const log = serverLog(terminal);
+  const list = (flag: string): readonly string[] | undefined =>
+    flags
+      .text(flag)
+      ?.split(",")
+      .map((each) => each.trim());
+  return withConnection(context, async (q) => {
+    const gateway = await startGateway(q, {
+      listen: flags.text("listen") ?? "127.0.0.1:2378",
+      readOnly: flags.on("read-only"),
+      redact: list("redact"),
+      allowOrigins: list("allow-origins"),
+      tokenFile: flags.text("token-file"),
+      certFile: flags.text("cert-file"),
+      keyFile: flags.text("key-file"),
+      insecureBind: flags.on("insecure-bind"),
+      warn: (message) => log({ level: "warn", message }),
+    });
+    if (terminal.format === "json") terminal.json({ url: gateway.url, pid: process.pid });
+    else terminal.line(`Console: ${gateway.url}/\nIt shows ${redactUrl(context.url)}; ^C stops`);
+    if (!interrupt.aborted) await once(interrupt, "abort");
+    await gateway.close();
+    return EXIT.ok;
+  });
+}

@@ -1,0 +1,77 @@
+/**
+ * A small shop for `quorate serve --demo`, so that a first look at the console shows life. It uses
+ * only the public API. Each service has its own connection, as if it were a process.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect, type Quorate } from "../../sdk/index.ts";
+import { placeOrder, workOnEmails, workOnOrders } from "./orders.ts";
+
+/** Starts the shop on the store at `url`. Disposing of the result stops it. */
+export async function openShop(url: string): Promise<AsyncDisposable> {
+  const stop = new AbortController();
+  const { signal } = stop;
+  const connections: Quorate[] = [];
+  const service = async (name: string): Promise<Quorate> => {
+    // The failures are intended, and the console shows them.
+    const q = await connect(url, { service: name, logger: { warn: () => {} } });
+    connections.push(q);
+    return q;
+  };
+  const [web, orders, billing] = [
+    await service("web"),
+    await service("orders"),
+    await service("billing"),
+  ];
+  const [warehouse, mailer] = [await service("warehouse"), await service("mailer")];
+
+  await web.config("flags").set({ checkout: true, freeShippingCents: 5_000 });
+  await web.namespace("staging").config("flags").set({ checkout: false });
+  workOnOrders(orders);
+  await workOnEmails(mailer);
+  billing
+    .schedule("sales-report", { cron: "*/10 * * * * *" })
+    .work(({ signal }) => sleep(1_200, undefined, { signal }));
+  const running = Promise.allSettled([
+    takeOrders(web, signal),
+    ...[orders, warehouse, web].map((q) => countStock(q, signal)),
+    ...[billing, warehouse].map((q) => lead(q, signal)),
+    ...(await deadlock(billing, warehouse, signal)),
+  ]);
+  return {
+    [Symbol.asyncDispose]: async () => {
+      stop.abort();
+      await running;
+      await Promise.all(connections.map((q) => q.close()));
+    },
+  };
+}
+
+/** Orders come in waves, so that the queue of emails grows and shrinks. */
+async function takeOrders(q: Quorate, signal: AbortSignal): Promise<void> {
+  const checkout = q.limit("checkout", { rate: "300/min", onOutage: "open" });
+  for (let number = 1_000; ; number++) {
+    if ((await checkout.allow("everyone")).ok) await placeOrder(q, number);
+    await sleep(number % 20 < 10 ? 200 : 1_800, undefined, { signal });
+  }
+}
+
+async function countStock(q: Quorate, signal: AbortSignal): Promise<void> {
+  for (;;) await q.lock("stock/teapot").run(() => sleep(4_000, undefined, { signal }), { signal });
+}
+
+function lead(q: Quorate, signal: AbortSignal): Promise<unknown> {
+  const updatePrices = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
+    sleep(3_600_000, undefined, { signal });
+  return q.election("price-updater").lead(updatePrices, { signal });
+}
+
+/** Two services take two locks in opposite order. Returns their waits, which never end. */
+async function deadlock(
+  one: Quorate,
+  other: Quorate,
+  signal: AbortSignal,
+): Promise<readonly Promise<unknown>[]> {
+  await one.lock("orders/42").acquire();
+  await other.lock("customers/7").acquire();
+  return [one.lock("customers/7").acquire({ signal }), other.lock("orders/42").acquire({ signal })];
+}

@@ -1,0 +1,73 @@
+/** An action is a method that a person calls, on one object or on some of its items. */
+import { createContext } from "react";
+import { type Client, news, Problem } from "../client.ts";
+import { countOf, label } from "../format.ts";
+import type { Method, Result } from "../messages.ts";
+import type { Subject } from "../session.ts";
+import type { Fields } from "../ui/value.tsx";
+
+const AT_ONCE = 4;
+
+export interface Action {
+  readonly subject: Subject;
+  readonly method: Method;
+  /** The text of the button. Default: the method's name. */
+  readonly title?: string | undefined;
+  /** The part of the input that the page knows. */
+  readonly given?: Fields | undefined;
+  /** Calls the method once for each of these items. */
+  readonly ids?: readonly string[] | undefined;
+  /** What the action changes, such as `312 failed jobs`. If it is set, the console asks first. */
+  readonly affects?: string | undefined;
+}
+
+/** Starts an action: at once if it is harmless and needs no input, and otherwise with a dialog. */
+export const StartAction = createContext<(action: Action) => void>(() => {});
+
+export function titleOf({ title, method }: Action): string {
+  return title ?? label(method.name);
+}
+
+/** Such as `job #17 of queue emails`. */
+export function targetOf({ subject: { primitive, name }, given = {} }: Action): string {
+  const item = given["id"] ?? given["key"];
+  const object = `${primitive.kind} ${name}`;
+  return typeof item === "string" ? `${item} in ${object}` : object;
+}
+
+export type Outcome =
+  | { readonly result: Result }
+  /** `done` counts the items that were changed before the error. */
+  | { readonly problem: Problem; readonly done: number };
+
+/** Calls the method. With `ids`, it stops at the first error, and sums up the results. */
+export async function perform(
+  client: Client,
+  { subject, method, given, ids }: Action,
+  input: Fields,
+  onProgress?: (count: number) => void,
+): Promise<Outcome> {
+  const path = `/${subject.primitive.kind}/${method.name}`;
+  const body = { name: subject.name, ...given, ...input };
+  const results: Result[] = [];
+  const done = (): number => results.filter(({ ok }) => ok).length;
+  try {
+    if (ids === undefined) return { result: await client.post(path, body) };
+    for (let at = 0; at < ids.length; at += AT_ONCE) {
+      const calls = ids
+        .slice(at, at + AT_ONCE)
+        .map(async (id) => results.push(await client.post(path, { ...body, id })));
+      await Promise.allSettled(calls);
+      await Promise.all(calls);
+      onProgress?.(results.length);
+    }
+    const refusal = results.find(({ ok }) => !ok);
+    if (refusal === undefined) return { result: { ok: true, count: done() } };
+    const why = `${done()} of ${countOf(ids.length, "item")} changed. The first refusal: ${refusal.why}`;
+    return { result: { ok: false, why } };
+  } catch (error) {
+    return { problem: Problem.of(error), done: done() };
+  } finally {
+    news.dispatchEvent(new Event("changed"));
+  }
+}

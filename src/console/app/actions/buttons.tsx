@@ -1,0 +1,59 @@
+/** Offers methods as buttons. A user who may only read sees no method that writes. */
+import { use } from "react";
+import { capitalize } from "../format.ts";
+import type { Method } from "../messages.ts";
+import { type Subject, useSession } from "../session.ts";
+import { Dropdown } from "../ui/dropdown.tsx";
+import { type Action, StartAction, titleOf } from "./action.ts";
+
+/** Programs call these methods to take and finish work. A person rarely does. */
+const FOR_PROGRAMS = /^(claim|extend|complete|fail|lease|extendLease|begin|finish)$/;
+
+export function isForPrograms({ name, waits }: Method): boolean {
+  return waits === true || FOR_PROGRAMS.test(name);
+}
+
+export function useAllowedMethods({ primitive }: Subject): readonly Method[] {
+  const { about } = useSession();
+  return primitive.methods.filter(({ access }) => access === "read" || about.access === "write");
+}
+
+export function ActionButton(
+  props: Omit<Action, "method"> & { readonly method: string; readonly isPrimary?: boolean },
+) {
+  const start = use(StartAction);
+  const method = useAllowedMethods(props.subject).find(({ name }) => name === props.method);
+  if (method === undefined) return null;
+  const action = { ...props, method };
+  const className = props.isPrimary ? "primary" : method.destructive ? "bad" : "";
+  return (
+    <button
+      type="button"
+      className={className}
+      onClick={({ detail: clicks }) => clicks < 2 && start(action)}
+    >
+      {titleOf(action)}
+    </button>
+  );
+}
+
+/** All methods of an object. Those for programs come last. */
+export function MethodMenu({ subject }: { readonly subject: Subject }) {
+  const start = use(StartAction);
+  const methods = useAllowedMethods(subject);
+  const entry = (method: Method) => (
+    <button type="button" key={method.name} onClick={() => start({ subject, method })}>
+      {titleOf({ subject, method })}
+      <small>{capitalize(method.summary)}</small>
+    </button>
+  );
+  const forPrograms = methods.filter(isForPrograms);
+  if (methods.length === 0) return null;
+  return (
+    <Dropdown title="All methods">
+      {methods.filter((method) => !isForPrograms(method)).map(entry)}
+      {forPrograms.length > 0 && <p className="muted">Usually called by programs</p>}
+      {forPrograms.map(entry)}
+    </Dropdown>
+  );
+}

@@ -1,0 +1,174 @@
+/** Asks for an action's input and for confirmation, and then shows what happened. */
+import { type ReactNode, type SyntheticEvent, useEffect, useRef, useState } from "react";
+import { capitalize, countOf, formatCount } from "../format.ts";
+import { useLive } from "../live.ts";
+import type { AnyObject, Result } from "../messages.ts";
+import { useSession } from "../session.ts";
+import { Notice } from "../ui/layout.tsx";
+import { Loaded, ProblemNotice } from "../ui/loaded.tsx";
+import { Facts, type Fields, Json } from "../ui/value.tsx";
+import { type Action, type Outcome, perform, StartAction, targetOf, titleOf } from "./action.ts";
+import { FormFields, openFields, readForm } from "./form.tsx";
+
+const TOAST_MS = 6_000;
+
+/** Gives its children `StartAction`. */
+export function Actions({ children }: { readonly children: ReactNode }) {
+  const { client } = useSession();
+  const [open, setOpen] = useState<{ readonly action: Action; readonly outcome?: Outcome }>();
+  const [toast, setToast] = useState<{ readonly text: string; readonly isWorking?: true }>();
+  useEffect(() => {
+    if (toast?.isWorking) return undefined;
+    const timer = setTimeout(() => setToast(undefined), TOAST_MS);
+    return () => clearTimeout(timer);
+  }, [toast]);
+  // Anything but a plain success stays on the screen until the person has closed it.
+  const report = (action: Action, outcome: Outcome): void => {
+    const { ok, duplicate, count, ...more } = "result" in outcome ? outcome.result : { ok: false };
+    const isPlain = ok && action.method.access === "write" && Object.keys(more).length === 0;
+    if (!isPlain) return setOpen({ action, outcome });
+    setOpen((now) => (now?.action === action ? undefined : now));
+    const amount = typeof count === "number" ? ` Count: ${formatCount(count)}.` : "";
+    const done = duplicate === true ? "already done" : "done";
+    setToast({ text: `${titleOf(action)}: ${done} for ${targetOf(action)}.${amount}` });
+  };
+  const start = (action: Action): void => {
+    const { method, affects } = action;
+    if (method.destructive || affects !== undefined || openFields(action).length > 0)
+      return setOpen({ action });
+    // An impatient second click must not call the method again.
+    if (toast?.isWorking) return;
+    setToast({ text: `${titleOf(action)}…`, isWorking: true });
+    void perform(client, action, {}).then(
+      (outcome) => (setToast(undefined), report(action, outcome)),
+    );
+  };
+  return (
+    <StartAction value={start}>
+      {children}
+      {open && <Dialog {...open} onOutcome={report} onClose={() => setOpen(undefined)} />}
+      <div className="toast" role="status">
+        {toast && <Notice tone={toast.isWorking ? "busy" : "good"}>{toast.text}</Notice>}
+      </div>
+    </StartAction>
+  );
+}
+
+function Dialog(props: {
+  readonly action: Action;
+  readonly outcome?: Outcome;
+  readonly onOutcome: (action: Action, outcome: Outcome) => void;
+  readonly onClose: () => void;
+}) {
+  const { action, outcome, onOutcome, onClose } = props;
+  const { method, ids, affects } = action;
+  const { client } = useSession();
+  const dialog = useRef<HTMLDialogElement>(null);
+  const [progress, setProgress] = useState<number>();
+  const [previewed, setPreviewed] = useState<Fields>();
+  useEffect(() => dialog.current?.showModal(), []);
+  const fields = openFields(action);
+  const hasPreview = affects === undefined && method.preview !== undefined;
+  const needsPreview = hasPreview && fields.length > 0 && previewed === undefined;
+  // Only a definite error leaves the form open. Repeating anything else could have a second effect.
+  const isOver =
+    outcome !== undefined &&
+    ("result" in outcome || !outcome.problem.isDefinite || outcome.done > 0);
+  const submit = (event: SyntheticEvent<HTMLFormElement>): void => {
+    event.preventDefault();
+    const input = readForm(event.currentTarget, fields);
+    if (needsPreview) return setPreviewed(input);
+    setProgress(0);
+    void perform(client, action, input, setProgress).then((ended) => {
+      setProgress(undefined);
+      onOutcome(action, ended);
+    });
+  };
+  const working = ids === undefined ? "Working…" : `${progress} of ${ids.length}…`;
+  return (
+    <dialog ref={dialog} onClose={onClose} aria-labelledby="action">
+      <form className="stack" onSubmit={submit} onInput={() => setPreviewed(undefined)}>
+        <div>
+          <h2 id="action">{titleOf(action)}</h2>
+          <p className="muted">
+            {capitalize(targetOf(action))}: {method.summary}.
+          </p>
+        </div>
+        {!isOver && <FormFields fields={fields} />}
+        {!isOver && hasPreview && !needsPreview && <Preview action={action} input={previewed} />}
+        {!isOver && (affects !== undefined || method.destructive) && (
+          <Notice tone="warn">
+            {affects !== undefined && <b>This affects {affects}. </b>}
+            {method.destructive && "It cannot be undone."}
+          </Notice>
+        )}
+        {outcome !== undefined && <Report outcome={outcome} isBulk={method.bulk === true} />}
+        <footer className="row">
+          <button type="button" onClick={() => dialog.current?.close()}>
+            Close
+          </button>
+          {!isOver && (
+            <button
+              className={`primary ${method.destructive ? "bad" : ""}`}
+              disabled={progress !== undefined}
+            >
+              {progress !== undefined ? working : needsPreview ? "Preview" : titleOf(action)}
+            </button>
+          )}
+        </footer>
+      </form>
+    </dialog>
+  );
+}
+
+/** Shows the result of the read method that tells what the action would change. */
+function Preview(props: { readonly action: Action; readonly input: Fields | undefined }) {
+  const { subject, method, given } = props.action;
+  const { primitive, name } = subject;
+  const { client } = useSession();
+  const live = useLive([props.input], async (signal): Promise<Fields> => {
+    const preview = primitive.methods.find((each) => each.name === method.preview);
+    const path = `/${primitive.kind}`;
+    if (preview === undefined) {
+      const { object } = await client.get<{ object?: AnyObject }>(path, { name }, signal);
+      return { now: object?.summary ?? "does not exist" };
+    }
+    const known = Object.entries({ name, ...given, ...props.input }).filter(
+      ([field]) => field === "name" || field in (preview.input.properties ?? {}),
+    );
+    const body = Object.fromEntries(known);
+    const {
+      ok: _,
+      items,
+      next,
+      ...rest
+    } = await client.post(`${path}/${preview.name}`, body, signal);
+    if (!Array.isArray(items)) return rest;
+    const affects = `${next === undefined ? "" : "more than "}${countOf(items.length, "item")}`;
+    return { affects, first: items[0], last: next === undefined ? items.at(-1) : undefined };
+  });
+  return <Loaded live={live}>{(facts) => <Facts facts={facts} />}</Loaded>;
+}
+
+function Report({ outcome, isBulk }: { readonly outcome: Outcome; readonly isBulk: boolean }) {
+  if ("result" in outcome) return <Returned result={outcome.result} />;
+  const { problem, done } = outcome;
+  const lead =
+    done > 0 || isBulk
+      ? "It stopped early, and may have changed some items."
+      : problem.isDefinite
+        ? "Nothing was changed."
+        : "It may have happened. Check before you repeat it.";
+  return <ProblemNotice lead={lead} problem={problem} />;
+}
+
+function Returned({ result: { ok, why, ...data } }: { readonly result: Result }) {
+  return (
+    <>
+      <Notice tone={ok ? "good" : "warn"}>
+        <b>{ok ? "Done." : "Refused."}</b> {why}
+      </Notice>
+      {ok && <Json value={data} />}
+    </>
+  );
+}

@@ -1,0 +1,103 @@
+/** Makes the fields of a form from a method's JSON Schema, and reads the input back from them. */
+import { words } from "../format.ts";
+import type { Schema } from "../messages.ts";
+import { type Fields, labelOfField } from "../ui/value.tsx";
+import type { Action } from "./action.ts";
+
+export interface Field {
+  readonly name: string;
+  readonly schema: Schema;
+  readonly isRequired: boolean;
+}
+
+/** The fields that a person must or may fill in, because the page does not know them. */
+export function openFields({ method: { input }, given = {}, ids }: Action): readonly Field[] {
+  const known = ["name", "client", ...Object.keys(given), ...(ids === undefined ? [] : ["id"])];
+  return Object.entries(input.properties ?? {})
+    .filter(([name]) => !known.includes(name))
+    .map(([name, schema]) => ({
+      name,
+      schema,
+      isRequired: input.required?.includes(name) === true,
+    }));
+}
+
+/** The required fields come first. If there are many optional ones, they are folded away. */
+export function FormFields({ fields }: { readonly fields: readonly Field[] }) {
+  const [required, optional] = [true, false].map((wanted) =>
+    fields
+      .filter(({ isRequired }) => isRequired === wanted)
+      .map((field) => <Input key={field.name} {...field} />),
+  );
+  return (
+    <>
+      {required}
+      {fields.filter(({ isRequired }) => !isRequired).length <= 2 ? (
+        optional
+      ) : (
+        <details>
+          <summary>Options</summary>
+          <div className="stack">{optional}</div>
+        </details>
+      )}
+    </>
+  );
+}
+
+function Input({ name, schema, isRequired }: Field) {
+  const { type, format, minimum, maximum, description } = schema;
+  const common = { name, required: isRequired };
+  const choices = schema.enum ?? (type === "boolean" ? ["true", "false"] : undefined);
+  const isNumber = type === "integer" || type === "number";
+  const unit = name.endsWith("Ms") ? "in ms" : format === "date-time" ? "local time" : "";
+  const isJson = choices === undefined && !isNumber && type !== "string";
+  const notes = [unit, isJson && "JSON", !isRequired && "optional"].filter(Boolean).join(", ");
+  return (
+    <label className="field">
+      <span>
+        {labelOfField(name)} <small>{notes}</small>
+      </span>
+      {choices !== undefined ? (
+        <select {...common}>
+          <option />
+          {choices.map((choice) => (
+            <option key={choice} value={choice}>
+              {words(String(choice))}
+            </option>
+          ))}
+        </select>
+      ) : isNumber ? (
+        <input {...common} type="number" min={minimum} max={maximum} step="any" />
+      ) : isJson ? (
+        <textarea {...common} rows={3} spellCheck={false} onInput={checkJson} />
+      ) : format === "date-time" ? (
+        <input {...common} type="datetime-local" step={1} />
+      ) : (
+        <input {...common} autoComplete="off" />
+      )}
+      {description !== undefined && <small>{description}</small>}
+    </label>
+  );
+}
+
+function checkJson({ currentTarget: area }: { readonly currentTarget: HTMLTextAreaElement }): void {
+  try {
+    if (area.value !== "") JSON.parse(area.value);
+    area.setCustomValidity("");
+  } catch {
+    area.setCustomValidity('Enter JSON, such as {"id": 7} or "text".');
+  }
+}
+
+/** Returns the values of a valid form. Empty fields are left out. */
+export function readForm(form: HTMLFormElement, fields: readonly Field[]): Fields {
+  const data = new FormData(form);
+  const entries = fields.flatMap(({ name, schema: { type, format } }) => {
+    const text = data.get(name);
+    if (typeof text !== "string" || text === "") return [];
+    if (format === "date-time") return [[name, new Date(text).toISOString()]];
+    if (type === "integer" || type === "number") return [[name, Number(text)]];
+    return [[name, type === "string" ? text : JSON.parse(text)]];
+  });
+  return Object.fromEntries(entries);
+}

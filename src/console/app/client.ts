@@ -1,0 +1,117 @@
+/**
+ * The console's client of the protocol. Nothing else in the application uses the network.
+ *
+ * Invariants:
+ * - I1 Every URL is below the page's own path, whatever prefix a proxy has added.
+ * - I2 A client belongs to one namespace. An action that is under way stays there, even if the user
+ *   moves on.
+ * - I3 The bearer token lasts as long as the tab, and is sent only in the Authorization header.
+ */
+import type { Page, Result } from "./messages.ts";
+
+export const BASE = `${location.origin}${location.pathname.replace(/\/?$/, "/")}v1`;
+const TOKEN = `quorate-token ${BASE}`;
+const READ_TIMEOUT_MS = 30_000;
+
+type Query = Readonly<Record<string, string | number | boolean | undefined>>;
+
+/** An error of the protocol or of the network. `status` is 0 if there was no response. */
+export class Problem extends Error {
+  readonly status: number;
+  readonly isDefinite: boolean;
+  readonly remedy: string | undefined;
+
+  constructor(status: number, body: Readonly<Record<string, string | undefined>>) {
+    super(body["detail"] ?? `The server responded with status ${status}.`);
+    this.status = status;
+    this.isDefinite = body["outcome"] === "definite";
+    this.remedy = body["remedy"];
+  }
+
+  static of(error: unknown): Problem {
+    return error instanceof Problem ? error : new Problem(0, { detail: String(error) });
+  }
+}
+
+/** Sends the event `refused` when the server wants a sign-in, and `changed` after an action. */
+export const news = new EventTarget();
+
+export function hasToken(): boolean {
+  return sessionStorage.getItem(TOKEN) !== null;
+}
+
+export function setToken(token: string | undefined): void {
+  if (token === undefined) sessionStorage.removeItem(TOKEN);
+  else sessionStorage.setItem(TOKEN, token);
+}
+
+export class Client {
+  readonly #namespace: readonly string[];
+
+  constructor(namespace: readonly string[]) {
+    this.#namespace = namespace;
+  }
+
+  async get<T>(path: string, query: Query, signal: AbortSignal): Promise<T> {
+    const limited = AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]);
+    return (await this.#send(path, query, { signal: limited })).json();
+  }
+
+  async post<T = Result>(path: string, body: object, signal?: AbortSignal): Promise<T> {
+    const request = { method: "POST", body: JSON.stringify(body), signal: signal ?? null };
+    return (await this.#send(path, {}, request)).json();
+  }
+
+  /**
+   * Calls `changed` whenever the object's event stream sends a state, until the stream ends. It
+   * uses `fetch`, because `EventSource` cannot send a token.
+   */
+  async follow(object: Query, changed: () => void, signal: AbortSignal): Promise<void> {
+    const { body } = await this.#send("/events", object, { signal });
+    const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
+    let unfinished = "";
+    for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
+      const lines = (unfinished + part.value).split("\n");
+      unfinished = lines.pop() ?? "";
+      if (lines.some((line) => /^event: ?state/.test(line))) changed();
+    }
+  }
+
+  async #send(path: string, query: Query, request: RequestInit): Promise<Response> {
+    const parameters = new URLSearchParams(this.#namespace.map((part) => ["namespace", part]));
+    for (const [name, value] of Object.entries(query))
+      if (value !== undefined && value !== "") parameters.set(name, String(value));
+    const headers = new Headers(request.body ? { "content-type": "application/json" } : {});
+    if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
+    const response = await fetch(`${BASE}${path}?${parameters}`, { ...request, headers }).catch(
+      () => Promise.reject(new Problem(0, { detail: "The server does not respond." })),
+    );
+    if (response.ok) return response;
+    if (response.status === 401) news.dispatchEvent(new Event("refused"));
+    throw new Problem(response.status, await response.json().catch(() => ({})));
+  }
+}
+
+export interface Scan<T> {
+  readonly items: readonly T[];
+  /** False if the listing has more items than the scan has read. */
+  readonly isComplete: boolean;
+}
+
+/** Reads pages until it has `wanted` items, or has read `pages` pages. */
+export async function scan<T>(
+  read: (after: string | undefined) => Promise<Page<T>>,
+  { wanted, pages }: { readonly wanted: number; readonly pages: number },
+): Promise<Scan<T>> {
+  const items: T[] = [];
+  let after: string | undefined;
+  do {
+    const page = await read(after);
+    items.push(...page.items);
+    after = page.next;
+  } while (after !== undefined && items.length < wanted && --pages > 0);
+  return {
+    items: items.slice(0, wanted),
+    isComplete: after === undefined && items.length <= wanted,
+  };
+}

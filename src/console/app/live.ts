@@ -1,0 +1,77 @@
+/**
+ * Keeps the data of a view current.
+ *
+ * Invariants:
+ * - I1 A hidden tab sends no requests and holds no connection.
+ * - I2 A slow request is repeated less often, so that the console never adds much to an overload.
+ * - I3 After an error, the last data stays, and the view says that it is old.
+ */
+import { useEffect, useRef, useState, useSyncExternalStore } from "react";
+import { news, Problem } from "./client.ts";
+
+const EVERY_MS = 3_000;
+const GAP_MS_MIN = 200;
+/** The pause after a request is at least this many times as long as the request. */
+const REST_FACTOR = 5;
+
+export interface Live<T> {
+  readonly data?: T | undefined;
+  readonly problem?: Problem | undefined;
+}
+
+interface Options {
+  readonly everyMs?: number;
+  /** Calls `changed` when there is something new to load. It is called again if it ends. */
+  readonly follow?: (changed: () => void, signal: AbortSignal) => Promise<void>;
+}
+
+/** Calls `load` now, periodically and after each action. Starts afresh when `key` changes. */
+export function useLive<T>(
+  key: readonly unknown[],
+  load: (signal: AbortSignal) => Promise<T>,
+  { everyMs = EVERY_MS, follow }: Options = {},
+): Live<T> {
+  const id = JSON.stringify(key);
+  const [live, setLive] = useState<Live<T> & { readonly id?: string }>({});
+  const latest = useRef(load);
+  latest.current = load;
+  const isHidden = useSyncExternalStore(onVisibility, () => document.hidden);
+  useEffect(() => {
+    if (isHidden) return undefined;
+    const stop = new AbortController();
+    const { signal } = stop;
+    let dueMs = 0;
+    const changed = (): void => void (dueMs = 0);
+    news.addEventListener("changed", changed, { signal });
+    void repeat(GAP_MS_MIN, signal, async () => {
+      const beganMs = performance.now();
+      if (beganMs < dueMs) return;
+      dueMs = Infinity;
+      const loaded = await latest.current(signal).then(
+        (data): Live<T> => ({ data }),
+        (error: unknown) => ({ problem: Problem.of(error) }),
+      );
+      if (signal.aborted) return;
+      setLive((old) => ({ id, data: old.id === id ? old.data : undefined, ...loaded }));
+      const pauseMs = loaded.problem ? Math.min(everyMs, EVERY_MS) : everyMs;
+      const restMs = Math.max(pauseMs, REST_FACTOR * (performance.now() - beganMs));
+      dueMs = Math.min(dueMs, performance.now() + restMs);
+    });
+    // The periodic load reports errors, and covers the time without a stream.
+    if (follow) void repeat(everyMs, signal, () => follow(changed, signal).catch(() => {}));
+    return () => stop.abort();
+  }, [id, isHidden]);
+  return live.id === id ? live : {};
+}
+
+async function repeat(gapMs: number, signal: AbortSignal, work: () => Promise<void>) {
+  while (!signal.aborted) {
+    await work();
+    await new Promise((resolve) => setTimeout(resolve, gapMs));
+  }
+}
+
+function onVisibility(changed: () => void): () => void {
+  document.addEventListener("visibilitychange", changed);
+  return () => document.removeEventListener("visibilitychange", changed);
+}

@@ -1,0 +1,160 @@
+/** The page of one job or message: each attempt with its stack, the log, the data and the flow. */
+import type { ChildInfo, JobInfo } from "../../../mechanisms/assignment/queue/job-info.ts";
+import { ActionButton } from "../actions/buttons.tsx";
+import { useLive } from "../live.ts";
+import type { Page, Wire } from "../messages.ts";
+import { linkTo } from "../route.ts";
+import { type Subject, useItem, useMethods } from "../session.ts";
+import { Badge, Card, Heading, Notice, Quiet } from "../ui/layout.tsx";
+import { Loaded } from "../ui/loaded.tsx";
+import { type Column, Table } from "../ui/table.tsx";
+import { Time } from "../ui/time.tsx";
+import { Attempts, Entry } from "../ui/timeline.tsx";
+import { Code, Facts } from "../ui/value.tsx";
+import { crumbsOf, DataCards } from "./frame.tsx";
+
+export type Job = Wire<JobInfo>;
+
+export function nounOf({ primitive }: Subject): "job" | "message" {
+  return primitive.kind === "outbox" ? "message" : "job";
+}
+
+export function JobPage({ subject, id }: { readonly subject: Subject; readonly id: string }) {
+  const live = useItem<Job>(subject, id);
+  const job = live.data ?? undefined;
+  const noun = nounOf(subject);
+  const action = { subject, given: { id: job?.number } };
+  return (
+    <>
+      <Heading title={job?.id ?? id} crumbs={crumbsOf(subject)} state={job?.state}>
+        {job !== undefined && job.state !== "done" && (
+          <div className="row">
+            {job.state === "failed" && <ActionButton {...action} method="retry" isPrimary />}
+            {job.state === "delayed" && (
+              <ActionButton {...action} method="retry" title="Run now" isPrimary />
+            )}
+            <ActionButton
+              {...action}
+              method="cancel"
+              title={job.state === "failed" ? "Delete" : "Cancel"}
+              affects={`1 ${noun}`}
+            />
+          </div>
+        )}
+      </Heading>
+      <Loaded live={live}>
+        {(found) =>
+          found === null ? (
+            <Notice tone="idle">
+              This {noun} is not stored. It has succeeded, was cancelled, or never existed.
+              {noun === "job" && " To keep jobs that succeed, set keepResultMs."}
+            </Notice>
+          ) : (
+            <Details subject={subject} job={found} />
+          )
+        }
+      </Loaded>
+    </>
+  );
+}
+
+function Details({ subject, job }: { readonly subject: Subject; readonly job: Job }) {
+  const {
+    state,
+    error,
+    history = [],
+    logs = [],
+    parent,
+    waitsFor,
+    payload,
+    progress,
+    result,
+  } = job;
+  const { number, key, attempts, lostClaims, plannedAt, addedAt, runAt, endedAt, startedAt } = job;
+  const link = (name: string, id: string) => (
+    <a href={linkTo({ page: subject.primitive.kind, name, id })}>{`${id} in ${name}`}</a>
+  );
+  const facts = {
+    ...{ number, key, attempts, lostClaims: lostClaims || undefined },
+    ...{ plannedAt, addedAt, dueAt: runAt, endedAt },
+    waitsFor: waitsFor && link(subject.name, waitsFor),
+    parent: parent && link(parent.queue, parent.number),
+  };
+  return (
+    <>
+      {error !== undefined && (
+        <Notice tone={state === "failed" ? "bad" : "warn"}>
+          <b>{state === "failed" ? "Failed:" : "Last error:"}</b> {error}
+        </Notice>
+      )}
+      <div className="split">
+        <div className="stack">
+          <Card
+            title="Attempts"
+            aside={attempts > history.length + 1 && "The first and the latest"}
+          >
+            {attempts === 0 && history.length === 0 && <Quiet>No worker has started it.</Quiet>}
+            <ol className="timeline">
+              {state === "running" && (
+                <Entry
+                  tone="busy"
+                  title={<b>Attempt {attempts} is running</b>}
+                  aside={
+                    <>
+                      {job.by} · started {startedAt && <Time at={startedAt} />}
+                    </>
+                  }
+                />
+              )}
+              <Attempts history={history} />
+            </ol>
+          </Card>
+          {logs.length > 0 && (
+            <Card title="Log">
+              <div className="padded">
+                <Code text={logs.join("\n")} />
+              </div>
+            </Card>
+          )}
+          {nounOf(subject) === "job" && <Children subject={subject} id={number} />}
+        </div>
+        <div className="stack">
+          <DataCards values={{ payload, progress, result }} />
+          <Card title="Details">
+            <div className="padded">
+              <Facts facts={facts} />
+            </div>
+          </Card>
+        </div>
+      </div>
+    </>
+  );
+}
+
+const CHILD_COLUMNS: readonly Column<ChildInfo>[] = [
+  {
+    label: "Job",
+    cell: ({ queue, number }) => (
+      <a href={linkTo({ page: "queue", name: queue, id: number })}>{`${number} in ${queue}`}</a>
+    ),
+  },
+  { label: "State", fits: true, cell: ({ state }) => <Badge state={state} /> },
+  {
+    label: "Outcome",
+    cell: ({ error, result }) => <code className="clamp">{error ?? JSON.stringify(result)}</code>,
+  },
+];
+
+function Children({ subject, id }: { readonly subject: Subject; readonly id: string }) {
+  const call = useMethods(subject);
+  const live = useLive([id], (signal) => call<Page<ChildInfo>>("children", { id }, signal));
+  if (!live.problem && !live.data?.items.length) return null;
+  return (
+    <Card
+      title="Children"
+      aside={live.data?.next !== undefined && `The first ${live.data.items.length}`}
+    >
+      <Loaded live={live}>{({ items }) => <Table columns={CHILD_COLUMNS} rows={items} />}</Loaded>
+    </Card>
+  );
+}

@@ -1,0 +1,152 @@
+/** The page of a queue or an outbox: its counts and charts, its failures, and its jobs. */
+import type { QueueExplanation } from "../../../mechanisms/assignment/queue/explain.ts";
+import { ActionButton } from "../actions/buttons.tsx";
+import { countOf, formatCount, formatMs, label } from "../format.ts";
+import type { Wire } from "../messages.ts";
+import { linkTo, useRoute } from "../route.ts";
+import { type Subject, useObject } from "../session.ts";
+import { Badge, type Stat, Stats } from "../ui/layout.tsx";
+import type { Column } from "../ui/table.tsx";
+import { Time } from "../ui/time.tsx";
+import { Failures, patternOf } from "./failures.tsx";
+import { ObjectFrame } from "./frame.tsx";
+import { ItemBrowser } from "./item-browser.tsx";
+import { type Job, nounOf } from "./job.tsx";
+import { Parties } from "./object.tsx";
+import { oldestMsOf, QueueCharts } from "./queue-charts.tsx";
+
+type Queue = Wire<QueueExplanation>;
+
+const STATES = ["failed", "ready", "running", "delayed", "parked", "blocked"] as const;
+
+export function QueuePage({ subject }: { readonly subject: Subject }) {
+  const live = useObject<Queue>(subject, 1_000);
+  const { error } = useRoute();
+  const noun = nounOf(subject);
+  const filter =
+    error === undefined
+      ? undefined
+      : { text: error, keeps: (job: Job) => patternOf(job) === error };
+  const add = <ActionButton subject={subject} method={noun === "job" ? "add" : "publish"} />;
+  return (
+    <ObjectFrame subject={subject} live={live} buttons={add}>
+      {(queue) => (
+        <>
+          <Stats stats={statsOf(queue)} />
+          {queue.failed > 0 && <Failures subject={subject} count={queue.failed} />}
+          <QueueCharts queue={queue} />
+          <ItemBrowser<Job>
+            subject={subject}
+            noun={noun}
+            states={[
+              ...STATES.filter((state) => noun === "job" || state !== "blocked").map(
+                (state) => [state, queue[state]] as const,
+              ),
+              ...(noun === "job" ? [["done"] as const] : []),
+            ]}
+            first={STATES.find((state) => queue[state] > 0) ?? "all"}
+            idOf={({ number }) => number}
+            filter={filter}
+            columns={(state) => columnsOf(subject, state)}
+            actions={(state, ids) => (
+              <BulkButtons subject={subject} queue={queue} state={state} ids={ids} />
+            )}
+          />
+          <Parties title="Busy workers" parties={queue.holders} />
+        </>
+      )}
+    </ObjectFrame>
+  );
+}
+
+function statsOf(queue: Queue): readonly Stat[] {
+  const { kind, name, workers, ready } = queue;
+  const counts = (["ready", "running", "delayed", "failed"] as const).map((state): Stat => ({
+    label: label(state),
+    value: formatCount(queue[state]),
+    tone: state === "failed" && queue.failed > 0 ? "bad" : undefined,
+    place: { page: kind, name, state },
+  }));
+  const oldest = queue.oldest && {
+    place: { page: kind, name, id: queue.oldest.id },
+    value: formatMs(oldestMsOf(queue)),
+  };
+  return [
+    ...counts,
+    { label: "Oldest", value: "–", ...oldest },
+    {
+      label: "Workers",
+      value: formatCount(workers),
+      tone: workers === 0 && ready > 0 ? "bad" : undefined,
+    },
+  ];
+}
+
+function columnsOf(subject: Subject, state: string): readonly Column<Job>[] {
+  const page = { page: subject.primitive.kind, name: subject.name };
+  return [
+    { label: "Id", cell: ({ id, number }) => <a href={linkTo({ ...page, id: number })}>{id}</a> },
+    { label: "State", fits: true, cell: (job) => <Badge state={job.state} /> },
+    {
+      label: "Payload",
+      cell: ({ payload }) => <code className="clamp muted">{JSON.stringify(payload)}</code>,
+    },
+    {
+      label: state === "failed" ? "Error" : "Status",
+      cell: ({ error, by, waitsFor }) => (
+        <span className="clamp">{by ? `on ${by}` : waitsFor ? `behind ${waitsFor}` : error}</span>
+      ),
+    },
+    { label: "Attempts", fits: true, cell: ({ attempts }) => attempts },
+    {
+      label:
+        { failed: "Failed", done: "Ended", delayed: "Due", running: "Started" }[state] ?? "Added",
+      fits: true,
+      cell: ({ addedAt, endedAt, runAt, startedAt }) => (
+        <Time
+          at={
+            { failed: endedAt, done: endedAt, delayed: runAt, running: startedAt }[state] ?? addedAt
+          }
+        />
+      ),
+    },
+  ];
+}
+
+function BulkButtons(props: {
+  readonly subject: Subject;
+  readonly queue: Queue;
+  readonly state: string;
+  readonly ids: readonly string[];
+}) {
+  const { subject, queue, ids } = props;
+  const noun = nounOf(subject);
+  const state = STATES.find((each) => each === props.state);
+  const cancel = state === "failed" ? "Delete" : "Cancel";
+  if (ids.length > 0) {
+    const selected = { subject, ids, affects: countOf(ids.length, noun) };
+    return (
+      <>
+        <ActionButton {...selected} method="retry" title={`Retry ${ids.length}`} />
+        <ActionButton {...selected} method="cancel" title={`${cancel} ${ids.length}`} />
+      </>
+    );
+  }
+  if (state === undefined) return null;
+  const affects = countOf(queue[state], `${state} ${noun}`);
+  // An outbox retries without limit, so its `retryAll` also ends the delays.
+  const retries = state === "failed" || (noun === "message" && state === "delayed");
+  const retried = noun === "job" ? affects : countOf(queue.failed + queue.delayed, noun);
+  return (
+    <>
+      {retries && <ActionButton subject={subject} method="retryAll" affects={retried} />}
+      <ActionButton
+        subject={subject}
+        method="cancelAll"
+        title={`${cancel} all`}
+        given={{ state }}
+        affects={affects}
+      />
+    </>
+  );
+}

@@ -1,0 +1,243 @@
+/** The page of one run of a saga: its steps, then its compensations, in the order of time. */
+import type { ReactNode } from "react";
+import type { RunInfo } from "../../../mechanisms/agreement/saga/run-info.ts";
+import { ActionButton } from "../actions/buttons.tsx";
+import { countOf, formatMs, msBetween } from "../format.ts";
+import type { Wire } from "../messages.ts";
+import { type Subject, useItem } from "../session.ts";
+import { Badge, Card, Heading, Notice, Quiet, toneOf } from "../ui/layout.tsx";
+import { Loaded } from "../ui/loaded.tsx";
+import { nowMs, Sentence, Time } from "../ui/time.tsx";
+import { Attempts, Entry, Failure, type Span, Spans } from "../ui/timeline.tsx";
+import { Facts } from "../ui/value.tsx";
+import { crumbsOf, DataCards } from "./frame.tsx";
+
+export type Run = Wire<RunInfo>;
+type Step = Run["steps"][number];
+
+/** A step or its compensation. */
+interface Phase {
+  readonly step: Step;
+  readonly isUndo: boolean;
+  readonly title: string;
+  readonly state: string;
+  /** True if the step's `error`, `by` and `dueAt` belong to this phase. */
+  readonly isCurrent: boolean;
+  readonly startedAt: string | undefined;
+  readonly endedAt: string | undefined;
+  readonly attempts: Run["history"];
+}
+
+const KINDS: Readonly<Record<string, string>> = {
+  pivot: "pivot: cannot be undone",
+  sleep: "sleep",
+  signal: "signal",
+  lock: "lock",
+};
+
+export function RunPage({ subject, id }: { readonly subject: Subject; readonly id: string }) {
+  const live = useItem<Run>(subject, id);
+  const run = live.data ?? undefined;
+  const isStuck = run?.state === "needs-attention";
+  return (
+    <>
+      <Heading
+        title={id}
+        crumbs={crumbsOf(subject)}
+        state={run?.state}
+        summary={run && !isStuck && <Sentence text={run.why} />}
+      >
+        {run && <Buttons subject={subject} run={run} />}
+      </Heading>
+      <Loaded live={live}>
+        {(found) =>
+          found === null ? (
+            <Notice tone="idle">This run is unknown, or is no longer kept.</Notice>
+          ) : (
+            <Details run={found} />
+          )
+        }
+      </Loaded>
+    </>
+  );
+}
+
+function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Run }) {
+  const { id, state, steps, cause } = run;
+  const action = { subject, given: { id } };
+  const ask = (method: string, title?: string): ReactNode => (
+    <ActionButton {...action} method={method} title={title} affects="1 run" />
+  );
+  const awaited = steps.find((step) => step.kind === "signal" && step.state === "waiting");
+  return (
+    <div className="row">
+      {state === "needs-attention" && (
+        <>
+          <ActionButton {...action} method="retry" isPrimary />
+          {ask("skip", "Skip the step")}
+          {cause === undefined && ask("compensate")}
+        </>
+      )}
+      {awaited && (
+        <ActionButton
+          subject={subject}
+          method="signal"
+          title={`Send ${awaited.name}`}
+          given={{ id, signal: awaited.name }}
+        />
+      )}
+      {(state === "running" || state === "waiting") && ask("cancel")}
+      {(state === "done" || state === "compensated") && ask("delete")}
+    </div>
+  );
+}
+
+function Details({ run }: { readonly run: Run }) {
+  const { state, why, cause, input, startedAt, endedAt, signals } = run;
+  const phases = phasesOf(run);
+  const tookMs = endedAt === undefined ? undefined : msBetween(startedAt, endedAt);
+  const turnedBack = cause && [cause.step, cause.error].filter(Boolean).join(": ");
+  const spans = phases.flatMap(spansOf);
+  return (
+    <>
+      {state === "needs-attention" && (
+        <Notice tone="bad">
+          <b>{why}</b>
+          <p>
+            The run waits for you. Remove the cause, then retry. A retry uses the same idempotency
+            key.
+          </p>
+        </Notice>
+      )}
+      {spans.length > 0 && (
+        <Card title="Timeline" aside="One bar for each attempt or wait">
+          <Spans from={startedAt} spans={spans} />
+        </Card>
+      )}
+      <div className="split">
+        <Card title="Steps">
+          {phases.length === 0 && <Quiet>No worker has begun this run.</Quiet>}
+          <ol className="timeline">
+            {phases.map((phase) => (
+              <PhaseEntry key={phase.title} {...phase} />
+            ))}
+          </ol>
+        </Card>
+        <div className="stack">
+          <DataCards values={{ input }} />
+          <Card title="Details">
+            <div className="padded">
+              <Facts facts={{ startedAt, endedAt, tookMs, turnedBack, unusedSignals: signals }} />
+            </div>
+          </Card>
+        </div>
+      </div>
+    </>
+  );
+}
+
+function phasesOf({ steps, history, cause }: Run): readonly Phase[] {
+  const attemptsOf = (step: Step, isUndo: boolean): Run["history"] =>
+    history.filter((each) => each.step === step.name && (each.action === "compensate") === isUndo);
+  const isUndone = ({ state }: Step): boolean => state.startsWith("compensat");
+  const forward = steps.map((step): Phase => {
+    const { name: title, startedAt, endedAt } = step;
+    const attempts = attemptsOf(step, false);
+    const hasFailed = cause?.step === title || attempts.at(-1)?.error !== undefined;
+    const own = cause !== undefined && step.state === "pending" ? "not reached" : step.state;
+    const state = isUndone(step) ? (hasFailed ? "failed" : "done") : own;
+    return {
+      step,
+      isUndo: false,
+      isCurrent: !isUndone(step),
+      title,
+      state,
+      startedAt,
+      endedAt,
+      attempts,
+    };
+  });
+  const backward = steps.filter(isUndone).map((step): Phase => {
+    const times = { startedAt: step.compensationStartedAt, endedAt: step.compensationEndedAt };
+    const [title, attempts] = [`undo ${step.name}`, attemptsOf(step, true)];
+    return { step, isUndo: true, isCurrent: true, title, state: step.state, ...times, attempts };
+  });
+  return [...forward, ...backward.reverse()];
+}
+
+function spansOf({
+  step,
+  title: row,
+  state,
+  isUndo,
+  isCurrent,
+  attempts,
+  ...phase
+}: Phase): readonly Span[] {
+  const now = new Date(nowMs()).toISOString();
+  if (phase.startedAt !== undefined && step.kind !== "step" && step.kind !== "pivot")
+    return [
+      { row, tone: "idle", startedAt: phase.startedAt, endedAt: phase.endedAt ?? now, note: state },
+    ];
+  const ended = attempts.map(({ startedAt, endedAt, error }): Span => {
+    const tone = error !== undefined ? "bad" : isUndo ? "warn" : "good";
+    return { row, tone, startedAt, endedAt, note: error ?? "succeeded" };
+  });
+  const startedAt = isCurrent ? step.attemptStartedAt : undefined;
+  return startedAt === undefined
+    ? ended
+    : [...ended, { row, tone: "busy", startedAt, endedAt: now, note: "running" }];
+}
+
+function PhaseEntry({
+  step,
+  isUndo,
+  isCurrent,
+  title,
+  state,
+  startedAt,
+  endedAt,
+  attempts,
+}: Phase) {
+  const last = attempts.at(-1);
+  // A step keeps its own error while it is compensated. A timeout of a wait has no attempt.
+  const own = isCurrent && !isUndo ? step.error : undefined;
+  const error = state === "done" || state === "compensated" ? undefined : (own ?? last?.error);
+  const notes = [
+    (isCurrent && step.by) || last?.by,
+    startedAt && endedAt && `took ${formatMs(msBetween(startedAt, endedAt))}`,
+  ];
+  const tone = toneOf(state);
+  return (
+    <Entry
+      tone={tone}
+      icon={isUndo && tone !== "bad" ? "undo" : undefined}
+      title={
+        <>
+          <b>{title}</b> <Badge state={state} />
+          {!isUndo && step.kind in KINDS && <span className="badge idle">{KINDS[step.kind]}</span>}
+          {step.isParallel && <span className="badge idle">in parallel</span>}
+        </>
+      }
+      aside={notes.filter(Boolean).join(" · ")}
+    >
+      {isCurrent && step.dueAt !== undefined && (
+        <p className="muted">
+          {state === "waiting" ? "The wait ends" : "Next attempt"} <Time at={step.dueAt} />
+        </p>
+      )}
+      {!isUndo && step.result !== undefined && (
+        <code className="muted">→ {JSON.stringify(step.result)}</code>
+      )}
+      <Failure error={error} stack={error && last?.stack} />
+      {attempts.length > 1 && (
+        <details>
+          <summary>{countOf(attempts.length, "attempt")}</summary>
+          <ol className="timeline">
+            <Attempts history={attempts} />
+          </ol>
+        </details>
+      )}
+    </Entry>
+  );
+}

@@ -1,0 +1,119 @@
+/** The page of a saga: its runs by state, and the steps that its workers have. */
+import type { SagaExplanation } from "../../../mechanisms/agreement/saga/explanation.ts";
+import { ActionButton } from "../actions/buttons.tsx";
+import { countOf, formatCount, formatMs, label, msBetween } from "../format.ts";
+import type { Wire } from "../messages.ts";
+import { linkTo } from "../route.ts";
+import { type Subject, useObject } from "../session.ts";
+import { Badge, Card, Stats } from "../ui/layout.tsx";
+import { type Column, Table } from "../ui/table.tsx";
+import { Sentence, Time } from "../ui/time.tsx";
+import { ObjectFrame } from "./frame.tsx";
+import { ItemBrowser } from "./item-browser.tsx";
+import type { Run } from "./run.tsx";
+
+type Saga = Wire<SagaExplanation>;
+
+const VERSION_COLUMNS: readonly Column<Saga["versions"][number]>[] = [
+  { label: "Workers", fits: true, cell: ({ workers }) => workers },
+  { label: "Steps", cell: ({ steps }) => steps.join(" → ") },
+];
+
+export function SagaPage({ subject }: { readonly subject: Subject }) {
+  const live = useObject<Saga>(subject);
+  return (
+    <ObjectFrame
+      subject={subject}
+      live={live}
+      buttons={<ActionButton subject={subject} method="start" />}
+    >
+      {(saga) => {
+        const { name, needsAttention, running, waiting, compensating, compensated, done } = saga;
+        const counts = { running, waiting, compensating, compensated, done };
+        const states = Object.entries({ "needs-attention": needsAttention, ...counts });
+        const stats = states.map(([state, count], at) => ({
+          label: label(state),
+          value: formatCount(count),
+          tone: at === 0 && count > 0 ? ("bad" as const) : undefined,
+          place: { page: "saga", name, state },
+        }));
+        return (
+          <>
+            <Stats stats={stats} />
+            <ItemBrowser<Run>
+              subject={subject}
+              noun="run"
+              states={states}
+              first={needsAttention > 0 ? "needs-attention" : "all"}
+              idOf={({ id }) => id}
+              columns={() => columnsOf(name)}
+              actions={(state, ids) => (
+                <BulkButtons subject={subject} saga={saga} state={state} ids={ids} />
+              )}
+            />
+            {saga.versions.length > 0 && (
+              <Card
+                title="Workers"
+                aside={saga.versions.length > 1 && "Only the first version begins new runs"}
+              >
+                <Table columns={VERSION_COLUMNS} rows={saga.versions} />
+              </Card>
+            )}
+          </>
+        );
+      }}
+    </ObjectFrame>
+  );
+}
+
+function columnsOf(name: string): readonly Column<Run>[] {
+  return [
+    { label: "Id", cell: ({ id }) => <a href={linkTo({ page: "saga", name, id })}>{id}</a> },
+    { label: "State", fits: true, cell: ({ state }) => <Badge state={state} /> },
+    {
+      label: "Status",
+      cell: ({ why }) => (
+        <span className="clamp">
+          <Sentence text={why} />
+        </span>
+      ),
+    },
+    { label: "Started", fits: true, cell: ({ startedAt }) => <Time at={startedAt} /> },
+    {
+      label: "Took",
+      fits: true,
+      cell: ({ startedAt, endedAt }) => endedAt && formatMs(msBetween(startedAt, endedAt)),
+    },
+  ];
+}
+
+function BulkButtons(props: {
+  readonly subject: Subject;
+  readonly saga: Saga;
+  readonly state: string;
+  readonly ids: readonly string[];
+}) {
+  const { subject, saga, state, ids } = props;
+  const isStuck = state === "needs-attention";
+  if (ids.length === 0)
+    return (
+      isStuck && (
+        <ActionButton
+          subject={subject}
+          method="retryAll"
+          affects={countOf(saga.needsAttention, "run")}
+        />
+      )
+    );
+  const hasEnded = state === "done" || state === "compensated";
+  return (isStuck ? ["retry", "compensate"] : hasEnded ? ["delete"] : ["cancel"]).map((method) => (
+    <ActionButton
+      key={method}
+      subject={subject}
+      method={method}
+      title={`${label(method)} ${ids.length}`}
+      ids={ids}
+      affects={countOf(ids.length, "run")}
+    />
+  ));
+}

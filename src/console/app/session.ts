@@ -1,0 +1,60 @@
+/** What every page needs: the client, and what the server has said about itself. */
+import { createContext, use } from "react";
+import type { Client } from "./client.ts";
+import { type Live, useLive } from "./live.ts";
+import type { About, AnyObject, Primitive } from "./messages.ts";
+
+export interface Session {
+  readonly client: Client;
+  readonly about: About;
+}
+
+export const SessionContext = createContext<Session | undefined>(undefined);
+
+export function useSession(): Session {
+  const session = use(SessionContext);
+  if (session === undefined) throw new Error("a page was shown before the server responded");
+  return session;
+}
+
+/** One object of a primitive. */
+export interface Subject {
+  readonly primitive: Primitive;
+  readonly name: string;
+}
+
+/** Follows an object's explanation. The data is null while the object does not exist. */
+export function useObject<T = AnyObject>(
+  { primitive: { kind }, name }: Subject,
+  everyMs = 3_000,
+): Live<T | null> {
+  const { client } = useSession();
+  return useLive(
+    [kind, name],
+    async (signal) =>
+      (await client.get<{ object?: T }>(`/${kind}`, { name }, signal)).object ?? null,
+    { everyMs, follow: (changed, signal) => client.follow({ kind, name }, changed, signal) },
+  );
+}
+
+/** Returns a function that calls a method of the object. */
+export function useMethods({ primitive, name }: Subject) {
+  const { client } = useSession();
+  return <T>(method: string, input: object, signal: AbortSignal): Promise<T> =>
+    client.post<T>(`/${primitive.kind}/${method}`, { name, ...input }, signal);
+}
+
+/** Follows one item of the object, such as a job. The data is null if there is no such item. */
+export function useItem<Item>(subject: Subject, id: string): Live<Item | null> {
+  const call = useMethods(subject);
+  return useLive([id], (signal) => readItem<Item>(call, id, signal), { everyMs: 1_000 });
+}
+
+export async function readItem<Item>(
+  call: ReturnType<typeof useMethods>,
+  id: string,
+  signal: AbortSignal,
+): Promise<Item | null> {
+  const found = await call<{ readonly ok: boolean } & Item>("get", { id }, signal);
+  return found.ok ? found : null;
+}

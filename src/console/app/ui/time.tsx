@@ -1,0 +1,49 @@
+/** Shows instants relative to now. Now is the backend's time, because a laptop's clock may be wrong. */
+import { useSyncExternalStore } from "react";
+import { formatMs } from "../format.ts";
+
+let offsetMs = 0;
+
+export function setBackendTime(at: string): void {
+  offsetMs = Date.parse(at) - Date.now();
+}
+
+export function nowMs(): number {
+  return Date.now() + offsetMs;
+}
+
+let ticks = 0;
+const clock = new EventTarget();
+setInterval(() => {
+  ticks++;
+  clock.dispatchEvent(new Event("tick"));
+}, 1_000);
+
+function subscribe(changed: () => void): () => void {
+  clock.addEventListener("tick", changed);
+  return () => clock.removeEventListener("tick", changed);
+}
+
+/** Such as `41 s ago` or `in 3 min`. The tooltip has the exact time. */
+export function Time({ at }: { readonly at: string }) {
+  useSyncExternalStore(subscribe, () => ticks);
+  const agoS = Math.round((nowMs() - Date.parse(at)) / 1_000);
+  const span = formatMs(Math.abs(agoS) * 1_000);
+  return (
+    <time dateTime={at} title={`${localTime(at)} (${at})`}>
+      {agoS === 0 ? "now" : agoS > 0 ? `${span} ago` : `in ${span}`}
+    </time>
+  );
+}
+
+export function localTime(at: string): string {
+  const date = { day: "numeric", month: "short", year: "numeric", timeZoneName: "short" } as const;
+  return new Date(at).toLocaleTimeString("en-GB", date);
+}
+
+/** Shows a sentence of the server, with each instant in it as a relative time. */
+export function Sentence({ text }: { readonly text: string }) {
+  return text
+    .split(/(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z)/)
+    .map((part, at) => (at % 2 === 1 && Date.parse(part) ? <Time key={at} at={part} /> : part));
+}

@@ -1,0 +1,17 @@
+/** `quorate/console`: the console and the HTTP protocol, for mounting in an application. */
+import type { OnCommitment } from "../contract/layer.ts";
+import { appFor, type Handler, handlerOf, type HandlerOptions } from "../protocol/handler.ts";
+import { withPages } from "./pages.ts";
+
+export type { Authorize, Handler, HandlerOptions, Permission } from "../protocol/index.ts";
+
+/**
+ * Returns a handler that serves the console at its root, and the protocol under `/v1`. It works
+ * under any path, with or without a trailing slash. `authorize` decides every request for data. The
+ * page itself contains no data, and anybody may load it.
+ *
+ * Throws INVALID or CONFIG for an invalid option.
+ */
+export function consoleHandler(on: OnCommitment, options: HandlerOptions): Handler {
+  return handlerOf(withPages(appFor(on, options)));
+}

@@ -1,0 +1,44 @@
+/**
+ * `npm run screenshots` renews the picture of the console in the docs. With a folder as its
+ * argument, it writes every view there instead: light, dark, and at the width of a phone.
+ */
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { openShop } from "../../src/cli/demo/shop.ts";
+import { startServer } from "../../src/server/index.ts";
+import { launch, Tab, VIEWS } from "./browser.ts";
+
+const DESKTOP = { width: 1280, height: 800 };
+const LOOKS = {
+  light: { viewport: DESKTOP, colorScheme: "light" },
+  dark: { viewport: DESKTOP, colorScheme: "dark" },
+  phone: { viewport: { width: 375, height: 700 }, colorScheme: "light" },
+} as const;
+/** The charts need this long to fill. */
+const CHART_MS = 32_000;
+
+const [folder] = process.argv.slice(2);
+const server = await startServer({ listen: "127.0.0.1:0" });
+const base = `${server.clientUrls[0]}/`;
+try {
+  await using _shop = await openShop(server.url);
+  await using browser = await launch();
+  if (folder === undefined) {
+    await using tab = await Tab.open(browser, LOOKS.light);
+    await tab.show(base, VIEWS.queue);
+    await sleep(CHART_MS);
+    await tab.page.screenshot({
+      path: join(import.meta.dirname, "../../../docs/guide/console.png"),
+    });
+  } else {
+    for (const [look, options] of Object.entries(LOOKS)) {
+      await using tab = await Tab.open(browser, options);
+      for (const [name, view] of Object.entries(VIEWS)) {
+        await tab.show(base, view);
+        await tab.page.screenshot({ path: join(folder, `${look}-${name}.png`), fullPage: true });
+      }
+    }
+  }
+} finally {
+  await server.close();
+}
