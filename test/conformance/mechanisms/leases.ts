@@ -32,7 +32,14 @@ function intercept({ commitment }: Quorate, verb: string, after: () => void): On
     if (procedure.name.includes(`/${verb}@`)) after();
     return reply;
   };
-  return { commitment: { ...commitment, keyspace: { ...commitment.keyspace, run } } };
+  // A copy would lack the methods of a keyspace that is an instance of a class.
+  const keyspace = new Proxy(commitment.keyspace, {
+    get: (target, name) => {
+      const value: unknown = name === "run" ? run : Reflect.get(target, name);
+      return typeof value === "function" ? value.bind(target) : value;
+    },
+  });
+  return { commitment: { ...commitment, keyspace } };
 }
 
 export function leaseCases(test: Test): void {
