@@ -233,7 +233,10 @@ function add(program: Command, spec: CommandSpec, run: Run): void {
   for (const flag of spec.flags) {
     if (flag.required === true) command.requiredOption(flag.usage, flag.meaning);
     else if (flag === NAMESPACE)
-      command.option(flag.usage, flag.meaning, (name, outer: string[] = []) => [...outer, name]);
+      command.option(flag.usage, flag.meaning, (name, outer?: string[]) => [
+        ...(outer ?? []),
+        name,
+      ]);
     else if (flag.repeatable === true)
       command.option(flag.usage, flag.meaning, (value, before?: string) =>
         before === undefined ? value : `${before},${value}`,

@@ -116,7 +116,7 @@ export class Connection {
     return new Promise((resolve, reject) => {
       // If this process was busy, the reply may be waiting in the socket. Let it arrive first.
       const onTimeout = (): void =>
-        this.#clock.soon(() => reject(new Error(`no reply within ${limitMs} ms`)));
+        this.#clock.soon(() => reject(new Error(`no reply within ${Math.round(limitMs)} ms`)));
       const cancel = this.#clock.after(limitMs, onTimeout, { idle: true });
       void work.then(resolve, reject).then(cancel);
     });

@@ -10,6 +10,8 @@ import {
   selectKinds,
 } from "../../mechanisms/explain.ts";
 import type { Descriptor } from "../../mechanisms/kit/descriptor.ts";
+import type { Explanation } from "../../mechanisms/kit/explanation.ts";
+import type { Listed } from "../../mechanisms/kit/list.ts";
 import { type ListNamesOptions, listNamespaces, scanNames } from "../../mechanisms/list-objects.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 import { callOptions, type Context, withPrimitives } from "../context.ts";
@@ -113,7 +115,7 @@ export async function printKind(
   // One more object than asked for shows whether the listing goes on.
   const found = await collect(q.list({ kind, ...from, limit: limit + 1, ...call }));
   const next = found.length > limit ? found.at(-2)?.cursor : undefined;
-  const items = found.slice(0, limit).map(({ cursor: _, ...item }) => item);
+  const items = found.slice(0, limit).map(withoutCursor);
   if (terminal.format === "json") {
     terminal.json({ ok: true, items, next });
     return EXIT.ok;
@@ -133,7 +135,7 @@ async function printAll(context: Context, q: Primitives): Promise<ExitCode> {
   const call = callOptions(context);
   const found: Located[] = [];
   const visit = async (scope: Primitives, namespace: readonly string[]): Promise<void> => {
-    for await (const { cursor: _, ...item } of scope.list(call)) found.push({ namespace, ...item });
+    for await (const item of scope.list(call)) found.push({ namespace, ...withoutCursor(item) });
     for await (const { name } of listNamespaces(scope, call))
       await visit(scope.namespace(name), [...namespace, name]);
   };
@@ -153,6 +155,11 @@ async function printTable(
   if (items.length === 0) return context.terminal.note(ifEmpty);
   const { heading, rows } = objectTable(items, await backendTime(context, q));
   context.terminal.line(await table(heading, rows));
+}
+
+function withoutCursor(listed: Listed<Explanation>): Explanation {
+  const { cursor: _, ...explanation } = listed;
+  return explanation;
 }
 
 async function collect<T>(items: AsyncIterable<T>): Promise<readonly T[]> {

@@ -122,7 +122,7 @@ export class Mover {
         const isMovedByOther = QuorateError.is(error, "KEY_NOT_FOUND");
         if (!isMovedByOther) pauseMs = backoff.nextMs();
         if (!isMovedByOther && !signal.aborted && !this.#isOutage(error))
-          this.#warnThrottled("staged calls cannot be moved", error);
+          this.#warnThrottled("cannot fetch calls that were made in SQL transactions", error);
       }
       if (pauseMs > 0) onMoved();
       this.#pause = new AbortController();

@@ -133,7 +133,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     for (const [sql, expected] of [
       ["insert into logged.staged (call) values ('{}')", /row 1 is set aside.*no procedure/],
       ["drop table logged.once", /cleaning up.*logged\.once/],
-      ["drop table logged.staged", /cannot be moved.*logged\.staged/],
+      ["drop table logged.staged", /cannot fetch calls.*logged\.staged/],
     ] as const) {
       await fixture.admin.query(sql);
       await until(
