@@ -81,24 +81,26 @@ async function withBackend(
       headers,
       body: JSON.stringify({ name: "big", ...body }),
     };
-    for (let tries = 1; ; tries++) {
+    let [text, ms] = ["", Infinity];
+    for (let tries = 0; tries < TRIES && ms > MS_MAX; tries++) {
       const beganAt = performance.now();
       const response = await handler.fetch(new Request(`http://localhost/v1/${path}`, init));
-      const text = await response.text();
-      const [ms, bytes] = [Math.round(performance.now() - beganAt), Buffer.byteLength(text)];
+      text = await response.text();
+      ms = Math.min(ms, Math.round(performance.now() - beganAt));
       assert.equal(response.status, 200, text);
-      assert.ok(bytes <= BYTES_MAX, `${path} returned ${bytes} bytes`);
-      const before = worst.get(path) ?? { ms, bytes };
-      worst.set(path, { ms: Math.max(before.ms, ms), bytes: Math.max(before.bytes, bytes) });
-      if (ms <= MS_MAX) return JSON.parse(text) as Reply;
-      assert.ok(tries < TRIES, `${path} took ${ms} ms`);
     }
+    const before = worst.get(path) ?? { ms: 0, bytes: 0 };
+    const bytes = Math.max(before.bytes, Buffer.byteLength(text));
+    worst.set(path, { ms: Math.max(before.ms, ms), bytes });
+    return JSON.parse(text) as Reply;
   };
   const check = await prepare(q, request);
   const held = await (await open.client("holder", 3_000)).lock("alive").acquire();
   await check();
   assert.equal(held.signal.aborted, false, "a session was lost");
-  t.diagnostic(`slowest try and largest reply: ${JSON.stringify(Object.fromEntries(worst))}`);
+  t.diagnostic(`slowest and largest replies: ${JSON.stringify(Object.fromEntries(worst))}`);
+  for (const [path, { ms, bytes }] of worst)
+    assert.ok(ms <= MS_MAX && bytes <= BYTES_MAX, `${path} took ${ms} ms for ${bytes} bytes`);
 }
 
 async function fill(size: Size, add: (at: number, value: unknown) => Promise<unknown>) {

@@ -28,11 +28,18 @@ interface Source<T> {
   /** The prefix of the items' keys, relative to the object's prefix. */
   readonly part: string;
   readonly paging?: Paging;
+  /** Set if an item can be large. Pages then start small, and grow only while their items are small. */
+  readonly mayBeLarge?: true;
   /** Returns one item for each key of a page, or undefined to skip that key. */
   read(kvs: readonly KeyValue[], call: CallOptions): Page<T> | Promise<Page<T>>;
 }
 
 type Page<T> = readonly (T | undefined)[];
+
+const FIRST_PAGE = 2;
+const PAGE_GROWTH = 4;
+/** The length of JSON that a page of large items aims at. */
+const PAGE_LENGTH = 500_000;
 
 /**
  * Validates list options. Throws INVALID for an unknown option, an invalid `limit`, or a `state`
@@ -56,7 +63,7 @@ export async function* listItems<T extends { readonly state: string }>(
   options: ListOptions,
   source: Source<T>,
 ): AsyncGenerator<Listed<T>, void> {
-  const { states, part, paging } = source;
+  const { states, part, paging, mayBeLarge } = source;
   requireListOptions(on, options, states);
   const { state, limit, after, signal, timeoutMs } = options;
   const call = { signal, timeoutMs };
@@ -68,8 +75,10 @@ export async function* listItems<T extends { readonly state: string }>(
     );
   const { length } = on.withNamespace(on.prefix);
   let count = 0;
-  for await (const { kvs } of readPages(on, part, call, paging, afterPart)) {
+  const sized = mayBeLarge && paging && { ...paging, limit: FIRST_PAGE };
+  for await (const { kvs } of readPages(on, part, call, sized ?? paging, afterPart)) {
     const items = await source.read(kvs, call);
+    if (sized && paging) sized.limit = Math.min(nextPageSize(items), paging.limit);
     for (const [index, { key }] of kvs.entries()) {
       const item = items[index];
       if (item === undefined || item.state !== (state ?? item.state)) continue;
@@ -77,6 +86,11 @@ export async function* listItems<T extends { readonly state: string }>(
       if (++count === limit) return;
     }
   }
+}
+
+function nextPageSize(items: Page<unknown>): number {
+  const growth = Math.min(PAGE_GROWTH, PAGE_LENGTH / JSON.stringify(items).length);
+  return Math.max(1, Math.floor(items.length * growth));
 }
 
 /** Encodes a key as hexadecimal between two markers. The last marker exposes a truncated cursor. */

@@ -6,7 +6,7 @@ import { prefixEnd } from "./name.ts";
 import { type PrimitiveObject, withObjectName } from "./object.ts";
 
 export interface Paging {
-  /** The maximum number of keys per page. */
+  /** The maximum number of keys per page. It is read again before each page. */
   readonly limit: number;
   /** Reads all pages at the revision of the first page. A slow reader may then get COMPACTED. */
   readonly isSnapshot: boolean;
@@ -22,9 +22,10 @@ export async function* readPages(
   on: PrimitiveObject,
   part: string,
   options: CallOptions,
-  { limit, isSnapshot, keysOnly }: Paging = { limit: 1_000, isSnapshot: true },
+  paging: Paging = { limit: 1_000, isSnapshot: true },
   afterPart: string = part,
 ): AsyncGenerator<{ readonly kvs: readonly KeyValue[]; readonly revision: number }, void> {
+  const { isSnapshot, keysOnly } = paging;
   let last = on.withNamespace(on.key(afterPart));
   const end = prefixEnd(on.withNamespace(on.key(part)));
   let revision: number | undefined;
@@ -33,7 +34,7 @@ export async function* readPages(
       kind: "range",
       key: after(last),
       end,
-      limit,
+      limit: paging.limit,
       revision,
       keysOnly,
       skipCount: true,

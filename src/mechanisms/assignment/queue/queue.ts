@@ -378,6 +378,7 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
       states: Object.keys(STATE_LETTERS),
       part,
       paging: LIST_PAGING,
+      mayBeLarge: true,
       read: (kvs, call) =>
         Promise.all(kvs.map(({ key }) => this.get(this.#numberAt(part, key), call))),
     });
@@ -391,6 +392,7 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
       states: CHILD_STATES,
       part: `o${found.name}/`,
       paging: PAGING,
+      mayBeLarge: true,
       read: (kvs) => kvs.map(childOf),
     });
   }

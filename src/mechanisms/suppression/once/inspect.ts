@@ -38,7 +38,7 @@ export interface OnceExplanation extends Explanation<"once", never, never> {
   readonly unknownKeys: readonly string[];
 }
 
-/** A page stays small even if each of its keys has a large result. */
+/** This bounds the page that first meets keys with large results. */
 const LIST_PAGE_SIZE = 32;
 const HELD_MAX = 1_000;
 const NAMED_MAX = 20;
@@ -84,6 +84,7 @@ export function list(
     states: ["running", "unknown", "done"],
     part: "",
     paging: { limit: LIST_PAGE_SIZE, isSnapshot: false },
+    mayBeLarge: true,
     read: (kvs, call) => {
       const isRecord = (kv: KeyValue): boolean => kv.key < marker && isReadable(on, onceState, kv);
       return recordsOf(
