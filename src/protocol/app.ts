@@ -22,7 +22,7 @@ import { parametersOf, parseJson, validate } from "./input.ts";
 import { serveKeyspace } from "./keyspace-route.ts";
 import { loginInput } from "./login.ts";
 import { openApiDocument } from "./openapi.ts";
-import { failureOf, problemResponse } from "./problem.ts";
+import { failureOf, problemResponse, withoutAddress } from "./problem.ts";
 import { queries } from "./queries.ts";
 import { redacting } from "./redact.ts";
 import type { Transport } from "./transport.ts";
@@ -81,8 +81,14 @@ export function createApp(options: AppOptions): App {
   const route =
     (respond: (exchange: Exchange) => string | Response | Promise<string | Response>) =>
     async (c: Context<Env>): Promise<Response> => {
-      const response = await respond(await exchangeOf(c));
-      return typeof response === "string" ? c.env.jsonResponse(response) : response;
+      const exchange = await exchangeOf(c);
+      try {
+        const response = await respond(exchange);
+        return typeof response === "string" ? c.env.jsonResponse(response) : response;
+      } catch (error) {
+        const { commitment } = exchange.grant;
+        return problemResponse(withoutAddress(failureOf(error, options.logger), commitment));
+      }
     };
 
   if (allowOrigins.length > 0) app.use(cors({ origin: [...allowOrigins], credentials: true }));

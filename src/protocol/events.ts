@@ -8,7 +8,7 @@
  *
  * Cost: one watch. While the object changes, one `explain` every `PAUSE_MS`.
  */
-import * as z from "zod";
+import type * as z from "zod";
 import { fail } from "../base/errors.ts";
 import { sleep } from "../base/ports/clock.ts";
 import type { OnCommitment } from "../contract/layer.ts";
@@ -21,7 +21,7 @@ import { objectOf } from "../mechanisms/kit/object.ts";
 import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
 import type { Exchange } from "./exchange.ts";
 import { parametersOf, validate } from "./input.ts";
-import { failureOf, HEADERS, problemOf } from "./problem.ts";
+import { failureOf, HEADERS, problemOf, withoutAddress } from "./problem.ts";
 import { anyExplanation, kindSchema } from "./queries.ts";
 
 const PAUSE_MS = 300;
@@ -55,7 +55,9 @@ export async function streamEvents(exchange: Exchange): Promise<Response> {
         } catch (error) {
           if (cancelled.signal.aborted) return;
           stop();
-          const problem = problemOf(failureOf(error, commitment.logger));
+          const problem = problemOf(
+            withoutAddress(failureOf(error, commitment.logger), commitment),
+          );
           out.enqueue(encoder.encode(`event: end\ndata: ${JSON.stringify(problem)}\n\n`));
           out.close();
         }
@@ -106,7 +108,7 @@ async function nextChange(
   { kind, name }: Subject,
   outer: AbortSignal,
 ): Promise<{ readonly happened: Promise<void> }> {
-  const { keyspace, clock, anySignal } = on.commitment;
+  const { keyspace, clock } = on.commitment;
   const descriptor = must(
     EXPLAINABLE.find((each) => each.name === kind),
     "a known kind",
@@ -114,7 +116,7 @@ async function nextChange(
   const object = objectOf(on, descriptor, name);
   const key = object.withNamespace(object.prefix);
   const idle = new AbortController();
-  const { signal, stop } = anySignal([outer, idle.signal]);
+  const { signal, stop } = on.commitment.anySignal([outer, idle.signal]);
   const cancel = clock.after(IDLE_MS, () => idle.abort());
   const watch = keyspace.watch({ key, end: prefixEnd(key), keysOnly: true }, { signal });
   const firstEvent = async (): Promise<void> => {

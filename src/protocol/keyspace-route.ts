@@ -3,14 +3,14 @@
  * SDK's handles work through it unchanged. It belongs to the SDK, not to the OpenAPI document.
  */
 import { Malformed } from "../base/codec.ts";
-import { fail, type Failure } from "../base/errors.ts";
+import { fail } from "../base/errors.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { ClientMessage, ServerMessage } from "../wire/http/messages.ts";
 import { CALL_MS_MAX, decodeBody, encodeEvent, EVENT_STREAM } from "../wire/http/messages.ts";
 import type { Exchange } from "./exchange.ts";
 import { ConfinedCall } from "./keyspace/call.ts";
 import { watchMessages } from "./keyspace/watch.ts";
-import { failureOf, HEADERS } from "./problem.ts";
+import { failureOf, HEADERS, withoutAddress } from "./problem.ts";
 
 /** The last header stops nginx from buffering a watch. */
 const headers = { ...HEADERS, "content-type": EVENT_STREAM, "x-accel-buffering": "no" };
@@ -79,8 +79,7 @@ function stream(exchange: Exchange, { request }: ClientMessage & { kind: "watch"
 /** Reports an error as the caller sees it, and without the address of the handler's backend. */
 function failed(error: unknown, layer: CommitmentLayer): ServerMessage {
   const reason = failureOf(error, layer.logger ?? layer.standardError);
-  const hide = (text: string): string => text.replaceAll(layer.keyspace.label, "the backend");
-  const failure: Failure = { ...reason, object: hide(reason.object), what: hide(reason.what) };
+  const failure = withoutAddress(reason, layer);
   // If the caller had aborted, it would not read this. So the handler itself is stopping.
   if (reason.code !== "ABORTED" && reason.code !== "CLOSED") return { kind: "failed", failure };
   const stopping = { code: "SHUTDOWN", retry: "backoff", what: "is stopping" } as const;

@@ -82,6 +82,12 @@ export const HEADERS: Readonly<Record<string, string>> = {
 
 export const JSON_HEADERS: typeof HEADERS = { ...HEADERS, "content-type": "application/json" };
 
+/** Removes the address of the backend from an error, because a tenant need not know it. */
+export function withoutAddress(failed: Failure, { keyspace }: CommitmentLayer): Failure {
+  const hide = (text: string): string => text.replaceAll(keyspace.label, "the backend");
+  return { ...failed, object: hide(failed.object), what: hide(failed.what) };
+}
+
 /** Converts a thrown value. Logs an unexpected error, and hides it from the caller (I2). */
 export function failureOf(error: unknown, logger: CommitmentLayer["logger"]): Failure {
   if (QuorateError.is(error)) return error.failure;

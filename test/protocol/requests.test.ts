@@ -151,7 +151,12 @@ function failingOnce(outcome: "definite" | "indefinite"): (real: Keyspace) => Ke
         return await real.run(procedure, args, options);
       hasFailed = true;
       if (outcome === "indefinite") await real.run(procedure, args, options);
-      throw fail("UNAVAILABLE", { object: "store", what: "is away", remedy: "Wait.", outcome });
+      throw fail("UNAVAILABLE", {
+        object: "store",
+        what: `${real.label} is away`,
+        remedy: "Wait.",
+        outcome,
+      });
     },
   });
 }
@@ -164,7 +169,12 @@ for (const [outcome, repeated] of [
     const { caller, q } = await openGateway(t, failingOnce(outcome));
     const add = async (): Promise<unknown> => {
       const headers = { "idempotency-key": "k" };
-      const { status, body } = await caller.post("counter/add", { name: "a", by: 1 }, { headers });
+      const { status, body, text } = await caller.post(
+        "counter/add",
+        { name: "a", by: 1 },
+        { headers },
+      );
+      assert.doesNotMatch(text, /memory:/);
       return [status, body["outcome"]];
     };
     assert.deepEqual([await add(), await add()], [[503, outcome], repeated]);

@@ -43,7 +43,7 @@ function intercept({ commitment }: Quorate, verb: string, after: () => void): On
 }
 
 export function leaseCases(test: Test): void {
-  test("[LSE-1] leases and sessions are served in one queue, in arrival order", async ({
+  test("[LEA-1] leases and sessions are served in one queue, in arrival order", async ({
     a,
     b,
   }) => {
@@ -70,7 +70,7 @@ export function leaseCases(test: Test): void {
     assert.ok(first.token < lease.token && lease.token < held.token && held.token < last.token);
   });
 
-  test("[LSE-1] a lease that gets a lock by hand-over has the token of the grant", async ({
+  test("[LEA-1] a lease that gets a lock by hand-over has the token of the grant", async ({
     a,
     b,
   }) => {
@@ -87,7 +87,7 @@ export function leaseCases(test: Test): void {
     assert.ok(next.token > lease.token);
   });
 
-  test("[LSE-2] the time of a lease begins when it is granted, and it then outlives the session", async ({
+  test("[LEA-2] the time of a lease begins when it is granted, and it then outlives the session", async ({
     a,
     open,
   }) => {
@@ -105,7 +105,7 @@ export function leaseCases(test: Test): void {
     await (await a.lock("late").acquire()).release();
   });
 
-  test("[LSE-3] a waiting lease leaves the queue when it aborts, and when its session ends", async ({
+  test("[LEA-3] a waiting lease leaves the queue when it aborts, and when its session ends", async ({
     a,
     b,
     open,
@@ -146,7 +146,7 @@ export function leaseCases(test: Test): void {
       ["leaves", (abort: AbortController) => abort.abort()],
       ["loses the reply", lose],
     ] as const)
-      test(`[LSE-4] a lease is released if its caller ${how} just after ${verb} granted it`, async ({
+      test(`[LEA-4] a lease is released if its caller ${how} just after ${verb} granted it`, async ({
         a,
         b,
       }) => {
@@ -168,7 +168,7 @@ export function leaseCases(test: Test): void {
       });
   }
 
-  test("[LSE-5] read leases share a read/write lock, and a write lease waits for them", async ({
+  test("[LEA-5] read leases share a read/write lock, and a write lease waits for them", async ({
     a,
     b,
   }) => {
@@ -187,7 +187,7 @@ export function leaseCases(test: Test): void {
     assert.equal((await ann.explain()).holders[0]?.mode, "write");
   });
 
-  test("[LSE-5] leases take permits by weight, and the last one to end leaves no key", async ({
+  test("[LEA-5] leases take permits by weight, and the last one to end leaves no key", async ({
     a,
     b,
   }) => {
@@ -206,7 +206,7 @@ export function leaseCases(test: Test): void {
     assert.equal(await countKeys(a, "semaphore/pool/"), 0);
   });
 
-  test("[LSE-5] a leased leader publishes its value, and a candidate follows it", async ({
+  test("[LEA-5] a leased leader publishes its value, and a candidate follows it", async ({
     a,
     b,
   }) => {

@@ -125,7 +125,7 @@ test("[WFG-4] uncontended locks are not read one by one, and a long queue gives 
   assert.match(summary, /; 299 waiting$/);
 });
 
-test("[LSE-3] a waiting lease whose process dies blocks others only until its session ends", async () => {
+test("[LEA-3] a waiting lease whose process dies blocks others only until its session ends", async () => {
   await using world = await virtual({ sessionTtlMs: 10_000 });
   const doomed = await world.another("doomed");
   const held = await world.q.lock("x").acquire();
