@@ -4,6 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import type { Keyspace } from "../../../src/contract/keyspace.ts";
+import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { LockExplanation } from "../../../src/mechanisms/selection/contention/explain.ts";
 import type { Held } from "../../../src/mechanisms/kit/session-hold.ts";
 import type { NotHeld } from "../../../src/mechanisms/selection/contention/api.ts";
@@ -64,6 +66,23 @@ export function expectHeld<H extends Held>(result: H | NotHeld): H {
 export function expectRefused(result: Held | NotHeld): NotHeld {
   assert.equal(result.ok, false, "expected a refusal, but the acquire succeeded");
   return result as NotHeld;
+}
+
+/** Returns a view of `q` that calls `after` when the procedure `verb` has run, before it replies. */
+export function intercept({ commitment }: Quorate, verb: string, after: () => void): OnCommitment {
+  const run: Keyspace["run"] = async (procedure, args, options) => {
+    const reply = await commitment.keyspace.run(procedure, args, options);
+    if (procedure.name.includes(`/${verb}@`)) after();
+    return reply;
+  };
+  // A copy would lack the methods of a keyspace that is an instance of a class.
+  const keyspace = new Proxy(commitment.keyspace, {
+    get: (target, name) => {
+      const value: unknown = name === "run" ? run : Reflect.get(target, name);
+      return typeof value === "function" ? value.bind(target) : value;
+    },
+  });
+  return { commitment: { ...commitment, keyspace } };
 }
 
 /** Waits until `object` has exactly `count` waiters. */

@@ -4,8 +4,10 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import type { AllArrived, BarrierEntry, BarrierRefused } from "../../../src/sdk/selection.ts";
+import { barrier } from "../../../src/sdk/selection.ts";
+import { until } from "../../support/until.ts";
 import type { Variant } from "../variants.ts";
-import { REVOKED_TTL_MS, onVariant, untilLast, untilWatching } from "./fixture.ts";
+import { REVOKED_TTL_MS, intercept, onVariant, untilLast, untilWatching } from "./fixture.ts";
 
 function expectArrived(result: AllArrived | BarrierRefused): AllArrived {
   assert.equal(result.ok, true, result.ok ? "" : result.why);
@@ -198,11 +200,18 @@ export function latchBarrierConformance(variant: Variant): void {
       b,
     }) => {
       const stop = new AbortController();
-      const first = a.barrier("stored", { parties: 2 }).arrive({ signal: stop.signal });
+      let hasReply = false;
+      const observed = intercept(a, "arrive", () => (hasReply = true));
+      const first = barrier(observed, "stored", { parties: 2 }).arrive({ signal: stop.signal });
       const other = b.barrier("stored", { parties: 7 });
       await untilArrived(other, 1);
       assert.equal((await other.explain()).parties, 2);
       assert.equal((await other.explain()).waiters[0]?.service, "ann");
+      // `b` can see the arrival before `a` has its reply. An abort would then be indefinite.
+      await until(
+        () => hasReply,
+        () => "the arrival has no reply",
+      );
       stop.abort();
       await assert.rejects(first, (error: unknown) => {
         assert.ok(QuorateError.is(error, "ABORTED"));

@@ -2,12 +2,10 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import type { Keyspace } from "../../../src/contract/keyspace.ts";
-import type { OnCommitment } from "../../../src/contract/layer.ts";
 import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { lock, type LockLease, type NotHeld } from "../../../src/sdk/selection.ts";
-import { REVOKED_TTL_MS, type Test, untilWaiting } from "./fixture.ts";
+import { intercept, REVOKED_TTL_MS, type Test, untilWaiting } from "./fixture.ts";
 
 const LONG = { ttlMs: 60_000 };
 const PATIENT = { ...LONG, waitMs: 60_000 };
@@ -23,23 +21,6 @@ function reasonOf(result: LockLease | NotHeld): string {
 async function countKeys({ commitment }: Quorate, prefix: string): Promise<number> {
   const key = utf8(prefix);
   return (await commitment.keyspace.call({ kind: "range", key, end: prefixEnd(key) })).kvs.length;
-}
-
-/** Returns a view of `q` that calls `after` when the procedure `verb` has run, before it replies. */
-function intercept({ commitment }: Quorate, verb: string, after: () => void): OnCommitment {
-  const run: Keyspace["run"] = async (procedure, args, options) => {
-    const reply = await commitment.keyspace.run(procedure, args, options);
-    if (procedure.name.includes(`/${verb}@`)) after();
-    return reply;
-  };
-  // A copy would lack the methods of a keyspace that is an instance of a class.
-  const keyspace = new Proxy(commitment.keyspace, {
-    get: (target, name) => {
-      const value: unknown = name === "run" ? run : Reflect.get(target, name);
-      return typeof value === "function" ? value.bind(target) : value;
-    },
-  });
-  return { commitment: { ...commitment, keyspace } };
 }
 
 export function leaseCases(test: Test): void {

@@ -203,12 +203,13 @@ export function locksConformance(variant: Variant): void {
         "silent/1",
       ]).acquire({ signal: stop.signal });
       await untilWaiting(a.lock("silent/1"), 1);
-      await held.release();
-      await assert.rejects(waiting, (error: unknown) => {
+      // The waiter can fail before the release has its reply.
+      const rejected = assert.rejects(waiting, (error: unknown) => {
         assert.ok(QuorateError.is(error, "ABORTED"));
         assert.deepEqual([error.outcome, error.object], ["definite", "locks silent/0, silent/1"]);
         return true;
       });
+      await Promise.all([held.release(), rejected]);
       for (const name of ["silent/0", "silent/1"]) await untilWaiting(a.lock(name), 0);
     });
 

@@ -118,8 +118,12 @@ export function rwlockSemaphoreElectionCases(test: Test): void {
     const held = expectHeld(await one.tryAcquire());
     const heavy = b.semaphore("heavy", { permits: 3 }).tryAcquire({ weight: 3, waitMs: 30_000 });
     await untilWaiting(one, 1);
-    expectRefused(await a.semaphore("heavy", { permits: 2 }).tryAcquire());
-    await assert.rejects(heavy, (error: unknown) => QuorateError.is(error, "INVALID"));
+    // The waiter can fail and leave before the call that lowers the permits has tried to acquire.
+    // That call therefore asks for more than the one permit that would then be free.
+    await Promise.all([
+      a.semaphore("heavy", { permits: 2 }).tryAcquire({ weight: 2 }).then(expectRefused),
+      assert.rejects(heavy, (error: unknown) => QuorateError.is(error, "INVALID")),
+    ]);
     await untilWaiting(one, 0);
     await held.release();
   });
