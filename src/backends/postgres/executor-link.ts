@@ -109,6 +109,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     const text = connection.inTransaction ? `${call}; commit` : `set ${ISOLATION};${call}`;
     const send = (limitMs: number): Promise<RoundReply> => messages.send(connection, text, limitMs);
     const reply = await this.#attempt(send, true);
+    this.#options.lane.noteWritten();
     connection.inTransaction = false;
     return { ...snapshotOf(request, reply), verdict: verdictOf(round, reply) };
   }
@@ -116,10 +117,15 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   async post(post: port.Post): Promise<port.Term | undefined> {
     // A `$` occurs only inside a JSON string, where the escape means the same.
     const calls = `$$${post.calls.replaceAll("$", "\\u0024")}$$`;
-    return (
-      (await this.#select<port.Term>("post", post.sequence, post.until, this.now(), calls)) ??
-      undefined
+    const term = await this.#select<port.Term>(
+      "post",
+      post.sequence,
+      post.until,
+      this.now(),
+      calls,
     );
+    this.#options.lane.noteWritten();
+    return term ?? undefined;
   }
 
   async inquire({ sequence, until }: port.Message): Promise<port.Inquiry> {

@@ -25,6 +25,8 @@ const BYTES_MAX = 2 << 20;
 /** These pauses can be short, because the dialer limits the connection attempts. */
 const PAUSES = { minMs: 4, maxMs: 250 };
 const LIMIT_MIN_MS = 1_000;
+/** A failure that is older than this says nothing about the next write. */
+const FORGET_MS = 10_000;
 /** The time limit doubles after each attempt that used it up, to at most this multiple. */
 const LIMIT_GROWTH_MAX = 16;
 
@@ -72,6 +74,8 @@ export class Lane {
   /** When the first of the current series of failed attempts began. */
   #failingSince: number | undefined;
   #failedAt = -Infinity;
+  /** The failures since the last write that succeeded. A successful probe does not end them. */
+  #unwritten: { readonly since: number; readonly error: unknown } | undefined;
 
   constructor(options: LaneOptions) {
     this.#options = options;
@@ -80,6 +84,18 @@ export class Lane {
 
   get isBusy(): boolean {
     return this.#running !== undefined;
+  }
+
+  /** The last error, if writes have been failing for `SILENCE_MS` and none has succeeded since. */
+  get writeFault(): unknown {
+    const { since = Infinity, error } = this.#unwritten ?? {};
+    const isCurrent = this.#options.clock.monotonicMs() - this.#failedAt < FORGET_MS;
+    return isCurrent && this.#failedAt - since >= SILENCE_MS ? error : undefined;
+  }
+
+  /** Records that a write of a caller has arrived. Probes and inquiries do not count. */
+  noteWritten(): void {
+    this.#unwritten = undefined;
   }
 
   add(entry: Entry): void {
@@ -206,6 +222,7 @@ export class Lane {
   }
 
   #deliver(results: Results): void {
+    if (this.#sent.some(({ command }) => command.changes)) this.noteWritten();
     this.#noteReply();
     this.#putBack(this.#sent.filter((_, at) => results[at] === null));
     this.#sent.forEach(
@@ -247,6 +264,8 @@ export class Lane {
     if (this.fault === undefined && beganAt - this.#failedAt > LIMIT_MIN_MS)
       this.#failingSince = undefined;
     this.#failingSince ??= beganAt;
+    const earlier = beganAt - this.#failedAt < FORGET_MS ? this.#unwritten : undefined;
+    this.#unwritten = { since: earlier?.since ?? beganAt, error };
     this.#failedAt = now;
     // A short wait for a lock is no outage.
     if (isCancelled(error) && now - this.#failingSince < SILENCE_MS) return;

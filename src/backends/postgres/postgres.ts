@@ -393,7 +393,7 @@ class Postgres implements keyspace.Keyspace {
       schema: this.schema,
       reading: this.#readConnection,
       committing: this.#commitConnection,
-      fault: this.#commits.fault,
+      fault: this.#commits.writeFault,
     });
   }
 

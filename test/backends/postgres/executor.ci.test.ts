@@ -194,6 +194,38 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
     assert.ok(result.ok && result.outage);
   });
 
+  test("[LIM-19] a limit opens if its commits are lost, although reads and empty commits work", async (fixture) => {
+    const q = await fixture.client(fixture.proxy.url);
+    fixture.proxy.onSent = (text) => (/\.(commit_round|post)\(/.test(text) ? "before" : undefined);
+    const result = await q.limit("api", OPEN).allow("ann");
+    fixture.proxy.onSent = () => {};
+    assert.ok(result.ok && result.outage);
+  });
+
+  test("[LIM-19] an empty commit that succeeds does not hide that rounds wait for a lock", async (fixture) => {
+    const q = await fixture.client();
+    const holder = await fixture.pool.connect();
+    await holder.query(`begin; reindex table ${fixture.schema}.executor`);
+    const asked = q.limit("api", OPEN).allow("ann", { timeoutMs: 3_000 });
+    const result = await asked.finally(() => holder.release(true));
+    assert.ok(result.ok && result.outage);
+  });
+
+  test("[LIM-19] a database is healthy even if the role may not see the locks", async ({
+    client,
+    pool,
+    schema,
+    url,
+  }) => {
+    await pool.query(`create role ${schema} login`);
+    await pool.query(`create database ${schema} owner ${schema}`);
+    const own = Object.assign(new URL(url), { pathname: `/${schema}` });
+    const admin = new pg.Pool({ connectionString: own.href });
+    await admin.query("revoke select on pg_locks from public").finally(() => admin.end());
+    const { keyspace } = (await client(own.href.replace("test@", `${schema}@`))).commitment;
+    assert.equal(await keyspace.checkHealth?.(), true);
+  });
+
   test("[LIM-19] a commit that waits inside PostgreSQL is no stall just after another has committed", async (fixture) => {
     const { pool, schema, count } = fixture;
     const { keyspace } = (await fixture.client()).commitment;

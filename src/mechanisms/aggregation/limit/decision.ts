@@ -24,7 +24,7 @@ export type Decision = readonly [reply: Reply, isOutage: boolean];
 interface Shared {
   readonly detector: OutageDetector;
   readonly refusals: Refusals;
-  /** The limits for which the current outage has been logged, by name. */
+  /** The limits for which the current outage or overload has been logged. */
   readonly logged: Map<string, PrimitiveObject>;
 }
 
@@ -59,14 +59,18 @@ export async function decideCall(
     refusals.record(on.layer, step, outcome.reply);
     // A full store can still refuse calls. Only an admission shows that it counts them again.
     if (outcome.reply.ok && logged.size > 0) {
-      for (const each of logged.values()) warn(each, "the backend is back", "calls count again");
+      for (const [event, each] of logged)
+        if (event.startsWith("outage")) warn(each, "the backend is back", "calls count again");
       logged.clear();
     }
     return [outcome.reply, false];
   }
-  if (outcome.is === "outage" && !logged.has(on.name) && logged.size < LOGGED_MAX) {
-    logged.set(on.name, on);
-    warn(on, `the backend is unavailable, so onOutage "${onOutage}" applies`, outcome.cause);
+  const event = `${outcome.is} ${on.name}`;
+  if (!logged.has(event) && logged.size < LOGGED_MAX) {
+    logged.set(event, on);
+    if (outcome.is === "overload")
+      warn(on, "a call was refused", "this process or another one delayed it by 10 s");
+    else warn(on, `the backend is unavailable, so onOutage "${onOutage}" applies`, outcome.cause);
   }
   const refusal = refusals.find(on.layer, step);
   if (refusal !== undefined && refusal.delayMs > step.waitMs) return [refusal, false];

@@ -7,6 +7,8 @@ import { Refusals } from "../../../../src/mechanisms/aggregation/limit/refusals.
 import { limit } from "../../../../src/sdk/aggregation.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
+const REFUSED = "limit login: a call was refused: this process or another one delayed it by 10 s";
+
 /** Returns an open limit of 5 an hour, on a backend that the test can slow down or hang. */
 async function setUp(t: TestContext) {
   const made = await virtual();
@@ -47,7 +49,7 @@ for (const [blockedMs, admitted] of [
     const asked = flood(20);
     client.pause(blockedMs);
     assert.equal(await clock.runUntil(asked), admitted);
-    assert.deepEqual(lines, []);
+    assert.deepEqual(lines, admitted === 0 ? [REFUSED] : []);
   });
 
 test("[LIM-15] a process that is blocked again and again still notices a real outage", async (t) => {
@@ -93,12 +95,13 @@ for (const timeoutMs of [50, 1_000])
   });
 
 test("[LIM-19] a call that a healthy backend never decides is refused 10 s after its timeout", async (t) => {
-  const { clock, layer, backend, ask } = await setUp(t);
+  const { clock, layer, backend, ask, lines } = await setUp(t);
   addHealthCheck(layer);
   backend.isHung = true;
   const from = clock.elapsedMs;
   assert.equal(await ask("ann"), "outage");
   assert.equal(Math.round(clock.elapsedMs - from), 11_000);
+  assert.deepEqual(lines, [REFUSED]);
 });
 
 test("[LIM-19] a failed health check does not delay an outage, and a passed one ends it", async (t) => {
