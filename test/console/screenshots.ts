@@ -8,7 +8,7 @@ import { openShop } from "../../src/cli/demo/shop.ts";
 import { startServer } from "../../src/server/index.ts";
 import { launch, Tab, VIEWS } from "./browser.ts";
 
-const DESKTOP = { width: 1280, height: 800 };
+const DESKTOP = { width: 1280, height: 880 };
 const LOOKS = {
   light: { viewport: DESKTOP, colorScheme: "light" },
   dark: { viewport: DESKTOP, colorScheme: "dark" },

@@ -22,7 +22,8 @@ export class Problem extends Error {
   readonly remedy: string | undefined;
 
   constructor(status: number, body: Readonly<Record<string, string | undefined>>) {
-    super(body["detail"] ?? `The server responded with status ${status}.`);
+    const { object, detail = `The server responded with status ${status}.` } = body;
+    super(object === undefined ? detail : `${object}: ${detail}.`);
     this.status = status;
     this.isDefinite = body["outcome"] === "definite";
     this.remedy = body["remedy"];

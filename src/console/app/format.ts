@@ -12,7 +12,7 @@ export function countOf(count: number, noun: string): string {
 const IRREGULAR = new Map([
   ["once", "once records"],
   ["rwlock", "read/write locks"],
-  ["two-phase", "two-phase commits"],
+  ["two-phase", "two\u2010phase commits"], // `words` would replace a plain hyphen.
 ]);
 
 export function plural(noun: string): string {

@@ -21,6 +21,8 @@ export interface Live<T> {
 
 interface Options {
   readonly everyMs?: number;
+  /** When this changes, the data loads again. Unlike with a new key, the old data stays meanwhile. */
+  readonly size?: number;
   /** Calls `changed` when there is something new to load. It is called again if it ends. */
   readonly follow?: (changed: () => void, signal: AbortSignal) => Promise<void>;
 }
@@ -29,7 +31,7 @@ interface Options {
 export function useLive<T>(
   key: readonly unknown[],
   load: (signal: AbortSignal) => Promise<T>,
-  { everyMs = EVERY_MS, follow }: Options = {},
+  { everyMs = EVERY_MS, size, follow }: Options = {},
 ): Live<T> {
   const id = JSON.stringify(key);
   const [live, setLive] = useState<Live<T> & { readonly id?: string }>({});
@@ -60,7 +62,7 @@ export function useLive<T>(
     // The periodic load reports errors, and covers the time without a stream.
     if (follow) void repeat(everyMs, signal, () => follow(changed, signal).catch(() => {}));
     return () => stop.abort();
-  }, [id, isHidden]);
+  }, [id, size, isHidden]);
   return live.id === id ? live : {};
 }
 

@@ -14,6 +14,7 @@ import { createRequire, isBuiltin } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { buildSync } from "esbuild";
 
 const root = join(import.meta.dirname, "../../../..");
 const PACKED_BYTES_MAX = 5 << 20;
@@ -270,6 +271,23 @@ describe("the package", { timeout: 480_000 }, () => {
       .filter((name) => name.endsWith(".d.ts"))
       .filter((name) => /"(zod|hono)["/]/.test(readFileSync(join(built, name), "utf8")));
     assert.deepEqual(importing, []);
+  });
+
+  test("[CONSOLE-11] quorate/console serves its page after a user's bundler has made one file", () => {
+    const contents = `import { connect } from "quorate";
+      import { consoleHandler } from "quorate/console";
+      const q = await connect("memory:");
+      const { fetch } = consoleHandler(q, { authorize: () => undefined });
+      console.log(await (await fetch(new Request("http://localhost/"))).text());`;
+    const { outputFiles } = buildSync({
+      stdin: { contents, resolveDir: folder },
+      ...{ bundle: true, minify: true, format: "esm", platform: "node", write: false },
+      external: ["pg", "@grpc/grpc-js"],
+    });
+    const run = { cwd: tmpdir(), input: outputFiles?.[0]?.text, encoding: "utf8" } as const;
+    assert.match(execFileSync(process.execPath, ["--input-type=module"], run), /<title>Quorate/);
+    const licences = readFileSync(join(root, "dist", "package", "LICENSES.txt"), "utf8");
+    for (const name of ["react", "uplot"]) assert.match(licences, new RegExp(`^${name} \\d`, "m"));
   });
 
   test("[PKG-10] the CommonJS build contains no `import()`, because jest rejects it", () => {

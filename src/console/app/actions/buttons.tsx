@@ -7,10 +7,10 @@ import { Dropdown } from "../ui/dropdown.tsx";
 import { type Action, StartAction, titleOf } from "./action.ts";
 
 /** Programs call these methods to take and finish work. A person rarely does. */
-const FOR_PROGRAMS = /^(claim|extend|complete|fail|lease|extendLease|begin|finish)$/;
+const FOR_PROGRAMS = /^(accept|admit|allow|complete|confirm|decline|extend|extendLease|release)$/;
 
-export function isForPrograms({ name, waits }: Method): boolean {
-  return waits === true || FOR_PROGRAMS.test(name);
+export function isForPrograms({ name, waits, input }: Method): boolean {
+  return waits === true || input.required?.includes("claimId") === true || FOR_PROGRAMS.test(name);
 }
 
 export function useAllowedMethods({ primitive }: Subject): readonly Method[] {

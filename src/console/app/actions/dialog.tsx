@@ -94,7 +94,7 @@ function Dialog(props: {
             {capitalize(targetOf(action))}: {method.summary}.
           </p>
         </div>
-        {!isOver && <FormFields fields={fields} />}
+        {!isOver && <FormFields fields={fields} method={method} />}
         {!isOver && hasPreview && !needsPreview && <Preview action={action} input={previewed} />}
         {!isOver && (affects !== undefined || method.destructive) && (
           <Notice tone="warn">

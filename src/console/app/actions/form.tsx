@@ -1,6 +1,6 @@
 /** Makes the fields of a form from a method's JSON Schema, and reads the input back from them. */
 import { words } from "../format.ts";
-import type { Schema } from "../messages.ts";
+import type { Method, Schema } from "../messages.ts";
 import { type Fields, labelOfField } from "../ui/value.tsx";
 import type { Action } from "./action.ts";
 
@@ -22,22 +22,26 @@ export function openFields({ method: { input }, given = {}, ids }: Action): read
     }));
 }
 
-/** The required fields come first. If there are many optional ones, they are folded away. */
-export function FormFields({ fields }: { readonly fields: readonly Field[] }) {
-  const [required, optional] = [true, false].map((wanted) =>
-    fields
-      .filter(({ isRequired }) => isRequired === wanted)
-      .map((field) => <Input key={field.name} {...field} />),
-  );
+/** The main fields come first. If there are many others, they are folded away. */
+export function FormFields({
+  fields,
+  method,
+}: {
+  readonly fields: readonly Field[];
+  readonly method: Method;
+}) {
+  const isMain = ({ name, isRequired }: Field) => isRequired || method.positional?.includes(name);
+  const input = (field: Field) => <Input key={field.name} {...field} />;
+  const others = fields.filter((field) => !isMain(field)).map(input);
   return (
     <>
-      {required}
-      {fields.filter(({ isRequired }) => !isRequired).length <= 2 ? (
-        optional
+      {fields.filter(isMain).map(input)}
+      {others.length <= 2 ? (
+        others
       ) : (
         <details>
           <summary>Options</summary>
-          <div className="stack">{optional}</div>
+          <div className="stack">{others}</div>
         </details>
       )}
     </>

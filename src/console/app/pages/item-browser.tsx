@@ -2,7 +2,7 @@
  * Lists the jobs of a queue or the runs of a saga, by state. The store has no index of payloads, so
  * a search reads the items page by page, and says if it has not read them all.
  */
-import { type ReactNode, useState } from "react";
+import { type ReactNode, useEffect, useRef, useState } from "react";
 import { scan } from "../client.ts";
 import { formatCount, label, plural } from "../format.ts";
 import { useLive } from "../live.ts";
@@ -39,8 +39,13 @@ export function ItemBrowser<Item>(props: BrowserProps<Item>) {
   const { page, name, search = "" } = route;
   const state =
     ["all", ...states.map(([each]) => each)].find((each) => each === route.state) ?? first;
+  const card = useRef<HTMLElement>(null);
+  // A link higher up on the page has chosen these items.
+  useEffect(() => {
+    if (route.state !== undefined) card.current?.scrollIntoView({ block: "nearest" });
+  }, [route.state, route.error]);
   return (
-    <section className="card" aria-label={label(plural(noun))}>
+    <section ref={card} className="card" aria-label={label(plural(noun))}>
       <nav className="tabs" aria-label="States">
         {[["all"] as const, ...states].map(([each, count = 0]) => (
           <a
@@ -171,25 +176,29 @@ function useItems<Item>(
   const keeps = (item: Item): boolean =>
     filter?.keeps(item) !== false &&
     (onServer || textOf(item).toLowerCase().includes(search.toLowerCase()));
-  return useLive([view, times], async (signal) => {
-    const wanted = SHOWN * times;
-    const limit = isFiltered ? SEARCH.limit : Math.min(wanted, 1_000);
-    const input = {
-      state: state === "all" ? undefined : state,
-      limit,
-      ...(onServer && { search }),
-    };
-    const readPage = async (after: string | undefined): Promise<Page<Item>> => {
-      const page = await call<Page<Item>>("list", { ...input, after }, signal);
-      return { ...page, items: page.items.filter(keeps) };
-    };
-    const found = await scan(readPage, { wanted, pages: SEARCH.pages * times });
-    // An exact id finds its item in any state, however long the list is.
-    const exact = search === "" ? null : await readItem<Item>(call, search, signal);
-    if (exact === null) return found;
-    const others = found.items.filter((item) => idOf(item) !== idOf(exact));
-    return { ...found, items: [exact, ...others] };
-  });
+  return useLive(
+    [view],
+    async (signal) => {
+      const wanted = SHOWN * times;
+      const limit = isFiltered ? SEARCH.limit : Math.min(wanted, 1_000);
+      const input = {
+        state: state === "all" ? undefined : state,
+        limit,
+        ...(onServer && { search }),
+      };
+      const readPage = async (after: string | undefined): Promise<Page<Item>> => {
+        const page = await call<Page<Item>>("list", { ...input, after }, signal);
+        return { ...page, items: page.items.filter(keeps) };
+      };
+      const found = await scan(readPage, { wanted, pages: SEARCH.pages * times });
+      // An exact id finds its item in any state, however long the list is.
+      const exact = search === "" ? null : await readItem<Item>(call, search, signal);
+      if (exact === null) return found;
+      const others = found.items.filter((item) => idOf(item) !== idOf(exact));
+      return { ...found, items: [exact, ...others] };
+    },
+    { size: times },
+  );
 }
 
 /** The values of an item. With the names of its fields, a search for `error` would match all. */

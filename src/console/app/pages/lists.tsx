@@ -73,12 +73,16 @@ function Objects(props: {
   const { kind, prefix, empty } = props;
   const { client } = useSession();
   const [wanted, setWanted] = useState(SHOWN);
-  const live = useLive([wanted], (signal) => {
-    const query = { kind, prefix, limit: Math.min(wanted, 1_000) };
-    const read = (after?: string) =>
-      client.get<Page<AnyObject>>("/objects", { ...query, after }, signal);
-    return scan(read, { wanted, pages: Infinity });
-  });
+  const live = useLive(
+    [],
+    (signal) => {
+      const query = { kind, prefix, limit: Math.min(wanted, 1_000) };
+      const read = (after?: string) =>
+        client.get<Page<AnyObject>>("/objects", { ...query, after }, signal);
+      return scan(read, { wanted, pages: Infinity });
+    },
+    { size: wanted },
+  );
   return (
     <Loaded live={live}>
       {({ items, isComplete }) => (

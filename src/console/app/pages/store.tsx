@@ -31,8 +31,10 @@ export function useStatus(): Live<Wire<Status>> {
 /** Sets the clock of relative times by the backend's. */
 export function useBackendTime(): void {
   const { client } = useSession();
-  const read = async (signal: AbortSignal): Promise<void> =>
-    setBackendTime((await client.get<Wire<Status>>("/status", {}, signal)).at);
+  const read = async (signal: AbortSignal): Promise<void> => {
+    const sentMs = Date.now();
+    setBackendTime((await client.get<Wire<Status>>("/status", {}, signal)).at, sentMs);
+  };
   useLive([], read, { everyMs: 300_000 });
 }
 

@@ -70,7 +70,7 @@ function optionsOf(
 ): uPlot.Options {
   const axis = {
     stroke: () => getComputedStyle(element).color,
-    font: "11px system-ui, sans-serif",
+    font: `11px ${getComputedStyle(element).fontFamily}`,
     ticks: { show: false },
     grid: { stroke: "#8884", width: 1 },
   };

@@ -32,8 +32,10 @@ export function ProblemNotice({
 }) {
   return (
     <Notice tone="bad">
-      <b>{lead}</b> {problem.message}
-      {problem.remedy !== undefined && <p>{problem.remedy}</p>}
+      <b>{lead}</b>
+      <p>
+        {problem.message} {problem.remedy}
+      </p>
     </Notice>
   );
 }

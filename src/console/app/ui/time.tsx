@@ -4,8 +4,10 @@ import { formatMs } from "../format.ts";
 
 let offsetMs = 0;
 
-export function setBackendTime(at: string): void {
-  offsetMs = Date.parse(at) - Date.now();
+/** The backend read its clock between `sentMs` and now. This takes the smallest offset that fits. */
+export function setBackendTime(at: string, sentMs: number): void {
+  const atMs = Date.parse(at);
+  offsetMs = Math.min(Math.max(0, atMs - Date.now()), atMs - sentMs);
 }
 
 export function nowMs(): number {

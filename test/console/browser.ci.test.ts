@@ -1,0 +1,17 @@
+/** Tests the console in Chromium. All suites share one browser, which is slow to start. */
+import { after, before, describe } from "node:test";
+import type { Browser } from "playwright-core";
+import { findProgram, launch, Tab } from "./browser.ts";
+import { hostileValues } from "./hostile-values.ts";
+import { mounts } from "./mounts.ts";
+import { onCall } from "./on-call.ts";
+
+const skip = findProgram("chromium") === undefined && "install chromium";
+
+describe("the console in a browser", { skip }, () => {
+  let browser: Browser;
+  before(async () => void (browser = await launch()));
+  after(() => browser.close());
+  for (const suite of [onCall, hostileValues, mounts])
+    suite((options) => Tab.open(browser, options));
+});

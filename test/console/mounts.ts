@@ -1,0 +1,179 @@
+/**
+ * The console behind a proxy, inside an application, and over PostgreSQL.
+ *
+ * Source: felixmosh/bull-board#217 and #788.
+ */
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import express from "express";
+import { consoleHandler } from "../../src/console/index.ts";
+import { connect } from "../../src/sdk/index.ts";
+import { onPostgres } from "../backends/postgres/fixture.ts";
+import { Shell } from "../cli/shell.ts";
+import { serverWithUsers } from "../protocol/secured.ts";
+import { freePort } from "../support/free-ports.ts";
+import { until } from "../support/until.ts";
+import { findProgram, type OpenTab, type Tab } from "./browser.ts";
+
+const NGINX = findProgram("nginx");
+
+/** Starts nginx with its default settings. It maps `/ops/quorate/` to the root of `target`. */
+async function startNginx(target: string): Promise<AsyncDisposable & { readonly base: string }> {
+  const [directory, port] = [mkdtempSync(join(tmpdir(), "quorate-nginx-")), await freePort()];
+  const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
+    (use) => `${use}_temp_path ${use};`,
+  );
+  writeFileSync(
+    join(directory, "nginx.conf"),
+    `daemon off; master_process off; pid pid; error_log stderr; events {}
+    http { access_log off; ${paths.join(" ")}
+      server { listen 127.0.0.1:${port}; location /ops/quorate/ { proxy_pass ${target}/; } } }`,
+  );
+  const nginx = spawn(NGINX ?? "", ["-p", directory, "-c", "nginx.conf"], { stdio: "ignore" });
+  const ended = once(nginx, "exit");
+  const base = `http://127.0.0.1:${port}/ops/quorate/`;
+  await until(
+    () =>
+      fetch(base).then(
+        () => true,
+        () => false,
+      ),
+    () => "nginx to listen",
+  );
+  return {
+    base,
+    async [Symbol.asyncDispose]() {
+      nginx.kill();
+      await ended;
+      rmSync(directory, { recursive: true });
+    },
+  };
+}
+
+/**
+ * Changes a latch just after the page has polled it. The next poll is 3 s away, so only the event
+ * stream can be faster. A busy machine gets three tries.
+ */
+async function assertLive(tab: Tab, countDown: () => Promise<number>): Promise<void> {
+  const tookMs: number[] = [];
+  while (tookMs.length < 3 && tookMs.every((ms) => ms >= 1_000)) {
+    await tab.page.waitForResponse(/v1\/latch\?/);
+    const count = await countDown();
+    const beganMs = performance.now();
+    await tab.page.locator("dd").getByText(String(count), { exact: true }).waitFor();
+    tookMs.push(performance.now() - beganMs);
+  }
+  assert.ok(Math.min(...tookMs) < 1_000, `a change showed after ${tookMs.join(", ")} ms`);
+}
+
+export function mounts(open: OpenTab): void {
+  const skip = NGINX === undefined && "install nginx";
+  test(
+    "[CONSOLE-1] behind nginx, a user signs in, reloads a deep link, and sees changes",
+    { skip },
+    async () => {
+      await using server = await serverWithUsers();
+      await using nginx = await startNginx(server.writer.url);
+      const latch = server.q.namespace("acme").latch("a/../b", { count: 100 });
+      await latch.countDown();
+      await using tab = await open();
+      await tab.show(nginx.base, ["#/latch?namespace=acme&name=a/../b", "Sign in to Quorate"]);
+      for (const [password, outcome] of [
+        ["wrong", "the password is wrong"],
+        ["secret", "99"],
+      ] as const) {
+        await tab.page.getByLabel("User").fill("writer");
+        await tab.page.getByLabel("Password").fill(password);
+        await tab.button("Sign in").click();
+        await tab.sees(outcome);
+      }
+      await tab.page.reload();
+      await assertLive(tab, () => latch.countDown());
+      await tab.show(nginx.base, ["#/store?namespace=acme", "latch a/../b"]);
+      await tab.show(nginx.base, ["#/", "You may not read all of this"]);
+      await tab.button("Sign out").click();
+      await tab.sees("Sign in to Quorate");
+      assert.deepEqual(
+        tab.requests.filter((url) => !url.startsWith(nginx.base)),
+        [],
+      );
+    },
+  );
+
+  test("[CONSOLE-1] [CONSOLE-9] in Express, without a trailing slash, a token gives a redacted view", async (t) => {
+    await using q = await connect("memory:");
+    const { node } = consoleHandler(q, {
+      authorize: ({ headers }) =>
+        headers.get("authorization") === "Bearer sesame" ? { access: "write" } : undefined,
+      readOnly: true,
+      redact: ["card"],
+    });
+    const server = express().use(express.json()).use("/admin/q", node).listen(0, "127.0.0.1");
+    t.after(() => server.close().closeAllConnections());
+    await once(server, "listening");
+    const base = `http://127.0.0.1:${(server.address() as AddressInfo).port}/admin/q`;
+    await q.queue("charges").add({ card: "4242 4242", cents: 1_200 });
+    const latch = q.latch("warm", { count: 100 });
+    await latch.countDown();
+
+    await using tab = await open();
+    await tab.show(base, ["#/queue?name=charges", "Sign in to Quorate"]);
+    await tab.button("Use a token").click();
+    await tab.page.getByLabel("Bearer token").fill("sesame");
+    await tab.button("Sign in").click();
+    await tab.sees('{"card":"[redacted]","cents":1200}');
+    await tab.sees("read-only");
+    assert.deepEqual(await tab.page.locator("main button").allTextContents(), ["All methods"]);
+    await tab.page.goto(`${base}#/latch?name=warm`);
+    await assertLive(tab, () => latch.countDown());
+    assert.deepEqual(
+      tab.requests.filter((url) => !url.startsWith(base)),
+      [],
+    );
+  });
+
+  onPostgres("quorate console", 1, (test) =>
+    test("[CONSOLE-9] a role that can only read sees the pages, and no button that writes", async (fixture) => {
+      const { client, pool, schema, url } = fixture;
+      const q = await client(url, { service: "billing" });
+      await q.lock("orders/42").acquire();
+      await q.queue("emails").add({ to: "ada" }, { id: "welcome" });
+      await q.saga("place-order").start({}, { id: "order-1" });
+      await pool.query(`create role oncall login; grant usage on schema ${schema} to oncall;
+        grant select on all tables in schema ${schema} to oncall`);
+      const shell = new Shell();
+      await using _shell = { [Symbol.asyncDispose]: () => shell.close() };
+      const reader = url.replace("test@", "oncall@");
+      const running = shell.start(`quorate console --listen 127.0.0.1:0 --url '${reader}'`);
+      const [base = ""] = /http:\S+/.exec(await running.until(/\^C stops/)) ?? [];
+      await using tab = await open();
+      for (const view of [
+        ["#/", "Needs attention (2)"],
+        ["#/lock?name=orders/42", "held by billing@"],
+        ["#/queue?name=emails", "welcome"],
+        ["#/queue?name=emails&id=welcome", "No worker has started it"],
+        ["#/saga?name=place-order&id=order-1", "No worker has begun this run"],
+        ["#/waits", "No process is waiting"],
+        ["#/store", "queue emails"],
+      ] as const) {
+        await tab.show(base, view);
+        assert.equal(
+          await tab.page.getByText(/Cannot load|incomplete|out of date/).count(),
+          0,
+          view[0],
+        );
+        assert.equal(
+          await tab.page.getByRole("button", { name: /Pause|Cancel|Revoke/ }).count(),
+          0,
+        );
+      }
+      await tab.sees("read-only");
+    }),
+  );
+}

@@ -1,0 +1,190 @@
+/** What a person on call does, starting from the first page of `quorate serve --demo`. */
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { after, before, describe, test } from "node:test";
+import axe from "axe-core";
+import { connect, type Quorate } from "../../src/sdk/index.ts";
+import { Shell } from "../cli/shell.ts";
+import { isLong } from "../support/effort.ts";
+import { until } from "../support/until.ts";
+import { type OpenTab, type Tab, VIEWS } from "./browser.ts";
+
+const LOCKS = isLong ? 5_000 : 500;
+const FIRST_LOAD_BYTES_MAX = 300_000;
+
+async function assertAccessible({ page }: Tab): Promise<void> {
+  await page.evaluate(`globalThis.axe ?? (() => { ${axe.source} })(), undefined`);
+  const found = await page.evaluate<axe.Result[]>(
+    "axe.run({ resultTypes: ['violations'] }).then((result) => result.violations)",
+  );
+  const serious = found.filter(({ impact }) => impact === "serious" || impact === "critical");
+  assert.deepEqual(
+    serious.map(({ id, nodes }) => `${page.url()} ${id}: ${nodes[0]?.html}`),
+    [],
+  );
+}
+
+export function onCall(open: OpenTab): void {
+  describe("on call for the demo shop", () => {
+    const shell = new Shell();
+    let base: string;
+    let q: Quorate;
+    const startDemo = async () => {
+      const running = shell.start("quorate serve --demo --output json");
+      const started = JSON.parse(await running.until(/}\n/)) as { url: string; dataDir: string };
+      return { running, ...started };
+    };
+    before(async () => {
+      const { url } = await startDemo();
+      base = `${url.replace("quorate:", "http:")}/`;
+      q = await connect(url, { service: "filler" });
+    });
+    after(async () => {
+      await q.close();
+      await shell.close();
+    });
+    const firstPage = async (): Promise<Tab> => {
+      const tab = await open();
+      await tab.show(base, ["", "Needs attention"]);
+      return tab;
+    };
+
+    test("[CONSOLE-2] the first page loads at most 300 kB, all from its own origin", async (t) => {
+      await using tab = await open();
+      await tab.show(base, VIEWS.overview);
+      const sizes = await tab.page.evaluate<[string, number][]>(
+        "performance.getEntries().map((each) => [each.name, each.transferSize ?? 0])",
+      );
+      // The page repeats its requests for data. Each counts once.
+      const bytes = [...new Map(sizes).values()].reduce((sum, size) => sum + size, 0);
+      t.diagnostic(`first load: ${bytes} bytes`);
+      assert.ok(bytes > 50_000 && bytes <= FIRST_LOAD_BYTES_MAX, `${bytes} bytes`);
+      assert.deepEqual(
+        tab.requests.filter((url) => !url.startsWith(base)),
+        [],
+      );
+    });
+
+    test("[CONSOLE-3] every page passes axe, light and dark, and fits a phone", async () => {
+      await using tab = await open();
+      for (const [at, view] of Object.values(VIEWS).entries()) {
+        await tab.page.setViewportSize({ width: 1280, height: 800 });
+        await tab.show(base, view);
+        const schemes = ["light", "dark"] as const;
+        for (const colorScheme of schemes.filter((_, each) => isLong || each === at % 2)) {
+          await tab.page.emulateMedia({ colorScheme });
+          await assertAccessible(tab);
+        }
+        await tab.page.setViewportSize({ width: 360, height: 700 });
+        assert.equal(await tab.page.evaluate("document.documentElement.scrollWidth"), 360, view[0]);
+      }
+    });
+
+    test("[CONSOLE-4] two clicks show why a job failed, and the third retries it", async () => {
+      await using tab = await firstPage();
+      await tab.link(/emails 12 failed/).click();
+      await tab.link("reminder/order-981").click();
+      for (const text of ["connect ETIMEDOUT", "at sendEmail", "rendered the template"])
+        await tab.sees(text);
+      await tab.button("Retry").click();
+      await tab.sees("Attempt 1 succeeded");
+      assert.equal((await q.queue("emails").get("reminder/order-981"))?.state, "done");
+    });
+
+    test("[CONSOLE-4] two clicks show the stuck saga, and the third repairs it", async () => {
+      await using tab = await firstPage();
+      await tab.link(/place-order 1 run needs attention/).click();
+      await tab.link("order-1003").click();
+      await tab.sees("accounting: 503");
+      await tab.button("Retry").click();
+      await tab.sees("all steps are done");
+      assert.equal((await q.saga("place-order").result("order-1003")).ok, true);
+    });
+
+    test("[CONSOLE-4] one click shows a deadlock", async () => {
+      await using tab = await firstPage();
+      await tab.link(/Deadlock/).click();
+      await tab.sees("Probably a deadlock");
+      const arrows = await tab.page.locator("svg .bad .note").allTextContents();
+      assert.deepEqual(arrows.sort(), ["waits for customers/7", "waits for orders/42"]);
+    });
+
+    test("[CONSOLE-5] an action on many jobs says how many, asks, and changes only those", async () => {
+      await using tab = await open();
+      const failed = async (): Promise<number> => (await q.queue("emails").explain()).failed;
+      await tab.show(base, ["#/queue?name=emails", "Retry 8"]);
+      await tab.button("Delete all").click();
+      await tab.sees("This affects 11 failed jobs. It cannot be undone.");
+      await assertAccessible(tab);
+      await tab.page.keyboard.press("Escape");
+      assert.equal(await failed(), 11);
+
+      await tab.button("Retry 8").click();
+      await tab.sees("This affects 8 jobs");
+      await tab.button("Retry 8").click();
+      await until(
+        async () => (await failed()) === 3,
+        () => "8 jobs to be retried",
+      );
+
+      await tab.page.getByLabel("Search jobs").fill("LESLIE@typo");
+      await tab.page.locator("tbody:has(input):not(:has(tr + tr))").getByRole("checkbox").check();
+      await tab.button("Delete 1").click();
+      await tab.button("Delete 1").click();
+      await tab.sees("Delete 1: done");
+      assert.equal(await q.queue("emails").get("reminder/order-984"), undefined);
+      assert.equal(await failed(), 2);
+    });
+
+    test("[CONSOLE-6] a kind without a page of its own has forms, lists and buttons", async () => {
+      await using tab = await open();
+      await tab.show(base, ["#/latch?name=warm", "Nothing is stored for this latch"]);
+      await tab.button("All methods").click();
+      await tab.page.getByRole("button", { name: "Count down" }).click();
+      await tab.page.getByLabel("how many countdowns open it").fill("3");
+      await tab.button("Count down").click();
+      await tab.sees("Count: 2.");
+      await tab.button("Delete").click();
+      await tab.sees("It cannot be undone.");
+      await tab.button("Delete").click();
+      await tab.sees("Nothing is stored for this latch");
+
+      await q.inventory("concert").stock(["A1"]);
+      await q.inventory("concert").hold(["A1"], { for: "ann", holdMs: 600_000 });
+      await tab.show(base, ["#/inventory?name=concert", "ann"]);
+      await tab.page
+        .locator("tr", { hasText: "ann" })
+        .getByRole("button", { name: "Void" })
+        .click();
+      await tab.button("Void").click();
+      await tab.sees(/"state": "voided"/);
+      assert.ok((await q.inventory("concert").hold(["A1"], { for: "bob", holdMs: 1_000 })).ok);
+    });
+
+    test(`[CONSOLE-4] the keyboard alone finds who holds orders/42 among ${LOCKS} locks`, async () => {
+      const names = Array.from({ length: LOCKS }, (_, at) => `orders/${at}`);
+      for (let at = 0; at < LOCKS; at += 250)
+        await Promise.all(names.slice(at, at + 250).map((name) => q.lock(name).tryAcquire()));
+      await using tab = await firstPage();
+      await tab.page.keyboard.type("/orders/42");
+      await tab.link(/orders\/42 held by billing/).waitFor();
+      await tab.page.keyboard.press("Enter");
+      await tab.page
+        .locator("section", { hasText: "Holders" })
+        .getByText(/^billing@/)
+        .waitFor();
+      await tab.sees(/^behind billing@/);
+    });
+
+    test("[CONSOLE-10] the demo deletes its store when it stops", async () => {
+      const { running, dataDir } = await startDemo();
+      assert.ok(existsSync(dataDir));
+      running.signal("SIGINT");
+      const { code, stderr } = await running.ended;
+      assert.deepEqual(
+        { code, stderr, isLeft: existsSync(dataDir) },
+        { code: 0, stderr: "", isLeft: false },
+      );
+    });
+  });
+}
