@@ -161,7 +161,7 @@ test("[FULL-7] the listings of the SDK do not count what follows their page", ()
     };
     await q.kv.range({ prefix: "q/" }, { limit: 10 });
     for await (const _ of q.queue("jobs").list({ state: "ready", limit: 1 }));
-    assert.deepEqual(counted, [11, 33]);
+    assert.deepEqual(counted, [11, 3]);
   }));
 
 test("[FULL-8] cancelAll changes each page before it reads the next, and skips later jobs", () =>
