@@ -8,7 +8,7 @@ import { listNamespaces } from "../../src/mechanisms/list-objects.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { Primitives } from "../../src/sdk/quorate.ts";
 import { SAMPLES } from "../releases/samples.ts";
-import { isLong } from "../support/effort.ts";
+import { EFFORT_FACTOR } from "../support/effort.ts";
 
 async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   const all: T[] = [];
@@ -97,7 +97,8 @@ test("[LST-2] the keys of other programs neither appear nor stop a listing", asy
 
 test("[LST-3] a page costs the same, however much is stored", async () => {
   await using q = await connect("memory:");
-  const [locks, jobs] = isLong ? [5_000, 300_000] : [500, 3_000];
+  // With `--effort 100`: 5,000 locks and 300,000 jobs.
+  const [locks, jobs] = [Math.min(5_000, 500 * EFFORT_FACTOR), 3_000 * EFFORT_FACTOR];
   await Promise.all(Array.from({ length: locks }, (_, i) => q.lock(["orders", i]).acquire()));
   for (let added = 0; added < jobs; added += 1_000)
     await Promise.all(Array.from({ length: 1_000 }, () => q.queue("big").add(1)));
