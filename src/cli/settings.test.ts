@@ -103,12 +103,13 @@ test("[CLI-1] every setting parses the same from a flag, a variable and the file
   };
   for (const { key } of SETTINGS) {
     const [given, wanted] = sample[key] ?? assert.fail(`no sample for ${key}`);
-    assert.deepEqual(resolveServeSettings({ ...none, flags: { [key]: given } })[key], wanted);
-    assert.deepEqual(
-      resolveServeSettings({ ...none, environment: { [variableOf(key)]: given } })[key],
-      wanted,
-    );
-    assert.deepEqual(resolveServeSettings({ ...none, file: file({ [key]: given }) })[key], wanted);
+    const flags = key === "tokenFile" ? { backend: "etcd://a:1" } : {};
+    for (const source of [
+      { flags: { ...flags, [key]: given } },
+      { environment: { [variableOf(key)]: given } },
+      { file: file({ [key]: given }) },
+    ])
+      assert.deepEqual(resolveServeSettings({ ...none, flags, ...source })[key], wanted);
   }
 });
 
