@@ -14,7 +14,7 @@ import { KEYSPACE_PATH } from "../wire/http/messages.ts";
 import { type Grant, inNamespace } from "./access.ts";
 import { refuseForeignOrigin, requireOrigins } from "./browsers.ts";
 import { calls, runCall } from "./calls.ts";
-import { acceptsGzip, compressedJson } from "./compression.ts";
+import { compressed } from "./compression.ts";
 import { describe } from "./describe.ts";
 import { streamEvents } from "./events.ts";
 import type { Exchange, RequestHead } from "./exchange.ts";
@@ -104,10 +104,7 @@ export function createApp(options: AppOptions): App {
   });
   app.get(
     "/v1",
-    route(({ grant, request }) => {
-      const json = JSON.stringify(describe(grant, redact));
-      return acceptsGzip(request.headers.get("accept-encoding")) ? compressedJson(json) : json;
-    }),
+    route((exchange) => compressed(exchange, describe(exchange.grant, redact))),
   );
   app.get(
     "/v1/openapi.json",

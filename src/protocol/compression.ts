@@ -1,4 +1,5 @@
 /** Compressed responses, for the few that are large. */
+import type { Exchange } from "./exchange.ts";
 import { JSON_HEADERS } from "./problem.ts";
 
 export function acceptsGzip(acceptEncoding: string | null | undefined): boolean {
@@ -16,7 +17,10 @@ export function gzipResponse(
   return new Response(body, init);
 }
 
-export function compressedJson(json: string): Response {
+/** Returns the JSON of `result`, as a compressed response if the caller accepts one. */
+export function compressed({ request }: Exchange, result: object): string | Response {
+  const json = JSON.stringify(result);
+  if (!acceptsGzip(request.headers.get("accept-encoding"))) return json;
   const body = new Blob([json]).stream().pipeThrough(new CompressionStream("gzip"));
   return gzipResponse(body, JSON_HEADERS);
 }

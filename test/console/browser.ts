@@ -52,9 +52,9 @@ export class Tab implements AsyncDisposable {
     page.setDefaultTimeout(30_000);
     page.on("request", (request) => this.requests.push(request.url()));
     page.on("pageerror", (error) => this.#errors.push(String(error)));
-    // This includes violations of the content security policy. A refused request is no bug.
+    // This includes violations of the content security policy. A failed request is no bug.
     page.on("console", (message) => {
-      if (message.type() === "error" && !/status of 40[134]/.test(message.text()))
+      if (message.type() === "error" && !/status of 40[134]|ERR_FAILED/.test(message.text()))
         this.#errors.push(message.text());
     });
   }

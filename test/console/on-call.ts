@@ -161,6 +161,24 @@ export function onCall(open: OpenTab): void {
       assert.ok((await q.inventory("concert").hold(["A1"], { for: "bob", holdMs: 1_000 })).ok);
     });
 
+    test("[CONSOLE-12] without a response, an action may have happened, and nothing looks well", async () => {
+      await using tab = await open();
+      await tab.show(base, ["#/?namespace=staging", "Nothing needs attention"]);
+      await tab.page.route("**/v1/saga?*", (route) => route.abort());
+      await tab.sees("This page is incomplete or out of date");
+      assert.equal(await tab.page.getByText("Nothing needs attention").count(), 0);
+
+      await tab.page.route("**/v1/schedule/pause?*", async (route) => {
+        await route.fetch();
+        await route.abort();
+      });
+      await tab.show(base, VIEWS.schedule);
+      await tab.button("Pause").click();
+      await tab.sees("It may have happened");
+      assert.equal(await tab.page.getByRole("dialog").getByRole("button").innerText(), "Close");
+      await tab.sees("None while it is paused");
+    });
+
     test(`[CONSOLE-4] the keyboard alone finds who holds orders/42 among ${LOCKS} locks`, async () => {
       const names = Array.from({ length: LOCKS }, (_, at) => `orders/${at}`);
       for (let at = 0; at < LOCKS; at += 250)
