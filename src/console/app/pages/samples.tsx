@@ -1,6 +1,7 @@
 /** An empty page shows the code that would fill it. */
 import { BASE } from "../client.ts";
 import type { Primitive } from "../messages.ts";
+import { useRoute } from "../route.ts";
 import { Code } from "../ui/value.tsx";
 
 const CODE: Readonly<Record<string, string>> = {
@@ -21,9 +22,12 @@ await q.saga(PlaceOrder).start({ item: "teapot" });`,
 
 /** A kind without a sample of its own gets the request that creates an object. */
 export function Sample({ primitive: { kind, methods } }: { readonly primitive: Primitive }) {
+  const { namespace } = useRoute();
   if (Object.hasOwn(CODE, kind)) {
+    const inside = namespace.map((name) => `.namespace(${JSON.stringify(name)})`).join("");
+    const q = inside === "" ? "await connect()" : `(await connect())${inside}`;
     const names = kind === "saga" ? "connect, define, steps" : "connect";
-    const start = `import { ${names} } from "quorate";\n\nconst q = await connect(); // uses QUORATE_URL\n`;
+    const start = `import { ${names} } from "quorate";\n\nconst q = ${q}; // uses QUORATE_URL\n`;
     return <Code text={start + CODE[kind]} />;
   }
   const method = methods.find(({ creates }) => creates);
@@ -34,7 +38,8 @@ export function Sample({ primitive: { kind, methods } }: { readonly primitive: P
     const number = field.endsWith("Ms") ? 60_000 : Math.max(2, minimum);
     return [field, choices?.[0] ?? (type === "integer" || type === "number" ? number : "…")];
   });
-  const url = `${BASE}/${kind}/${method.name}`;
+  const query = new URLSearchParams(namespace.map((name) => ["namespace", name]));
+  const url = `${BASE}/${kind}/${method.name}${query.size === 0 ? "" : `?${query}`}`;
   const body = JSON.stringify({ name: "example", ...Object.fromEntries(fields) });
-  return <Code text={`curl ${url} \\\n  --json '${body}'`} />;
+  return <Code text={`curl '${url}' \\\n  --json '${body}'`} />;
 }

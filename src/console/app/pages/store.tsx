@@ -111,12 +111,12 @@ export function StorePage() {
 
 function statsOf({ usedBytes, quotaBytes, keys, leases }: Store): readonly Stat[] {
   const quota = quotaBytes && {
-    label: `Of ${formatBytes(quotaBytes)}`,
+    label: `Quota of ${formatBytes(quotaBytes)}`,
     value: `${formatCount((100 * usedBytes) / quotaBytes)} %`,
     tone: usedBytes / quotaBytes >= NEARLY_FULL ? ("warn" as const) : undefined,
   };
   return [
-    { label: "With history", value: formatBytes(usedBytes) },
+    { label: "Used, with history", value: formatBytes(usedBytes) },
     ...(quota ? [quota] : []),
     { label: "Keys", value: formatCount(keys) },
     { label: "Leases", value: formatCount(leases) },
