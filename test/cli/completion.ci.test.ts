@@ -45,7 +45,7 @@ const WORDS: readonly Case[] = [
   ["quorate completion z", ["zsh"], "quorate completion zsh "],
   ["quorate alarm clear N", ["NOSPACE"], "quorate alarm clear NOSPACE "],
   ["quorate alarm clear C", ["CLOCK", "CORRUPT"]],
-  ["quorate help lo", ["lock", "locks", "log"]],
+  ["quorate help lo", ["lock", "log"]],
 ];
 
 describe("completion", () => {

@@ -44,7 +44,7 @@ export const NAMESPACE: FlagSpec = {
 };
 
 const LIST_FLAGS: readonly FlagSpec[] = [
-  { usage: "--prefix <text>", meaning: "with list: only names that start with this text" },
+  { usage: "--starts-with <text>", meaning: "with list: only names that start with this text" },
   { usage: "--limit <n>", meaning: "with list: at most this many; default 100" },
   { usage: "--after <cursor>", meaning: "with list: continue after this cursor" },
 ];

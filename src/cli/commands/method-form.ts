@@ -13,7 +13,7 @@ import type { ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 
 const HOLDER_FLAGS = ["hold", "kill-after-ms", "observe", "events"];
-const METHOD_FLAGS = ["reason", "prefix", "limit", "after"];
+const METHOD_FLAGS = ["reason", "starts-with", "limit", "after"];
 
 /** Runs `list` or a method. Returns undefined if the operands ask for neither. Throws INVALID. */
 export async function runMethodForm(

@@ -173,7 +173,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
   test("[CLI-38] KIND list prints pages of the names that have a prefix", async () => {
     for (const name of ["p/1", "p/2", "p/3", "p0"]) await run(`counter ${name} add 1`);
     const list = async (after?: string): Promise<{ items: { name: string }[]; next?: string }> =>
-      JSON.parse((await run("counter list", { prefix: "p/", limit: "2", after }, "json"))[1]);
+      JSON.parse((await run("counter list", { startsWith: "p/", limit: "2", after }, "json"))[1]);
     const first = await list();
     const second = await list(first.next);
     const names = [first, second].map(({ items }) => items.map(({ name }) => name));

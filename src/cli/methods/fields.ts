@@ -68,7 +68,8 @@ export function fieldsOf(
 
 /** A global flag keeps its name. `--key` is the TLS key, so the key of a job is `--job-key`. */
 function flagOf({ name: kind, itemName = kind }: Descriptor, name: string): string {
-  const flag = kebabCase(name);
+  // `--prefix` is a switch of `get`, and a flag must take a value everywhere or nowhere.
+  const flag = name === "prefix" ? "starts-with" : kebabCase(name);
   const isTaken = GLOBAL_FLAGS.some(({ usage }) => usage.includes(`--${flag} `));
   return isTaken ? `${itemName}-${flag}` : flag;
 }
