@@ -60,7 +60,7 @@ export function createApp(options: AppOptions): App {
   const { allowOrigins = [], redact = [], login } = options;
   requireOrigins(allowOrigins);
   const app = new Hono<Env>({ strict: false }).basePath(basePathOf(options));
-  const serialize = redacting(redact);
+  const [serialize, redacts] = [redacting(redact), redact.length > 0];
   const json = async ({ env }: Context<Env>): Promise<unknown> => parseJson(await env.body());
 
   const exchangeOf = async (c: Context<Env>): Promise<Exchange> => {
@@ -76,7 +76,7 @@ export function createApp(options: AppOptions): App {
     } as const;
     const untilGone: Exchange["untilGone"] = () =>
       commitment.anySignal([c.env.signal(), options.stopping]);
-    return { request, query, grant, serialize, json: () => json(c), untilGone };
+    return { request, query, grant, serialize, redacts, json: () => json(c), untilGone };
   };
   const route =
     (respond: (exchange: Exchange) => string | Response | Promise<string | Response>) =>
@@ -113,7 +113,7 @@ export function createApp(options: AppOptions): App {
   app.get("/v1/events", route(streamEvents));
   app.post(
     KEYSPACE_PATH,
-    route((exchange) => serveKeyspace(exchange, redact.length > 0)),
+    route((exchange) => serveKeyspace(exchange, redacts)),
   );
   for (const [path, each] of Object.entries(queries))
     app.get(

@@ -64,6 +64,10 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     validate(`query of ${object}`, NO_PARAMETERS, parametersOf(exchange.query));
   const given = await exchange.json();
   const { name, client, ...input } = validate(object, call.body, given) as Body;
+  if (exchange.redacts && "search" in input) {
+    const what = "cannot search, because the matches would reveal redacted fields";
+    throw fail("PERMISSION_DENIED", { object, what, remedy: "List the items, and filter them." });
+  }
   const commitment = withClient(withTraceContext(grant.commitment, request), client);
   const { waitMs = 0 } = input;
   const run = async (): Promise<string> => {

@@ -17,6 +17,8 @@ export interface Exchange {
   readonly grant: Grant;
   /** Returns the JSON of a result, without the fields that `redact` names. */
   readonly serialize: Serialize;
+  /** True if `redact` names any field. */
+  readonly redacts: boolean;
   /** Reads the body, once. Throws INVALID or TOO_LARGE. */
   json(): Promise<unknown>;
   /** Returns a signal that aborts when the caller disconnects or the server stops. */

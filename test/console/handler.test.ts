@@ -81,3 +81,15 @@ test("[CONSOLE-8] root sees the leader, and the objects that take the most bytes
   );
   assert.equal(Math.round((largest[0]?.bytes ?? 0) / 20_000), 10);
 });
+
+test("[PRO-13] a search cannot test guesses of a redacted field", async () => {
+  await using q = await connect("memory:");
+  await q.queue("charges").add({ card: "4242" });
+  const { fetch } = consoleHandler(q, { authorize: () => ({ access: "read" }), redact: ["card"] });
+  const [headers, body] = [
+    { "content-type": "application/json" },
+    '{"name":"charges","search":"42"}',
+  ];
+  const request = new Request("http://localhost/v1/queue/list", { method: "POST", headers, body });
+  assert.equal((await fetch(request)).status, 403);
+});

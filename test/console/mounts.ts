@@ -129,6 +129,10 @@ export function mounts(open: OpenTab): void {
     await tab.button("Sign in").click();
     await tab.sees('{"card":"[redacted]","cents":1200}');
     await tab.sees("read-only");
+    await tab.page.getByLabel("Search jobs").fill("4242 4242");
+    await tab.sees("No jobs match");
+    await tab.page.getByLabel("Search jobs").fill("1200");
+    await tab.sees('"cents":1200');
     assert.deepEqual(await tab.page.locator("main button").allTextContents(), ["All methods"]);
     await tab.page.goto(`${base}#/latch?name=warm`);
     await assertLive(tab, () => latch.countDown());

@@ -172,7 +172,10 @@ function useItems<Item>(
   const isFiltered = search !== "" || filter !== undefined;
   // If the method can search, it also sees the parts of long values that a list leaves out.
   const list = subject.primitive.methods.find(({ name }) => name === "list");
-  const onServer = search !== "" && list?.input.properties?.["search"] !== undefined;
+  // A server that redacts refuses to search.
+  const { redact } = useSession().about;
+  const onServer =
+    search !== "" && redact.length === 0 && list?.input.properties?.["search"] !== undefined;
   const keeps = (item: Item): boolean =>
     filter?.keeps(item) !== false &&
     (onServer || textOf(item).toLowerCase().includes(search.toLowerCase()));
