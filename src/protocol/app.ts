@@ -111,10 +111,7 @@ export function createApp(options: AppOptions): App {
     route(() => (document ??= JSON.stringify(openApiDocument()))),
   );
   app.get("/v1/events", route(streamEvents));
-  app.post(
-    KEYSPACE_PATH,
-    route((exchange) => serveKeyspace(exchange, redacts)),
-  );
+  app.post(KEYSPACE_PATH, route(serveKeyspace));
   for (const [path, each] of Object.entries(queries))
     app.get(
       `/v1/${path}`,

@@ -70,19 +70,18 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   }
   const commitment = withClient(withTraceContext(grant.commitment, request), client);
   const { waitMs = 0 } = input;
-  const run = async (): Promise<string> => {
+  const run = async (): Promise<object> => {
     const left = waitMs > 0 ? exchange.untilGone() : undefined;
     const options = left && { signal: left.signal, timeoutMs: waitMs + TIMEOUT_MS };
     const target = { commitment, name, options: options ?? {} };
-    const result = await method.call(target, input).catch(asShutdown).finally(left?.stop);
-    return method.access === "read"
-      ? exchange.serialize(result, method.result)
-      : JSON.stringify(result);
+    return await method.call(target, input).catch(asShutdown).finally(left?.stop);
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
-  const json = await (key === null ? run() : runOnce(grant, key, [object, given], run));
+  const result = await (key === null ? run() : runOnce(grant, key, [object, given], run));
   if (waitMs > 0 || key !== null) await grant.check().catch(afterEffect(method));
-  return json;
+  return method.access === "read"
+    ? exchange.serialize(result, method.result)
+    : JSON.stringify(result);
 }
 
 function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentLayer {

@@ -21,8 +21,8 @@ export async function runOnce(
   on: OnCommitment,
   key: string,
   request: unknown,
-  call: () => Promise<string>,
-): Promise<string> {
+  call: () => Promise<object>,
+): Promise<unknown> {
   const object = `Idempotency-Key ${key}`;
   if (key === "" || key.length > KEY_LENGTH_MAX) {
     const what = `must have 1 to ${KEY_LENGTH_MAX} characters`;
@@ -30,8 +30,10 @@ export async function runOnce(
   }
   const keys = once(on, NAME, { keepMs: KEEP_MS, onUnknown: "hold" });
   let hadNoEffect = false;
-  const work = (): Promise<string> =>
-    call().catch((error: unknown) => {
+  // The result is stored as a value, not as text, so that `redact` finds its fields.
+  const asData = (result: object): unknown => JSON.parse(JSON.stringify(result));
+  const work = (): Promise<unknown> =>
+    call().then(asData, (error: unknown) => {
       hadNoEffect = QuorateError.is(error) && error.outcome === "definite";
       throw error;
     });

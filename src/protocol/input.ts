@@ -34,7 +34,7 @@ export async function readBody(body: AsyncIterable<Uint8Array> | null): Promise<
   return whole;
 }
 
-/** Parses a body. Throws INVALID if it is not JSON, or if parsing would change a number. */
+/** Parses a body. Throws INVALID if it is not JSON, or has an integer that a number cannot hold. */
 export function parseJson(body: Uint8Array): unknown {
   let text: string, value: unknown;
   try {

@@ -15,10 +15,9 @@ import { failureOf, HEADERS, withoutAddress } from "./problem.ts";
 /** The last header stops nginx from buffering a watch. */
 const headers = { ...HEADERS, "content-type": EVENT_STREAM, "x-accel-buffering": "no" };
 
-/** `isRedacting` says whether the handler hides fields from callers who may only read. */
-export async function serveKeyspace(exchange: Exchange, isRedacting: boolean): Promise<Response> {
-  const { grant } = exchange;
-  if (isRedacting && grant.access !== "write")
+export async function serveKeyspace(exchange: Exchange): Promise<Response> {
+  const { grant, redacts } = exchange;
+  if (redacts && grant.access !== "write")
     throw fail("PERMISSION_DENIED", {
       object: "request",
       what: "would read stored values in full, but this handler hides some of their fields",

@@ -11,7 +11,7 @@ import { readFileSync } from "node:fs";
 import { createServer, type RequestListener, type Server } from "node:http";
 import { createServer as createSecureServer } from "node:https";
 import type { Socket } from "node:net";
-import { fail } from "../base/errors.ts";
+import { fail, QuorateError } from "../base/errors.ts";
 import { isLoopback } from "../base/ports/network.ts";
 import { must } from "../base/assert.ts";
 import { withPages } from "../console/pages.ts";
@@ -90,7 +90,9 @@ export async function startGateway(
   const [objects, own] = [objectsPage(on.commitment), collectMetrics()];
   app.get("/metrics", async (c) => {
     // The page is public, so it has names only for a caller who may read the whole store.
-    const grant = await grantOf(on, authorize, c.req.raw).catch(() => undefined);
+    const grant = await grantOf(on, authorize, c.req.raw).catch((error: unknown) => {
+      if (!QuorateError.is(error, "UNAUTHENTICATED")) throw error;
+    });
     const showsNames = grant?.commitment.prefix === on.commitment.prefix;
     const text = (await objects(showsNames)) + (showsNames ? await own.text() : "");
     return c.body(text, 200, { "content-type": own.contentType });

@@ -13,11 +13,11 @@ async function streamAfter(
   { q, writer }: Secured,
   revoke: () => Promise<unknown>,
 ): Promise<string> {
-  const { body, status } = await writer.fetch("events?kind=counter&name=sales");
-  assert.equal(status, 200);
+  const response = await writer.fetch("events?kind=counter&name=sales");
+  assert.equal(response.status, 200);
   await revoke();
   await q.namespace("acme").counter("sales").add(4_711);
-  return await new Response(body).text();
+  return await response.text();
 }
 
 const ENDED = /event: end\ndata: .*"code":"(UNAUTHENTICATED|PERMISSION_DENIED|AUTH_STALE)".*\n\n$/;
@@ -126,6 +126,14 @@ test("[PRO-13] redact hides a field of a payload in every read, and readOnly ref
   const payload = { to: "ann", billing: [{ Card: "4242", state: "CA" }] };
   await q.queue("emails").add(payload, { id: "a" });
   await q.config("flags").set(payload);
+  await q.queue("claimed").add(payload);
+  await protocolHandler(q, { authorize: () => ({ access: "write" }) }).fetch(
+    new Request("http://localhost/v1/queue/claim", {
+      method: "POST",
+      headers: { "content-type": "application/json", "idempotency-key": "k" },
+      body: '{"name":"claimed"}',
+    }),
+  );
   const options = {
     readOnly: true,
     redact: ["card", "state"],
@@ -144,10 +152,13 @@ test("[PRO-13] redact hides a field of a payload in every read, and readOnly ref
       await caller.post("config/history", { name: "flags" }),
       await caller.send("config?name=flags"),
       await caller.send("objects"),
+      await caller.post("once/get", { name: "idempotency-keys", key: "k" }),
+      await caller.post("once/list", { name: "idempotency-keys" }),
     ]) {
       assert.doesNotMatch(text, /4242|"CA"/);
       assert.match(text, /"to":"ann"/);
     }
+    assert.equal((await caller.post("queue/list", { name: "emails", search: "42" })).status, 403);
     assert.equal((await caller.post("queue/claim", { name: "emails" })).status, 403);
   } finally {
     await gateway.close();
