@@ -40,7 +40,7 @@ test("[PRO-12] a page of another origin changes nothing and reads nothing", { sk
   await once(site.listen(0, "127.0.0.1"), "listening");
   const args = ["--disable-gpu", "--host-resolver-rules=MAP other.example 127.0.0.1"];
   const browser = await chromium.launch({ executablePath, args });
-  t.after(() => Promise.all([browser.close(), server.close(), site.close()]));
+  t.after(() => Promise.all([browser.close(), server.close(), once(site.close(), "close")]));
   await using q = await connect(server.url);
   await q.counter("sales").add(4_711);
   const revision = server.driver.status().revision;
