@@ -114,3 +114,21 @@ test("[MON-4] if the backend fails or hangs, a scrape keeps the last values and 
   fault = () => new Promise(() => {});
   assert.deepEqual(await scrape(), [2, 63]);
 });
+
+test("[MON-3] a tenant with deep and many namespaces does not hold up another", async () => {
+  await using made = await virtual();
+  const { q, clock } = made;
+  let deep = q.namespace("a");
+  for (let depth = 2; depth <= 12; depth++) await (deep = deep.namespace("n")).queue("deep").add(1);
+  for (let at = 0; at < 400; at++) await q.namespace("a").namespace(`w${at}`).queue("wide").add(1);
+  using metrics = collectMetrics({ objects: q });
+  let text = "";
+  for (let ready = 1; ready <= 3; ready++) {
+    await q.namespace("b").queue("small").add(1);
+    await clock.advance(15_000);
+    text = await metrics.text();
+    assert.equal(valueOf(text, 'quorate_jobs{kind="queue",name="small",state="ready"}'), ready);
+  }
+  assert.equal(valueOf(text, 'quorate_objects{kind="queue",name="wide"}'), 400);
+  assert.equal(valueOf(text, 'quorate_objects{kind="queue",name="deep"}'), 8);
+});
