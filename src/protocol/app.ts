@@ -26,6 +26,7 @@ import { failureOf, problemResponse, withoutAddress } from "./problem.ts";
 import { queries } from "./queries.ts";
 import { redacting } from "./redact.ts";
 import type { Transport } from "./transport.ts";
+import { takePlace } from "./watch-places.ts";
 
 /** The options that users choose. */
 export interface SharedOptions {
@@ -61,22 +62,27 @@ export function createApp(options: AppOptions): App {
   requireOrigins(allowOrigins);
   const app = new Hono<Env>({ strict: false }).basePath(basePathOf(options));
   const [serialize, redacts] = [redacting(redact), redact.length > 0];
-  const json = async ({ env }: Context<Env>): Promise<unknown> => parseJson(await env.body());
 
   const exchangeOf = async (c: Context<Env>): Promise<Exchange> => {
     const request: RequestHead = c.req.raw;
     const given = await options.grant(request, c.env);
     const query = queryOf(request.url);
-    const commitment = inNamespace(given.commitment, query.getAll("namespace"));
+    const commitment = inNamespace(given.commitment, namespacesOf(query));
     const isReadOnly = options.readOnly === true || commitment.keyspace.isReadOnly?.() === true;
-    const grant = {
-      ...given,
-      commitment,
-      access: isReadOnly ? "read" : given.access,
-    } as const;
+    const grant = { ...given, commitment, access: isReadOnly ? "read" : given.access } as const;
     const untilGone: Exchange["untilGone"] = () =>
       commitment.anySignal([c.env.signal(), options.stopping]);
-    return { request, query, grant, serialize, redacts, json: () => json(c), untilGone };
+    const countWatch = (ended: AbortSignal): void => takePlace(given.commitment, ended);
+    return {
+      request,
+      query,
+      grant,
+      countWatch,
+      serialize,
+      redacts,
+      json: () => json(c),
+      untilGone,
+    };
   };
   const route =
     (respond: (exchange: Exchange) => string | Response | Promise<string | Response>) =>
@@ -106,10 +112,7 @@ export function createApp(options: AppOptions): App {
     "/v1",
     route((exchange) => compressed(exchange, describe(exchange.grant, redact))),
   );
-  app.get(
-    "/v1/openapi.json",
-    route(() => (document ??= JSON.stringify(openApiDocument()))),
-  );
+  app.get("/v1/openapi.json", route(openApi));
   app.get("/v1/events", route(streamEvents));
   app.post(KEYSPACE_PATH, route(serveKeyspace));
   for (const [path, each] of Object.entries(queries))
@@ -136,7 +139,10 @@ export function createApp(options: AppOptions): App {
 }
 
 const JSON_TYPE = /^application\/json\s*(;\s*charset="?utf-8"?\s*)?$/i;
+const NESTING_MAX = 8;
 let document: string | undefined;
+const openApi = (): string => (document ??= JSON.stringify(openApiDocument()));
+const json = async ({ env }: Context<Env>): Promise<unknown> => parseJson(await env.body());
 
 function basePathOf({ basePath = "/" }: SharedOptions): string {
   if (/^\/[\w./~@-]*$/.test(basePath)) return basePath.replace(/(?<=.)\/$/, "");
@@ -155,6 +161,14 @@ function queryOf(url: string): URLSearchParams {
     throw fail("INVALID", { object: "request", what, remedy: "Encode each value, and % as %25." });
   }
   return new URLSearchParams(search);
+}
+
+/** Throws INVALID if they are nested too deeply. */
+function namespacesOf(query: URLSearchParams): readonly string[] {
+  const names = query.getAll("namespace");
+  if (names.length <= NESTING_MAX) return names;
+  const what = `names ${names.length} nested namespaces`;
+  throw fail("INVALID", { object: "request", what, remedy: `Give at most ${NESTING_MAX}.` });
 }
 
 function noRoute(verb: string, path: string): Response {

@@ -78,11 +78,12 @@ export async function streamEvents(exchange: Exchange): Promise<Response> {
 
 /** Yields events and comments. Ends only by throwing. */
 async function* follow(
-  { grant, request, serialize }: Exchange,
+  { grant, request, serialize, countWatch }: Exchange,
   subject: Subject,
   signal: AbortSignal,
 ): AsyncGenerator<string, never> {
   const { clock, sha256 } = grant.commitment;
+  countWatch(signal);
   for (let lastId = request.headers.get("last-event-id"); ;) {
     const change = await nextChange(grant, subject, signal);
     const state = await explainOne(grant, subject.kind, subject.name, {});

@@ -19,6 +19,8 @@ export interface Exchange {
   readonly serialize: Serialize;
   /** True if `redact` names any field. */
   readonly redacts: boolean;
+  /** Counts a watch against the limit of the grant until `ended` aborts. Throws OVERLOADED. */
+  readonly countWatch: (ended: AbortSignal) => void;
   /** Reads the body, once. Throws INVALID or TOO_LARGE. */
   json(): Promise<unknown>;
   /** Returns a signal that aborts when the caller disconnects or the server stops. */

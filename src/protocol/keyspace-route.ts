@@ -59,7 +59,7 @@ function stream(exchange: Exchange, { request }: ClientMessage & { kind: "watch"
   const cancelled = new AbortController();
   const gone = exchange.untilGone();
   const { signal } = commitment.anySignal([gone.signal, cancelled.signal]);
-  const messages = watchMessages(exchange.grant, request, signal);
+  const messages = watchMessages(exchange, request, signal);
   const encoder = new TextEncoder();
   const cancel = (): void => (cancelled.abort(), gone.stop());
   const pull = async (body: ReadableStreamDefaultController<Uint8Array>): Promise<void> => {

@@ -13,6 +13,7 @@ import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";
 import { type HandlerOptions, protocolHandler } from "../../src/protocol/handler.ts";
+import { takePlace } from "../../src/protocol/watch-places.ts";
 import { connect, Quorate } from "../../src/sdk/index.ts";
 import { Primitives } from "../../src/sdk/quorate.ts";
 import { encodeBody } from "../../src/wire/http/messages.ts";
@@ -236,10 +237,57 @@ test("[HTB-15] malformed requests and oversized responses are refused", async (t
   const { keyspace } = (await as("write.a")).commitment;
   const procedure = allProcedures[0]?.name ?? "";
   await failsWith(keyspace.call({ kind: "run", procedure, args: utf8("{") }), "INVALID");
-  await root.call({ ...put("ns/a/large"), value: "x".repeat(1 << 20) as Bytes });
-  const reads = Array.from({ length: 33 }, () => ({ kind: "range", ...EVERYTHING }) as const);
+  for (let at = 0; at < 9; at++)
+    await root.call({ ...put(`ns/a/large${at}`), value: "x".repeat(1 << 20) as Bytes });
+  const reads = Array.from({ length: 4 }, () => ({ kind: "range", ...EVERYTHING }) as const);
   await failsWith(keyspace.call(txn(...reads)), "TOO_LARGE");
   await failsWith(keyspace.call(txn(put("a"), ...reads)), "TOO_LARGE", "indefinite");
+});
+
+test("[HTB-15] a transaction that repeats its reads does not run", async (t) => {
+  const { root, as } = await setUp(t);
+  const { keyspace } = (await as("write.a")).commitment;
+  const reads = ["a", "b", "c", "d", "e"].map(
+    (key) => ({ kind: "range", key: utf8(key) }) as const,
+  );
+  await keyspace.call(txn(...reads));
+  const all = txn({ kind: "range", ...EVERYTHING });
+  await failsWith(keyspace.call(txn(put("a"), all, ...reads)), "TOO_LARGE");
+  assert.deepEqual(await keysOf(root), []);
+});
+
+test("[HTB-15] watches and event streams share a limit for each granted namespace", async (t) => {
+  const { store } = await setUp(t);
+  const warnings: string[] = [];
+  const commitment = {
+    ...store.commitment,
+    logger: { warn: (line: string) => void warnings.push(line) },
+  };
+  const handler = protocolHandler({ commitment }, { authorize: byToken });
+  const ask = async (token: string, path: string, init?: RequestInit): Promise<string> => {
+    const headers = { authorization: `Bearer ${token}`, "content-type": "application/json" };
+    const { body } = await handler.fetch(
+      new Request(`http://localhost/v1/${path}`, { ...init, headers }),
+    );
+    const reader = (body ?? assert.fail()).getReader();
+    t.after(() => reader.cancel());
+    return new TextDecoder().decode((await reader.read()).value);
+  };
+  const events = "events?kind=counter&name=c";
+  const others = Array.from({ length: 4_095 }, () => new AbortController());
+  for (const { signal } of others) takePlace(store.namespace("a").commitment, signal);
+  await ask("read.a", "keyspace", {
+    method: "POST",
+    body: encodeBody({ kind: "watch", request: EVERYTHING }),
+  });
+  assert.match(await ask("read.a", events), /OVERLOADED/);
+  assert.match(await ask("read.a", `${events}&namespace=inner`), /OVERLOADED/);
+  assert.equal(warnings.length, 1);
+  assert.match(await ask("read.b", events), /event: state/);
+  assert.match(await ask("read.b", events + "&namespace=n".repeat(9)), /INVALID/);
+  others[0]?.abort();
+  assert.match(await ask("read.a", events), /event: state/);
+  assert.match(await ask("read.a", events), /OVERLOADED/);
 });
 
 test("[HTB-15] a watch that nobody reads ends after five minutes", async (t) => {

@@ -10,7 +10,7 @@
  * - I4 For a caller who may only read, the backend gets only reads.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { EMPTY } from "../../base/bytes.ts";
+import { after, EMPTY } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { changesState } from "../../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
@@ -18,6 +18,7 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import { procedureSet } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
+import { OPEN_END } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { leaseId } from "../../mechanisms/kit/schema.ts";
 import { allProcedures } from "../../mechanisms/procedures.ts";
@@ -29,6 +30,8 @@ import { runReadOnly } from "./read-only-run.ts";
 
 /** The most keys in one response. */
 const KEYS_MAX = 100_000;
+/** The most reads of a transaction that may overlap an earlier one. */
+const OVERLAPS_MAX = 3;
 
 const callable = procedureSet(allProcedures.filter(({ isDeadline }) => isDeadline !== true));
 
@@ -92,6 +95,7 @@ export class ConfinedCall {
 
   async #operate(operation: contract.TxnOperation): Promise<contract.Response> {
     const { keyspace, prefix } = this.#grant.commitment;
+    refuseRepeatedReads(operation);
     for (const id of new Set(leasesOf(operation))) await this.#leases.require(id);
     const found = await keyspace.call(operationWithin(prefix, bounded(operation)), this.#options);
     const typed = { ...found, kind: operation.kind } as contract.TxnOperationResponse;
@@ -135,6 +139,26 @@ function leasesOf(operation: contract.TxnOperation): readonly bigint[] {
   if (operation.kind === "put") return [operation.lease ?? 0n];
   if (operation.kind !== "txn") return [];
   return [...operation.success, ...operation.failure].flatMap(leasesOf);
+}
+
+/** A response is measured only when it is in memory, so it must not multiply what is stored. */
+function refuseRepeatedReads(operation: contract.TxnOperation): void {
+  const reads = readsOf(operation).toSorted((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)));
+  let [overlaps, reached, isOpen] = [0, EMPTY, false];
+  for (const { key, end = after(key) } of reads) {
+    if (isOpen || key < reached) overlaps++;
+    if (end > reached) reached = end;
+    isOpen ||= end === OPEN_END;
+  }
+  if (overlaps <= OVERLAPS_MAX) return;
+  const what = `has more than ${OVERLAPS_MAX} reads that overlap an earlier one`;
+  throw fail("TOO_LARGE", { object: "txn", what, remedy: "Read each key once." });
+}
+
+function readsOf(operation: contract.TxnOperation): readonly contract.RangeRequest[] {
+  if (operation.kind === "range") return operation.countOnly === true ? [] : [operation];
+  if (operation.kind !== "txn") return [];
+  return [...operation.success, ...operation.failure].flatMap(readsOf);
 }
 
 /** Stops each read one key after the limit of a response. */

@@ -11,35 +11,29 @@
 import { fail } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
-import type { Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { ServerMessage } from "../../wire/http/messages.ts";
 import { PING_MS, RESPONSE_BYTES_MAX } from "../../wire/http/messages.ts";
-import type { Grant } from "../access.ts";
+import type { Exchange } from "../exchange.ts";
 import { Outgoing, rangeWithin } from "./namespace.ts";
 
 const WATCH_MS_MAX = 300_000;
-const WATCHES_MAX = 4_096;
-
-/** The number of open watches on each connection. */
-const open = new WeakMap<Keyspace, { count: number }>();
 
 /** Yields the messages of a watch until `gone` aborts. Throws the error that ends the watch. */
 export async function* watchMessages(
-  grant: Grant,
+  { grant, countWatch }: Exchange,
   request: WatchRequest,
   gone: AbortSignal,
 ): AsyncGenerator<ServerMessage, void> {
   const { commitment } = grant;
   const { clock } = commitment;
   const over = new AbortController();
-  const giveBack = takePlace(commitment);
   const ended = commitment.anySignal([gone, over.signal]);
   const cancelTimer = clock.after(WATCH_MS_MAX, () => over.abort(), { idle: true });
-  const free = (): void => (cancelTimer(), giveBack());
-  if (ended.signal.aborted) return free();
-  ended.signal.addEventListener("abort", free, { once: true });
+  if (ended.signal.aborted) return cancelTimer();
+  ended.signal.addEventListener("abort", cancelTimer, { once: true });
   try {
+    countWatch(ended.signal);
     const changes = changesOf(commitment, request, ended.signal);
     for (let next = changes.next(); ;) {
       const step = await within(clock, PING_MS, next);
@@ -74,18 +68,6 @@ async function* changesOf(
       });
     yield message;
   }
-}
-
-/** Counts a watch until the returned function is called. Throws OVERLOADED. */
-function takePlace({ keyspace }: CommitmentLayer): () => void {
-  const watches = open.get(keyspace) ?? { count: 0 };
-  open.set(keyspace, watches);
-  if (watches.count >= WATCHES_MAX) {
-    const what = `has ${WATCHES_MAX} open watches`;
-    throw fail("OVERLOADED", { object: "handler", what, remedy: "Run more instances." });
-  }
-  watches.count++;
-  return () => void watches.count--;
 }
 
 /** Settles as `promise` does, or resolves with undefined after `waitMs`. */
