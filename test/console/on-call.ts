@@ -161,6 +161,20 @@ export function onCall(open: OpenTab): void {
       assert.ok((await q.inventory("concert").hold(["A1"], { for: "bob", holdMs: 1_000 })).ok);
     });
 
+    test("[CONSOLE-12] the first page shows the trouble of inner namespaces", async () => {
+      const tenants = q.namespace("tenants");
+      await tenants.namespace("acme").namespace("eu").queue("invoices").add(1);
+      await using tab = await open();
+      await tab.show(base, ["#/?namespace=tenants", "Needs attention (1)"]);
+      await tab.link(/invoices in tenants \/ acme \/ eu/).click();
+      await tab.sees("1 ready");
+      await tenants.namespace("acme").namespace("eu").queue("invoices").cancel("#1");
+      await Promise.all(
+        Array.from({ length: 21 }, (_, at) => tenants.namespace(`t${at}`).counter("c").add(1)),
+      );
+      await tab.show(base, ["#/?namespace=tenants", "Some namespaces were not fully checked"]);
+    });
+
     test("[CONSOLE-12] without a response, an action may have happened, and nothing looks well", async () => {
       await using tab = await open();
       await tab.show(base, ["#/?namespace=staging", "Nothing needs attention"]);

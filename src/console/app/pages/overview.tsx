@@ -16,6 +16,7 @@ import { Icon } from "../ui/icon.tsx";
 import { Card, Heading, Notice } from "../ui/layout.tsx";
 import { ProblemNotice } from "../ui/loaded.tsx";
 import { Sentence } from "../ui/time.tsx";
+import { type Concern, useInnerTrouble } from "./inner-trouble.ts";
 import { ObjectLine } from "./lists.tsx";
 import { Sample } from "./samples.tsx";
 import { concernsOf, useStatus } from "./store.tsx";
@@ -109,19 +110,27 @@ function Attention({
 }: {
   readonly surveys: readonly (readonly [string, Survey | undefined])[];
 }) {
-  const [status, waits] = [useStatus(), useWaits(EVERY_MS)];
+  const [status, waits, inner] = [useStatus(), useWaits(EVERY_MS), useInnerTrouble()];
   const lines = [
     ...(status.data ? concernsOf(status.data) : []).map((text) =>
-      line("store", undefined, "Store", text),
+      line({ page: "store", title: "Store", text }),
     ),
     ...surveys
       .flatMap(([, survey]) => survey?.trouble.data?.items ?? [])
-      .map(({ kind, name, trouble = "" }) => line(kind, name, name, trouble)),
+      .map(({ kind, name, trouble = "" }) =>
+        line({ page: kind, name, title: name, text: trouble }),
+      ),
     ...(waits.data?.deadlocks ?? []).map(({ summary }) =>
-      line("waits", undefined, "Deadlock", summary),
+      line({ page: "waits", title: "Deadlock", text: summary }),
     ),
+    ...(inner.data?.items ?? []).map(line),
   ];
-  const lives = [status, waits, ...surveys.flatMap(([, each]) => [each?.first, each?.trouble])];
+  const lives = [
+    status,
+    waits,
+    inner,
+    ...surveys.flatMap(([, each]) => [each?.first, each?.trouble]),
+  ];
   const problem = lives.find((live) => live?.problem !== undefined)?.problem;
   const kindsWhere = (isComplete: boolean | undefined): string =>
     surveys
@@ -136,7 +145,9 @@ function Attention({
       ? `There are too many ${partial} to check them all.`
       : waits.data?.truncated
         ? "There are too many waits to check them all."
-        : "";
+        : inner.data?.isComplete === false
+          ? "Some namespaces were not fully checked. Open them under Namespace."
+          : "";
   const lead =
     problem?.status === 403
       ? "You may not read all of this. If you have a namespace, enter it under Namespace."
@@ -163,10 +174,11 @@ function Attention({
   );
 }
 
-function line(page: string, name: string | undefined, title: string, text: string): ReactNode {
+function line({ title, text, ...place }: Concern): ReactNode {
+  const { page, name } = place;
   return (
-    <li key={`${page} ${name ?? text}`}>
-      <a className="line" href={linkTo({ page, name })}>
+    <li key={`${linkTo(place)} ${name ?? text}`}>
+      <a className="line" href={linkTo(place)}>
         <span className="kind">{words(page)}</span> <b>{title}</b>{" "}
         <span className="text">
           <Sentence text={text} />
