@@ -10,9 +10,10 @@ import {
   selectKinds,
 } from "../../mechanisms/explain.ts";
 import type { Descriptor } from "../../mechanisms/kit/descriptor.ts";
-import type { Explanation } from "../../mechanisms/kit/explanation.ts";
+import { type Explanation, joinFacts } from "../../mechanisms/kit/explanation.ts";
 import type { Listed } from "../../mechanisms/kit/list.ts";
 import { type ListNamesOptions, listNamespaces, scanNames } from "../../mechanisms/list-objects.ts";
+import { waitGraph } from "../../mechanisms/selection/contention/wait-graph.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 import { callOptions, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -140,9 +141,25 @@ async function printAll(context: Context, q: Primitives): Promise<ExitCode> {
       await visit(scope.namespace(name), [...namespace, name]);
   };
   await visit(q, context.namespace);
-  const items = found.toSorted(byUrgency);
-  if (context.terminal.format === "json") context.terminal.json({ ok: true, items });
-  else await printTable(context, q, items, "nothing is held or stored");
+  const hasWaiters = found.some(({ waiters }) => waiters.length > 0);
+  const { edges = [], deadlocks = [] } = hasWaiters ? await waitGraph(q, call) : {};
+  // The graph covers only the current namespace.
+  const isDeadlocked = ({ namespace, kind, name }: Located): boolean =>
+    namespace === context.namespace &&
+    edges.some((edge) => edge.deadlocked && edge.kind === kind && edge.name === name);
+  const items = found
+    .map((item) =>
+      isDeadlocked(item)
+        ? { ...item, trouble: joinFacts(item.trouble, "probably a deadlock") }
+        : item,
+    )
+    .toSorted(byUrgency);
+  if (context.terminal.format === "json") {
+    context.terminal.json({ ok: true, items });
+    return EXIT.ok;
+  }
+  await printTable(context, q, items, "nothing is held or stored");
+  for (const { summary } of deadlocks) context.terminal.line(escapeText(summary));
   return EXIT.ok;
 }
 

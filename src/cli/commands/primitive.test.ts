@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { MemoryParticipant } from "../../../test/support/agreement/participant.ts";
+import { until } from "../../../test/support/until.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { connect, JobError } from "../../sdk/index.ts";
 import { COMMANDS } from "../catalogue/commands.ts";
@@ -168,6 +169,41 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
     assert.match((await run("queue jobs explain", { namespace }))[1], /needs attention: 1 failed/);
     assert.equal((await run("queue jobs explain"))[0], 1);
     assert.match((await run("queue list"))[1], /try --namespace acme\/eu/);
+  });
+
+  test("[CLI-16] explain reports a deadlock", async () => {
+    await using ann = await connect(`file:${directory}`, { service: "ann" });
+    await using bob = await connect(`file:${directory}`, { service: "bob" });
+    const [a, b] = [ann.namespace("stuck"), bob.namespace("stuck")];
+    await Promise.all([a.lock("x").acquire(), b.lock("y").acquire()]);
+    const stop = new AbortController();
+    const { signal } = stop;
+    const waits = Promise.allSettled([
+      a.lock("y").acquire({ signal }),
+      b.lock("x").acquire({ signal }),
+    ]);
+    const explain = async () => (await run("explain", { namespace: ["stuck"] }))[1];
+    await until(
+      async () => /lock +x +probably a deadlock[^]*waits for lock y/.test(await explain()),
+      () => "a deadlock",
+      20_000,
+    );
+    stop.abort();
+    await waits;
+  });
+
+  test("[CLI-38] a table of items fits 120 columns, and keeps each id whole", async () => {
+    await using q = await connect(`file:${directory}`);
+    const id = "i".repeat(36);
+    await q.queue("wide").add({ text: "p".repeat(300) }, { id });
+    const stop = new AbortController();
+    await q.queue("wide").work(() => {
+      stop.abort();
+      throw new JobError("disk full ".repeat(30), { retry: false });
+    }, stop).done;
+    const [, printed] = await run("queue wide list");
+    assert.match(printed, new RegExp(`\n${id} .*failed .*disk full`));
+    for (const line of printed.split("\n")) assert.ok(line.length <= 120, line);
   });
 
   test("[CLI-38] KIND list prints pages of the names that have a prefix", async () => {

@@ -6,6 +6,7 @@ import type { Refused } from "../../mechanisms/kit/object.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { escapeText, formatFacts, formatValue, summarize } from "../explain-format.ts";
 import { table, type Terminal } from "../output.ts";
+import { itemTable } from "./item-table.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -48,8 +49,8 @@ export async function printStream(
 }
 
 async function printPage(terminal: Terminal, { items, next }: Page<Fields>): Promise<void> {
-  const heading = [...new Set(items.flatMap((item) => factsOf(item).map(([name]) => name)))];
-  const rows = items.map((item) => heading.map((name) => formatValue(item[name])));
+  const fields = [...new Set(items.flatMap((item) => factsOf(item).map(([name]) => name)))];
+  const { heading, rows } = itemTable(fields, items);
   if (rows.length === 0) terminal.note("there are none");
   else terminal.line(await table(heading, rows));
   if (next !== undefined) terminal.note(`to continue, give --after ${next}`);
