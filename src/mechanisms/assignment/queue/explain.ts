@@ -123,7 +123,9 @@ export async function explainQueue<Kind extends string>(
   const { workers, holders } = workersIn(found.workers);
   const oldest = await findOldest(found, get);
   const waitedMs = oldest?.state === "ready" && on.layer.clock.wallMs() - Number(oldest.addedAt);
-  const waits = waitedMs !== false && `oldest waits ${formatDuration(waitedMs)}`;
+  const waits =
+    waitedMs !== false &&
+    (waitedMs < 1_000 ? `${counts.ready} ready` : `oldest waits ${formatDuration(waitedMs)}`);
   const worker = kind === "outbox" ? "relay" : "worker";
   const states = Object.entries(counts).map(([state, jobs]) => jobs > 0 && `${jobs} ${state}`);
   const summary = joinFacts(
