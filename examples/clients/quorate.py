@@ -33,9 +33,10 @@ class LockHeld(Exception):
 
 
 class Quorate:
-    """Calls the servers at `urls`, and moves to the next one after an error. Threads may share it."""
+    """Calls `urls`, one URL or a list, and moves to the next after an error. Threads may share it."""
 
     def __init__(self, urls, service, token=None, retry_for_s=30):
+        urls = [urls] if isinstance(urls, str) else urls
         self._urls, self._current, self._retry_for_s = urls, 0, retry_for_s
         self._client = {"service": service, "host": socket.gethostname(), "pid": os.getpid()}
         self._headers = {"Content-Type": "application/json"}
