@@ -3,7 +3,9 @@
  * and as a user who may only read.
  */
 import assert from "node:assert/strict";
+import type { Bytes } from "../../src/base/bytes.ts";
 import { prng } from "../../src/base/prng.ts";
+import { dueTime } from "../../src/contract/due.ts";
 import { OPEN_END } from "../../src/contract/requests.ts";
 import { calls } from "../../src/protocol/calls.ts";
 import { inputSchema } from "../../src/protocol/json-schema.ts";
@@ -12,12 +14,14 @@ import { queries } from "../../src/protocol/queries.ts";
 import type { Quorate } from "../../src/sdk/index.ts";
 import { SAMPLES } from "../releases/samples.ts";
 import { SEED } from "../support/effort.ts";
+import { until } from "../support/until.ts";
 import { Generator } from "./generate.ts";
 import type { Caller, Reply, Secured } from "./secured.ts";
 
 /** Only the objects that no caller may see have this in their name. */
 const SECRET = "top-secret";
 const AT_ONCE = 8;
+const QUIET_MS = 600_000;
 
 const ROUTES = [
   ...calls.map(({ kind, name, body, method }) => {
@@ -42,11 +46,21 @@ export async function fuzz(secured: Secured, count: number): Promise<Record<numb
     [q.namespace("shop"), "sample"],
   ] as const)
     for (const [kind, sample] of Object.entries(SAMPLES))
-      // The sample of a schedule is overdue, so it changes by itself.
       if (kind === "schedule")
         await on.schedule(name, { at: new Date("2999-01-01") }).addTo("later", 1);
       else await sample.write(on, name);
-  const before = await othersKeys(q);
+  // A new schedule plans its first run in a deadline. After that, no key may change by itself.
+  const before = await until(
+    async () => {
+      const keys = await othersKeys(q);
+      return (
+        !keys.some(
+          (key) => key.startsWith("due/") && dueTime(key as Bytes) < Date.now() + QUIET_MS,
+        ) && keys
+      );
+    },
+    () => "the deadlines of the samples to fire",
+  );
   const random = prng(SEED);
   const generator = new Generator(random);
   const statuses: Record<number, number> = {};

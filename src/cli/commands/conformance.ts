@@ -97,8 +97,9 @@ async function requireServer(send: Subject["send"], base: string): Promise<void>
 
 /** Other implementations need not have the route of the SDK. Cases with a setup are then skipped. */
 async function connectForSetups(context: Context, base: string): Promise<Quorate | undefined> {
-  const { credentials, terminal } = context;
-  return await connect(base, { service: "conformance", credentials }).catch(() => {
+  const { credentials, terminal, environment } = context;
+  const token = credentials === undefined ? environment["QUORATE_TOKEN"] || undefined : undefined;
+  return await connect(base, { service: "conformance", credentials, token }).catch(() => {
     terminal.note("the SDK cannot connect to this server, so cases that need it are skipped");
     return undefined;
   });
