@@ -34,7 +34,7 @@ export interface SharedOptions {
   readonly basePath?: string | undefined;
   /** Other origins whose pages may send requests, such as `https://ops.example.com`. */
   readonly allowOrigins?: readonly string[] | undefined;
-  /** Refuses every change, whoever asks. */
+  /** Refuses every change, for every caller. */
   readonly readOnly?: boolean | undefined;
   /**
    * Reads hide the fields with these names inside payloads, results and other values of yours.

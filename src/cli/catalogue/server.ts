@@ -77,7 +77,7 @@ With --backend, the server stores nothing. It serves the HTTP protocol over your
       details: `The console is a web page that shows what needs attention, who holds what, and why a job failed. A Quorate server
 has it on its own port. This command is for PostgreSQL, etcd and data directories, and for a view that is read-only or hides fields.
 
-Whoever can reach the address acts with the permissions of this command. An address other than loopback needs TLS and tokens.`,
+Anyone who can reach the address acts with the permissions of this command. An address other than loopback needs TLS and tokens.`,
       flags: [
         { usage: "--listen <HOST:PORT>", meaning: "the address (default 127.0.0.1:2378)" },
         { usage: "--read-only", meaning: "refuse every change" },
