@@ -1,5 +1,5 @@
 /** Replaces `clock.ts` in the edge bundle. These runtimes have no process for a timer to keep alive. */
-import type { Clock } from "../base/ports/clock.ts";
+import { type Clock, idle } from "../base/ports/clock.ts";
 
 /** The maximum delay that timers accept. */
 const DELAY_MAX_MS = 0x7fff_ffff;
@@ -20,4 +20,4 @@ export const hostClock: Clock = {
   soon: (fire) => void setTimeout(fire, 0),
 };
 
-export const idleClock: Clock = hostClock;
+export const idleClock: Clock = idle(hostClock);
