@@ -101,6 +101,13 @@ for (const [title, open] of [
       assert.equal((await caller.send("queue/add", { method: "POST", body: exact })).status, 200);
     });
 
+    test("[PRO-6] a deadline beyond the range of dates is still an instant", async (t) => {
+      const { caller } = await open(t);
+      const forever = { keepMs: 1, onUnknown: "rerun", claimMs: Number.MAX_SAFE_INTEGER };
+      const { body } = await caller.post("once/begin", { name: "a", key: "k", ...forever });
+      assert.equal(body["expiresAt"], "9999-12-31T23:59:59.999Z");
+    });
+
     test("[PRO-4] a caller that disconnects has left the queue", async (t) => {
       const { caller, q } = await open(t);
       const held = await q.lock("a").acquire();
