@@ -88,7 +88,10 @@ export class ServerMetrics {
       this.#all.counter(name, help).add(Math.max(0, value - (this.#totals.get(name) ?? 0)));
       this.#totals.set(name, value);
     }
-    return this.#all.render();
+    // Two gauges have etcd's names, which end in `_total`. Only a counter or an untyped metric may.
+    return this.#all
+      .render()
+      .then((text) => text.replaceAll(/^(# TYPE \w+_total) gauge$/gm, "$1 untyped"));
   }
 
   #process(): readonly Value[] {
@@ -134,7 +137,6 @@ function etcdMetrics(status: StatusResponse): readonly Value[] {
     ["etcd_server_quota_backend_bytes", "Backend storage quota, bytes.", status.quotaBytes],
     ["etcd_mvcc_db_total_size_in_bytes", "Size of the database, bytes.", bytes],
     ["etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the database in use, bytes.", bytes],
-    // These two are gauges, as in etcd, although `promtool` expects a counter under such a name.
     ["etcd_debugging_mvcc_keys_total", "Live keys.", status.keys],
     ["etcd_debugging_mvcc_watcher_total", "Open watches.", status.watchers],
   ];

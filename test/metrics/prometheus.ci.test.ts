@@ -71,13 +71,10 @@ test("[MON-7] promtool accepts the library's metrics", { skip }, () => {
   assert.deepEqual(promtool(["check", "metrics"], exported.library), { status: 0, output: "" });
 });
 
-test("[MON-7] promtool objects only to two names of the server that copy etcd's", { skip }, () => {
+test("[MON-7] promtool accepts the metrics of the server", { skip }, () => {
   assert.match(exported.server, /quoted/);
-  const complaint = 'non-counter metrics should not have "_total" suffix';
-  assert.deepEqual(promtool(["check", "metrics"], exported.server).output.trim().split("\n"), [
-    `etcd_debugging_mvcc_keys_total ${complaint}`,
-    `etcd_debugging_mvcc_watcher_total ${complaint}`,
-  ]);
+  assert.match(exported.server, /^etcd_debugging_mvcc_keys_total \d/m);
+  assert.equal(promtool(["check", "metrics"], exported.server).output.trim(), "");
 });
 
 test("[MON-8] each alert fires for its fault alone, and is silent otherwise", { skip }, () => {
