@@ -8,13 +8,16 @@ import { formatValue } from "../explain-format.ts";
 
 const WIDTH_MAX = 120;
 const CELL_MAX = 32;
+/** An error often begins with its class and code, and the cause comes after them. */
+const ERROR_CELL_MAX = 48;
+const ERROR = /error$|^why$/i;
 const GAP = 2;
 /** The fields that identify an item. */
 const IDENTITY = /^(id|key|name|queue|unit|cursor|.*Id)$/;
 /** The user's own data, which is shown even if it is a list or an object. */
 const CONTENT = /^(payload|value|result|input)$/;
 /** The fields that get room before the others, after the first column. */
-const PREFERRED = [/^(id|state)$/, /error$|^why$/i, CONTENT];
+const PREFERRED = [/^(id|state)$/, ERROR, CONTENT];
 
 type Item = Readonly<Record<string, unknown>>;
 
@@ -55,6 +58,7 @@ function isNested(value: unknown): boolean {
 function formatCell(name: string, value: unknown): string {
   const text = formatValue(value);
   const letters = Array.from(text);
-  if (IDENTITY.test(name) || letters.length <= CELL_MAX) return text;
-  return `${letters.slice(0, CELL_MAX - 1).join("")}…`;
+  const max = ERROR.test(name) ? ERROR_CELL_MAX : CELL_MAX;
+  if (IDENTITY.test(name) || letters.length <= max) return text;
+  return `${letters.slice(0, max - 1).join("")}…`;
 }
