@@ -106,7 +106,11 @@ function legendOf({ events }: Run): string {
   const bar = events.some(({ holds }) => holds)
     ? " Green bar: the node believes that it leads or holds the lock."
     : "";
-  return `Time goes down. A message is named at its arrowhead. Messages of a node to itself are not drawn. Grey box: a command or timer.${bar}`;
+  const has = (...kinds: RunEvent["kind"][]): boolean =>
+    events.some(({ kind }) => kinds.includes(kind));
+  const paused = has("pause") ? " Amber bar: the node is paused." : "";
+  const dashed = has("lost", "late") ? " Dashed arrow: the message is lost or late." : "";
+  return `Time goes down. A message is named at its arrowhead. Messages of a node to itself are not drawn. Grey box: a command or timer.${bar}${paused}${dashed}`;
 }
 
 function lifeline(events: readonly RunEvent[], node: number, x: Columns): string {
