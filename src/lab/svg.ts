@@ -47,9 +47,12 @@ type Columns = (node: number) => number;
 
 /**
  * Returns the space-time diagram as an SVG document. The document needs no script, font or other
- * file.
+ * file. `caption` says what happened, and is shown below the verdict.
  */
-export function toSvg(run: Run): string {
+export function toSvg(
+  run: Run,
+  { caption = "" }: { readonly caption?: string | undefined } = {},
+): string {
   const { names, events } = requireRun(run);
   const room = (node: number): number =>
     events.reduce(
@@ -70,7 +73,9 @@ export function toSvg(run: Run): string {
   const bottom = y(events.length);
   const verdict = verdictOf(run).flatMap((line) => wrap(line, width - 48));
   const legend = wrap(legendOf(run), width - 24);
-  const legendTop = bottom + 44 + verdict.length * 18;
+  const captionLines = wrap(String(caption), width - 24);
+  const captionTop = bottom + 44 + verdict.length * 18;
+  const legendTop = captionTop + captionLines.length * 16 + (captionLines.length > 0 ? 8 : 0);
   const height = legendTop + legend.length * 16;
   const [ink, paper] = run.violation === undefined ? ["#166534", "#dcfce7"] : [RED, "#fee2e2"];
   return [
@@ -97,6 +102,7 @@ export function toSvg(run: Run): string {
     ...verdict.map((line, at) =>
       text(24, bottom + 28 + at * 18, line, ` fill="${ink}" font-weight="bold"`),
     ),
+    ...captionLines.map((line, at) => text(12, captionTop + at * 16, line)),
     ...legend.map((line, at) => text(12, legendTop + at * 16, line, ` fill="${GREY}"`)),
     "</svg>\n",
   ].join("\n");

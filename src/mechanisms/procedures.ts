@@ -43,6 +43,8 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   grant.cancelHandOver,
   grant.markRevoked,
   locks.enterAll,
+  locks.extendAll,
+  locks.releaseAll,
   locks.checkAll,
   locks.leaveAll,
   guard.admit,

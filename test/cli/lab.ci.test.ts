@@ -24,6 +24,11 @@ test("[LAB-12] lab lists the algorithms, and draws a run in the terminal and as 
   assert.equal(code, 0);
   assert.ok(stdout.startsWith(toText(expected)));
   assert.equal(read("a.svg"), toSvg(expected));
+  await shell.run("quorate lab ttl-lock --unsafe --svg b.svg");
+  const drawn = read("b.svg")
+    .replaceAll(/<[^>]*>/g, "")
+    .replaceAll("\n", " ");
+  assert.ok(drawn.includes(algorithm("ttl-lock").scenario.unsafe), "the SVG says what happened");
 });
 
 test("[LAB-13] `lab --all` finds a reproducible invariant violation in every algorithm whose safeguard is turned off", async () => {

@@ -105,9 +105,12 @@ function assertWritten(name: string, content: string): void {
 test("[LAB-1] docs/lab/README.md and its diagrams are up to date", () => {
   assertWritten("lab/README.md", page());
   for (const each of algorithms) {
-    const { seed } = each.scenario;
-    assertWritten(`lab/${each.name}.svg`, toSvg(run(each, { seed })));
-    assertWritten(`lab/${each.name}-unsafe.svg`, toSvg(run(each, { seed, unsafe: true })));
+    const { seed, safe, unsafe } = each.scenario;
+    assertWritten(`lab/${each.name}.svg`, toSvg(run(each, { seed }), { caption: safe }));
+    assertWritten(
+      `lab/${each.name}-unsafe.svg`,
+      toSvg(run(each, { seed, unsafe: true }), { caption: unsafe }),
+    );
   }
 });
 

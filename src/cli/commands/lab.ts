@@ -28,6 +28,8 @@ const FLAGS_BY_FORM = {
 interface Report {
   readonly document: unknown;
   readonly diagram?: lab.Run | undefined;
+  /** Says what happened in the diagram. */
+  readonly caption?: string | undefined;
   /** Printed below the diagram. */
   readonly lines: readonly string[];
   readonly code: ExitCode;
@@ -41,7 +43,7 @@ export async function run(
   // Restore the default signal handling. The lab's searches block the event loop, so a signal
   // listener would not run and Ctrl-C would have no effect.
   process.removeAllListeners("SIGINT").removeAllListeners("SIGTERM");
-  const { document, diagram, lines, code } = await reportOf(name, flags);
+  const { document, diagram, caption, lines, code } = await reportOf(name, flags);
   if (terminal.format === "json") terminal.json(document);
   else {
     const color = process.stdout.isTTY && !environment["NO_COLOR"];
@@ -49,7 +51,7 @@ export async function run(
     terminal.line(lines.join("\n"));
   }
   write(flags, "json", () => `${JSON.stringify(document)}\n`);
-  if (diagram !== undefined) write(flags, "svg", () => lab.toSvg(diagram));
+  if (diagram !== undefined) write(flags, "svg", () => lab.toSvg(diagram, { caption }));
   else if (isGiven(flags, "svg"))
     terminal.note("No SVG was written: there is no violation to draw.");
   return code;
@@ -92,8 +94,9 @@ function draw(algorithm: lab.Algorithm, flags: Flags): Report {
     seed: flags.integer("seed") ?? scenario.seed,
   });
   const isScenario = !["seed", "nodes", "fault", "timing"].some((flag) => isGiven(flags, flag));
+  const caption = isScenario ? scenario[diagram.unsafe ? "unsafe" : "safe"] : undefined;
   const lines = [
-    ...(isScenario ? [diagram.unsafe ? scenario.unsafe : scenario.safe, ""] : []),
+    ...(caption === undefined ? [] : [caption, ""]),
     ...warnings(algorithm, flags),
     `Safeguard (${diagram.unsafe ? "off" : "--unsafe turns it off"}): ${safeguard.text}`,
     `Source: ${source}`,
@@ -101,6 +104,7 @@ function draw(algorithm: lab.Algorithm, flags: Flags): Report {
   return {
     document: diagram,
     diagram,
+    caption,
     lines,
     code: diagram.violation === undefined ? EXIT.ok : EXIT.no,
   };

@@ -7,12 +7,13 @@
  * - I2 The compiler checks each `call` against the handle and against both schemas.
  * - I3 A method keeps nothing in its process after it has returned.
  */
-import type * as z from "zod";
+import * as z from "zod";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { Descriptor } from "./descriptor.ts";
 import type { Explanation } from "./explanation.ts";
-import { object } from "./method-schemas.ts";
+import { object, ok, refused } from "./method-schemas.ts";
+import type { Refused } from "./object.ts";
 
 /** The object that a method is called on. Pass it to a primitive as its connection. */
 export interface Target extends OnCommitment {
@@ -92,6 +93,26 @@ export function write<Input extends z.ZodRawShape, Result extends ResultSchema>(
 ): Method {
   const { cost = "1 round trip, 1 flush", input } = method;
   return { ...method, access: "write", cost, input: object(input) } as Method;
+}
+
+interface Deletable {
+  delete(options: CallOptions): Promise<{ readonly ok: true } | Refused<"not-found">>;
+}
+
+/** Describes `delete`, which removes an object with its data. */
+export function deletion(
+  summary: string,
+  handle: (target: Target) => Deletable,
+  traits?: Pick<Traits<never>, "cost" | "preview">,
+): Method {
+  return write({
+    summary,
+    ...traits,
+    destructive: true,
+    input: {},
+    result: z.union([ok(), refused(["not-found"])]),
+    call: (at) => handle(at).delete(at.options),
+  });
 }
 
 /** A method that yields changes until it ends. Only the CLI has these. */

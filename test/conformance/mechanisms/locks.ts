@@ -35,6 +35,44 @@ export function locksConformance(variant: Variant): void {
         await expectHeld(await b.lock(name).tryAcquire()).release();
     });
 
+    test("[LEA-6] a lease on several locks waits for all, outlives its session, and ends for all", async ({
+      a,
+      b,
+    }) => {
+      const names = ["leased/x", "leased/y"];
+      const single = await a.lock("leased/y").acquire();
+      assert.equal((await b.locks(names).lease({ ttlMs: 60_000 })).ok, false);
+      assert.equal((await a.lock("leased/x").explain()).holders.length, 0);
+      const waiting = b.locks(names).lease({ ttlMs: 60_000, waitMs: 60_000 });
+      await untilWaiting(a.lock("leased/y"), 1);
+      await single.release();
+      const lease = await waiting;
+      assert.ok(lease.ok && lease.token > single.token);
+      const extended = await a.locks(names).extendLease(lease.id, 120_000);
+      assert.ok(extended.ok);
+      for (const { holders } of await a.locks(names).explain())
+        assert.deepEqual(
+          [holders[0]?.token, holders[0]?.expiresAt],
+          [lease.token, extended.expiresAt],
+        );
+      assert.deepEqual(await a.locks(names).releaseLease(lease.id), { ok: true });
+      assert.ok((await a.locks(names).lease({ ttlMs: 50 })).ok);
+      await (await b.locks(names).acquire()).release();
+    });
+
+    test("[LEA-6] a lease that has lost one of its locks is not extended", async ({ a }) => {
+      const names = ["partial/x", "partial/y"];
+      const lease = await a.locks(names).lease({ ttlMs: 60_000 });
+      assert.ok(lease.ok);
+      await a.lock("partial/y").releaseLease(lease.id);
+      assert.equal((await a.locks(names).extendLease(lease.id, 120_000)).ok, false);
+      assert.deepEqual(
+        (await a.lock("partial/x").explain()).holders[0]?.expiresAt,
+        lease.expiresAt,
+      );
+      assert.deepEqual(await a.locks(names).releaseLease(lease.id), { ok: true });
+    });
+
     test("[MUL-2] waiters for several locks and waiters for a single lock are served in arrival order", async ({
       a,
       b,

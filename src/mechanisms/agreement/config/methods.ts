@@ -2,7 +2,15 @@
 import * as z from "zod";
 import { numberPaging, page, pageOf } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  deletion,
+  explains,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import type { Listed } from "../../kit/list.ts";
 import { notFound } from "../../kit/results.ts";
 import { config, type ConfigWriteOptions } from "./config.ts";
@@ -87,13 +95,7 @@ export const configApi: Api = {
       result: pageOf(version),
       call: (at, { limit, after }) => page(versionsBefore(at, Number(after ?? Infinity)), limit),
     }),
-    delete: write({
-      summary: "delete the value and its history",
-      destructive: true,
-      input: {},
-      result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at) => config(at, at.name).delete(at.options),
-    }),
+    delete: deletion("delete the value and its history", (at) => config(at, at.name)),
   },
   streams: {
     follow: stream({

@@ -3,7 +3,15 @@ import * as z from "zod";
 import type { Listed } from "../../kit/list.ts";
 import { numberPaging, page, pageOf } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  deletion,
+  explains,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { scheduleDescriptor } from "./descriptor.ts";
 import type { ScheduleExplanation } from "./explanation.ts";
 import type { ScheduleOptions } from "./plan.ts";
@@ -138,13 +146,7 @@ export const scheduleApi: Api = {
       ]),
       call: (at, { from, to }) => handle(at).backfill(from, to, at.options),
     }),
-    delete: write({
-      summary: "delete it and stop its workers",
-      destructive: true,
-      input: {},
-      result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at) => handle(at).delete(at.options),
-    }),
+    delete: deletion("delete it and stop its workers", handle),
   },
   streams: {
     watch: stream({

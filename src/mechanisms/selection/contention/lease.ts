@@ -11,7 +11,7 @@
  * - I3 A lease whose id the caller does not get is released.
  */
 import { utf8 } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
 import { idle } from "../../../base/ports/clock.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import {
@@ -31,7 +31,8 @@ import { contend, type Contest, removedFromQueue, reportAcquire } from "./acquir
 import { type NotHeld, notHeld, whyBlocked } from "./api.ts";
 import type { LockObject } from "./lock-object.ts";
 import { detach, extend, leave } from "./procedures.ts";
-import { type Claim, enterQueue, SingleTicket } from "./ticket.ts";
+import type { Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
+import { enterQueue, SingleTicket } from "./ticket.ts";
 
 /** The longest TTL that the backends accept. */
 export const TTL_MS_MAX = 9_000_000_000_000;
@@ -86,9 +87,51 @@ export interface Leasable<C = unknown> {
   releaseLease(id: string, options?: CallOptions): Promise<ReleaseLeaseResult>;
 }
 
+/** The requests of a lease, on one object or on several locks. `id` may be any text. */
+export interface LeaseRequests extends Pick<Attempt["on"], "layer" | "object"> {
+  /** Joins without a session, unless the caller would have to wait. */
+  enterIfFree(
+    id: string,
+    claim: Claim,
+    options: LeaseOptions,
+    time: CallTime,
+  ): Promise<PositionReply>;
+  newTicket(id: string, attempt: Attempt): Ticket;
+  detach(id: string, created: number, ttlMs: number, call: CallOptions): Promise<Deadline>;
+  extend(id: string, ttlMs: number, call?: CallOptions): Promise<Deadline>;
+  release(id: string, call?: CallOptions): Promise<{ readonly left: boolean }>;
+}
+
+/** Has no `expiresAt` if the lease does not exist. */
+interface Deadline {
+  readonly expiresAt?: number | undefined;
+}
+
+/** Returns the requests of a lease on one object. */
+export function leaseRequests(on: LockObject): LeaseRequests {
+  const { layer, object, prefix, rule, etcdName } = on;
+  const keyOf = (id: string): string => prefix + utf8(id);
+  return {
+    layer,
+    object,
+    enterIfFree: (id, claim, { ttlMs, signal }, time) => {
+      const record = { layout: 1 as const, ...layer.identity, ...claim };
+      const place = { prefix, key: keyOf(id), rule, etcdName };
+      return enterQueue(on, { ...place, lease: "0", record, queue: false, ttlMs }, time, signal);
+    },
+    newTicket: (id, attempt) => new SingleTicket(on, attempt, keyOf(id)),
+    detach: (id, created, ttlMs, call) => on.run(detach, { key: keyOf(id), created, ttlMs }, call),
+    extend: (id, ttlMs, call) => on.run(extend, { key: keyOf(id), ttlMs }, call),
+    release: (id, call) => {
+      const semaphore = rule.kind === "permits" ? prefix : undefined;
+      return on.run(leave, { key: keyOf(id), created: 0, semaphore, onlyLease: true }, call);
+    },
+  };
+}
+
 /** Returns the lease methods for a handle. `parseClaim` validates the primitive's own options. */
 export function leasable<C>(
-  on: LockObject,
+  on: LeaseRequests,
   claimOptions: OptionNames<C>,
   parseClaim: (options: C) => Claim,
 ): Leasable<C> {
@@ -106,7 +149,7 @@ export function leasable<C>(
 }
 
 async function lease(
-  on: LockObject,
+  on: LeaseRequests,
   claim: Claim,
   options: LeaseOptions,
 ): Promise<LockLease | NotHeld> {
@@ -132,38 +175,27 @@ async function lease(
 
 /** Takes the lease in one request, without a session, unless it would have to wait. */
 async function leaseIfFree(
-  on: LockObject,
+  on: LeaseRequests,
   claim: Claim,
-  { ttlMs, signal }: LeaseOptions,
+  options: LeaseOptions,
   time: CallTime,
 ): Promise<LockLease | NotHeld> {
-  const { layer, prefix, rule, etcdName } = on;
   const id = newId(on);
-  const record = { layout: 1 as const, ...layer.identity, ...claim };
-  const args = {
-    prefix,
-    key: prefix + id,
-    lease: "0",
-    record,
-    rule,
-    queue: false,
-    ttlMs,
-    etcdName,
-  };
-  const { result } = await releaseIfInDoubt(on, id, ttlMs, enterQueue(on, args, time, signal));
+  const request = on.enterIfFree(id, claim, options, time);
+  const { result } = await releaseIfInDoubt(on, id, options.ttlMs, request);
   if (result.state !== "owns") return notHeld("held", whyBlocked(result), result.holder);
   const token = fencingToken(result.tokenBase, Number(result.created));
   return leaseOf(on, id, token, result.expiresAt ?? 0);
 }
 
-function waitingLease(on: LockObject, ttlMs: number): Contest<LockLease> {
+function waitingLease(on: LeaseRequests, ttlMs: number): Contest<LockLease> {
   return {
     on,
-    newTicket: (attempt) => new SingleTicket(on, attempt, on.prefix + newId(on)),
+    newTicket: (attempt) => on.newTicket(newId(on), attempt),
     newHold: async ({ keys: [key], created, token }, { signal, time }) => {
-      const id = key.slice(on.prefix.length);
+      const id = key.slice(key.lastIndexOf("/") + 1);
       const call = { signal, timeoutMs: time.requestTimeoutMs };
-      const request = on.run(detach, { key, created, ttlMs }, call);
+      const request = on.detach(id, created, ttlMs, call);
       const { expiresAt } = await releaseIfInDoubt(on, id, ttlMs, request);
       if (expiresAt === undefined) throw removedFromQueue(on.object);
       return leaseOf(on, id, token, expiresAt);
@@ -171,7 +203,7 @@ function waitingLease(on: LockObject, ttlMs: number): Contest<LockLease> {
   };
 }
 
-function leaseOf(on: LockObject, id: string, token: FencingToken, expiresAt: number): LockLease {
+function leaseOf(on: LeaseRequests, id: string, token: FencingToken, expiresAt: number): LockLease {
   return {
     ok: true,
     id,
@@ -182,30 +214,28 @@ function leaseOf(on: LockObject, id: string, token: FencingToken, expiresAt: num
 }
 
 async function extendLease(
-  on: LockObject,
+  on: LeaseRequests,
   id: string,
   ttlMs: number,
   options?: CallOptions,
 ): Promise<ExtendLeaseResult> {
   requireTtl(on, ttlMs);
-  const { expiresAt } = await on.run(extend, { key: leaseKey(on, id), ttlMs }, options);
+  const { expiresAt } = await on.extend(String(id), ttlMs, options);
   return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
 }
 
 async function releaseLease(
-  on: LockObject,
+  on: LeaseRequests,
   id: string,
   options?: CallOptions,
 ): Promise<ReleaseLeaseResult> {
-  const semaphore = on.rule.kind === "permits" ? on.prefix : undefined;
-  const args = { key: leaseKey(on, id), created: 0, semaphore, onlyLease: true };
-  const { left } = await on.run(leave, args, options);
+  const { left } = await on.release(String(id), options);
   return left ? { ok: true } : notFound(id);
 }
 
 /** Returns the reply to `request`. If its outcome is unknown, releases the lease `id` (I3). */
 function releaseIfInDoubt<R>(
-  on: LockObject,
+  on: LeaseRequests,
   id: string,
   ttlMs: number,
   request: Promise<R>,
@@ -221,7 +251,7 @@ function releaseIfInDoubt<R>(
  * the id, and cannot release the lease itself. Stops retrying after `ttlMs` or when the connection
  * closes.
  */
-async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise<void> {
+async function releaseOrphan(on: LeaseRequests, id: string, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
   const expired = new AbortController();
   const { signal, stop } = on.layer.anySignal([on.layer.closing, expired.signal]);
@@ -231,19 +261,14 @@ async function releaseOrphan(on: LockObject, id: string, ttlMs: number): Promise
   stop();
 }
 
-function newId(on: LockObject): string {
+function newId(on: LeaseRequests): string {
   return id63(on.layer.entropy).toString(16);
 }
 
-/** The id often comes from a request, so it can be any text. */
-function leaseKey(on: LockObject, id: string): string {
-  return on.prefix + utf8(String(id));
-}
-
-function requireTtl(on: LockObject, ttlMs: number): void {
+function requireTtl(on: LeaseRequests, ttlMs: number): void {
   if (typeof ttlMs === "number" && ttlMs > 0 && ttlMs <= TTL_MS_MAX) return;
   const remedy = `Give milliseconds above 0 and up to ${TTL_MS_MAX}.`;
-  throw on.invalid(`ttlMs is ${formatValue(ttlMs)}`, remedy);
+  throw fail("INVALID", { object: on.object, what: `ttlMs is ${formatValue(ttlMs)}`, remedy });
 }
 
 function notFound(id: string): Refused<"not-found"> {

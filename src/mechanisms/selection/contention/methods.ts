@@ -71,30 +71,36 @@ const leaseInput = {
   label,
 };
 
-interface Leasing<Own extends z.ZodRawShape> {
+interface Leasing<Own extends z.ZodRawShape, Named extends z.ZodRawShape> {
   readonly summary: string;
   /** The primitive's own input fields of `lease`. */
   readonly input: Own;
+  /** Input fields of all three methods, which name further objects. */
+  readonly named?: Named;
   lease(
     at: Target,
-    input: z.output<z.ZodObject<Own>> & { readonly label?: string | undefined },
+    input: z.output<z.ZodObject<Own & Named>> & { readonly label?: string | undefined },
     options: LeaseOptions,
   ): Promise<LockLease | NotHeld>;
   /** Returns a handle for the calls that name a lease by its id. */
-  handle(at: Target): Omit<Leasable, "lease">;
+  handle(at: Target, named: NoInfer<z.output<z.ZodObject<Named>>>): Omit<Leasable, "lease">;
 }
 
 /** Describes `lease`, `extendLease` and `releaseLease`. */
-export function leaseMethods<Own extends z.ZodRawShape>(
-  leasing: Leasing<Own>,
-): Readonly<Record<keyof Leasable, Method>> {
+export function leaseMethods<
+  Own extends z.ZodRawShape,
+  Named extends z.ZodRawShape = Record<never, never>,
+>(leasing: Leasing<Own, Named>): Readonly<Record<keyof Leasable, Method>> {
+  const named = { ...leasing.named } as Record<never, never>;
+  const handle = (at: Target, input: object): Omit<Leasable, "lease"> =>
+    leasing.handle(at, input as z.output<z.ZodObject<Named>>);
   return {
     lease: write({
       summary: leasing.summary,
       cost: "1 round trip, 1 flush; 3 round trips, 2 flushes and 2 watches if it has to wait",
       waits: true,
       creates: true,
-      input: { ...leaseInput, ...leasing.input } as typeof leaseInput,
+      input: { ...leaseInput, ...leasing.input, ...named } as typeof leaseInput,
       result: z.union([
         is.ok({ id, token: z.int().describe("the fencing token"), expiresAt }),
         is.refused(["held", "timeout"], {
@@ -112,17 +118,17 @@ export function leaseMethods<Own extends z.ZodRawShape>(
     extendLease: write({
       summary: "move the deadline of a lease",
       positional: ["id", "ttlMs"],
-      input: { id, ttlMs: ttlMs.describe("how long the lease lasts from now") },
+      input: { id, ttlMs: ttlMs.describe("how long the lease lasts from now"), ...named },
       result: z.union([is.ok({ expiresAt }), notFound]),
-      call: (at, { id, ttlMs }) => leasing.handle(at).extendLease(id, ttlMs, at.options),
+      call: (at, { id, ttlMs, ...rest }) => handle(at, rest).extendLease(id, ttlMs, at.options),
     }),
     releaseLease: write({
       summary: "end a lease",
       positional: ["id"],
       idempotent: true,
-      input: { id },
+      input: { id, ...named },
       result: z.union([is.ok(), notFound]),
-      call: (at, { id }) => leasing.handle(at).releaseLease(id, at.options),
+      call: (at, { id, ...rest }) => handle(at, rest).releaseLease(id, at.options),
     }),
   };
 }

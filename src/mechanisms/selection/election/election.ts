@@ -32,7 +32,7 @@ import {
   type HandOverOptions,
   HeldExclusive,
 } from "../contention/held-exclusive.ts";
-import { type Leasable, leasable } from "../contention/lease.ts";
+import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
 import {
   type LockObject,
   lockObject,
@@ -163,11 +163,15 @@ export function election(
       return leadership(object, await acquire(recipe, given));
     },
     lead: (work, given) => lead(object, recipe, work, given),
-    ...leasable<Pick<CampaignOptions, "value">>(object, { value: true }, ({ value }) => {
-      // etcd programs expect the bare value at the leader's key, which leaves no room for a deadline.
-      refuseIfShared(object, "lease");
-      return { label, value };
-    }),
+    ...leasable<Pick<CampaignOptions, "value">>(
+      leaseRequests(object),
+      { value: true },
+      ({ value }) => {
+        // etcd programs expect the bare value at the leader's key, which leaves no room for a deadline.
+        refuseIfShared(object, "lease");
+        return { label, value };
+      },
+    ),
     leader: (given) => leader(object, given),
     observe: (given) => {
       requireKnownOptions(object.object, given ?? {}, { signal: true });

@@ -17,7 +17,7 @@ export const electionApi: Api = {
       summary: "lead until a deadline",
       input: { value },
       lease: (at, { label, value }, options) => handle(at, label).lease({ value, ...options }),
-      handle,
+      handle: (at) => handle(at),
     }),
     leader: leaderMethod((at) => handle(at).leader(at.options)),
   },

@@ -1,7 +1,15 @@
 /** The methods of the guard in the protocol and the CLI. */
 import * as z from "zod";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  deletion,
+  explains,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { notFound } from "../../kit/results.ts";
 import { guardDescriptor } from "./descriptor.ts";
 import { type GuardExplanation, type GuardHandle, storedGuard } from "./stored-guard.ts";
@@ -38,13 +46,7 @@ export const guardApi: Api = {
         return last ? { ok: true as const, ...last } : notFound(`guard ${at.name}`);
       },
     }),
-    delete: write({
-      summary: "delete the stored token",
-      destructive: true,
-      input: {},
-      result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at) => handle(at).delete(at.options),
-    }),
+    delete: deletion("delete the stored token", handle),
   },
   streams: {
     watch: stream({

@@ -3,7 +3,15 @@ import * as z from "zod";
 import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
 import { page, pageOf, paging } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  deletion,
+  explains,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { objectOf } from "../../kit/object.ts";
 import { notFound } from "../../kit/results.ts";
 import { waitIfAsked } from "../contention/methods.ts";
@@ -202,14 +210,9 @@ export const inventoryApi: Api = {
       result: is.ok({ ...unit, summary: z.string(), hold: is.object(hold).optional(), waiting }),
       call: async (at, { unit }) => ({ ok: true, ...(await handle(at).explain(unit, at.options)) }),
     }),
-    delete: write({
-      summary: "delete the inventory with its sales",
+    delete: deletion("delete the inventory with its sales", handle, {
       cost: "1 round trip and flush for each 90 keys",
-      destructive: true,
       preview: "explain",
-      input: {},
-      result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at) => handle(at).delete(at.options),
     }),
   },
   streams: {

@@ -1,7 +1,15 @@
 /** The methods of the latch in the protocol and the CLI. */
 import * as z from "zod";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  deletion,
+  explains,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { latchDescriptor } from "./descriptor.ts";
 import { latch, type LatchExplanation, type LatchHandle } from "./latch.ts";
 
@@ -43,13 +51,7 @@ export const latchApi: Api = {
         count: await handle(at, count).count(at.options),
       }),
     }),
-    delete: write({
-      summary: "delete it",
-      destructive: true,
-      input: {},
-      result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at) => handle(at).delete(at.options),
-    }),
+    delete: deletion("delete it", handle),
   },
   streams: {
     watch: stream({

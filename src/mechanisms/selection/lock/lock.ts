@@ -21,7 +21,7 @@ import type { Acquirable } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
 import { markRevoked } from "../contention/grant-procedures.ts";
 import { HeldExclusive } from "../contention/held-exclusive.ts";
-import { type Leasable, leasable } from "../contention/lease.ts";
+import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
 import {
   type LockObject,
   lockObject,
@@ -107,7 +107,7 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
       newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new HeldExclusive(object, acquired),
     }),
-    ...leasable(object, {}, () => ({ label })),
+    ...leasable(leaseRequests(object), {}, () => ({ label })),
     revoke: (given) => revoke(object, given),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),

@@ -21,7 +21,7 @@ export const lockApi: Api = {
       summary: "hold it until a deadline",
       input: {},
       lease: (at, { label }, options) => handle(at, label).lease(options),
-      handle,
+      handle: (at) => handle(at),
     }),
     revoke: write({
       summary: "ask the holder to release it",

@@ -8,11 +8,12 @@
  * Cost: one round trip and one flush for any number of names, and one key per name.
  */
 import { must } from "../../../base/assert.ts";
-import type { Bytes } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import type { Procedure } from "../../../contract/procedure.ts";
 import { type Name, nameText, prefixOf } from "../../kit/name.ts";
 import { type Kind, runProcedure, requireGuarantee } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
@@ -20,12 +21,21 @@ import { acquirable } from "../contention/acquire.ts";
 import { type Acquirable, whyBlocked } from "../contention/api.ts";
 import type { LockExplanation } from "../contention/explain.ts";
 import { contenderKey } from "../contention/layout.ts";
+import { type Leasable, leasable, type LeaseRequests } from "../contention/lease.ts";
 import type { Wait } from "../contention/succession.ts";
 import type { Attempt, PositionReply, Ticket } from "../contention/ticket.ts";
 import { waitsKey } from "../contention/wait-records.ts";
 import { predecessorTrigger } from "../contention/wake-up.ts";
 import { lock } from "../lock/lock.ts";
-import { checkAll, enterAll, leaveAll, type MultiPosition, NAMES_MAX } from "./procedures.ts";
+import {
+  checkAll,
+  enterAll,
+  extendAll,
+  leaveAll,
+  NAMES_MAX,
+  releaseAll,
+  type MultiPosition,
+} from "./procedures.ts";
 
 export const LOCKS: Kind = {
   name: "locks",
@@ -39,7 +49,7 @@ export interface LocksOptions {
 }
 
 /** Acquires all of the named locks, or none. It has no `watch`: watch each lock instead. */
-export interface LocksHandle extends Acquirable {
+export interface LocksHandle extends Acquirable, Leasable {
   readonly names: readonly string[];
   /**
    * Returns the holder and the waiters of each lock. To follow changes, use `q.lock(name).watch()`.
@@ -70,7 +80,28 @@ export function locks(
       newTicket: (attempt) => new MultiTicket(parsed, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
+    ...leasable(leaseRequests({ layer, object }, parsed), {}, () => ({ label })),
     explain: (given) => Promise.all(parsed.map((each) => lock(on, each).explain(given))),
+  };
+}
+
+function leaseRequests(on: Attempt["on"], names: readonly string[]): LeaseRequests {
+  const prefixes = names.map((name) => prefixOf("lock", name));
+  const keysOf = (id: string): string[] => prefixes.map((prefix) => prefix + utf8(id));
+  const run = async <A, R>(procedure: Procedure<A, R>, args: A, call?: CallOptions): Promise<R> =>
+    (await runProcedure(on, procedure, args, call)).result;
+  return {
+    ...on,
+    enterIfFree: (suffix, { label }, { ttlMs, signal }, time) => {
+      const record = { layout: 1 as const, ...on.layer.identity, label, with: prefixes };
+      const args = { prefixes, suffix, lease: "0", record, queue: false, ttlMs };
+      return runProcedure(on, enterAll, args, { signal, timeoutMs: time.requestTimeoutMs });
+    },
+    newTicket: (id, attempt) => new MultiTicket(names, attempt, id),
+    detach: (id, created, ttlMs, call) =>
+      run(extendAll, { keys: keysOf(id), created, ttlMs }, call),
+    extend: (id, ttlMs, call) => run(extendAll, { keys: keysOf(id), ttlMs }, call),
+    release: (id, call) => run(releaseAll, { keys: keysOf(id) }, call),
   };
 }
 
@@ -99,10 +130,11 @@ class MultiTicket implements Ticket {
   /** Each key is a lock's prefix followed by the common suffix. */
   readonly #keyParts: { readonly prefixes: readonly string[]; readonly suffix: string };
 
-  constructor(names: readonly string[], attempt: Attempt) {
+  /** `id` replaces the suffix that is derived from the session. */
+  constructor(names: readonly string[], attempt: Attempt, id?: string) {
     const { session } = attempt;
     const prefixes = names.map((name) => prefixOf("lock", name));
-    const suffix = contenderKey("" as Bytes, session.lease, session.nextHold());
+    const suffix = id ?? contenderKey("" as Bytes, session.lease, session.nextHold());
     const [first, ...rest] = prefixes.map((prefix) => prefix + suffix);
     this.keys = [must(first, "there is at least one name"), ...rest];
     this.#names = names;

@@ -1,13 +1,23 @@
-/**
- * `q.locks` has no methods in the protocol and the CLI. A request names one object, and a lease is
- * one key with one deadline. A client can lease several locks in the order of their names instead.
- */
+/** The methods of `q.locks` in the protocol and the CLI. A request names one lock, and `with` the others. */
+import * as z from "zod";
+import * as is from "../../kit/method-schemas.ts";
 import type { Api } from "../../kit/method.ts";
-import { sessionMethods } from "../contention/methods.ts";
+import { leaseMethods, sessionMethods } from "../contention/methods.ts";
 import { locksDescriptor } from "./descriptor.ts";
+import { locks } from "./locks.ts";
+import { NAMES_MAX } from "./procedures.ts";
+
+const others = z.array(is.word).max(NAMES_MAX - 1);
 
 export const locksApi: Api = {
   descriptor: locksDescriptor,
-  methods: {},
+  methods: leaseMethods({
+    summary: "hold all of them until a deadline",
+    input: {},
+    named: { with: others.describe("the names of the other locks") },
+    lease: (at, { label, ...named }, options) =>
+      locks(at, [at.name, ...named.with], { label }).lease(options),
+    handle: (at, named) => locks(at, [at.name, ...named.with]),
+  }),
   sdkOnly: sessionMethods("1 round trip more for each name at most"),
 };

@@ -22,8 +22,14 @@ import {
   readQueue,
 } from "../contention/contenders.ts";
 import { refuseDeadlock } from "../contention/deadlock.ts";
-import { type ContenderRecord, encodeRecord, grantKey } from "../contention/layout.ts";
+import {
+  type ContenderRecord,
+  decodeRecord,
+  encodeRecord,
+  grantKey,
+} from "../contention/layout.ts";
 import { writeWaits, type Within } from "../contention/wait-records.ts";
+import { detach, expire, extend, leave } from "../contention/procedures.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, withinSchema } from "../contention/schemas.ts";
 import { lockProcedure } from "../../kit/procedure.ts";
@@ -50,6 +56,8 @@ export interface EnterAllArgs {
   readonly lease: string;
   readonly record: Omit<ContenderRecord, "since">;
   readonly queue: boolean;
+  /** For `lease`: the time until the deadline. */
+  readonly ttlMs?: number | undefined;
   /** The locks that the caller keeps while it waits. */
   readonly within?: Within | undefined;
 }
@@ -69,9 +77,10 @@ export const enterAll: Procedure<EnterAllArgs, MultiPosition> = lockProcedure(
     lease: is.leaseId,
     record: newContender,
     queue: is.flag,
+    ttlMs: is.optional(is.durationMs),
     within: is.optional(withinSchema),
   }),
-  (tx, { prefixes, suffix, lease, record, queue, within }) => {
+  (tx, { prefixes, suffix, lease, record, queue, ttlMs, within }) => {
     const limit = Math.floor(READ_LIMIT / prefixes.length);
     const queues = prefixes.map((each): Queue => {
       const key = (each + suffix) as Bytes;
@@ -90,12 +99,17 @@ export const enterAll: Procedure<EnterAllArgs, MultiPosition> = lockProcedure(
     const isTruncated = queues.some(({ all }) => !all);
     const summary = summarize(tx, queues, at);
     if (!owns && !queue) return { ...summary, state: "refused", created: 0 };
-    const value = encodeRecord({ ...record, layout: 1, since: tx.now });
-    for (const each of prefixes) tx.put((each + suffix) as Bytes, value, { lease: BigInt(lease) });
+    const expiresAt = ttlMs === undefined ? undefined : Math.ceil(tx.now + ttlMs);
+    const value = encodeRecord({ ...record, layout: 1, since: tx.now, expiresAt });
+    for (const key of prefixes.map((each) => each + suffix)) {
+      tx.put(key as Bytes, value, { lease: BigInt(lease) });
+      if (expiresAt !== undefined) tx.due(expiresAt, key, expire, { key });
+    }
     if (within !== undefined) writeWaits(tx, within, suffix, BigInt(lease));
     const behind =
       isTruncated || within !== undefined ? undefined : queues[at]?.present.at(-1)?.key;
-    return { ...summary, state: owns ? "owns" : "waits", created: tx.commitRevision, behind };
+    const state = owns ? "owns" : "waits";
+    return { ...summary, state, created: tx.commitRevision, behind, expiresAt };
   },
   ({ prefixes }) => prefixes.join("\n"),
 );
@@ -132,8 +146,10 @@ function positionInAll(tx: Tx, queues: readonly Queue[]): MultiPosition {
   const at = queues.findIndex(({ own }) => own > 0);
   const behind = at < 0 ? undefined : queues[at]?.present[(queues[at]?.own ?? 0) - 1]?.key;
   const first = queues[0];
-  const created = first?.present[first.own]?.createRevision ?? 0;
-  return { ...summarize(tx, queues, at), state: at < 0 ? "owns" : "waits", created, behind };
+  const own = first?.present[first.own];
+  const [created, expiresAt] = [own?.createRevision ?? 0, own && decodeRecord(own).expiresAt];
+  const state = at < 0 ? "owns" : "waits";
+  return { ...summarize(tx, queues, at), state, created, behind, expiresAt };
 }
 
 export interface CheckAllArgs {
@@ -195,6 +211,49 @@ export const leaveAll: Procedure<LeaveAllArgs, { readonly left: number }> = lock
       .filter((kv) => kv !== undefined && (created === 0 || kv.createRevision === created));
     for (const kv of existing) if (kv !== undefined) tx.delete(kv.key);
     return { left: existing.length };
+  },
+  ({ keys }) => keys.join("\n"),
+);
+
+export interface LeaseAllArgs {
+  readonly keys: readonly string[];
+  readonly ttlMs: number;
+  /** If set, the keys with this create revision are attached to a session, and become a lease. */
+  readonly created?: number | undefined;
+}
+
+const leaseKeys = is.list(is.key, NAMES_MAX);
+
+/** Sets the deadline of all keys of a lease. Changes nothing if one of them is gone. */
+export const extendAll: Procedure<LeaseAllArgs, { readonly expiresAt?: number }> = lockProcedure(
+  "selection/locks/extend@1",
+  is.struct<LeaseAllArgs>({
+    keys: leaseKeys,
+    ttlMs: is.durationMs,
+    created: is.optional(is.count),
+  }),
+  (tx, { keys, ttlMs, created }) => {
+    if (keys.some((key) => tx.get(key as Bytes) === undefined)) return {};
+    const results = keys.map((key) =>
+      created === undefined
+        ? extend.run(tx, { key, ttlMs })
+        : detach.run(tx, { key, created, ttlMs }),
+    );
+    return results.find(({ expiresAt }) => expiresAt === undefined) ?? results[0] ?? {};
+  },
+  ({ keys }) => keys.join("\n"),
+);
+
+/** Deletes the keys of a lease. `left` is true if one of them existed. */
+export const releaseAll: Procedure<
+  Pick<LeaseAllArgs, "keys">,
+  { readonly left: boolean }
+> = lockProcedure(
+  "selection/locks/release@1",
+  is.struct<Pick<LeaseAllArgs, "keys">>({ keys: leaseKeys }),
+  (tx, { keys }) => {
+    const results = keys.map((key) => leave.run(tx, { key, created: 0, onlyLease: true }));
+    return { left: results.some(({ left }) => left) };
   },
   ({ keys }) => keys.join("\n"),
 );

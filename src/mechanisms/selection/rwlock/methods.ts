@@ -21,7 +21,7 @@ export const rwlockApi: Api = {
     summary: "read or write until a deadline",
     input: { mode },
     lease: (at, { label, mode }, options) => handle(at, label).lease({ mode, ...options }),
-    handle,
+    handle: (at) => handle(at),
   }),
   streams: { watch: watchStream("show the holders and waiters, then each change", handle) },
   sdkOnly: sessionMethods("2 watches, or 1 watch and 1 round trip for a reader,"),

@@ -15,7 +15,7 @@ import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
-import { type Leasable, leasable } from "../contention/lease.ts";
+import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
 import { lockObject } from "../contention/lock-object.ts";
 import { type Claim, SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
@@ -64,7 +64,7 @@ export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}
       newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
-    ...leasable<RwLockClaim>(object, { mode: true }, parseClaim),
+    ...leasable<RwLockClaim>(leaseRequests(object), { mode: true }, parseClaim),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };
