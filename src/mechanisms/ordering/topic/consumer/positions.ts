@@ -1,0 +1,215 @@
+/**
+ * The stored positions of a topic's groups, as functions of a transaction. A position is that of
+ * the next event to handle. The fence is in the position's own record, so any fencing token works.
+ *
+ * Keys, below the topic's prefix:
+ * - `g<group>/`: the group, with the start of every partition.
+ * - `g<group>/<partition>`: the position, once the partition has been opened.
+ *
+ * Invariants:
+ * - I1 A group gets the starts of all partitions in one write, when it starts or is reset.
+ * - I2 The token of a partition never decreases, and only the highest token can commit.
+ * - I3 A position decreases only by a reset, which refuses every commit that was prepared before.
+ */
+import { type Bytes, utf8 } from "../../../../base/bytes.ts";
+import type { Tx } from "../../../../contract/procedure.ts";
+import { type AttemptRecord, historySchema } from "../../../kit/attempt-history.ts";
+import { keyPart } from "../../../kit/name.ts";
+import { record, type StoredRecord } from "../../../kit/record.ts";
+import * as is from "../../../kit/schema.ts";
+
+/** One group of a topic. `prefix` is the topic's. */
+export interface GroupRef {
+  readonly prefix: string;
+  readonly group: string;
+}
+
+export interface PartitionRef extends GroupRef {
+  readonly partition: number;
+}
+
+/** What the owner of a partition passes to each commit. `generation` comes from `openPosition`. */
+export interface Fence extends PartitionRef {
+  readonly token: number;
+  readonly generation: number;
+}
+
+export interface GroupRecord {
+  /** Grows with each change by an operator. Members watch the record to learn of such changes. */
+  readonly version: number;
+  /** The version at which `starts` was set. A position of an earlier generation is void. */
+  readonly generation: number;
+  readonly starts: readonly number[];
+}
+
+/** Why the event at a position is not done yet. */
+export interface Tries {
+  /** The number of failed attempts. */
+  readonly failures: number;
+  readonly history: readonly AttemptRecord[];
+  readonly error: string;
+  /** When the next attempt may begin. Absent if the partition has stopped. */
+  readonly retryAt?: number | undefined;
+  /** Since when the schemas of workers have refused the payload. */
+  readonly refusedAt?: number | undefined;
+}
+
+export interface PositionRecord {
+  readonly position: number;
+  readonly generation: number;
+  /** The highest token that has opened the partition, or 0. */
+  readonly token: number;
+  /** The number of events that retention deleted before the group had read them. */
+  readonly missed?: number | undefined;
+  readonly tries?: Tries | undefined;
+  /** Set from when a worker opens the partition until it hands it over. See `crashes.ts`. */
+  readonly running?: "shared" | "alone" | undefined;
+  /** The number of workers that were lost while the position was below `suspectUntil`. */
+  readonly lost?: number | undefined;
+  readonly suspectUntil?: number | undefined;
+}
+
+/** Why a commit was refused. `reset` also stands for a group that was deleted. */
+export type Fenced = "stale-token" | "reset";
+
+export const GROUPS = "g";
+
+export const groupFields: is.FieldsOf<GroupRef> = {
+  prefix: is.prefix,
+  group: is.where(is.shortText, "the name of a group", (name) => name !== ""),
+};
+export const partitionFields: is.FieldsOf<PartitionRef> = { ...groupFields, partition: is.count };
+export const fenceFields: is.FieldsOf<Fence> = {
+  ...partitionFields,
+  token: is.positive,
+  generation: is.count,
+};
+
+export const groupRecord: StoredRecord<GroupRecord> = record(
+  "topic",
+  is.struct<GroupRecord>({ version: is.count, generation: is.count, starts: is.list(is.count) }),
+);
+
+export const positionRecord: StoredRecord<PositionRecord> = record(
+  "topic",
+  is.struct<PositionRecord>({
+    position: is.count,
+    generation: is.count,
+    token: is.count,
+    missed: is.optional(is.count),
+    tries: is.optional(
+      is.struct<Tries>({
+        failures: is.count,
+        history: historySchema,
+        error: is.shortText,
+        retryAt: is.optional(is.number),
+        refusedAt: is.optional(is.instantMs),
+      }),
+    ),
+    running: is.optional(is.oneOf("shared", "alone")),
+    lost: is.optional(is.count),
+    suspectUntil: is.optional(is.count),
+  }),
+);
+
+/** Returns the key of a group, which is also the prefix of its positions. */
+export function groupKey({ prefix, group }: GroupRef): Bytes {
+  return (prefix + utf8(`${GROUPS}${keyPart(group)}/`)) as Bytes;
+}
+
+function positionKey(at: PartitionRef): Bytes {
+  return (groupKey(at) + at.partition) as Bytes;
+}
+
+export function readGroup(tx: Tx, at: GroupRef): GroupRecord | undefined {
+  const kv = tx.get(groupKey(at));
+  return kv && groupRecord.decode(kv);
+}
+
+/** Returns the group. If it is new, stores `starts()`, which has a position for each partition. */
+export function startGroup(tx: Tx, at: GroupRef, starts: () => readonly number[]): GroupRecord {
+  return readGroup(tx, at) ?? changeGroup(tx, at, undefined, starts());
+}
+
+/** Stores the next version of a group, which wakes its members. With `starts`, this is a reset. */
+export function changeGroup(
+  tx: Tx,
+  at: GroupRef,
+  before: GroupRecord | undefined,
+  starts?: readonly number[],
+): GroupRecord {
+  // The time keeps a group from repeating the generations of a deleted one with the same name.
+  const version = Math.max((before?.version ?? 0) + 1, Math.floor(tx.now));
+  const group =
+    before === undefined || starts !== undefined
+      ? { ...before, version, generation: version, starts: starts ?? [] }
+      : { ...before, version };
+  tx.put(groupKey(at), groupRecord.encode(group));
+  return group;
+}
+
+/** Returns the position in force, given the partition's record if it has one. */
+export function positionIn(
+  { generation, starts }: GroupRecord,
+  partition: number,
+  stored: PositionRecord | undefined,
+): PositionRecord {
+  if (stored !== undefined && stored.generation >= generation) return stored;
+  return { position: starts[partition] ?? 0, generation, token: stored?.token ?? 0 };
+}
+
+export function readPosition(tx: Tx, at: PartitionRef, group: GroupRecord): PositionRecord {
+  const kv = tx.get(positionKey(at));
+  return positionIn(group, at.partition, kv && positionRecord.decode(kv));
+}
+
+export function writePosition(tx: Tx, at: PartitionRef, position: PositionRecord): void {
+  tx.put(positionKey(at), positionRecord.encode(position));
+}
+
+/**
+ * Makes `token` the partition's fence, and returns the stored position. The owner may call this
+ * again, to learn of a reset. Cost: one read and at most one write.
+ */
+export function openPosition(
+  tx: Tx,
+  at: PartitionRef & { readonly token: number },
+  group: GroupRecord,
+): PositionRecord | "stale-token" {
+  const stored = readPosition(tx, at, group);
+  if (at.token < stored.token) return "stale-token";
+  if (at.token === stored.token) return stored;
+  const opened = { ...stored, token: at.token };
+  writePosition(tx, at, opened);
+  return opened;
+}
+
+/** Returns the stored position if `fence` may still commit. Cost: two reads. */
+export function checkFence(tx: Tx, fence: Fence): PositionRecord | Fenced {
+  const group = readGroup(tx, fence);
+  if (group === undefined) return "reset";
+  const stored = readPosition(tx, fence, group);
+  if (fence.token < stored.token) return "stale-token";
+  return fence.token === stored.token && fence.generation === stored.generation ? stored : "reset";
+}
+
+/** Returns `stored` with the events before `position` done. It never goes back. */
+export function advanced(stored: PositionRecord, position: number): PositionRecord {
+  return position > stored.position ? { ...stored, position, tries: undefined } : stored;
+}
+
+/**
+ * Stores that the events before `position` are done. Returns `duplicate`, and writes nothing, if
+ * they were done already. Cost: two reads and at most one write.
+ */
+export function commitPosition(
+  tx: Tx,
+  fence: Fence,
+  position: number,
+): "committed" | "duplicate" | Fenced {
+  const stored = checkFence(tx, fence);
+  if (typeof stored === "string") return stored;
+  if (position <= stored.position) return "duplicate";
+  writePosition(tx, fence, advanced(stored, position));
+  return "committed";
+}
