@@ -14,6 +14,7 @@ import * as saga from "./agreement/saga/procedures.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
 import { twoPhaseSteps } from "./agreement/two-phase/procedures.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
+import * as group from "./assignment/group/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import { checkAwaited } from "./kit/idle-workers.ts";
 import * as barrier from "./selection/barrier/procedures.ts";
@@ -82,5 +83,6 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   queue.ripen,
   queue.expire,
   queue.settle,
+  group.step,
   checkAwaited,
 ] as readonly Procedure<never, unknown>[];

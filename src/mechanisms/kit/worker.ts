@@ -65,7 +65,7 @@ export const WORK_OPTIONS: OptionNames<WorkOptions> = {
 
 const DRAIN_MS = 25_000;
 /** How long aborted handlers may take to end before `done` resolves without them. */
-const ABORT_MS = 2_000;
+export const ABORT_MS = 2_000;
 const TIMER_MS_MAX = 0x7fff_ffff;
 /** A short claim does not make each request time out on a slow backend. */
 const REQUEST_MS_MIN = 1_000;
@@ -84,15 +84,25 @@ export function startWorker<T extends Task, J, D>(
   options: WorkOptions<J>,
 ): Work {
   requireKnownOptions(on.object, options, WORK_OPTIONS);
-  const { concurrency = 1, drainMs = DRAIN_MS, onError } = options;
+  const { concurrency = 1, onError } = options;
   on.requireCount("concurrency", concurrency);
+  const drainMs = readDrainMs(on, handler, options);
+  const worker = new Worker(on, createSource, handler, concurrency, onError);
+  return { done: worker.run(options.signal, drainMs) };
+}
+
+/** Checks the handler and the options that all workers share, and returns `drainMs`. */
+export function readDrainMs<J>(
+  on: PrimitiveObject,
+  handler: (work: J) => unknown,
+  { drainMs = DRAIN_MS, onError }: WorkOptions<J>,
+): number {
   if (!(typeof drainMs === "number" && drainMs >= 0 && drainMs <= TIMER_MS_MAX))
     throw on.invalid(`drainMs is ${formatValue(drainMs)}`, "Give milliseconds, up to 24 days.");
   requireCallback(on.object, handler);
   if (onError !== undefined && typeof onError !== "function")
     throw on.invalid(`onError is ${formatValue(onError)}`, "Give a function.");
-  const worker = new Worker(on, createSource, handler, concurrency, onError);
-  return { done: worker.run(options.signal, drainMs) };
+  return drainMs;
 }
 
 class Worker<T extends Task, J, D> implements WorkerEvents<T> {

@@ -1,0 +1,142 @@
+/**
+ * The stored state of a group: one record for each member, with the units that it holds. A unit is
+ * a partition or a shard. Nothing else is stored, so a group without members has no keys.
+ *
+ * Invariants:
+ * - I1 A unit appears in at most one record.
+ * - I2 Only a member's own calls write its record. The end of its session or lease deletes it.
+ * - I3 A token is the revision of the commit that claimed the unit, plus the token base.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { Tx } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { record, type StoredRecord } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+import { fencingToken } from "../../kit/token.ts";
+
+/** The start of the members' keys, after the object's prefix. */
+export const MEMBERS = "members/";
+export const MEMBERS_MAX = 1_000;
+export const UNITS_MAX = 4_096;
+export const WEIGHT_MAX = 1_000_000;
+
+/** A procedure cannot store its own revision. This token stands for the revision of the record. */
+export const NEW_TOKEN = 0;
+
+export interface Hold {
+  readonly unit: string;
+  readonly token: number;
+  /** When the unit was claimed. All times are by the backend's clock. */
+  readonly since: number;
+  /** When the member was asked to release the unit. The request is never withdrawn. */
+  readonly revokedAt?: number | undefined;
+  /** How often in a row the callback has ended early and was called again. */
+  readonly restarts?: number | undefined;
+}
+
+/** What a member says about itself when it joins. */
+export interface Profile {
+  readonly who: string;
+  readonly weight: number;
+  readonly zone?: string | undefined;
+  /** The number of partitions that the member states. Absent if the units are not partitions. */
+  readonly partitions?: number | undefined;
+  /** Data of the primitive that uses the group, such as the member's address. */
+  readonly meta?: unknown;
+}
+
+export interface MemberRecord extends Profile {
+  readonly since: number;
+  readonly tokenBase: number;
+  readonly holds: readonly Hold[];
+  /** True once the member is stopping. It is assigned nothing. */
+  readonly isLeaving?: boolean | undefined;
+  /** The last error that a callback threw. */
+  readonly error?: string | undefined;
+  /** Set if the member has a deadline in place of a session. */
+  readonly expiresAt?: number | undefined;
+}
+
+/** A member as it was read. Its tokens are resolved. */
+export interface Member extends MemberRecord {
+  readonly id: string;
+}
+
+export interface Roster {
+  /** Oldest first. */
+  readonly members: readonly Member[];
+  /** The ids of the records that cannot be read. */
+  readonly unreadable: readonly string[];
+  /** True if a live member may hold units that are not listed. No unit may be claimed then. */
+  readonly isPartial: boolean;
+}
+
+export const profileFields: is.FieldsOf<Profile> = {
+  who: is.shortText,
+  weight: is.integerBetween(1, WEIGHT_MAX),
+  zone: is.optional(is.shortText),
+  partitions: is.optional(is.integerBetween(1, UNITS_MAX)),
+  meta: is.optional(is.json),
+};
+
+const hold = is.struct<Hold>({
+  unit: is.shortText,
+  token: is.count,
+  since: is.instantMs,
+  revokedAt: is.optional(is.instantMs),
+  restarts: is.optional(is.count),
+});
+
+export const memberRecord: StoredRecord<MemberRecord> = record(
+  "group",
+  is.struct<MemberRecord>({
+    ...profileFields,
+    since: is.instantMs,
+    tokenBase: is.count,
+    holds: is.list(hold, 2 * UNITS_MAX),
+    isLeaving: is.optional(is.flag),
+    error: is.optional(is.shortText),
+    expiresAt: is.optional(is.instantMs),
+  }),
+);
+
+export function memberKey(prefix: string, id: string): Bytes {
+  return (prefix + MEMBERS + id) as Bytes;
+}
+
+/** Reads the members of the object with `prefix`. Cost: one read. */
+export function readRoster(tx: Tx, prefix: string): Roster {
+  const start = memberKey(prefix, "");
+  const kvs = tx.range(start, prefixEnd(start), { limit: MEMBERS_MAX + 1 });
+  const roster = rosterOf(prefix, kvs);
+  return kvs.length > MEMBERS_MAX ? { ...roster, isPartial: true } : roster;
+}
+
+/** Decodes the member records among `kvs`, whose keys start with `prefix`. Ignores other keys. */
+export function rosterOf(prefix: string, kvs: Iterable<KeyValue>): Roster {
+  const start = memberKey(prefix, "");
+  const members: Member[] = [];
+  const unreadable: string[] = [];
+  let isPartial = false;
+  for (const kv of [...kvs].filter(({ key }) => key.startsWith(start)).toSorted(byAge)) {
+    const [id, stored] = [kv.key.slice(start.length), memberRecord.read(kv)];
+    if (stored !== undefined) members.push({ ...stored, id, holds: resolveTokens(stored, kv) });
+    else unreadable.push(id);
+    // A record with a session was written by a process that still runs, such as a newer release.
+    isPartial ||= stored === undefined && kv.lease !== 0n;
+  }
+  return { members, unreadable, isPartial };
+}
+
+function resolveTokens({ holds, tokenBase }: MemberRecord, kv: KeyValue): readonly Hold[] {
+  // Revision 0 stands for a write of the present commit.
+  if (kv.modRevision === 0) return holds;
+  const token = fencingToken(tokenBase, kv.modRevision);
+  return holds.map((each) => (each.token === NEW_TOKEN ? { ...each, token } : each));
+}
+
+function byAge(a: KeyValue, b: KeyValue): number {
+  const ageOf = (kv: KeyValue): number => kv.createRevision || Number.MAX_SAFE_INTEGER;
+  return ageOf(a) - ageOf(b) || (a.key < b.key ? -1 : 1);
+}

@@ -1,0 +1,208 @@
+/**
+ * A member's life within one session: it joins, keeps its calls equal to its record, and leaves.
+ *
+ * Invariants:
+ * - I1 A unit is released only after its callback has ended.
+ * - I2 A callback that has ended is reported in every step until the record no longer lists it.
+ * - I3 Callbacks that end early are called again after a pause that grows. They share that pause,
+ *   so that 1,000 failing callbacks cost the backend as much as one.
+ */
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
+import { type Cancel, type Clock, idle } from "../../../base/ports/clock.ts";
+import type { Session } from "../../../contract/layer.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
+import { Call, type CallContext } from "./call.ts";
+import { type Hold, type Profile, rosterOf } from "./members.ts";
+import { holdsOf, isBehind, type MemberStep, RECOVERED_MS, type Stepped } from "./step.ts";
+import type { UnitSource } from "./unit-source.ts";
+
+const RESTART_PAUSES = { minMs: 200, maxMs: RECOVERED_MS / 3 };
+/** A short session does not make each request time out on a slow backend. */
+const REQUEST_MS_MIN = 2_000;
+
+export interface MembershipContext<J, R extends Stepped> extends CallContext<J> {
+  readonly source: UnitSource<J, R>;
+  /** The calls that have not ended, of this and earlier sessions. */
+  readonly running: Set<Call<J>>;
+  readonly wake: () => void;
+}
+
+export class Membership<J, R extends Stepped> {
+  /** True if there is something to tell the backend, or to learn from it. */
+  needsStep = true;
+  isLost = false;
+  readonly #context: MembershipContext<J, R>;
+  readonly #session: Session;
+  readonly #profile: Profile;
+  readonly #id: string;
+  readonly #clock: Clock;
+  readonly #calls = new Map<string, Call<J>>();
+  /** The calls that ended early and wait for the pause to end. */
+  readonly #resting = new Set<Call<J>>();
+  readonly #restarts: Backoff;
+  readonly #onSessionEnd = (): void => this.#lose(this.#session.signal.reason as QuorateError);
+  #cancelRestart: Cancel | undefined;
+  #restartedAt = -Infinity;
+  #intent: MemberStep["intent"] = "join";
+  /** True if a request to join may still be on its way. */
+  #isJoinInDoubt = false;
+
+  constructor(context: MembershipContext<J, R>, session: Session, profile: Profile) {
+    const { clock, entropy } = context.on.layer;
+    this.#context = context;
+    this.#session = session;
+    this.#profile = profile;
+    this.#id = `${session.lease.toString(16)}-${session.nextHold()}`;
+    this.#clock = idle(clock);
+    this.#restarts = new Backoff({ clock, entropy }, RESTART_PAUSES);
+    if (session.signal.aborted) this.isLost = true;
+    else session.signal.addEventListener("abort", this.#onSessionEnd, { once: true });
+  }
+
+  /** True if no callback of this membership runs. */
+  get isQuiet(): boolean {
+    return [...this.#calls.values()].every(({ hasEnded }) => hasEnded);
+  }
+
+  /** Takes a step, then starts and stops callbacks as its result says. Throws if the step fails. */
+  async step(): Promise<void> {
+    const intent = this.#intent;
+    const ended = [...this.#calls.values()].filter((c) => c.hasEnded && !this.#resting.has(c));
+    this.needsStep = false;
+    const stepped = await this.#send(intent, ended).catch((error: unknown) => {
+      this.needsStep = true;
+      this.#isJoinInDoubt ||= intent === "join";
+      if (QuorateError.is(error, "LEASE_NOT_FOUND")) this.#session.markExpired();
+      throw error;
+    });
+    if (this.#session.signal.aborted) return;
+    if (this.#intent === "join") this.#intent = "stay";
+    if (stepped.isMember) this.#accept(stepped);
+    else this.#loseRecord();
+  }
+
+  /** Asks for a step if the followed keys show that one is needed. */
+  review(keys: ReadonlyMap<string, KeyValue>): void {
+    const { on, source } = this.#context;
+    const roster = rosterOf(on.withNamespace(on.prefix), keys.values());
+    const member = roster.members.find(({ id }) => id === this.#id);
+    // The record is ahead of the calls if a step that had timed out was applied later.
+    const isKnown = ({ unit, token, revokedAt }: Hold): boolean => {
+      const call = this.#calls.get(unit);
+      return call?.ownership.token === token && (revokedAt === undefined || call.isStopped);
+    };
+    try {
+      this.needsStep ||=
+        member?.holds.length !== this.#calls.size ||
+        !member.holds.every(isKnown) ||
+        isBehind(roster, member, source.plannerOf(keys));
+    } catch {
+      // The procedure reports what is wrong with the keys.
+      this.needsStep = true;
+    }
+  }
+
+  /** Stops all callbacks. Each unit is released as soon as its own callback has ended. */
+  drain(): void {
+    this.#intent = "drain";
+    this.needsStep = true;
+    for (const call of this.#calls.values()) this.#stop(call, "SHUTDOWN");
+  }
+
+  /** Removes the member's record. Waits at most a second, then continues in the background. */
+  async leave(): Promise<void> {
+    const { layer } = this.#context.on;
+    this.#end();
+    if (this.#session.signal.aborted) return;
+    const attempt = (): Promise<unknown> => this.#send("leave", []);
+    if (this.#isJoinInDoubt) undoLateJoin(layer, this.#session, attempt);
+    await retryRelease(layer, this.#session, attempt);
+  }
+
+  #send(intent: MemberStep["intent"], ended: readonly Call<J>[]): Promise<R> {
+    const { on, source } = this.#context;
+    const { lease, signal, ttlMs } = this.#session;
+    const step: MemberStep = {
+      prefix: on.prefix,
+      id: this.#id,
+      lease: String(lease),
+      intent,
+      profile: intent === "join" ? this.#profile : undefined,
+      ended: ended.map(({ ownership }) => [ownership.unit, ownership.token]),
+      error: ended.findLast(({ error }) => error !== undefined)?.error,
+    };
+    return source.step(step, { signal, timeoutMs: Math.max(REQUEST_MS_MIN, ttlMs / 3) });
+  }
+
+  #accept(stepped: R): void {
+    const holds = new Map(holdsOf(stepped).map((hold) => [hold.unit, hold]));
+    for (const [unit, call] of this.#calls) {
+      if (holds.get(unit)?.token === call.ownership.token) continue;
+      if (!call.hasEnded) return this.#loseRecord();
+      this.#calls.delete(unit);
+    }
+    for (const hold of holds.values()) {
+      const call = this.#calls.get(hold.unit) ?? this.#start(hold, stepped);
+      if (this.#intent === "drain") this.#stop(call, "SHUTDOWN");
+      else if (hold.revokedAt !== undefined) this.#stop(call, "REVOKED");
+    }
+  }
+
+  #start(hold: Hold, stepped: R): Call<J> {
+    const { source, running, wake } = this.#context;
+    const call = new Call(this.#context, this.#session, hold);
+    // A callback from a lost session may still be cleaning up.
+    const earlier = [...running].filter(({ ownership }) => ownership.unit === hold.unit);
+    this.#calls.set(hold.unit, call);
+    running.add(call);
+    const run = async (): Promise<void> => {
+      await Promise.all(earlier.map(({ settled }) => settled));
+      await call.run((ownership) => source.argumentOf(ownership, stepped));
+      running.delete(call);
+      if (call.isStopped) this.needsStep = true;
+      else this.#rest(call);
+      call.dispose();
+      wake();
+    };
+    void run();
+    return call;
+  }
+
+  #stop(call: Call<J>, code: "REVOKED" | "SHUTDOWN"): void {
+    call.stop(code, code === "REVOKED" ? "moves to another member" : "its member is stopping");
+    if (this.#resting.delete(call)) this.needsStep = true;
+  }
+
+  #rest(call: Call<J>): void {
+    this.#resting.add(call);
+    if (this.#cancelRestart !== undefined) return;
+    if (this.#clock.monotonicMs() - this.#restartedAt >= RECOVERED_MS) this.#restarts.reset();
+    this.#cancelRestart = this.#clock.after(this.#restarts.nextMs(), () => {
+      this.#cancelRestart = undefined;
+      this.#restartedAt = this.#clock.monotonicMs();
+      this.#resting.clear();
+      this.needsStep = true;
+      this.#context.wake();
+    });
+  }
+
+  #loseRecord(): void {
+    const what = "the record of its member was deleted or overwritten";
+    const remedy = "Stop the work. The member joins again by itself.";
+    this.#lose(fail("LOST", { object: this.#context.on.object, what, remedy }));
+  }
+
+  #lose(reason: QuorateError): void {
+    this.isLost = true;
+    this.#end();
+    for (const call of this.#calls.values()) call.lose(reason);
+    this.#context.wake();
+  }
+
+  #end(): void {
+    this.#cancelRestart?.();
+    this.#session.signal.removeEventListener("abort", this.#onSessionEnd);
+  }
+}
