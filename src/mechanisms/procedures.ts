@@ -17,6 +17,8 @@ import * as schedule from "./assignment/schedule/procedures.ts";
 import * as group from "./assignment/group/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import { checkAwaited } from "./kit/idle-workers.ts";
+import * as topic from "./ordering/topic/procedures.ts";
+import * as topicUpkeep from "./ordering/topic/upkeep.ts";
 import * as barrier from "./selection/barrier/procedures.ts";
 import * as grant from "./selection/contention/grant-procedures.ts";
 import * as contention from "./selection/contention/procedures.ts";
@@ -85,4 +87,10 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   queue.settle,
   group.step,
   checkAwaited,
+  topic.publish,
+  topic.openProducer,
+  topic.cancelUpkeep,
+  topic.sweep,
+  topicUpkeep.upkeep,
+  topicUpkeep.review,
 ] as readonly Procedure<never, unknown>[];

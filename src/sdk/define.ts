@@ -5,17 +5,20 @@
 import { defineConfig } from "../mechanisms/agreement/config/definition.ts";
 import { defineSaga } from "../mechanisms/agreement/saga/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
+import { defineTopic } from "../mechanisms/ordering/topic/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 
 export const define: {
   readonly queue: typeof defineQueue;
+  readonly topic: typeof defineTopic;
   readonly inventory: typeof defineInventory;
   readonly config: typeof defineConfig;
   readonly outbox: typeof defineOutbox;
   readonly saga: typeof defineSaga;
 } = {
   queue: defineQueue,
+  topic: defineTopic,
   inventory: defineInventory,
   outbox: defineOutbox,
   config: defineConfig,

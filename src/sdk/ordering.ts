@@ -11,6 +11,23 @@ import { createSnowflake } from "../structures/ordering/snowflake.ts";
 import type { ClockOptions } from "../structures/process-state.ts";
 import { environmentOf } from "./environment.ts";
 
+export { define } from "./define.ts";
+export { topic } from "../mechanisms/ordering/topic/topic.ts";
+export type { TopicExplanation, TopicHandle } from "../mechanisms/ordering/topic/topic.ts";
+export type {
+  RetentionOptions,
+  TopicDefinition,
+  TopicOptions,
+} from "../mechanisms/ordering/topic/definition.ts";
+export type { TopicEvent } from "../mechanisms/ordering/topic/events.ts";
+export type { PartitionInfo } from "../mechanisms/ordering/topic/explanation.ts";
+export type {
+  EventToPublish,
+  PublishOptions,
+  TopicProducer,
+} from "../mechanisms/ordering/topic/producer.ts";
+export type { Published } from "../mechanisms/ordering/topic/publisher.ts";
+export type { ReplayOptions } from "../mechanisms/ordering/topic/replay.ts";
 export { dottedVersions } from "../structures/ordering/dotted.ts";
 export type { DottedState, DottedVersions } from "../structures/ordering/dotted.ts";
 export { timeOfId } from "../structures/ordering/ids.ts";

@@ -55,6 +55,8 @@ import type { Listed } from "../mechanisms/kit/list.ts";
 import type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 import type { Kv } from "../mechanisms/kv/kv.ts";
 import { kv } from "../mechanisms/kv/kv.ts";
+import type { TopicDefinition, TopicOptions } from "../mechanisms/ordering/topic/definition.ts";
+import { topic, type TopicHandle } from "../mechanisms/ordering/topic/topic.ts";
 import { barrier } from "../mechanisms/selection/barrier/barrier.ts";
 import type { BarrierHandle } from "../mechanisms/selection/barrier/barrier.ts";
 import type { BarrierOptions } from "../mechanisms/selection/barrier/arrival.ts";
@@ -276,6 +278,16 @@ export class Primitives implements OnCommitment {
   inventory(name: Name, options?: InventoryOptions): InventoryHandle;
   inventory(given: InventoryDefinition | Name, options?: InventoryOptions): InventoryHandle {
     return inventory(this, given as Name, options);
+  }
+  /** Returns a topic: a log of events, ordered within partitions, that many readers can replay. */
+  topic<In, Out>(definition: TopicDefinition<In, Out>): TopicHandle<In, Out>;
+  topic<In, Out = In>(
+    name: Name,
+    options: TopicOptions<Out> & { readonly payload: StandardSchema<In, Out> },
+  ): TopicHandle<In, Out>;
+  topic<T = unknown>(name: Name, options?: TopicOptions<JsonOf<T>>): TopicHandle<T, JsonOf<T>>;
+  topic(given: TopicDefinition | Name, options?: TopicOptions<unknown>): TopicHandle {
+    return topic(this, given as Name, options);
   }
   /** Returns a job queue. Any process can add jobs, and workers run each job at least once. */
   queue<In, Out>(definition: QueueDefinition<In, Out>): QueueHandle<In, Out>;

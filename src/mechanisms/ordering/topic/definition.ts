@@ -1,0 +1,157 @@
+/**
+ * Topic definitions. A definition is a plain value that producers and consumers share. It has no
+ * connection and no handler.
+ */
+import { fail } from "../../../base/errors.ts";
+import type { OptionNames } from "../../../contract/call-options.ts";
+import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
+import type { JsonOf } from "../../../contract/json-data.ts";
+import {
+  isDuration,
+  parseRetry,
+  requireHandlerTimeout,
+  type RetryOptions,
+} from "../../../contract/retry-options.ts";
+import { isDefinition } from "../../kit/definition.ts";
+import { type Name, nameText, prefixOf } from "../../kit/name.ts";
+import type { Kind } from "../../kit/object.ts";
+import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { PARTITIONS_MAX, type Retention, type TopicRef } from "./layout.ts";
+
+export const TOPIC: Kind & { readonly name: "topic"; readonly keyPrefix: string } = {
+  name: "topic",
+  keyPrefix: "t",
+  itemName: "event",
+  requires: { consistency: "linearizable" },
+};
+
+/** Which events a topic keeps. Readers have no influence on it. */
+export type RetentionOptions =
+  | {
+      /** Removes events that are older. `Infinity` keeps them for ever. */
+      readonly ageMs?: number | undefined;
+      /** Removes the oldest events above this size. Each partition has an equal share of it. */
+      readonly sizeBytes?: number | undefined;
+      readonly latestPerKey?: undefined;
+    }
+  | {
+      /** Removes an event once a later one has its key. The payload `null` deletes the key. */
+      readonly latestPerKey: true;
+      /** How long the event that deletes a key is kept for readers. Default: 1 day. */
+      readonly keepDeletedMs?: number | undefined;
+    };
+
+/** `T` is the payload type that readers receive. */
+export interface TopicOptions<T> {
+  /**
+   * The number of partitions, from 1 to 1,024. The first call that writes stores it, and it cannot
+   * change. Default: the stored number, or 1 for a new topic.
+   */
+  readonly partitions?: number | undefined;
+  /** Returns the key of an event. Events with the same key go to one partition, and keep their order. */
+  readonly key?: ((payload: T) => string) | undefined;
+  /** Each publish stores it. Default: the stored retention, or 7 days for a new topic. */
+  readonly retention?: RetentionOptions | undefined;
+  /** How `work` retries a handler that throws. */
+  readonly retry?: RetryOptions | undefined;
+  /** The timeout of one attempt of a handler in `work`. Default: no limit. */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * What `work` does with an event whose attempts have all failed: stop its partition, or store the
+   * event as a dead letter and continue. Default: `stop`.
+   */
+  readonly onFailure?: "stop" | "dead-letter" | undefined;
+}
+
+/** `In` is the payload type that `publish` accepts. `Out` is the type that readers receive. */
+export interface TopicDefinition<In = unknown, Out = In> extends TopicOptions<Out> {
+  readonly kind: "topic";
+  readonly name: string;
+  /** The payload schema, from any library that implements Standard Schema. */
+  readonly payload?: StandardSchema<In, Out> | undefined;
+}
+
+export const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 } as const;
+const KEEP_DELETED_MS = 86_400_000;
+
+const NAMES: OptionNames<TopicOptions<never> & { readonly payload: unknown }> = {
+  payload: true,
+  partitions: true,
+  key: true,
+  retention: true,
+  retry: true,
+  timeoutMs: true,
+  onFailure: true,
+};
+
+/** Defines a topic. Throws INVALID for an invalid name or option. */
+export function defineTopic<In, Out = In>(
+  name: Name,
+  options: TopicOptions<Out> & { readonly payload: StandardSchema<In, Out> },
+): TopicDefinition<In, Out>;
+export function defineTopic<T = unknown>(
+  name: Name,
+  options?: TopicOptions<JsonOf<T>>,
+): TopicDefinition<T, JsonOf<T>>;
+export function defineTopic(name: Name, options: TopicOptions<never> = {}): object {
+  const definition = { ...options, kind: "topic", name: nameText(name, "topic") } as const;
+  const object = `topic ${definition.name}`;
+  requireKnownOptions(object, options, NAMES);
+  const { partitions = 1, key, onFailure = "stop" } = definition;
+  if (!(Number.isInteger(partitions) && partitions >= 1 && partitions <= PARTITIONS_MAX))
+    throw invalid(object, "partitions", partitions, "Give a whole number from 1 to 1,024.");
+  if (key !== undefined && typeof key !== "function")
+    throw invalid(object, "key", key, "Give a function, such as (payload) => payload.userId.");
+  if (!["stop", "dead-letter"].includes(onFailure))
+    throw invalid(object, "onFailure", onFailure, 'Use "stop" or "dead-letter".');
+  parseRetry(object, RETRY, definition.retry);
+  requireHandlerTimeout(object, definition.timeoutMs);
+  topicRefOf(definition);
+  return definition;
+}
+
+/** Returns `given` if it is a definition. Otherwise defines a topic with that name and `options`. */
+export function topicDefinitionOf(
+  given: Pick<TopicDefinition, "kind" | "name"> | Name,
+  options?: TopicOptions<unknown>,
+): TopicDefinition {
+  return isDefinition("topic", given, options)
+    ? (given as TopicDefinition)
+    : defineTopic(given as Name, options);
+}
+
+/** Returns what a procedure needs to know of a definition. */
+export function topicRefOf(
+  definition: Pick<TopicDefinition, "name" | "partitions" | "retention">,
+): TopicRef {
+  const { name, partitions, retention } = definition;
+  return {
+    prefix: prefixOf(TOPIC.keyPrefix, name),
+    partitions,
+    retention: retention === undefined ? undefined : parseRetention(`topic ${name}`, retention),
+  };
+}
+
+function parseRetention(object: string, given: RetentionOptions): Retention {
+  if (given?.latestPerKey === true) {
+    requireKnownOptions(`${object}, retention`, given, { latestPerKey: 0, keepDeletedMs: 0 });
+    const { keepDeletedMs = KEEP_DELETED_MS } = given;
+    if (isDuration(keepDeletedMs)) return { keepDeletedMs };
+    throw invalid(object, "keepDeletedMs", keepDeletedMs, "Give milliseconds, up to 100 years.");
+  }
+  requireKnownOptions(`${object}, retention`, given, { ageMs: 0, sizeBytes: 0, latestPerKey: 0 });
+  const { ageMs, sizeBytes, latestPerKey } = given;
+  if (latestPerKey !== undefined)
+    throw invalid(object, "latestPerKey", latestPerKey, "Give true, or leave it out.");
+  if (ageMs === undefined && sizeBytes === undefined)
+    throw invalid(object, "ageMs", ageMs, "Give retention an ageMs, sizeBytes or latestPerKey.");
+  if (ageMs !== undefined && ageMs !== Infinity && !(isDuration(ageMs) && ageMs > 0))
+    throw invalid(object, "ageMs", ageMs, "Give milliseconds above 0, or Infinity.");
+  if (sizeBytes !== undefined && !(Number.isSafeInteger(sizeBytes) && sizeBytes > 0))
+    throw invalid(object, "sizeBytes", sizeBytes, "Give a positive whole number.");
+  return { ageMs: ageMs === Infinity ? undefined : ageMs, sizeBytes };
+}
+
+function invalid(object: string, name: string, given: unknown, remedy: string): Error {
+  return fail("INVALID", { object, what: `${name} is ${formatValue(given)}`, remedy });
+}

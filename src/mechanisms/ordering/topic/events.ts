@@ -1,0 +1,128 @@
+/** Converts between the payloads of a program and the stored form of events, in the client. */
+import { utf8 } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
+import { formatValue } from "../../../contract/call-options.ts";
+import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { validateWithSchema } from "../../kit/standard-schema.ts";
+import type { TopicDefinition } from "./definition.ts";
+import { partitionNumber } from "./layout.ts";
+import type { EventLines } from "./log.ts";
+import { encodeEvent, EVENT_BYTES_MAX, type StoredEvent } from "./segment.ts";
+
+/** Where an event goes. Without both, the topic chooses a partition. */
+export interface Routing {
+  /** Events with the same key go to one partition. This replaces `key` of the definition. */
+  readonly key?: string | undefined;
+  /** The partition, from 0. It overrides the partition of the key. */
+  readonly partition?: number | undefined;
+}
+
+export interface TopicEvent<T = unknown> {
+  readonly partition: number;
+  /** The event's number in its partition, from 0. It never changes. */
+  readonly position: number;
+  readonly key: string | undefined;
+  readonly payload: T;
+  /** When the event was appended, by the backend's clock. */
+  readonly publishedAt: Date;
+  /** How many events directly before this one were removed before this reader reached them. */
+  readonly missed: number;
+}
+
+type Named = Pick<PrimitiveObject, "object" | "invalid">;
+
+const KEY_LENGTH_MAX = 1_024;
+
+/**
+ * Checks and encodes one event. Throws INVALID or TOO_LARGE, both definite. Without a schema it is
+ * synchronous, which saves a promise per event.
+ */
+export function prepareEvent<Out>(
+  on: Named,
+  definition: TopicDefinition<unknown, Out>,
+  given: unknown,
+  routing: Routing = {},
+): EventLines | Promise<EventLines> {
+  const copy = toJsonData(given, "payload");
+  if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
+  const encode = (parsed: Out): EventLines => {
+    const { key = definition.key?.(parsed), partition } = routing;
+    const needsKey = key !== undefined || definition.key !== undefined;
+    if (needsKey && !(typeof key === "string" && key.length <= KEY_LENGTH_MAX))
+      throw on.invalid(
+        `key is ${formatValue(key).slice(0, 80)}`,
+        "Give text of at most 1,024 characters.",
+      );
+    requirePartitionNumber(on, partition);
+    return { lines: requireSize(on, encodeEvent(key, copy.value)), partition };
+  };
+  if (definition.payload === undefined) return encode(copy.value as Out);
+  return validateWithSchema(definition.payload, copy.value).then((parsed) => {
+    if ("value" in parsed) return encode(parsed.value);
+    const what = `the payload does not match the schema: ${parsed.problem}`;
+    throw on.invalid(what, "Fix the payload or the schema.");
+  });
+}
+
+/** Throws INVALID unless `given` is undefined, or could be the number of a partition. */
+export function requirePartitionNumber(on: Named, given: unknown): void {
+  if (given === undefined || partitionNumber.read(given) !== undefined) return;
+  throw on.invalid(`partition is ${formatValue(given)}`, "Give a whole number from 0 to 1,023.");
+}
+
+function requireSize({ object }: Named, line: string): string {
+  // A UTF-16 code unit takes at most three bytes.
+  if (3 * line.length <= EVENT_BYTES_MAX || utf8(line).length <= EVENT_BYTES_MAX) return line;
+  throw fail("TOO_LARGE", {
+    object,
+    what: `the event has ${Math.ceil(utf8(line).length / 1_024)} KiB; the limit is 256 KiB`,
+    remedy: "Store the data elsewhere, and put its address in the event.",
+  });
+}
+
+/** Joins neighbours that name the same partition, or none. This shortens a request. */
+export function joinEvents(events: readonly EventLines[]): EventLines[] {
+  const joined: { lines: string; readonly partition: number | undefined }[] = [];
+  for (const { lines, partition } of events) {
+    const last = joined.at(-1);
+    if (last !== undefined && last.partition === partition) last.lines += lines;
+    else joined.push({ lines, partition });
+  }
+  return joined;
+}
+
+/**
+ * Parses a stored event, without the topic's schema. Returns undefined if it is not JSON.
+ * `expected` is the position after the reader's previous event.
+ */
+export function parseEvent(
+  partition: number,
+  { position, timeMs, keyJson, payloadJson }: StoredEvent,
+  expected: number,
+): TopicEvent | undefined {
+  try {
+    const key = keyJson === "" ? undefined : String(JSON.parse(keyJson));
+    const payload: unknown = payloadJson === "" ? undefined : JSON.parse(payloadJson);
+    const missed = position - expected;
+    return { partition, position, key, payload, publishedAt: dateOf(timeMs), missed };
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the event with the output of the topic's schema. Throws INVALID if the schema refuses it. */
+export async function applySchema<Out>(
+  on: Named,
+  definition: TopicDefinition<unknown, Out>,
+  event: TopicEvent,
+): Promise<TopicEvent<Out>> {
+  const parsed = await validateWithSchema(definition.payload, event.payload);
+  if ("value" in parsed) return { ...event, payload: parsed.value };
+  const { position, partition } = event;
+  throw on.invalid(
+    `event ${position} of partition ${partition} does not match the schema: ${parsed.problem}`,
+    `Widen the schema, or read this partition from position ${position + 1}.`,
+  );
+}

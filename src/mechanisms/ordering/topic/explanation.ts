@@ -1,0 +1,76 @@
+/** Describes a topic for `explain` and `watch`. */
+import { dateOf } from "../../kit/date-of.ts";
+import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
+import { joinFacts } from "../../kit/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import type { RetentionOptions, TopicDefinition } from "./definition.ts";
+import { topicRefOf } from "./definition.ts";
+import type { TopicState } from "./fetch.ts";
+import { DEFAULT_RETENTION, EMPTY_HEAD, type Retention } from "./layout.ts";
+
+export interface PartitionInfo {
+  readonly partition: number;
+  /** Retention by age or size has removed all events before this position. */
+  readonly first: number;
+  /** The position of the next event. */
+  readonly next: number;
+  /** The size of its events as stored. */
+  readonly bytes: number;
+  readonly lastPublishedAt?: Date | undefined;
+}
+
+export interface LogExplanation extends Explanation<"topic"> {
+  /** The number of events that were ever published. */
+  readonly published: number;
+  readonly bytes: number;
+  /** The stored retention. It is empty if the topic keeps its events for ever. */
+  readonly retention: RetentionOptions;
+  readonly partitions: readonly PartitionInfo[];
+}
+
+/** A topic that does not exist is shown as the definition would create it. */
+export function explainLog(
+  on: PrimitiveObject,
+  definition: TopicDefinition,
+  { settings, heads }: TopicState,
+): LogExplanation {
+  const stated = settings ?? topicRefOf(definition);
+  const { retention = DEFAULT_RETENTION } = stated;
+  const partitions = Array.from({ length: stated.partitions ?? 1 }, (_, partition) => {
+    const { first, next, bytes, lastMs } = heads.get(partition) ?? EMPTY_HEAD;
+    return { partition, first, next, bytes, ...(next > 0 && { lastPublishedAt: dateOf(lastMs) }) };
+  });
+  const published = partitions.reduce((sum, { next }) => sum + next, 0);
+  const bytes = partitions.reduce((sum, each) => sum + each.bytes, 0);
+  const summary = joinFacts(
+    `${published} published`,
+    partitions.length > 1 && `${partitions.length} partitions`,
+    `${formatBytes(bytes)} stored`,
+    describeRetention(retention),
+  );
+  const { ageMs, sizeBytes, keepDeletedMs } = retention;
+  return {
+    ...explanationOf("topic", on, summary),
+    published,
+    bytes,
+    retention:
+      keepDeletedMs === undefined
+        ? { ...(ageMs !== undefined && { ageMs }), ...(sizeBytes !== undefined && { sizeBytes }) }
+        : { latestPerKey: true, keepDeletedMs },
+    partitions,
+  };
+}
+
+function describeRetention({ ageMs, sizeBytes, keepDeletedMs }: Retention): string {
+  if (keepDeletedMs !== undefined) return "keeps the latest per key";
+  const limits = [
+    ...(ageMs === undefined ? [] : [formatDuration(ageMs)]),
+    ...(sizeBytes === undefined ? [] : [formatBytes(sizeBytes)]),
+  ];
+  return limits.length === 0 ? "keeps everything" : `keeps at most ${limits.join(" and ")}`;
+}
+
+function formatBytes(bytes: number): string {
+  if (bytes < 10_000) return `${bytes} B`;
+  return bytes < 10_000_000 ? `${Math.round(bytes / 1e3)} kB` : `${Math.round(bytes / 1e6)} MB`;
+}

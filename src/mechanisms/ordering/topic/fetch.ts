@@ -1,0 +1,260 @@
+/**
+ * Reads a topic from the client. It reads pages until it has caught up. Then one watch delivers the
+ * new segments, so a waiting reader gets an event without another round trip. It writes nothing.
+ *
+ * Invariants:
+ * - I1 The events of a partition come in the order of their positions, each at most once.
+ * - I2 An event is skipped only if retention has removed it, or if it cannot be read.
+ * - I3 Once the first read has succeeded, a reader outlasts outages of the backend.
+ */
+import { type Bytes, text } from "../../../base/bytes.ts";
+import { fail, type QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
+import type { CallOptions, WatchEvent } from "../../../contract/keyspace.ts";
+import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
+import { readAndWatch } from "../../kit/follow.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { isTemporary } from "../../kit/retry-waiting.ts";
+import * as layout from "./layout.ts";
+import { decodeSegment, lastTimeOf, type StoredEvent } from "./segment.ts";
+
+/** A page has 2 MiB if its segments are full. */
+const SEGMENTS_PER_PAGE = 32;
+
+export interface TopicState {
+  readonly revision: number;
+  /** Undefined if the topic does not exist. */
+  readonly settings: layout.Settings | undefined;
+  /** The revision that created the topic, or 0. */
+  readonly created: number;
+  /** A partition without a head has had no event. */
+  readonly heads: ReadonlyMap<number, layout.Head>;
+}
+
+/** Consecutive events of one partition. */
+export interface Fetched {
+  readonly partition: number;
+  /** It is empty if retention has removed all events before `next`. */
+  readonly events: readonly StoredEvent[];
+  /** The position at which the reader stood. If the first event is later, the others are gone. */
+  readonly from: number;
+  /** The position at which the reader continues. */
+  readonly next: number;
+  /** True if the partition had no further event when it was read. */
+  readonly isAtEnd: boolean;
+}
+
+export interface FetchOptions extends CallOptions {
+  /** Default: all partitions. */
+  readonly partition?: number | undefined;
+  /** The position at which to start, by partition. Default: 0. */
+  readonly positions?: ReadonlyMap<number, number> | undefined;
+  /** If false, it ends at the events that existed when it began. Default: true. */
+  readonly follow?: boolean | undefined;
+}
+
+/** Reads the settings, and the heads of all partitions or of one. Cost: one round trip. */
+export async function readState(
+  on: PrimitiveObject,
+  { signal, timeoutMs, partition }: CallOptions & Pick<FetchOptions, "partition"> = {},
+): Promise<TopicState> {
+  const prefix = on.withNamespace(on.prefix);
+  const all = layout.headsPrefix(prefix);
+  const success: RangeRequest[] = [
+    { kind: "range", key: layout.settingsKey(prefix) },
+    partition === undefined
+      ? { kind: "range", key: all, end: prefixEnd(all), limit: layout.PARTITIONS_MAX }
+      : { kind: "range", key: layout.headKey(prefix, partition) },
+  ];
+  const request = { kind: "txn", compare: [], success, failure: [] } as const;
+  const reply = await withObjectName(on, on.layer.keyspace.call(request, { signal, timeoutMs }));
+  const [[stored] = [], kvs = []] = reply.responses.map((each) => ("kvs" in each ? each.kvs : []));
+  const heads = new Map<number, layout.Head>();
+  for (const kv of kvs) {
+    const number = layout.partitionNumber.read(layout.partitionOfHead(kv));
+    if (number !== undefined) heads.set(number, layout.headRecord.decode(kv));
+  }
+  const settings = stored && layout.settingsRecord.decode(stored);
+  return { revision: reply.revision, settings, created: stored?.createRevision ?? 0, heads };
+}
+
+/** Reads segments from the one that holds `from`. Cost: one round trip. */
+async function readSegments(
+  on: PrimitiveObject,
+  partition: number,
+  from: number,
+  limit: number,
+  { signal, timeoutMs }: CallOptions,
+): Promise<{
+  readonly kvs: readonly KeyValue[];
+  readonly more: boolean;
+  readonly revision: number;
+}> {
+  const prefix = on.withNamespace(on.prefix);
+  const key = layout.segmentKey(prefix, partition, from);
+  const end = prefixEnd(layout.segmentsPrefix(prefix, partition));
+  const request = { kind: "range", key, end, limit, skipCount: true } as const;
+  return await withObjectName(on, on.layer.keyspace.call(request, { signal, timeoutMs }));
+}
+
+/**
+ * Returns the position of the first event that was appended at `atMs` or later, or else the next
+ * position. Cost: a binary search, with one round trip per step.
+ */
+export async function positionAt(
+  on: PrimitiveObject,
+  partition: number,
+  head: layout.Head,
+  atMs: number,
+  options: CallOptions = {},
+): Promise<number> {
+  // All events before `low` are earlier. No event in [high, found) exists, and `found` is not earlier.
+  let [low, high, found] = [head.first, head.next, head.next];
+  for (let middle = low; low < high && atMs <= head.lastMs; middle = Math.floor((low + high) / 2)) {
+    const [kv] = (await readSegments(on, partition, middle, 1, options)).kvs;
+    const end = kv === undefined ? NaN : layout.endOfSegment(kv);
+    if (kv !== undefined && end > middle && lastTimeOf(kv.value) < atMs) {
+      low = end;
+      continue;
+    }
+    const events = decodeSegment(kv?.value ?? "", low, end);
+    const at = events.findIndex(({ timeMs }) => timeMs >= atMs);
+    found = Math.min(found, events[at]?.position ?? found);
+    if (at > 0) break;
+    high = Math.min(middle, found);
+  }
+  return found;
+}
+
+/**
+ * Yields the events of a topic, and waits for new ones until `signal` aborts. Partitions take
+ * turns. Throws CANCELLED if it finds that the topic was deleted. Cost: two round trips per page
+ * while it is behind, and then one watch.
+ */
+export async function* fetchEvents(
+  on: PrimitiveObject,
+  options: FetchOptions = {},
+): AsyncGenerator<Fetched, void> {
+  const reader = new Reader(on, options);
+  const backoff = new Backoff(on.layer);
+  const isStopped = (): boolean => options.signal?.aborted === true;
+  while (!isStopped()) {
+    try {
+      const { revision, isBehind } = yield* reader.readPages();
+      backoff.reset();
+      if (isBehind) continue;
+      if (options.follow === false) return;
+      yield* reader.watch(revision);
+    } catch (error) {
+      if (isStopped()) return;
+      if (!reader.hasBegun || on.layer.closing.aborted || !isTemporary(error)) throw error;
+      await backoff.pause(options.signal);
+    }
+  }
+}
+
+class Reader {
+  readonly #on: PrimitiveObject;
+  readonly #options: FetchOptions;
+  readonly #positions: Map<number, number>;
+  #first: TopicState | undefined;
+  #created = 0;
+  /** The revision of the latest page. The watch may repeat segments up to it. */
+  #readAt = 0;
+
+  constructor(on: PrimitiveObject, options: FetchOptions) {
+    this.#on = on;
+    this.#options = options;
+    this.#positions = new Map(options.positions);
+  }
+
+  get hasBegun(): boolean {
+    return this.#first !== undefined;
+  }
+
+  /** Reads one page of each partition that has new events. */
+  async *readPages(): AsyncGenerator<Fetched, { revision: number; isBehind: boolean }> {
+    const state = await readState(this.#on, this.#options);
+    if (this.#created !== 0 && this.#created !== state.created) throw this.#deleted();
+    this.#created = state.created;
+    this.#first ??= state;
+    const isBounded = this.#options.follow === false;
+    let isBehind = false;
+    for (const [partition, head] of (isBounded ? this.#first : state).heads) {
+      const from = this.#positions.get(partition) ?? 0;
+      if (from >= head.next) continue;
+      const page = await readSegments(this.#on, partition, from, SEGMENTS_PER_PAGE, this.#options);
+      this.#readAt = page.revision;
+      const fetched = this.#take(partition, page.kvs, isBounded ? head.next : Infinity);
+      // If the page is the last, the positions up to the head have no events.
+      const hasMore = page.more && fetched.next > from;
+      const next = hasMore ? fetched.next : Math.max(fetched.next, head.next);
+      this.#positions.set(partition, next);
+      isBehind ||= next < head.next;
+      yield { ...fetched, next, isAtEnd: !hasMore };
+    }
+    return { revision: state.revision, isBehind };
+  }
+
+  /** Yields the events after `revision`. Returns when the reader must read the state again. */
+  async *watch(revision: number): AsyncGenerator<Fetched, void> {
+    const on = this.#on;
+    const { partition, signal } = this.#options;
+    const key: Bytes = layout.segmentsPrefix(on.withNamespace(on.prefix), partition);
+    const nothing = (): Promise<{ revision: number }> => Promise.resolve({ revision });
+    const range = { key, end: prefixEnd(key) };
+    for await (const update of readAndWatch(on, nothing, range, { signal, after: revision })) {
+      if (update.kind === "current" || update.events.some((each) => this.#isSuspect(each))) return;
+      const byPartition = new Map<number, KeyValue[]>();
+      for (const { kind, kv } of update.events) {
+        const number = layout.partitionNumber.read(layout.partitionOfSegment(kv));
+        if (kind === "delete" || number === undefined) continue;
+        if (byPartition.get(number)?.push(kv) === undefined) byPartition.set(number, [kv]);
+      }
+      for (const [number, kvs] of byPartition) {
+        // The changes of one revision come in any order.
+        kvs.sort((a, b) => layout.endOfSegment(a) - layout.endOfSegment(b));
+        const fetched = this.#take(number, kvs, Infinity);
+        this.#positions.set(number, fetched.next);
+        if (fetched.next > fetched.from) yield fetched;
+      }
+    }
+  }
+
+  /**
+   * Reports whether a change may mean that the topic was deleted: the last segment that the reader
+   * has seen is gone, or a new segment has earlier positions.
+   */
+  #isSuspect({ kind, kv }: WatchEvent): boolean {
+    const position = this.#positions.get(layout.partitionOfSegment(kv)) ?? 0;
+    const end = layout.endOfSegment(kv);
+    if (kind === "delete") return end === position;
+    return kv.version === 1 && kv.modRevision > this.#readAt && startOf(kv) < position && end > 0
+      ? this.#options.positions?.get(layout.partitionOfSegment(kv)) !== position
+      : false;
+  }
+
+  #take(partition: number, kvs: readonly KeyValue[], endMax: number): Fetched {
+    const from = this.#positions.get(partition) ?? 0;
+    const events: StoredEvent[] = [];
+    let next = from;
+    for (const kv of kvs) {
+      const end = Math.min(layout.endOfSegment(kv), endMax);
+      if (!(end > next)) continue;
+      for (const event of decodeSegment(text(kv.value), next, end)) events.push(event);
+      next = end;
+    }
+    return { partition, events, from, next, isAtEnd: true };
+  }
+
+  #deleted(): QuorateError {
+    const remedy = "Start a new reader if the topic is used again.";
+    return fail("CANCELLED", { object: this.#on.object, what: "was deleted", remedy });
+  }
+}
+
+/** Returns the position in the first mark of a segment. */
+function startOf({ value }: KeyValue): number {
+  return Number.parseInt(value.slice(1, 18), 10);
+}

@@ -1,0 +1,154 @@
+/**
+ * The keys and records of a topic. All keys are below `t/<name>/`.
+ *
+ * | key | value |
+ * |---|---|
+ * | `m` | the number of partitions, and the retention |
+ * | `h/<partition>` | the head: the next position, and the state of the partition's upkeep |
+ * | `s/<partition>/<position>` | a segment: events up to this position (`segment.ts`) |
+ * | `w/<producer>` | a producer's epoch, and its last request |
+ *
+ * Invariants:
+ * - I1 The segments of a partition do not overlap. So the first key at or after a position is the
+ *   segment that holds this position, or else the next event that exists.
+ * - I2 A head stays when its events are gone, so that no position is used twice.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { record, type StoredRecord } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+
+export const PARTITIONS_MAX = 1_024;
+export const partitionNumber: is.Schema<number> = is.integerBetween(0, PARTITIONS_MAX - 1);
+const partitionCount = is.integerBetween(1, PARTITIONS_MAX);
+
+/** With `keepDeletedMs`, the topic keeps the latest event of each key and has no other limit. */
+export interface Retention {
+  readonly ageMs?: number | undefined;
+  readonly sizeBytes?: number | undefined;
+  readonly keepDeletedMs?: number | undefined;
+}
+
+export const DEFAULT_RETENTION: Retention = { ageMs: 7 * 86_400_000 };
+
+const retention = is.struct<Retention>({
+  ageMs: is.optional(is.durationMs),
+  sizeBytes: is.optional(is.positive),
+  keepDeletedMs: is.optional(is.durationMs),
+});
+
+/** Names a topic in the arguments of a procedure, with the settings that the caller states. */
+export interface TopicRef {
+  readonly prefix: string;
+  readonly partitions?: number | undefined;
+  readonly retention?: Retention | undefined;
+}
+
+export const topicRef: is.Schema<TopicRef> = is.struct<TopicRef>({
+  prefix: is.prefix,
+  partitions: is.optional(partitionCount),
+  retention: is.optional(retention),
+});
+
+export interface Settings {
+  readonly partitions: number;
+  readonly retention: Retention;
+}
+
+export const settingsRecord: StoredRecord<Settings> = record(
+  "topic",
+  is.struct<Settings>({ partitions: partitionCount, retention }),
+);
+
+export interface Head {
+  /** The position of the next event. */
+  readonly next: number;
+  /** Retention by age or size has removed all events before this position. */
+  readonly first: number;
+  /** The size of the partition's segments. */
+  readonly bytes: number;
+  /** The time of the last event. */
+  readonly lastMs: number;
+  /** The number of small segments that wait to be merged. None is before `mergeFrom`. */
+  readonly small: number;
+  readonly mergeFrom: number;
+  /** When the partition's upkeep runs next. */
+  readonly dueAt?: number | undefined;
+  readonly compaction?: Compaction | undefined;
+}
+
+/** The progress of keeping the latest event of each key. See `compact.ts`. */
+export interface Compaction {
+  /** No key occurs twice before this position. */
+  readonly clean: number;
+  /** While a pass runs: it applies the events in [clean, to), and has reached the position `at`. */
+  readonly to?: number | undefined;
+  readonly at?: number | undefined;
+  /** The time of the oldest deletion that the latest pass has kept. */
+  readonly deletedMs?: number | undefined;
+}
+
+export const EMPTY_HEAD: Head = { next: 0, first: 0, bytes: 0, lastMs: 0, small: 0, mergeFrom: 0 };
+
+export const headRecord: StoredRecord<Head> = record(
+  "topic",
+  is.struct<Head>({
+    next: is.count,
+    first: is.count,
+    bytes: is.count,
+    lastMs: is.count,
+    small: is.count,
+    mergeFrom: is.count,
+    dueAt: is.optional(is.count),
+    compaction: is.optional(
+      is.struct<Compaction>({
+        clean: is.count,
+        to: is.optional(is.count),
+        at: is.optional(is.count),
+        deletedMs: is.optional(is.count),
+      }),
+    ),
+  }),
+);
+
+const PARTITION_DIGITS = 4;
+const POSITION_DIGITS = 16;
+
+/** Encodes a partition so that keys sort by its number. */
+export function partitionPart(partition: number): string {
+  return String(partition).padStart(PARTITION_DIGITS, "0");
+}
+
+export const settingsKey = (prefix: string): Bytes => `${prefix}m` as Bytes;
+export const headsPrefix = (prefix: string): Bytes => `${prefix}h/` as Bytes;
+export const producersPrefix = (prefix: string): Bytes => `${prefix}w/` as Bytes;
+
+export function headKey(prefix: string, partition: number): Bytes {
+  return (headsPrefix(prefix) + partitionPart(partition)) as Bytes;
+}
+
+/** Returns the prefix of the segments of one partition, or of all. */
+export function segmentsPrefix(prefix: string, partition?: number): Bytes {
+  return `${prefix}s/${partition === undefined ? "" : `${partitionPart(partition)}/`}` as Bytes;
+}
+
+export function segmentKey(prefix: string, partition: number, last: number): Bytes {
+  return (segmentsPrefix(prefix, partition) + String(last).padStart(POSITION_DIGITS, "0")) as Bytes;
+}
+
+type Keyed = Pick<KeyValue, "key">;
+
+export function partitionOfHead({ key }: Keyed): number {
+  return Number(key.slice(-PARTITION_DIGITS));
+}
+
+export function partitionOfSegment({ key }: Keyed): number {
+  const end = -POSITION_DIGITS - 1;
+  return Number(key.slice(end - PARTITION_DIGITS, end));
+}
+
+/** Returns the position after a segment, or NaN if the key is not that of a segment. */
+export function endOfSegment({ key }: Keyed): number {
+  const last = Number(key.slice(-POSITION_DIGITS));
+  return Number.isSafeInteger(last) && key.at(-POSITION_DIGITS - 1) === "/" ? last + 1 : NaN;
+}

@@ -1,0 +1,164 @@
+/**
+ * The procedures with which clients publish. Source: the idempotent producer of Kafka (KIP-98).
+ *
+ * Invariants:
+ * - I1 A producer numbers its requests. A request is applied only if its number is higher than the
+ *   stored one. A repetition of the last request gets the stored result.
+ * - I2 A named producer is refused unless its epoch is the stored one.
+ * - I3 The epochs of a name increase, also after its record has expired.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import { procedure } from "../../kit/procedure.ts";
+import { record } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
+import { headKey, headRecord, partitionNumber, producersPrefix } from "./layout.ts";
+import { type TopicRef, topicRef } from "./layout.ts";
+import { type Appended, appendEvents, ensureTopic, type EventLines, eventLines } from "./log.ts";
+
+/** How long the record of an idle producer is kept. */
+export const KEEP_PRODUCER_MS = 600_000;
+const KEEP_NAMED_PRODUCER_MS = 7 * 86_400_000;
+
+/** Identifies a request. Only a named producer has an epoch. */
+export interface Stamp {
+  readonly id: string;
+  readonly epoch?: number | undefined;
+  readonly sequence: number;
+}
+
+interface Producer extends Appended {
+  readonly epoch?: number | undefined;
+  readonly sequence: number;
+  readonly endsAt: number;
+}
+
+const producerRecord = record(
+  "topic",
+  is.struct<Producer>({
+    epoch: is.optional(is.count),
+    sequence: is.count,
+    endsAt: is.instantMs,
+    partitions: is.positive,
+    firsts: is.list(is.tuple(partitionNumber, is.count)),
+  }),
+);
+
+export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
+  "ordering/topic/sweep@1",
+  (kv) => producerRecord.read(kv)?.endsAt,
+);
+
+export interface PublishArgs {
+  readonly topic: TopicRef;
+  readonly events: readonly EventLines[];
+  /** See `appendEvents`. */
+  readonly spread: number;
+  /** Absent for a call that the backend runs exactly once, after an SQL transaction. */
+  readonly producer?: Stamp | undefined;
+}
+
+export const publish: Procedure<PublishArgs, Appended> = {
+  ...procedure(
+    "ordering/topic/publish@1",
+    is.struct<PublishArgs>({
+      topic: topicRef,
+      events: eventLines,
+      spread: is.count,
+      producer: is.optional(
+        is.struct<Stamp>({ id: is.key, epoch: is.optional(is.count), sequence: is.positive }),
+      ),
+    }),
+    (tx, { topic, events, spread, producer }): Appended => {
+      if (producer === undefined) return appendEvents(tx, topic, events, spread);
+      const { id, epoch, sequence } = producer;
+      const stored = readProducer(tx, topic.prefix, id);
+      if (stored?.epoch !== epoch) throw fenced(stored);
+      if (stored?.sequence === sequence)
+        return { partitions: stored.partitions, firsts: stored.firsts };
+      if (sequence < (stored?.sequence ?? 0)) throw overtaken();
+      const appended = appendEvents(tx, topic, events, spread);
+      putProducer(tx, topic.prefix, id, stored, { epoch, sequence, ...appended });
+      return appended;
+    },
+    ({ topic }) => topic.prefix,
+  ),
+  isBatch: true,
+  ignoresRevisions: true,
+};
+
+type OpenArgs = { readonly topic: TopicRef; readonly id: string };
+
+/** Starts a new epoch of a named producer, and returns it. */
+export const openProducer: Procedure<OpenArgs, number> = procedure(
+  "ordering/topic/open-producer@1",
+  is.struct<OpenArgs>({ topic: topicRef, id: is.key }),
+  (tx, { topic, id }) => {
+    const { partitions } = ensureTopic(tx, topic);
+    const stored = readProducer(tx, topic.prefix, id);
+    const epoch = Math.max((stored?.epoch ?? 0) + 1, Math.floor(tx.now));
+    putProducer(tx, topic.prefix, id, stored, { epoch, sequence: 0, partitions, firsts: [] });
+    return epoch;
+  },
+  ({ topic }) => topic.prefix,
+);
+
+export const DEADLINES_PER_CANCEL = 32;
+
+interface CancelArgs {
+  readonly prefix: string;
+  readonly deadlines: readonly (readonly [partition: number, dueAt: number])[];
+}
+
+/** Cancels the upkeep of deleted partitions, which could otherwise stay in the due index for days. */
+export const cancelUpkeep: Procedure<CancelArgs, void> = procedure(
+  "ordering/topic/cancel-upkeep@1",
+  is.struct<CancelArgs>({
+    prefix: is.prefix,
+    deadlines: is.list(is.tuple(partitionNumber, is.count), DEADLINES_PER_CANCEL),
+  }),
+  (tx, { prefix, deadlines }) => {
+    for (const [partition, dueAt] of deadlines) {
+      const key = headKey(prefix, partition);
+      const kv = tx.get(key);
+      if (kv === undefined || headRecord.read(kv)?.dueAt !== dueAt) tx.cancelDue(dueAt, key);
+    }
+  },
+  ({ prefix }) => prefix,
+);
+
+function readProducer(tx: Tx, prefix: string, id: string): Producer | undefined {
+  const kv = tx.get((producersPrefix(prefix) + id) as Bytes);
+  return kv && producerRecord.decode(kv);
+}
+
+function putProducer(
+  tx: Tx,
+  prefix: string,
+  id: string,
+  stored: Producer | undefined,
+  state: Omit<Producer, "endsAt">,
+): void {
+  const keepMs = state.epoch === undefined ? KEEP_PRODUCER_MS : KEEP_NAMED_PRODUCER_MS;
+  const endsAt = Math.ceil(tx.now + keepMs);
+  const producers = producersPrefix(prefix);
+  tx.put((producers + id) as Bytes, producerRecord.encode({ ...stored, ...state, endsAt }));
+  if (stored === undefined) sweepLater(tx, sweep, producers, endsAt);
+}
+
+function fenced(stored: Producer | undefined): Error {
+  const cause =
+    stored === undefined
+      ? "it has been idle for 7 days, or the topic was deleted"
+      : `a newer producer of its name has the epoch ${stored.epoch}`;
+  const remedy = "Stop this producer. Call producer(name) only to take over from the newer one.";
+  return fail("STALE_TOKEN", { object: "topic", what: `refused a producer: ${cause}`, remedy });
+}
+
+/** Only a request that its producer has given up can arrive after a later one. */
+function overtaken(): Error {
+  const what = "refused a request that arrived after a later one of its producer";
+  return fail("STALE_TOKEN", { object: "topic", what, remedy: "Nothing needs to be done." });
+}

@@ -1,0 +1,149 @@
+/** The methods that publish. A topic's handle and a named producer share them. */
+import { utf8 } from "../../../base/bytes.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
+import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import { requireKnownOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { deferCall } from "../../../contract/sql.ts";
+import { requireId } from "../../kit/arguments.ts";
+import { lru } from "../../kit/lru.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
+import { type TopicDefinition, topicRefOf } from "./definition.ts";
+import { joinEvents, prepareEvent, type Routing } from "./events.ts";
+import type { TopicRef } from "./layout.ts";
+import type { EventLines } from "./log.ts";
+import { openProducer, publish } from "./procedures.ts";
+import { type Published, Publisher } from "./publisher.ts";
+
+export interface PublishOptions extends CallOptions, Routing {}
+
+export interface EventToPublish<In> extends Routing {
+  readonly payload: In;
+}
+
+export interface Publishing<In> {
+  /**
+   * Appends an event, and resolves when it is stored durably. The events of one connection keep the
+   * order of the calls, even if you do not await each call. A lost reply causes no duplicate: the
+   * call repeats its request until `timeoutMs`. After an indefinite error, the event may be stored.
+   *
+   * Throws INVALID for a payload that the schema refuses, and TOO_LARGE above 256 KiB.
+   * Cost: one round trip and one flush, which concurrent calls share.
+   */
+  publish(payload: In, options?: PublishOptions): Promise<Published>;
+  /**
+   * Appends events in order, and returns a result for each. It checks all before it sends any. The
+   * call is not atomic: after an indefinite error, only the first events may be stored.
+   */
+  publishMany(events: readonly EventToPublish<In>[], options?: CallOptions): Promise<Published[]>;
+}
+
+/** A named producer. Its calls throw STALE_TOKEN once a newer producer has its name. */
+export interface TopicProducer<In = unknown> extends Publishing<In> {
+  readonly name: string;
+  /** It is higher than that of every earlier producer of this name. */
+  readonly epoch: number;
+}
+
+/** The result of publishing in an SQL transaction. Events get their positions after the commit. */
+export interface Staged {
+  readonly ok: true;
+}
+
+const ROUTING = { key: true, partition: true };
+/** A staged call cannot be split later, so it must fit a transaction whatever its partitions. */
+const STAGED_EVENTS_MAX = 128;
+const STAGED_CHARACTERS_MAX = 262_144;
+
+type Prepared = readonly EventLines[] | Promise<readonly EventLines[]>;
+
+export class Producer {
+  readonly #on: PrimitiveObject;
+  readonly #definition: TopicDefinition;
+  readonly #topic: TopicRef;
+  readonly #named: Publisher | undefined;
+  #shared: Publisher | undefined;
+
+  constructor(on: PrimitiveObject, definition: TopicDefinition, named?: Publisher) {
+    this.#on = on;
+    this.#definition = definition;
+    this.#topic = topicRefOf(definition);
+    this.#named = named;
+  }
+
+  async publish(payload: unknown, options: PublishOptions & TxOptions = {}): Promise<unknown> {
+    requireCallOptions(this.#on.object, options, { ...ROUTING, ...this.#txOption() });
+    const event = prepareEvent(this.#on, this.#definition, payload, options);
+    const events = event instanceof Promise ? event.then((each) => [each]) : [event];
+    if (options.tx !== undefined) return await this.#stage(events, options);
+    return (await this.#publisher().send(this.#topic, events, options))[0];
+  }
+
+  async publishMany(
+    given: readonly EventToPublish<unknown>[],
+    options: TxOptions = {},
+  ): Promise<unknown> {
+    const on = this.#on;
+    requireCallOptions(on.object, options, this.#txOption());
+    if (!Array.isArray(given))
+      throw on.invalid(`was given ${formatValue(given)}`, "Give a list of { payload }.");
+    const prepare = (event: EventToPublish<unknown>): EventLines | Promise<EventLines> => {
+      requireKnownOptions(on.object, event, EVENT_FIELDS);
+      return prepareEvent(on, this.#definition, event.payload, event);
+    };
+    const events =
+      this.#definition.payload === undefined
+        ? (given.map(prepare) as EventLines[])
+        : Promise.all(given.map(async (event) => await prepare(event)));
+    if (options.tx !== undefined) return await this.#stage(events, options);
+    return given.length === 0 ? [] : await this.#publisher().send(this.#topic, events, options);
+  }
+
+  /** Takes the name over from every earlier producer. */
+  async open(name: string, options?: CallOptions): Promise<TopicProducer> {
+    const on = this.#on;
+    requireId(on, "the name of the producer", name);
+    const id = utf8(`=${name}`);
+    const epoch = await on.run(openProducer, { topic: this.#topic, id }, options);
+    const named = new Producer(on, this.#definition, new Publisher(on, { id, epoch }));
+    return {
+      name,
+      epoch,
+      publish: (payload, call) => named.publish(payload, call) as Promise<Published>,
+      publishMany: (events, call) => named.publishMany(events, call) as Promise<Published[]>,
+    };
+  }
+
+  /** A named producer has no `tx`, because a fenced one could not be told after the commit. */
+  #txOption(): { readonly tx: unknown } {
+    return (this.#named === undefined ? { tx: true } : {}) as { readonly tx: unknown };
+  }
+
+  /** All handles of a topic on one connection share a publisher, and with it their order. */
+  #publisher(): Publisher {
+    const known = this.#named ?? this.#shared;
+    if (known !== undefined) return known;
+    const { keyspace, prefix, entropy } = this.#on.layer;
+    const fresh = new Publisher(this.#on, { id: randomId(entropy) });
+    if (keyspace.spansRequests === true) return fresh;
+    return (this.#shared = lru(keyspace, `topic ${prefix}${this.#on.prefix}`, fresh));
+  }
+
+  async #stage(prepared: Prepared, options: TxOptions): Promise<Staged> {
+    const events = await prepared;
+    const joined = await joinTransaction(this.#on, options);
+    const spread = this.#on.layer.entropy.u32();
+    for (let start = 0, end = 0; start < events.length; start = end) {
+      for (let characters = 0; end - start < STAGED_EVENTS_MAX; end++) {
+        characters += events[end]?.lines.length ?? Infinity;
+        if (characters > STAGED_CHARACTERS_MAX) break;
+      }
+      const args = { topic: this.#topic, events: joinEvents(events.slice(start, end)), spread };
+      await joined.stage(deferCall(publish, args));
+    }
+    return { ok: true };
+  }
+}
+
+const EVENT_FIELDS = { payload: true, ...ROUTING };

@@ -1,0 +1,106 @@
+/** Reads a topic without a stored position. */
+import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { keepingAlive } from "../../kit/follow.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { instantMs } from "../../kit/when.ts";
+import type { TopicDefinition } from "./definition.ts";
+import { applySchema, parseEvent, requirePartitionNumber, type TopicEvent } from "./events.ts";
+import { fetchEvents, positionAt, readState, type TopicState } from "./fetch.ts";
+import { requirePartition, requirePartitions } from "./log.ts";
+
+/** The oldest event that is kept, the next new event, the first event since a time, or a position. */
+export type From = "beginning" | "end" | Date | number;
+
+export interface ReplayOptions extends CallOptions {
+  /** Default: all partitions. There is no order between the events of different partitions. */
+  readonly partition?: number | undefined;
+  /** A position needs `partition`, unless the topic has only one. Default: `beginning`. */
+  readonly from?: From | undefined;
+  /** If false, the loop ends at the events that existed when it began. Default: true. */
+  readonly follow?: boolean | undefined;
+}
+
+/** Throws INVALID unless `from` is valid. */
+export function requireFrom(on: PrimitiveObject, from: unknown): void {
+  if (from === "beginning" || from === "end") return;
+  if (Number.isSafeInteger(from) && (from as number) >= 0) return;
+  if (typeof from === "object" && from !== null) return void instantMs(on.object, "from", from);
+  const remedy = 'Give "beginning", "end", a Date or a position.';
+  throw on.invalid(`from is ${formatValue(from)}`, remedy);
+}
+
+/**
+ * Returns the position that `from` means in each partition of `state` that has a head. In the other
+ * partitions it means 0. Only a `Date` costs round trips.
+ */
+export async function resolveFrom(
+  on: PrimitiveObject,
+  state: TopicState,
+  from: Exclude<From, number>,
+  options?: CallOptions,
+): Promise<Map<number, number>> {
+  const positions = new Map<number, number>();
+  for (const [partition, head] of state.heads) {
+    if (typeof from === "string") positions.set(partition, from === "end" ? head.next : head.first);
+    else positions.set(partition, await positionAt(on, partition, head, Number(from), options));
+  }
+  return positions;
+}
+
+/** See `read` in `TopicHandle`. */
+export async function* replay<Out>(
+  on: PrimitiveObject,
+  definition: TopicDefinition<unknown, Out>,
+  options: ReplayOptions,
+): AsyncGenerator<TopicEvent<Out>, void> {
+  requireCallOptions(on.object, options, { partition: true, from: true, follow: true });
+  const { from = "beginning", follow = true, signal } = options;
+  requireFrom(on, from);
+  requirePartitionNumber(on, options.partition);
+  if (typeof follow !== "boolean")
+    throw on.invalid(`follow is ${formatValue(follow)}`, "Give true or false.");
+  const isAborted = (): boolean => signal?.aborted === true;
+  const positions = await findStart(on, definition, options).catch((error: unknown) => {
+    if (!isAborted()) throw error;
+  });
+  if (positions === undefined) return;
+  // The position after the previous event. A reader from the beginning has missed nothing before
+  // its first event.
+  const expected = new Map(from === "beginning" ? [] : positions);
+  const fetching = fetchEvents(on, { ...options, positions });
+  for await (const { partition, events, from: stood } of keepingAlive(on.layer, fetching)) {
+    const start = positions.has(partition) ? events[0]?.position : stood;
+    let next = expected.get(partition) ?? start;
+    for (const stored of events) {
+      if (isAborted()) return;
+      const event = parseEvent(partition, stored, next ?? stored.position);
+      if (event === undefined) continue;
+      next = event.position + 1;
+      yield definition.payload === undefined
+        ? (event as TopicEvent<Out>)
+        : await applySchema(on, definition, event);
+    }
+    if (next !== undefined) expected.set(partition, next);
+  }
+}
+
+async function findStart(
+  on: PrimitiveObject,
+  definition: Pick<TopicDefinition, "partitions">,
+  options: ReplayOptions,
+): Promise<Map<number, number>> {
+  const { partition, from = "beginning", signal, timeoutMs } = options;
+  const state = await readState(on, options);
+  const partitions = state.settings?.partitions ?? definition.partitions;
+  if (partitions !== undefined) {
+    requirePartitions(on.object, definition.partitions, partitions);
+    requirePartition(on.object, partition ?? 0, partitions);
+  }
+  if (typeof from !== "number") return await resolveFrom(on, state, from, { signal, timeoutMs });
+  if (partition !== undefined || (partitions ?? 1) === 1) return new Map([[partition ?? 0, from]]);
+  throw on.invalid(
+    `has ${partitions} partitions, and each has its own positions`,
+    "Give partition together with the position.",
+  );
+}

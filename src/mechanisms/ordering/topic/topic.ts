@@ -1,0 +1,131 @@
+/**
+ * The topic: an append-only log of events, ordered within each partition. Source: Kreps, Narkhede
+ * and Rao, "Kafka: a Distributed Messaging System for Log Processing" (NetDB 2011).
+ */
+import { QuorateError } from "../../../base/errors.ts";
+import { requireCallOptions } from "../../../contract/call-options.ts";
+import type { JsonOf } from "../../../contract/json-data.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import type { SqlTransaction } from "../../../contract/sql.ts";
+import { stateOf } from "../../kit/explanation.ts";
+import { keepingAlive, pollChanges } from "../../kit/follow.ts";
+import { type Name, prefixEnd } from "../../kit/name.ts";
+import { objectOf, type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { type Deleted, deleteResult } from "../../kit/results.ts";
+import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { TOPIC, type TopicDefinition, topicDefinitionOf, type TopicOptions } from "./definition.ts";
+import type { TopicEvent } from "./events.ts";
+import { explainLog, type LogExplanation } from "./explanation.ts";
+import { readState } from "./fetch.ts";
+import { cancelUpkeep, DEADLINES_PER_CANCEL } from "./procedures.ts";
+import type { EventToPublish, PublishOptions, Staged, TopicProducer } from "./producer.ts";
+import { Producer, type Publishing } from "./producer.ts";
+import { replay, type ReplayOptions } from "./replay.ts";
+
+export interface TopicExplanation extends LogExplanation {}
+
+interface InTransaction {
+  /**
+   * Your open PostgreSQL transaction. The events are appended if and only if it commits. They get
+   * their positions shortly after the commit. On another backend, the call throws TX_ELSEWHERE.
+   */
+  readonly tx: SqlTransaction;
+}
+
+interface PublishingInTransaction<In> {
+  publish(payload: In, options: PublishOptions & InTransaction): Promise<Staged>;
+  publishMany(
+    events: readonly EventToPublish<In>[],
+    options: CallOptions & InTransaction,
+  ): Promise<Staged>;
+}
+
+/** `In` is the payload type that `publish` accepts. `Out` is the type that readers receive. */
+export interface TopicHandle<In = unknown, Out = In> {
+  readonly name: string;
+  /** Appends an event. See `Publishing`, and the option `tx`. */
+  readonly publish: PublishingInTransaction<In>["publish"] & Publishing<In>["publish"];
+  /** Appends events in order. See `Publishing`, and the option `tx`. */
+  readonly publishMany: PublishingInTransaction<In>["publishMany"] & Publishing<In>["publishMany"];
+  /**
+   * Returns a producer that fences all earlier producers of this name. Once this call has returned,
+   * none of their events is appended, even if it is already on its way. Cost: one round trip.
+   */
+  producer(name: string, options?: CallOptions): Promise<TopicProducer<In>>;
+  /**
+   * Yields events, and waits for new ones until `signal` aborts. It stores no position. After its
+   * first read, it outlasts outages. Throws INVALID at an event that the schema refuses, and
+   * CANCELLED if the topic is deleted.
+   */
+  read(options?: ReplayOptions): AsyncGenerator<TopicEvent<Out>, void>;
+  /** Deletes the topic with its events and stored positions. A new topic starts at position 0. */
+  delete(options?: CallOptions): Promise<Deleted>;
+  explain(options?: CallOptions): Promise<TopicExplanation>;
+  /** Yields the explanation, and then each change, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<TopicExplanation, void>;
+}
+
+/** Returns a handle for a topic, without I/O. Throws INVALID for an invalid name or option. */
+export function topic<In, Out>(
+  on: OnCommitment,
+  definition: TopicDefinition<In, Out>,
+): TopicHandle<In, Out>;
+export function topic<In, Out = In>(
+  on: OnCommitment,
+  name: Name,
+  options: TopicOptions<Out> & { readonly payload: StandardSchema<In, Out> },
+): TopicHandle<In, Out>;
+export function topic<T = unknown>(
+  on: OnCommitment,
+  name: Name,
+  options?: TopicOptions<JsonOf<T>>,
+): TopicHandle<T, JsonOf<T>>;
+export function topic(
+  connection: OnCommitment,
+  given: TopicDefinition | Name,
+  topicOptions?: TopicOptions<unknown>,
+): TopicHandle {
+  const definition = topicDefinitionOf(given, topicOptions);
+  const on = objectOf(connection, TOPIC, definition.name);
+  const producer = new Producer(on, definition);
+  const explain: TopicHandle["explain"] = async (options) => {
+    requireCallOptions(on.object, options, {});
+    return explainLog(on, definition, await readState(on, options));
+  };
+  return {
+    name: on.name,
+    publish: producer.publish.bind(producer) as TopicHandle["publish"],
+    publishMany: producer.publishMany.bind(producer) as TopicHandle["publishMany"],
+    producer: (name, options) => producer.open(name, options),
+    read: (options = {}) => replay(on, definition, options),
+    delete: (options) => deleteTopic(on, options),
+    explain,
+    async *watch(options) {
+      requireCallOptions(on.object, options, {});
+      const changes = pollChanges(on, options?.signal, () => explain(options), stateOf);
+      yield* keepingAlive(on.layer, changes);
+    },
+  };
+}
+
+/** Deletes all keys in one step, so that no publisher or reader sees half a topic. */
+async function deleteTopic(on: PrimitiveObject, options: CallOptions = {}): Promise<Deleted> {
+  requireCallOptions(on.object, options, {});
+  const key = on.withNamespace(on.prefix);
+  // A topic whose records cannot be read can still be deleted.
+  const state = await readState(on, options).catch((error: unknown) => {
+    if (!QuorateError.is(error, "LAYOUT")) throw error;
+  });
+  const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
+  const { deleted } = await withObjectName(on, on.layer.keyspace.call(request, options));
+  const all = [...(state?.heads ?? [])].flatMap(([partition, { dueAt }]) =>
+    dueAt === undefined ? [] : [[partition, dueAt] as const],
+  );
+  while (all.length > 0) {
+    const args = { prefix: on.prefix, deadlines: all.splice(0, DEADLINES_PER_CANCEL) };
+    // A deadline that remains does nothing, so an error here does not fail the deletion.
+    await on.run(cancelUpkeep, args, options).catch(() => (all.length = 0));
+  }
+  return deleteResult(on.object, deleted > 0);
+}
