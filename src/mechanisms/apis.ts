@@ -7,6 +7,7 @@ import { twoPhaseApi } from "./agreement/two-phase/methods.ts";
 import { queueApi } from "./assignment/queue/methods.ts";
 import { scheduleApi } from "./assignment/schedule/methods.ts";
 import type { Api } from "./kit/method.ts";
+import { topicApi } from "./ordering/topic/methods.ts";
 import { barrierApi } from "./selection/barrier/methods.ts";
 import { dispatchApi } from "./selection/dispatch/methods.ts";
 import { doubleBarrierApi } from "./selection/double-barrier/methods.ts";
@@ -39,6 +40,7 @@ export const apis: readonly Api[] = [
   twoPhaseApi,
   queueApi,
   scheduleApi,
+  topicApi,
   limitApi,
   counterApi,
   configApi,

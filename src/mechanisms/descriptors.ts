@@ -7,6 +7,7 @@ import { twoPhaseDescriptor } from "./agreement/two-phase/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";
 import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
+import { topicDescriptor } from "./ordering/topic/descriptor.ts";
 import { barrierDescriptor } from "./selection/barrier/descriptor.ts";
 import { dispatchDescriptor } from "./selection/dispatch/descriptor.ts";
 import { doubleBarrierDescriptor } from "./selection/double-barrier/descriptor.ts";
@@ -39,6 +40,7 @@ export const descriptors: readonly Descriptor[] = [
   twoPhaseDescriptor,
   queueDescriptor,
   scheduleDescriptor,
+  topicDescriptor,
   limitDescriptor,
   counterDescriptor,
   configDescriptor,

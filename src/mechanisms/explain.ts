@@ -18,6 +18,7 @@ import type { Descriptor } from "./kit/descriptor.ts";
 import type { Name } from "./kit/name.ts";
 import { prefixEnd } from "./kit/name.ts";
 import { objectOf, withObjectName } from "./kit/object.ts";
+import type { TopicExplanation } from "./ordering/topic/topic.ts";
 import type { BarrierExplanation } from "./selection/barrier/arrival.ts";
 import type { LockExplanation } from "./selection/contention/explain.ts";
 import type { DispatchExplanation } from "./selection/dispatch/dispatch.ts";
@@ -39,6 +40,7 @@ type AnyExplanation =
   | TwoPhaseExplanation
   | QueueExplanation<"queue" | "outbox">
   | ScheduleExplanation
+  | TopicExplanation
   | LimitExplanation
   | CounterExplanation
   | ConfigExplanation

@@ -56,6 +56,7 @@ test("[JSON-2] what JSON would lose is refused with its path, before anything ha
     for (const call of [
       () => q.queue("j").add(payload),
       () => q.outbox("o").publish(payload),
+      () => q.topic("t").publish(payload),
       () => q.schedule("s", { everyMs: 1_000 }).addTo("j", payload),
       () => q.dispatch("d").offer("ride", { to: ["ann"], respondMs: 1_000, payload }),
     ])

@@ -49,6 +49,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
     await q.schedule("a", { delayMs: 3_600_000 }).addTo("later", 1);
     await q.schedule("a").pause();
   },
+  topic: (q) => q.topic("a").publish(1),
   limit: (q) => q.limit("a", LIMIT).allow("ann"),
   counter: (q) => q.counter("a").add(1),
   config: (q) => q.config("a").set(1),
@@ -60,6 +61,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
 const STREAMS: Readonly<Record<string, readonly [Act, Stream, Act | undefined]>> = {
   "election observe": [() => {}, (q) => q.election("a").observe(), CHANGES["election"]],
   "inventory watchUnits": [() => {}, (q) => q.inventory("a").watchUnits(), CHANGES["inventory"]],
+  "topic tail": [(q) => q.topic("a").publish(0), (q) => q.topic("a").read(), CHANGES["topic"]],
   "limit follow": [() => {}, (q) => q.limit("a", LIMIT).follow("ann"), CHANGES["limit"]],
   "config follow": [
     () => {},

@@ -214,6 +214,22 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       assert.deepEqual(payloads, ["report"]);
     },
   },
+  topic: {
+    async write(q, name) {
+      const orders = q.topic(name, { partitions: 2, retention: { ageMs: DAY_MS } });
+      await orders.publishMany([1, 2].map((payload) => ({ payload, key: "ann" })));
+      await (await orders.producer("importer")).publish(3, { key: "ann" });
+      await q.topic("kept for an hour", { retention: { ageMs: HOUR_MS } }).publish(1);
+    },
+    async check(q, name) {
+      assert.equal((await q.topic(name).publish(4, { key: "ann" })).position, 3);
+      await (await q.topic(name).producer("importer")).publish(5, { key: "ann" });
+      const payloads = [];
+      for await (const { payload } of q.topic(name).read({ follow: false })) payloads.push(payload);
+      assert.deepEqual(payloads, [1, 2, 3, 4, 5]);
+      await eventually(async () => (await q.topic("kept for an hour").explain()).bytes === 0);
+    },
+  },
   limit: {
     write: (q, name) => q.limit(name, LIMIT).allow("ann"),
     async check(q, name) {

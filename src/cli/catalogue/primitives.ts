@@ -11,6 +11,7 @@ import {
   EXPLAIN,
   type Field,
   fieldsOf,
+  isMethod,
   isSwitch,
   LIST,
   previewOf,
@@ -59,7 +60,9 @@ function methodLines(api: Api): string {
   const calls: (readonly [string, Syntax])[] = [["explain", EXPLAIN], ...callsOf(api)];
   const lines = calls.map(([word, call]) => {
     const shown = fieldsOf(api.descriptor, call).filter((each) => !each.flag || !each.isOptional);
-    const summary = previewOf(call) === undefined ? call.summary : `${call.summary} (asks first)`;
+    const asks = previewOf(call) === undefined ? "" : " (asks first)";
+    const reads = isMethod(call) && call.perLine ? ", or one for each line of standard input" : "";
+    const summary = call.summary + reads + asks;
     return [[word, ...shown.map(usageOf)].join(" "), summary] as const;
   });
   const width = Math.max(...lines.map(([usage]) => usage.length));

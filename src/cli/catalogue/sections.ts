@@ -4,7 +4,7 @@ import type { CommandSpec } from "./catalogue.ts";
 /** Each section lists first words of commands. A mechanism stands for its other primitives. */
 const SECTIONS: Readonly<Record<string, string>> = {
   "See what is happening": "explain console status top",
-  "Run work": "queue outbox assignment saga suppression dispatch two-phase",
+  "Run work": "queue outbox topic assignment saga suppression dispatch two-phase",
   "Take turns": "lock semaphore elect selection",
   "Limit, count and share": "aggregation inventory waiting-room agreement",
   "Read and write keys": "put get range txn watch del lease",

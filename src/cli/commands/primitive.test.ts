@@ -133,6 +133,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       counter: (name) => q.counter(name).add(1),
       config: (name) => q.config(name).set(1),
       once: (name) => q.once(name, { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1),
+      topic: (name) => q.topic(name).publish(1),
       outbox: (name) => q.outbox(name).publish(1),
     };
     const rowOf = (kind: string): RegExp => new RegExp(`^${kind} +my-${kind} `, "m");

@@ -18,7 +18,7 @@ import type { Primitives } from "../../sdk/quorate.ts";
 import { callOptions, type CommandHandler, type Context, withPrimitives } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { DELAY_MAX_MS, type Flags } from "../flags.ts";
-import { type Input, invalid, parseInput } from "../methods/arguments.ts";
+import { type Input, invalid, parseInput, validate } from "../methods/arguments.ts";
 import {
   callsOf,
   EXPLAIN,
@@ -28,6 +28,7 @@ import {
   previewOf,
   type Syntax,
 } from "../methods/fields.ts";
+import { callPerLine } from "../methods/lines.ts";
 import { printResult, printStream } from "../methods/results.ts";
 import { showProgress } from "../progress.ts";
 import { printByName, printKind, requireObject } from "./explain.ts";
@@ -94,6 +95,16 @@ async function run(context: Context, q: Primitives, call: Call, flags: Flags): P
   if (needsObject({ ...call, method })) {
     const code = await requireObject(context, q, api.descriptor, name);
     if (code !== EXIT.ok) return code;
+  }
+  const operand = fieldsOf(api.descriptor, method).find((each) => each.name === method.perLine);
+  if (operand !== undefined && !(operand.name in input)) {
+    const target = targetOf(context, q, call);
+    const count = await callPerLine(context.interrupt, (text) => {
+      const value = validate(operand, text);
+      return () => method.call(target, { ...input, [operand.name]: value });
+    });
+    const result = { ok: true, lines: count };
+    return await printResult(terminal, subject, result);
   }
   if (flags.on("dry-run")) {
     await preview(context, q, call);

@@ -33,7 +33,8 @@ export function parseInput(fields: readonly Field[], { call, values, flags, know
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined));
 }
 
-function validate(field: Field, text: string | undefined): unknown {
+/** Returns the value of one operand or flag. Throws INVALID. */
+export function validate(field: Field, text: string | undefined): unknown {
   const parsed = field.schema.safeParse(text === undefined ? undefined : valueOf(field, text));
   if (parsed.success) return parsed.data;
   const { path = [], message = "" } = parsed.error.issues[0] ?? {};

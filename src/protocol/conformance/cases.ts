@@ -19,6 +19,7 @@ import rwlock from "./cases/rwlock.json" with { type: "json" };
 import saga from "./cases/saga.json" with { type: "json" };
 import schedule from "./cases/schedule.json" with { type: "json" };
 import semaphore from "./cases/semaphore.json" with { type: "json" };
+import topic from "./cases/topic.json" with { type: "json" };
 import twoPhase from "./cases/two-phase.json" with { type: "json" };
 import waitingRoom from "./cases/waiting-room.json" with { type: "json" };
 
@@ -67,6 +68,7 @@ const files: Readonly<Record<string, { readonly cases: readonly unknown[] }>> = 
   "two-phase": twoPhase,
   queue: queue,
   schedule: schedule,
+  topic: topic,
   limit: limit,
   counter: counter,
   config: config,

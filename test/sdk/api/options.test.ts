@@ -59,6 +59,8 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q.outbox("t"), "relay:work get:k explain"],
     [q.saga("s"), "start:1 result:k signal:k:go:1 cancel:k retry:k skip:k compensate:k delete:k"],
     [q.saga("s"), "get:k list follow:k explain watch"],
+    [q, "topic:a"],
+    [q.topic("t"), "publish:1 producer:a read delete explain watch"],
     [q, "schedule:a"],
     [q.schedule("t", { everyMs: 60_000 }), "work:work runNow pause resume delete explain watch"],
     [q.kv, "get:k put:k:v delete:k range:k watch:k"],

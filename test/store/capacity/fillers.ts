@@ -190,6 +190,7 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
     finish: async (q) => assert.ok((await q.schedule(idOf(0)).pause()).ok),
     remove: async (q, id) => (await q.schedule(id).delete()).ok,
   },
+  topic: { add: (q) => q.topic("orders", { retention: { ageMs: KEEP_MS } }).publish(0) },
   limit: {
     add: async (q, id) => {
       const result = await q.limit("api", { rate: "3/min", onOutage: "closed" }).allow(id);

@@ -10,6 +10,7 @@ const PATHS: Readonly<Record<string, string>> = {
   store: "M4 6c0-4 16-4 16 0s-16 4-16 0v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0",
   queue: "M4 6h16M4 12h16M4 18h10",
   outbox: "M21 3 3 10l7 4 4 7zM10 14l5-5",
+  topic: "M3 7h18v10H3zM8 7v10M12 7v10M16 7v10",
   saga: `${ring(5, 5, 2)}${ring(19, 19, 2)}M7 5h9a3.5 3.5 0 0 1 0 7H8a3.5 3.5 0 0 0 0 7h9`,
   schedule: `${ring(12, 12, 9)}M12 7v5l3 2`,
   lock: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",

@@ -14,13 +14,12 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { endOfSegment, type Head, type Settings } from "./layout.ts";
-import { type Partition, readSegments } from "./partition.ts";
+import { type Partition, readSegments, type Retained } from "./partition.ts";
 import { decodeSegment, encodeSegment, SEGMENT_BYTES, type StoredEvent } from "./segment.ts";
 
 const WINDOW_BYTES = 1_048_576;
-const PAGE_BYTES = 1_048_576;
-/** Two reads of this many segments fit a transaction, even with the largest events. */
-const SEGMENTS_MAX = 24;
+const SEGMENTS_PER_PAGE = 12;
+const PAGES_PER_WINDOW = 16;
 /** The pause before a pass grows with the partition, which the pass must read. */
 const PAUSE_MS_MIN = 1_000;
 const PAUSE_MS_PER_BYTE = 1_000 / 1_048_576;
@@ -34,14 +33,12 @@ export function nextCompactionAt(now: number, head: Head, { retention }: Setting
 }
 
 /** Does the next page of a pass, or the first page of a new one. */
-export function compact(
-  at: Partition,
-  head: Head,
-  settings: Settings,
-): { readonly head: Head; readonly nextAt: number } {
+export function compact(at: Partition, head: Head, settings: Settings): Retained {
   const { now } = at.tx;
   const { clean = head.first, to: storedTo, at: from = head.first } = head.compaction ?? {};
   const { latest, to } = readWindow(at, clean, storedTo ?? head.next);
+  // If the window was too small for the new events, the next pass follows at once.
+  const isBehind = head.compaction?.isBehind ?? to < head.next;
   let deletedMs = storedTo === undefined ? undefined : head.compaction?.deletedMs;
   const keeps = ({ position, timeMs, keyJson, payloadJson }: StoredEvent): boolean => {
     if (position >= to || keyJson === "") return true;
@@ -51,37 +48,39 @@ export function compact(
     deletedMs = Math.min(deletedMs ?? timeMs, timeMs);
     return true;
   };
-  const page = readSegments(at, from, PAGE_BYTES, SEGMENTS_MAX);
+  const page = readSegments(at, from, Infinity, SEGMENTS_PER_PAGE);
   const bytes = Math.max(0, head.bytes - rewritePage(at, page, keeps));
   const last = page.at(-1);
   if (last !== undefined && endOfSegment(last) < to) {
-    const compaction = { clean, to, at: endOfSegment(last), deletedMs };
+    const compaction = { clean, to, at: endOfSegment(last), isBehind, deletedMs };
     return { head: { ...head, bytes, compaction }, nextAt: now };
   }
   const done = { ...head, bytes, compaction: { clean: to, deletedMs } };
-  // If the window was full, more new events wait, and the next pass follows at once.
-  const isBehind = to < head.next && to > clean && hasFullWindow(at, to);
   return { head: done, nextAt: isBehind ? now : nextCompactionAt(now, done, settings) };
 }
 
-/** Returns the last position of each key in [from, to). `to` is at most `end`. */
-function readWindow(
-  at: Partition,
-  from: number,
-  end: number,
-): { readonly latest: ReadonlyMap<string, number>; readonly to: number } {
-  const latest = new Map<string, number>();
-  let to = end;
-  for (const kv of from < end ? readSegments(at, from, WINDOW_BYTES, SEGMENTS_MAX) : []) {
-    to = Math.min(end, endOfSegment(kv));
-    for (const { keyJson, position } of decodeSegment(kv.value, from, to))
-      latest.set(keyJson, position);
-  }
-  return { latest, to };
+interface Window {
+  /** The last position of each key. */
+  readonly latest: ReadonlyMap<string, number>;
+  readonly to: number;
 }
 
-function hasFullWindow(at: Partition, from: number): boolean {
-  return readSegments(at, from, Infinity, 2).length === 2;
+/** Reads the keys from the position `from`, at most up to `end`. */
+function readWindow(at: Partition, from: number, end: number): Window {
+  const latest = new Map<string, number>();
+  let [to, bytes, pages] = [Math.min(from, end), 0, 0];
+  const isFull = (): boolean => bytes >= WINDOW_BYTES || pages === PAGES_PER_WINDOW;
+  for (; to < end && !isFull(); pages++) {
+    const segments = readSegments(at, to, WINDOW_BYTES - bytes, SEGMENTS_PER_PAGE);
+    if (segments.length === 0) to = end;
+    for (const kv of segments) {
+      const stop = Math.min(end, endOfSegment(kv));
+      for (const { keyJson, position } of decodeSegment(kv.value, to, stop))
+        latest.set(keyJson, position);
+      [to, bytes] = [stop, bytes + kv.value.length];
+    }
+  }
+  return { latest, to };
 }
 
 /** Removes events from segments, and joins neighbours that fit into one. Returns the bytes freed. */

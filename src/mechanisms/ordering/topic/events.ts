@@ -115,7 +115,7 @@ export function parseEvent(
 /** Returns the event with the output of the topic's schema. Throws INVALID if the schema refuses it. */
 export async function applySchema<Out>(
   on: Named,
-  definition: TopicDefinition<unknown, Out>,
+  definition: Pick<TopicDefinition<unknown, Out>, "payload">,
   event: TopicEvent,
 ): Promise<TopicEvent<Out>> {
   const parsed = await validateWithSchema(definition.payload, event.payload);

@@ -230,9 +230,7 @@ class Reader {
     const position = this.#positions.get(layout.partitionOfSegment(kv)) ?? 0;
     const end = layout.endOfSegment(kv);
     if (kind === "delete") return end === position;
-    return kv.version === 1 && kv.modRevision > this.#readAt && startOf(kv) < position && end > 0
-      ? this.#options.positions?.get(layout.partitionOfSegment(kv)) !== position
-      : false;
+    return kv.version === 1 && kv.modRevision > this.#readAt && startOf(kv) < position;
   }
 
   #take(partition: number, kvs: readonly KeyValue[], endMax: number): Fetched {

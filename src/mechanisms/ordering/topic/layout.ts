@@ -84,6 +84,8 @@ export interface Compaction {
   /** While a pass runs: it applies the events in [clean, to), and has reached the position `at`. */
   readonly to?: number | undefined;
   readonly at?: number | undefined;
+  /** True if events after `to` existed when the pass began. */
+  readonly isBehind?: boolean | undefined;
   /** The time of the oldest deletion that the latest pass has kept. */
   readonly deletedMs?: number | undefined;
 }
@@ -105,6 +107,7 @@ export const headRecord: StoredRecord<Head> = record(
         clean: is.count,
         to: is.optional(is.count),
         at: is.optional(is.count),
+        isBehind: is.optional(is.flag),
         deletedMs: is.optional(is.count),
       }),
     ),

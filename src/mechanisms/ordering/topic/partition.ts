@@ -1,16 +1,21 @@
-/** Reads and rewrites the segments of one partition, inside a transaction. */
-import type { Bytes } from "../../../base/bytes.ts";
+/** Reads the segments of one partition, inside a transaction. */
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { endOfSegment, segmentKey, segmentsPrefix } from "./layout.ts";
-import { encodeSegment, SEGMENTS_PER_READ, type StoredEvent } from "./segment.ts";
+import { endOfSegment, type Head, segmentKey, segmentsPrefix } from "./layout.ts";
+import { SEGMENTS_PER_READ } from "./segment.ts";
 
 /** A partition of a topic, in a transaction. */
 export interface Partition {
   readonly tx: Tx;
   readonly prefix: string;
   readonly partition: number;
+}
+
+/** The result of one run of retention: the new head, and when it wants to run again. */
+export interface Retained {
+  readonly head: Head;
+  readonly nextAt: number;
 }
 
 /**
@@ -31,12 +36,4 @@ export function readSegments(
     if ((bytes += kv.value.length) >= bytesMax) break;
   }
   return segments;
-}
-
-/** Leaves only `events` in a segment, or deletes it if there are none. Returns the bytes freed. */
-export function rewriteSegment(tx: Tx, kv: KeyValue, events: readonly StoredEvent[]): number {
-  const value = encodeSegment(events) as Bytes;
-  if (value === "") tx.delete(kv.key);
-  else tx.put(kv.key, value);
-  return kv.value.length - value.length;
 }

@@ -52,6 +52,10 @@ export interface Staged {
 }
 
 const ROUTING = { key: true, partition: true };
+const EVENT_FIELDS = { payload: true, ...ROUTING };
+const OPTIONS = { one: { ...ROUTING, tx: true }, many: { tx: true } };
+/** A named producer has no `tx`, because it could not learn after the commit that it was fenced. */
+const NAMED_OPTIONS = { one: ROUTING, many: {} } as typeof OPTIONS;
 /** A staged call cannot be split later, so it must fit a transaction whatever its partitions. */
 const STAGED_EVENTS_MAX = 128;
 const STAGED_CHARACTERS_MAX = 262_144;
@@ -63,6 +67,7 @@ export class Producer {
   readonly #definition: TopicDefinition;
   readonly #topic: TopicRef;
   readonly #named: Publisher | undefined;
+  readonly #options: typeof OPTIONS;
   #shared: Publisher | undefined;
 
   constructor(on: PrimitiveObject, definition: TopicDefinition, named?: Publisher) {
@@ -70,10 +75,11 @@ export class Producer {
     this.#definition = definition;
     this.#topic = topicRefOf(definition);
     this.#named = named;
+    this.#options = named === undefined ? OPTIONS : NAMED_OPTIONS;
   }
 
   async publish(payload: unknown, options: PublishOptions & TxOptions = {}): Promise<unknown> {
-    requireCallOptions(this.#on.object, options, { ...ROUTING, ...this.#txOption() });
+    requireCallOptions(this.#on.object, options, this.#options.one);
     const event = prepareEvent(this.#on, this.#definition, payload, options);
     const events = event instanceof Promise ? event.then((each) => [each]) : [event];
     if (options.tx !== undefined) return await this.#stage(events, options);
@@ -85,7 +91,7 @@ export class Producer {
     options: TxOptions = {},
   ): Promise<unknown> {
     const on = this.#on;
-    requireCallOptions(on.object, options, this.#txOption());
+    requireCallOptions(on.object, options, this.#options.many);
     if (!Array.isArray(given))
       throw on.invalid(`was given ${formatValue(given)}`, "Give a list of { payload }.");
     const prepare = (event: EventToPublish<unknown>): EventLines | Promise<EventLines> => {
@@ -115,11 +121,6 @@ export class Producer {
     };
   }
 
-  /** A named producer has no `tx`, because a fenced one could not be told after the commit. */
-  #txOption(): { readonly tx: unknown } {
-    return (this.#named === undefined ? { tx: true } : {}) as { readonly tx: unknown };
-  }
-
   /** All handles of a topic on one connection share a publisher, and with it their order. */
   #publisher(): Publisher {
     const known = this.#named ?? this.#shared;
@@ -145,5 +146,3 @@ export class Producer {
     return { ok: true };
   }
 }
-
-const EVENT_FIELDS = { payload: true, ...ROUTING };

@@ -188,8 +188,9 @@ export class Publisher {
           this.#lastError = error as QuorateError;
           await (backoff ??= new Backoff(this.#on.layer)).pause(aborting.signal);
           // A request that was not applied is made anew, without the calls that have given up.
-          if (!isInDoubt && calls.some((call) => call.isSettled)) return;
-          if (clock.monotonicMs() < endsAt && !aborting.signal.aborted) continue;
+          const hasTime = clock.monotonicMs() < endsAt;
+          if (!isInDoubt && (!hasTime || calls.some((call) => call.isSettled))) return;
+          if (hasTime && !aborting.signal.aborted) continue;
         }
         for (const call of calls) this.#fail(call, isInDoubt ? asIndefinite(error) : error);
         return;

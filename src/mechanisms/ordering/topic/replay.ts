@@ -51,7 +51,7 @@ export async function resolveFrom(
 /** See `read` in `TopicHandle`. */
 export async function* replay<Out>(
   on: PrimitiveObject,
-  definition: TopicDefinition<unknown, Out>,
+  definition: Pick<TopicDefinition<unknown, Out>, "payload" | "partitions">,
   options: ReplayOptions,
 ): AsyncGenerator<TopicEvent<Out>, void> {
   requireCallOptions(on.object, options, { partition: true, from: true, follow: true });
@@ -65,27 +65,26 @@ export async function* replay<Out>(
     if (!isAborted()) throw error;
   });
   if (positions === undefined) return;
-  // The position after the previous event. A reader from the beginning has missed nothing before
-  // its first event.
-  const expected = new Map(from === "beginning" ? [] : positions);
+  // The position after the previous event of each partition.
+  const expected = new Map(positions);
   const fetching = fetchEvents(on, { ...options, positions });
-  for await (const { partition, events, from: stood } of keepingAlive(on.layer, fetching)) {
-    const start = positions.has(partition) ? events[0]?.position : stood;
-    let next = expected.get(partition) ?? start;
+  for await (const { partition, events } of keepingAlive(on.layer, fetching)) {
+    let next = expected.get(partition) ?? 0;
     for (const stored of events) {
       if (isAborted()) return;
-      const event = parseEvent(partition, stored, next ?? stored.position);
+      const event = parseEvent(partition, stored, next);
       if (event === undefined) continue;
       next = event.position + 1;
       yield definition.payload === undefined
         ? (event as TopicEvent<Out>)
         : await applySchema(on, definition, event);
     }
-    if (next !== undefined) expected.set(partition, next);
+    expected.set(partition, next);
   }
 }
 
-async function findStart(
+/** Checks the partition, and returns the position at which each partition starts. */
+export async function findStart(
   on: PrimitiveObject,
   definition: Pick<TopicDefinition, "partitions">,
   options: ReplayOptions,

@@ -20,7 +20,7 @@ export const SEGMENT_BYTES = 65_536;
 /** A smaller segment is merged with its neighbours, because a key costs a few hundred bytes. */
 export const SMALL_SEGMENT_BYTES = 4_096;
 /** The most segments in one read. With the largest events, they fit the limits of a transaction. */
-export const SEGMENTS_PER_READ = 48;
+export const SEGMENTS_PER_READ = 32;
 
 export interface StoredEvent {
   readonly position: number;

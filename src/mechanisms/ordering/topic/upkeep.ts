@@ -6,8 +6,10 @@
  *   deadline does nothing.
  * - I2 While a partition has work to do, now or when an event expires, that deadline is set.
  * - I3 Upkeep changes neither the position, the time nor the content of an event that it keeps.
- * - I4 Each run handles one page of segments, and schedules the next run.
+ * - I4 Each run merges one page of segments and applies the retention to one, so neither can starve
+ *   the other. With the largest events, the pages of a run have 15 MiB.
  */
+import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -27,19 +29,12 @@ import {
   settingsKey,
   settingsRecord,
 } from "./layout.ts";
-import { type Partition, readSegments, rewriteSegment } from "./partition.ts";
-import {
-  decodeSegment,
-  lastTimeOf,
-  SEGMENT_BYTES,
-  SEGMENTS_PER_READ,
-  SMALL_SEGMENT_BYTES,
-} from "./segment.ts";
+import { type Partition, readSegments } from "./partition.ts";
+import { SEGMENT_BYTES, SEGMENTS_PER_READ, SMALL_SEGMENT_BYTES } from "./segment.ts";
+import { shareOf, trim } from "./trim.ts";
 
 /** Upkeep waits this long, so that one run serves many appends. */
 const DELAY_MS = 1_000;
-/** An event may outlive `ageMs` by this share, so that one run removes many. */
-const AGE_SLACK = 0.01;
 const HEADS_PER_REVIEW = 24;
 
 /** Stores a head, and brings the upkeep forward if the append has made work for it. */
@@ -61,11 +56,6 @@ function putHead({ tx, prefix, partition }: Partition, head: Head, wantedAt: num
   tx.put(key, headRecord.encode({ ...head, dueAt }));
 }
 
-/** Returns the size limit of each partition. */
-function shareOf({ retention, partitions }: Settings): number {
-  return (retention.sizeBytes ?? Infinity) / partitions;
-}
-
 type UpkeepArgs = { readonly prefix: string; readonly partition: number; readonly dueAt: number };
 
 export const upkeep: Procedure<UpkeepArgs, void> = deadlineProcedure(
@@ -77,74 +67,34 @@ export const upkeep: Procedure<UpkeepArgs, void> = deadlineProcedure(
     const [settings, stored] = [settingsRecord.decode(settingsKv), headRecord.decode(headKv)];
     if (stored.dueAt !== dueAt) return;
     const at = { tx, prefix, partition };
-    const head = { ...stored, dueAt: undefined };
-    // A run that merges does nothing else, to stay within the limits of a transaction.
-    const mustMerge = head.small >= SEGMENTS_PER_READ && head.compaction?.to === undefined;
-    if (mustMerge) return putHead(at, merge(at, head), tx.now);
-    const step = settings.retention.keepDeletedMs === undefined ? trim : compact;
-    const done = step(at, head, settings);
-    putHead(at, done.head, done.head.small >= SEGMENTS_PER_READ ? tx.now : done.nextAt);
+    const head = merge(at, { ...stored, dueAt: undefined });
+    const retain = settings.retention.keepDeletedMs === undefined ? trim : compact;
+    const done = retain(at, head, settings);
+    putHead(at, done.head, head.small >= SEGMENTS_PER_READ ? tx.now : done.nextAt);
   },
   ({ prefix }) => prefix,
 );
 
-/** Joins neighbouring small segments. The result takes the key of the last of them. */
+/** Joins neighbouring small segments, once there is a page of them. */
 function merge(at: Partition, head: Head): Head {
+  if (head.small < SEGMENTS_PER_READ) return head;
   const segments = readSegments(at, head.mergeFrom, Infinity);
-  let [small, mergeFrom] = [head.small, head.mergeFrom];
-  let previous: KeyValue | undefined;
+  const runs = [{ kvs: [] as KeyValue[], value: "" }];
+  let { small, mergeFrom } = head;
   for (const kv of segments) {
-    mergeFrom = endOfSegment(kv);
+    const run = must(runs.at(-1), "a run");
     const isSmall = kv.value.length < SMALL_SEGMENT_BYTES;
-    if (isSmall) small--;
-    if (!isSmall || previous === undefined || previous.value.length >= SEGMENT_BYTES) {
-      previous = isSmall ? kv : undefined;
-      continue;
-    }
-    at.tx.delete(previous.key);
-    previous = { ...kv, value: (previous.value + kv.value) as Bytes };
-    // Only the last segment of a run is written, because each write checks its whole value.
-    const following = segments[segments.indexOf(kv) + 1]?.value.length ?? Infinity;
-    if (following >= SMALL_SEGMENT_BYTES || previous.value.length >= SEGMENT_BYTES)
-      at.tx.put(kv.key, previous.value);
+    if (isSmall) [run.kvs, run.value, small] = [[...run.kvs, kv], run.value + kv.value, small - 1];
+    if (!isSmall || run.value.length > SEGMENT_BYTES - SMALL_SEGMENT_BYTES)
+      runs.push({ kvs: [], value: "" });
+    mergeFrom = endOfSegment(kv);
+  }
+  for (const { kvs, value } of runs.filter((run) => run.kvs.length > 1)) {
+    at.tx.put(must(kvs.pop(), "the last segment").key, value as Bytes);
+    for (const { key } of kvs) at.tx.delete(key);
   }
   const isAtEnd = segments.length < SEGMENTS_PER_READ || mergeFrom >= head.next;
-  return { ...head, small: isAtEnd ? 0 : Math.max(0, small), mergeFrom };
-}
-
-/** Removes the oldest events while they are too old, or the partition is too large. */
-function trim(
-  at: Partition,
-  head: Head,
-  settings: Settings,
-): { readonly head: Head; readonly nextAt: number } {
-  const { tx } = at;
-  const { ageMs = Infinity } = settings.retention;
-  let { first, bytes } = head;
-  const result = (nextAt: number): ReturnType<typeof trim> => ({
-    head: { ...head, first, bytes: Math.max(0, bytes), compaction: undefined },
-    nextAt,
-  });
-  const segments = readSegments(at, first, Infinity);
-  for (const kv of segments) {
-    const [end, excess] = [endOfSegment(kv), bytes - shareOf(settings)];
-    const isGone = excess >= kv.value.length || lastTimeOf(kv.value) + ageMs <= tx.now;
-    const events = isGone ? [] : decodeSegment(kv.value, first, end);
-    let freed = 0;
-    const kept = events.filter(({ timeMs, keyJson, payloadJson }) => {
-      if (freed >= excess && timeMs + ageMs > tx.now) return true;
-      freed += keyJson.length + payloadJson.length + "\t\n".length;
-      return false;
-    });
-    const [oldest] = kept;
-    if (oldest === undefined || freed > 0) bytes -= rewriteSegment(tx, kv, kept);
-    first = oldest?.position ?? end;
-    if (oldest === undefined) continue;
-    return result(Math.max(oldest.timeMs + ageMs, tx.now + Math.max(DELAY_MS, ageMs * AGE_SLACK)));
-  }
-  if (segments.length > 0 && first < head.next) return result(tx.now);
-  [first, bytes] = [head.next, 0];
-  return result(Infinity);
+  return { ...head, small: isAtEnd ? 0 : small, mergeFrom };
 }
 
 type ReviewArgs = { readonly prefix: string; readonly from: number };

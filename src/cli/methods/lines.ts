@@ -1,0 +1,55 @@
+/**
+ * Calls a method once for each line of standard input.
+ *
+ * Invariants:
+ * - I1 The calls start in the order of the lines. Those of one chunk of input overlap.
+ * - I2 After an error, no further chunk is read. The error names its line, and says how many lines
+ *   were done.
+ */
+import { addAbortSignal } from "node:stream";
+import { fail, QuorateError } from "../../base/errors.ts";
+
+/** Passes over empty lines. Returns the number of calls. */
+export async function callPerLine(
+  interrupt: AbortSignal,
+  prepare: (line: string) => () => Promise<unknown>,
+): Promise<number> {
+  let [read, done] = [0, 0];
+  for await (const lines of chunksOfLines(interrupt)) {
+    const calls: Promise<{ readonly line: number; readonly error: unknown } | undefined>[] = [];
+    for (const text of lines) {
+      const line = ++read;
+      if (text.trim() === "") continue;
+      try {
+        const succeeded = (): undefined => void done++;
+        calls.push(prepare(text)().then(succeeded, (error: unknown) => ({ line, error })));
+      } catch (error) {
+        calls.push(Promise.resolve({ line, error }));
+        break;
+      }
+    }
+    const failed = (await Promise.all(calls)).find((each) => each !== undefined);
+    if (failed === undefined) continue;
+    const { line, error } = failed;
+    if (!QuorateError.is(error)) throw error;
+    const what = `line ${line}: ${error.failure.what}; ${done} other lines were done`;
+    throw new QuorateError({ ...error.failure, what }, error);
+  }
+  return done;
+}
+
+async function* chunksOfLines(interrupt: AbortSignal): AsyncGenerator<readonly string[], void> {
+  let rest = "";
+  try {
+    for await (const chunk of addAbortSignal(interrupt, process.stdin.setEncoding("utf8"))) {
+      const lines = (rest + String(chunk)).split(/\r?\n/);
+      rest = lines.pop() ?? "";
+      yield lines;
+    }
+  } catch (error) {
+    if (!interrupt.aborted) throw error;
+    const [what, remedy] = ["was interrupted", "The lines that were read are done."];
+    throw fail("ABORTED", { object: "standard input", what, remedy }, error);
+  }
+  yield [rest];
+}

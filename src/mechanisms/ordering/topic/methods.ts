@@ -1,0 +1,164 @@
+/** The methods of the topic in the protocol and the CLI. */
+import * as z from "zod";
+import { page, PAGE_ITEMS, pageOf, paging } from "../../kit/method-pages.ts";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, deletion, explains, read, stream } from "../../kit/method.ts";
+import { type Target, write } from "../../kit/method.ts";
+import { objectOf } from "../../kit/object.ts";
+import { TOPIC, type TopicOptions } from "./definition.ts";
+import { topicDescriptor } from "./descriptor.ts";
+import { PARTITIONS_MAX } from "./layout.ts";
+import { listEvents, readPage } from "./pages.ts";
+import { topic, type TopicExplanation, type TopicHandle } from "./topic.ts";
+
+const handle = (at: Target, options?: TopicOptions<unknown>): TopicHandle =>
+  topic(at, at.name, options);
+
+const partition = is.count.max(PARTITIONS_MAX - 1);
+const position = is.count.describe("the number of the event in its partition");
+const from = z.union([z.enum(["beginning", "end"]), is.count, is.instant]);
+
+const retention = z.union([
+  is.object({ ageMs: is.durationMs.optional(), sizeBytes: is.positive.optional() }),
+  is.object({ latestPerKey: z.literal(true), keepDeletedMs: is.durationMs.optional() }),
+]);
+
+const settings = {
+  partitions: is.positive
+    .max(PARTITIONS_MAX)
+    .optional()
+    .describe("the number of partitions; default: the stored number, or 1"),
+  retention: retention.optional().describe("default: the stored retention, or 7 days"),
+};
+
+const routing = {
+  key: z.string().optional().describe("events with the same key keep their order"),
+  partition: partition.optional().describe("default: that of the key"),
+};
+
+const event = {
+  partition,
+  position,
+  key: z.string().optional(),
+  payload: is.userValue.optional(),
+  publishedAt: is.instant,
+};
+
+const missed = is.count.describe("how many events directly before this one have been removed");
+
+/** Returns the text or number in a field of a payload. */
+function keyIn(at: Target, payload: unknown, field: string): string {
+  const value: unknown = (payload as Record<string, unknown> | null | undefined)?.[field];
+  if (typeof value === "string" || typeof value === "number") return String(value);
+  const what = `the payload has no text or number in its field ${field}`;
+  throw objectOf(at, TOPIC, at.name).invalid(what, "Give each payload this field.");
+}
+
+export const topicApi: Api = {
+  descriptor: topicDescriptor,
+  explanation: explains<TopicExplanation>()(
+    is.object({
+      ...is.explanation,
+      published: is.count.describe("how many events were ever published"),
+      bytes: is.count,
+      retention,
+      partitions: z.array(
+        is.object({
+          partition,
+          first: is.count.describe("retention has removed all events before this position"),
+          next: is.count.describe("the position of the next event"),
+          bytes: is.count,
+          lastPublishedAt: is.instant.optional(),
+        }),
+      ),
+    }),
+  ),
+  methods: {
+    publish: write({
+      summary: "append an event",
+      creates: true,
+      positional: ["payload"],
+      perLine: "payload",
+      input: {
+        payload: is.userValue.optional(),
+        ...routing,
+        keyField: is.word.optional().describe("without a key, take it from this field"),
+        ...settings,
+      },
+      result: is.ok({ partition, position }),
+      call: async (at, { payload, keyField, partition, partitions, retention, ...given }) => {
+        const { key = keyField && keyIn(at, payload, keyField) } = given;
+        const options = { key, partition, ...at.options };
+        return await handle(at, { partitions, retention }).publish(payload, options);
+      },
+    }),
+    publishMany: write({
+      summary: "append events in order",
+      creates: true,
+      positional: ["events"],
+      input: { events: z.array(is.object({ payload: is.userValue, ...routing })), ...settings },
+      result: is.ok({ events: z.array(is.object({ partition, position })) }),
+      call: async (at, { events, ...options }) => {
+        const results = await handle(at, options).publishMany(events, at.options);
+        return { ok: true, events: results.map(({ ok: _, ...place }) => place) };
+      },
+    }),
+    list: read({
+      summary: "list the events",
+      cost: "4 round trips for each partition",
+      input: {
+        partition: partition.optional().describe("default: one after the other"),
+        from: from.optional().describe("where to start; default: beginning"),
+        ...paging,
+        after: z
+          .string()
+          .regex(/^\d{1,4}\/\d{1,15}$/, "expected `next` of the last page")
+          .optional()
+          .describe(paging.after.description ?? ""),
+      },
+      result: pageOf(event),
+      call: (at, { limit, ...options }) =>
+        page(listEvents(objectOf(at, TOPIC, at.name), { ...options, ...at.options }), limit),
+    }),
+    read: read({
+      summary: "wait for the next events of a partition",
+      cost: "3 round trips, 1 watch",
+      waits: true,
+      input: {
+        partition: partition.optional().describe("default: 0"),
+        from: from.optional().describe("where to start; default: beginning"),
+        limit: paging.limit,
+        waitMs: is.waitMs,
+      },
+      result: is.ok({
+        events: z.array(is.object({ ...event, missed })),
+        next: is.count.describe("the position to give as `from` in the next call"),
+      }),
+      call: async (at, { partition = 0, from = "beginning", limit = PAGE_ITEMS, waitMs }) => {
+        const options = { partition, from, limit, waitMs, ...at.options };
+        return { ok: true, ...(await readPage(objectOf(at, TOPIC, at.name), options)) };
+      },
+    }),
+    delete: deletion("delete it with its events", handle, { cost: "3 round trips, 2 flushes" }),
+  },
+  streams: {
+    tail: stream({
+      summary: "show each new event",
+      input: {
+        partition: partition.optional().describe("default: all"),
+        from: from.optional().describe("where to start; default: end"),
+      },
+      call: (at, { partition, from = "end" }) =>
+        handle(at).read({ partition, from, ...at.options }),
+    }),
+    watch: stream({
+      summary: "show its state, then each change",
+      cost: "1 round trip per second",
+      input: {},
+      call: (at) => handle(at).watch(at.options),
+    }),
+  },
+  sdkOnly: {
+    producer: ["fence earlier producers of a name, and publish", "1 round trip, 1 flush"],
+  },
+};
