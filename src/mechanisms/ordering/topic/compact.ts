@@ -21,7 +21,7 @@ const WINDOW_BYTES = 1_048_576;
 const SEGMENTS_PER_PAGE = 12;
 const PAGES_PER_WINDOW = 16;
 /** The pause before a pass grows with the partition, which the pass must read. */
-const PAUSE_MS_MIN = 1_000;
+const PAUSE_MS_MIN = 250;
 const PAUSE_MS_PER_BYTE = 1_000 / 1_048_576;
 
 /** Returns when the next pass should start, or Infinity if it would remove nothing. */

@@ -34,7 +34,7 @@ import { SEGMENT_BYTES, SEGMENTS_PER_READ, SMALL_SEGMENT_BYTES } from "./segment
 import { shareOf, trim } from "./trim.ts";
 
 /** Upkeep waits this long, so that one run serves many appends. */
-const DELAY_MS = 1_000;
+const DELAY_MS = 250;
 const HEADS_PER_REVIEW = 24;
 
 /** Stores a head, and brings the upkeep forward if the append has made work for it. */
