@@ -23,7 +23,10 @@ export interface Backend {
 
 /** A new process compiles code and grows its heap for about this long. */
 const WARM_UP_MS = 30_000;
-/** Autovacuum visits a table once a minute, so tables need a few visits to reach their size. */
+/**
+ * A table's file grows until autovacuum has freed its first dead rows. It visits once a minute, and
+ * acts when a fifth of the rows are dead. That takes up to three visits after rows begin to expire.
+ */
 const VACUUM_MS = 180_000;
 const HISTORY_S = 10;
 
@@ -98,7 +101,7 @@ export async function startDatabase(): Promise<Backend> {
       const sizeMb = Number(rows[0]?.bytes) / MB;
       measures.push(
         { ...count(`table ${name}: rows`, Number(rows[0]?.rows), 100), settlesMs: keptMs },
-        { ...count(`table ${name}: MB`, sizeMb, 2), settlesMs: Math.max(keptMs, VACUUM_MS) },
+        { ...count(`table ${name}: MB`, sizeMb, 2), settlesMs: keptMs + VACUUM_MS },
       );
     }
     return measures;

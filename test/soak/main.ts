@@ -106,12 +106,12 @@ if (roundMs > 0 && rateShare < 0.9)
 const rows = judge(samples, durationMs);
 const line = (name: string, cells: readonly string[], verdict: string): string =>
   `${name.padEnd(34)}${cells.map((cell) => cell.padStart(10)).join("")}  ${verdict}`;
-console.log(`\n${line("median of each third", ["first", "middle", "last"], "")}`);
-for (const { name, thirds, verdict } of rows)
+console.log(`\n${line("medians", ["warm-up", "middle", "end"], "")}`);
+for (const { name, medians, verdict } of rows)
   console.log(
     line(
       name,
-      thirds.map((value) => value.toFixed(name.endsWith("MB") ? 1 : 0)),
+      medians.map((value) => value.toFixed(name.endsWith("MB") ? 1 : 0)),
       verdict,
     ),
   );
