@@ -4,6 +4,7 @@ import { limitApi } from "./aggregation/limit/methods.ts";
 import { configApi } from "./agreement/config/methods.ts";
 import { sagaApi } from "./agreement/saga/methods.ts";
 import { twoPhaseApi } from "./agreement/two-phase/methods.ts";
+import { groupApi } from "./assignment/group/methods.ts";
 import { queueApi } from "./assignment/queue/methods.ts";
 import { scheduleApi } from "./assignment/schedule/methods.ts";
 import type { Api } from "./kit/method.ts";
@@ -41,6 +42,7 @@ export const apis: readonly Api[] = [
   queueApi,
   scheduleApi,
   topicApi,
+  groupApi,
   limitApi,
   counterApi,
   configApi,

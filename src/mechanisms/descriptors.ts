@@ -4,6 +4,7 @@ import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
 import { configDescriptor } from "./agreement/config/descriptor.ts";
 import { sagaDescriptor } from "./agreement/saga/descriptor.ts";
 import { twoPhaseDescriptor } from "./agreement/two-phase/descriptor.ts";
+import { groupDescriptor } from "./assignment/group/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";
 import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
@@ -41,6 +42,7 @@ export const descriptors: readonly Descriptor[] = [
   queueDescriptor,
   scheduleDescriptor,
   topicDescriptor,
+  groupDescriptor,
   limitDescriptor,
   counterDescriptor,
   configDescriptor,

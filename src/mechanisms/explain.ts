@@ -11,6 +11,7 @@ import type { LimitExplanation } from "./aggregation/limit/limit.ts";
 import type { ConfigExplanation } from "./agreement/config/document.ts";
 import type { SagaExplanation } from "./agreement/saga/explanation.ts";
 import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
+import type { GroupExplanation } from "./assignment/group/explanation.ts";
 import type { QueueExplanation } from "./assignment/queue/explain.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/explanation.ts";
 import { descriptors } from "./descriptors.ts";
@@ -41,6 +42,7 @@ type AnyExplanation =
   | QueueExplanation<"queue" | "outbox">
   | ScheduleExplanation
   | TopicExplanation
+  | GroupExplanation
   | LimitExplanation
   | CounterExplanation
   | ConfigExplanation

@@ -41,6 +41,22 @@ export type { OnSuccess } from "../mechanisms/assignment/queue/on-success.ts";
 export type { BatchHandler, BatchOptions } from "../mechanisms/assignment/queue/batches.ts";
 export type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";
 export type { Handler, RunningJob } from "../mechanisms/assignment/queue/running-job.ts";
+export { group } from "../mechanisms/assignment/group/group.ts";
+export type { GroupHandle } from "../mechanisms/assignment/group/group.ts";
+export type { GroupDefinition, GroupOptions } from "../mechanisms/assignment/group/definition.ts";
+export type {
+  GroupExplanation,
+  GroupMember,
+  GroupPartition,
+} from "../mechanisms/assignment/group/explanation.ts";
+export type {
+  ExtendGroupLeaseOptions,
+  GroupLease,
+  GroupLeaseOptions,
+  LeasedPartition,
+} from "../mechanisms/assignment/group/lease.ts";
+export type { MemberOptions } from "../mechanisms/assignment/group/member.ts";
+export type { OwnedPartition } from "../mechanisms/assignment/group/partitions.ts";
 export { anchorHash } from "../structures/assignment/anchor.ts";
 export type { AnchorHash, AnchorOptions } from "../structures/assignment/anchor.ts";
 export { jumpHash } from "../structures/assignment/jump.ts";

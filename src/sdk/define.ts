@@ -4,6 +4,7 @@
  */
 import { defineConfig } from "../mechanisms/agreement/config/definition.ts";
 import { defineSaga } from "../mechanisms/agreement/saga/definition.ts";
+import { defineGroup } from "../mechanisms/assignment/group/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineTopic } from "../mechanisms/ordering/topic/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
@@ -12,6 +13,7 @@ import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 export const define: {
   readonly queue: typeof defineQueue;
   readonly topic: typeof defineTopic;
+  readonly group: typeof defineGroup;
   readonly inventory: typeof defineInventory;
   readonly config: typeof defineConfig;
   readonly outbox: typeof defineOutbox;
@@ -19,6 +21,7 @@ export const define: {
 } = {
   queue: defineQueue,
   topic: defineTopic,
+  group: defineGroup,
   inventory: defineInventory,
   outbox: defineOutbox,
   config: defineConfig,

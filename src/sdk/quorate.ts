@@ -37,6 +37,8 @@ import type {
   TwoPhaseOptions,
 } from "../mechanisms/agreement/two-phase/two-phase.ts";
 import { twoPhase } from "../mechanisms/agreement/two-phase/two-phase.ts";
+import type { GroupDefinition, GroupOptions } from "../mechanisms/assignment/group/definition.ts";
+import { group, type GroupHandle } from "../mechanisms/assignment/group/group.ts";
 import type { ScheduleOptions } from "../mechanisms/assignment/schedule/plan.ts";
 import type { ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 import { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
@@ -269,6 +271,10 @@ export class Primitives implements OnCommitment {
    */
   schedule(name: Name, options?: ScheduleOptions): ScheduleHandle {
     return schedule(this, name, options);
+  }
+  /** Returns a group, whose members share partitions. Each partition has at most one owner. */
+  group(given: GroupDefinition | Name, options?: GroupOptions): GroupHandle {
+    return group(this, given, options);
   }
   /**
    * Returns an inventory of units, such as seats or tickets. A unit can be held until a deadline

@@ -30,6 +30,7 @@ export const VIEWS = {
   stuck: ["#/saga?name=place-order&id=order-1003", "3 attempts"],
   compensated: ["#/saga?name=place-order&id=order-1001", "undo reserve"],
   schedule: ["#/schedule?name=sales-report", "Next runs"],
+  group: ["#/group?name=price-feeds", "8 more partitions"],
   lock: ["#/lock?name=stock/teapot", "Waiters"],
   config: ["#/config?name=flags", "freeShippingCents"],
   waits: ["#/waits", "Probably a deadlock"],

@@ -50,6 +50,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
     await q.schedule("a").pause();
   },
   topic: (q) => q.topic("a").publish(1),
+  group: (q) => q.group("a", { partitions: 2 }).lease({ ttlMs: 600_000 }),
   limit: (q) => q.limit("a", LIMIT).allow("ann"),
   counter: (q) => q.counter("a").add(1),
   config: (q) => q.config("a").set(1),

@@ -145,6 +145,29 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
     },
     check: async (q, name) => assert.ok((await q.doubleBarrier(name, PARTIES).enter()).ok),
   },
+  group: {
+    async write(q, name) {
+      const members = q.group(name, { partitions: 4 });
+      await members.lease({ ttlMs: DAY_MS, label: "for a day" });
+      await members.lease({ ttlMs: HOUR_MS, label: "for an hour" });
+    },
+    async check(q, name) {
+      const members = q.group(name, { partitions: 4 });
+      await eventually(async () => (await members.explain()).members.length === 1);
+      const {
+        assignment,
+        members: [{ id } = assert.fail()],
+      } = await members.explain();
+      assert.deepEqual((await members.lease({ ttlMs: HOUR_MS })).owned, []);
+      const extended = await members.extendLease(id, HOUR_MS);
+      assert.ok(extended.ok);
+      assert.deepEqual(
+        [...extended.owned, ...extended.revoked].map(({ token }) => token),
+        assignment.map(({ token }) => token),
+      );
+      assert.equal(extended.revoked.length, 2);
+    },
+  },
   "waiting-room": {
     write: (q, name) => q.waitingRoom(name, ROOM).enter("ann"),
     async check(q, name) {

@@ -6,6 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type Quorate } from "../../sdk/index.ts";
 import { placeOrder, workOnEmails, workOnOrders } from "./orders.ts";
 
+const DAY_MS = 86_400_000;
+
 /** Starts the shop on the store at `url`. Disposing of the result stops it. */
 export async function openShop(url: string): Promise<AsyncDisposable> {
   const stop = new AbortController();
@@ -31,6 +33,10 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
   billing
     .schedule("sales-report", { cron: "*/10 * * * * *" })
     .work(({ signal }) => sleep(1_200, undefined, { signal }));
+  for (const q of [orders, warehouse, billing])
+    q.group("price-feeds", { partitions: 24 }).work(({ signal }) =>
+      sleep(DAY_MS, undefined, { signal }),
+    );
   const running = Promise.allSettled([
     takeOrders(web, signal),
     ...[orders, warehouse, web].map((q) => countStock(q, signal)),

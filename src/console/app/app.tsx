@@ -4,6 +4,7 @@ import { Actions } from "./actions/dialog.tsx";
 import { Client, news, setToken } from "./client.ts";
 import { useLive } from "./live.ts";
 import { aboutOf, type Description } from "./messages.ts";
+import { GroupPage } from "./pages/group.tsx";
 import { JobPage } from "./pages/job.tsx";
 import { KindPage, SearchPage } from "./pages/lists.tsx";
 import { ObjectPage } from "./pages/object.tsx";
@@ -78,6 +79,7 @@ function CurrentPage({ page, name, id }: Route) {
     ) : (
       <JobPage subject={subject} id={id} />
     );
+  if (page === "group") return <GroupPage subject={subject} />;
   if (page === "saga")
     return id === undefined ? (
       <SagaPage subject={subject} />

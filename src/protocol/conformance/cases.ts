@@ -6,6 +6,7 @@ import dispatch from "./cases/dispatch.json" with { type: "json" };
 import doubleBarrier from "./cases/double-barrier.json" with { type: "json" };
 import election from "./cases/election.json" with { type: "json" };
 import grammar from "./cases/grammar.json" with { type: "json" };
+import group from "./cases/group.json" with { type: "json" };
 import guard from "./cases/guard.json" with { type: "json" };
 import inventory from "./cases/inventory.json" with { type: "json" };
 import latch from "./cases/latch.json" with { type: "json" };
@@ -69,6 +70,7 @@ const files: Readonly<Record<string, { readonly cases: readonly unknown[] }>> = 
   queue: queue,
   schedule: schedule,
   topic: topic,
+  group: group,
   limit: limit,
   counter: counter,
   config: config,

@@ -41,6 +41,8 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q.dispatch("d"), "accept:j:t decline:j:t extend:j:t complete:j:t release:j:t"],
     [q.inventory("i"), "stock:1 withdraw:1 hold:1 extend:a confirm:a void:a restock:a get:a"],
     [q.inventory("i"), "list units watchUnits explain explain:a watch delete"],
+    [q, "group:a"],
+    [q.group("g", { partitions: 1 }), "lease extendLease:a:1 releaseLease:a explain watch"],
     [q.counter("c"), "add:1 get reset watch explain"],
     [q, "config:a"],
     [q.config("c"), "get set:1 rollback:1 history follow delete watch explain"],

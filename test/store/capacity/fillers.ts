@@ -88,6 +88,10 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
         .campaign({ timeoutMs: 1_000 })
         .catch(({ cause }: Error) => Promise.reject(cause as Error)),
   },
+  group: {
+    isLock: true,
+    add: (q, id) => q.group(id, { partitions: 1 }).lease({ ttlMs: KEEP_MS }),
+  },
   barrier: {
     add: (q, id, clock) =>
       started(q, clock, `barrier/${id}/state`, (options) =>

@@ -7,6 +7,7 @@ import { simulateTransact } from "../agreement/transact-simulation.ts";
 import { simulateTwoPhase } from "../agreement/two-phase-simulation.ts";
 import { runCluster } from "../cluster/run.ts";
 import { runExecutors } from "../executor/swarm.ts";
+import { simulateGroup } from "../group/simulation.ts";
 import { Violation } from "../raft/safety.ts";
 import { simulate } from "../raft/sim-cluster.ts";
 import type { InjectedBug } from "./table.ts";
@@ -31,6 +32,7 @@ export async function searchForBug(
       if (bug.swarm === "raft") simulate({ seed, rules: { ...RULES, ...bug.rules } });
       else if (bug.swarm === "executors") await runExecutors(seed, bug.safeguards);
       else if (bug.swarm === "clusters") await runCluster({ seed, injection: bug.injection });
+      else if (bug.swarm === "groups") await simulateGroup(seed, bug.wrap);
       else if (bug.swarm === "sagas") await runSagas(seed, bug.rules);
       else if (bug.swarm === "transact") await simulateTransact(seed, bug.wrap);
       else await simulateTwoPhase(seed, bug.wrap);
@@ -51,6 +53,7 @@ async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<vo
   try {
     if (swarm === "raft") simulate({ seed });
     else if (swarm === "executors") await runExecutors(seed);
+    else if (swarm === "groups") await simulateGroup(seed);
     else if (swarm === "sagas") await runSagas(seed);
     else if (swarm === "transact") await simulateTransact(seed);
     else if (swarm === "two-phase") await simulateTwoPhase(seed);

@@ -73,6 +73,9 @@ export const SEEDS: Readonly<Record<string, number>> = {
   P2: 1,
   P3: 7,
   P4: 1,
+  A1: 1,
+  A2: 1,
+  A3: 1,
   S1: 3,
   S2: 2,
 };

@@ -4,7 +4,7 @@
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
  * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
- * S sagas.
+ * S sagas, A groups.
  */
 import type { SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
@@ -15,6 +15,7 @@ import * as agreement from "./agreement.ts";
 import { stopsWhenPaused } from "./clocks.ts";
 import * as disks from "./disks.ts";
 import * as drivers from "./drivers.ts";
+import * as group from "./group.ts";
 import * as networks from "./networks.ts";
 
 export type InjectedBug = { readonly id: string; readonly title: string } & (
@@ -23,6 +24,7 @@ export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
   | { readonly swarm: "transact" | "two-phase"; readonly wrap: Wrap }
   | { readonly swarm: "sagas"; readonly rules: Partial<SagaRules> }
+  | { readonly swarm: "groups"; readonly wrap: Wrap }
 );
 
 /** Defines a bug for the simulation of whole servers and their clients. */
@@ -43,6 +45,11 @@ function inExecutor(id: string, title: string, safeguards: Partial<Safeguards>):
 /** Defines a bug in the clients of the simulation of `transact`. */
 function inTransact(id: string, title: string, wrap: Wrap): InjectedBug {
   return { id, title, swarm: "transact", wrap };
+}
+
+/** Defines a bug in the members of the simulation of a group. */
+function inGroup(id: string, title: string, wrap: Wrap): InjectedBug {
+  return { id, title, swarm: "groups", wrap };
 }
 
 /** Defines a bug in the clients of the simulation of two-phase commit. */
@@ -238,6 +245,9 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
     agreement.ignoresLostRace,
   ),
   inTwoPhase("P4", "recovery ignores prepared work that has no record", agreement.needsRecord),
+  inGroup("A1", "a partition is released before its callback has ended", group.releasesAtOnce),
+  inGroup("A2", "a partition that comes back has its earlier token", group.remembersTokens),
+  inGroup("A3", "a member's record outlives its session", group.outlivesSession),
   inSaga("S1", "a step that was aborted is not compensated", {
     mayHaveRun: ({ claims = 0, state }) => claims > 0 && state !== "cancelled",
   }),

@@ -8,9 +8,9 @@ import { Icon } from "./icon.tsx";
 export type Tone = "bad" | "warn" | "good" | "busy" | "idle";
 
 const TONES: readonly (readonly [Tone, RegExp])[] = [
-  ["bad", /failed|attention|doubt|unknown/],
-  ["warn", /compensat|delayed|paused|parked|blocked|cancelled|abort/],
-  ["good", /done|succeeded|committed|confirmed|leader/],
+  ["bad", /failed|attention|doubt|unknown|stuck|failing|unowned/],
+  ["warn", /compensat|delayed|paused|parked|blocked|cancelled|abort|moving|leaving|other-count/],
+  ["good", /done|succeeded|committed|confirmed|leader|^owned|^active/],
   ["busy", /running|waiting|ready|held/],
 ];
 

@@ -59,12 +59,13 @@ export const MEMBER_OPTIONS: OptionNames<MemberOptions> = {
 };
 
 /** Checks a placement, and returns the profile of a member in this process. Throws INVALID. */
-export function profileOf(on: PrimitiveObject, { weight = 1, zone }: Placement): Profile {
+export function profileOf(on: PrimitiveObject, placement: Placement, drainMs: number): Profile {
+  const { weight = 1, zone } = placement;
   if (!(Number.isInteger(weight) && weight >= 1 && weight <= WEIGHT_MAX))
     throw on.invalid(`weight is ${formatValue(weight)}`, "Give a whole number, 1 to 1,000,000.");
   if (zone !== undefined) requireId(on, "zone", zone);
   const { service, host, pid } = on.layer.identity;
-  return { who: `${service}@${host} (pid ${pid})`, weight, zone };
+  return { who: `${service}@${host} (pid ${pid})`, weight, zone, drainMs };
 }
 
 /** Checks the arguments and starts a member. Throws INVALID. */
@@ -78,7 +79,7 @@ export function startMember<J, R extends Stepped>(
   const drainMs = readDrainMs(on, callback, options);
   const { onError, signal } = options;
   const context = { on, source, unitName: source.unitName, callback, onError, drainMs };
-  return { done: new MemberLoop(context, profileOf(on, options)).run(signal) };
+  return { done: new MemberLoop(context, profileOf(on, options, drainMs)).run(signal) };
 }
 
 class MemberLoop<J, R extends Stepped> {

@@ -40,6 +40,8 @@ export interface Profile {
   readonly who: string;
   readonly weight: number;
   readonly zone?: string | undefined;
+  /** How long the member may take to release a revoked unit, in ms. */
+  readonly drainMs: number;
   /** The number of partitions that the member states. Absent if the units are not partitions. */
   readonly partitions?: number | undefined;
   /** Data of the primitive that uses the group, such as the member's address. */
@@ -76,6 +78,7 @@ export const profileFields: is.FieldsOf<Profile> = {
   who: is.shortText,
   weight: is.integerBetween(1, WEIGHT_MAX),
   zone: is.optional(is.shortText),
+  drainMs: is.durationMs,
   partitions: is.optional(is.integerBetween(1, UNITS_MAX)),
   meta: is.optional(is.json),
 };

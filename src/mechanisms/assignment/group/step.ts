@@ -141,8 +141,9 @@ function nextHolds(
     ? members.map((each) => (each.id === member.id ? updated : each))
     : [...members, updated];
   const target = plan(all);
+  // While nothing can be claimed, a member keeps what it has.
   const isMine = (unit: string): boolean =>
-    member.isLeaving !== true && target.get(unit) === member.id;
+    member.isLeaving !== true && (isPartial || target.get(unit) === member.id);
 
   const holds = remaining.flatMap((hold): Hold[] => {
     if (hasEnded(hold)) return isMine(hold.unit) ? [restarted(hold, now)] : [];
