@@ -89,6 +89,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   group.leaseStep,
   group.expire,
   group.survey,
+  group.openTopic,
   checkAwaited,
   topic.publish,
   topic.openProducer,

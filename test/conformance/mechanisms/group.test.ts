@@ -1,5 +1,6 @@
 /** Conformance tests for the group. Tests that need exact timing are in test/mechanisms/assignment. */
 import assert from "node:assert/strict";
+import { define } from "../../../src/sdk/index.ts";
 import { Ledger } from "../../support/group/ledger.ts";
 import { until } from "../../support/until.ts";
 import { variants } from "../variants.ts";
@@ -77,6 +78,27 @@ for (const variant of variants)
       assert.throws(() => ledger.calls[0]?.owned.assertHeld(), { code: /LOST|EXPIRED/ });
       stop.abort();
       await Promise.all([cat.done, ann.done]);
+    });
+
+    test("[GRP-20] a group of a topic shares the partitions that the topic was created with", async ({
+      a,
+      b,
+    }) => {
+      const [ledger, stop] = [new Ledger(), new AbortController()];
+      const options = { signal: stop.signal };
+      const ann = a.group("readers", { topic: "feed" }).work(ledger.callback("ann"), options);
+      const topic = define.topic("feed", { partitions: 4 });
+      const bob = b.group("readers", { topic }).work(ledger.callback("bob"), options);
+      await untilShared(ledger, { ann: 2, bob: 2 });
+      assert.equal((await a.group("feed/readers").explain()).partitions, 4);
+      const other = a.group("readers", { topic: define.topic("feed", { partitions: 5 }) });
+      await assert.rejects(other.work(() => {}).done, { code: "INVALID" });
+      await assert.rejects(a.group("g", { topic: "none" }).lease({ ttlMs: 1 }), {
+        code: "INVALID",
+      });
+      assert.notEqual(a.group("b/c", { topic: "a" }).name, a.group("c", { topic: "a/b" }).name);
+      stop.abort();
+      await Promise.all([ann.done, bob.done]);
     });
 
     test("[GRP-11] a member with a deadline shares with one that has a session, until it expires", async ({

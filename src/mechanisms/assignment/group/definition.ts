@@ -8,7 +8,10 @@ import { UNITS_MAX } from "./members.ts";
 export interface GroupOptions {
   /** How many partitions the members share, up to 4,096. The newest member's number applies. */
   readonly partitions?: number | undefined;
-  /** The members share the partitions of this topic. The group is then named `<topic>/<name>`. */
+  /**
+   * The members share the partitions of this topic. The group is then named `<topic>/<name>`. If the
+   * topic does not exist, a definition creates it, and a name makes the member wait for it.
+   */
   readonly topic?: Name | { readonly kind: "topic"; readonly name: string } | undefined;
 }
 

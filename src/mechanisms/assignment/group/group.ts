@@ -25,6 +25,7 @@ import { groupLeases, type GroupLeases } from "./lease.ts";
 import type { MemberOptions } from "./member.ts";
 import { groupObject, type OwnedPartition, workPartitions } from "./partitions.ts";
 import { survey } from "./procedures.ts";
+import { topicPartitions } from "./topic-partitions.ts";
 
 export interface GroupHandle extends GroupLeases {
   readonly name: string;
@@ -60,7 +61,10 @@ export function group(
     if (partitions !== undefined) return partitions;
     throw object.invalid("has no partitions to share", "Give the option partitions or topic.");
   };
-  const count = async (): Promise<number> => requirePartitions();
+  const counting = (mayWait: boolean) => async (call: CallOptions) =>
+    definition.topic === undefined
+      ? requirePartitions()
+      : await topicPartitions(on, definition.topic, { ...call, mayWait });
   const explain: GroupHandle["explain"] = async (call) =>
     explainGroup(object, await object.run(survey, { prefix: object.prefix }, call));
   return {
@@ -68,9 +72,10 @@ export function group(
     work: (callback, given = {}) => {
       requireCallback(object.object, callback);
       if (topic === undefined) requirePartitions();
-      return workPartitions(on, { group: name, topic, count }, (owned) => callback(owned), given);
+      const partitioning = { group: name, topic, count: counting(true) };
+      return workPartitions(on, partitioning, (owned) => callback(owned), given);
     },
-    ...groupLeases(object, count),
+    ...groupLeases(object, counting(false)),
     explain,
     async *watch(call = {}) {
       requireCallOptions(object.object, call, {});

@@ -4,6 +4,7 @@
  */
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../../contract/layer.ts";
+import { keyPart } from "../../kit/name.ts";
 import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import type { Work } from "../../kit/worker.ts";
@@ -46,9 +47,12 @@ export interface Partitioning {
   readonly count: (options: CallOptions) => Promise<number>;
 }
 
-/** Returns the object of a group. A topic's group is named `<topic>/<group>`. */
+/**
+ * Returns the object of a group. A topic's group is named `<topic>/<group>`. A `/` in `group` is
+ * escaped, so that groups of different topics never share a name.
+ */
 export function groupObject(on: OnCommitment, group: string, topic?: string): PrimitiveObject {
-  return objectOf(on, GROUP, topic === undefined ? group : `${topic}/${group}`);
+  return objectOf(on, GROUP, topic === undefined ? group : `${topic}/${keyPart(group)}`);
 }
 
 interface Entry {

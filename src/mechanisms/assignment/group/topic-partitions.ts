@@ -1,0 +1,36 @@
+/** Finds the number of partitions of a group's topic. */
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import { must } from "../../../base/assert.ts";
+import { waitForKey } from "../../kit/follow.ts";
+import type { Name } from "../../kit/name.ts";
+import { objectOf } from "../../kit/object.ts";
+import { TOPIC, topicDefinitionOf, topicRefOf } from "../../ordering/topic/definition.ts";
+import { settingsKey, settingsRecord } from "../../ordering/topic/layout.ts";
+import { requirePartitions } from "../../ordering/topic/log.ts";
+import type { GroupOptions } from "./definition.ts";
+import { openTopic } from "./procedures.ts";
+
+/**
+ * Returns the topic's stored number of partitions. If there is no such topic, a definition creates
+ * it. A name does not say how, so the call then waits for the topic if it `mayWait`, and otherwise
+ * throws INVALID.
+ */
+export async function topicPartitions(
+  on: OnCommitment,
+  given: GroupOptions["topic"] & {},
+  { mayWait, ...call }: CallOptions & { readonly mayWait: boolean },
+): Promise<number> {
+  const definition = topicDefinitionOf(given as Name);
+  const topic = objectOf(on, TOPIC, definition.name);
+  const key = settingsKey(topic.prefix);
+  let { kv } = await topic.read(key, call);
+  if (kv === undefined && definition === given)
+    return await topic.run(openTopic, topicRefOf(definition), call);
+  if (kv === undefined && !mayWait)
+    throw topic.invalid("does not exist", "Publish to it first, or give its definition.");
+  kv ??= await waitForKey(topic, key, call, (found) => found);
+  const { partitions } = settingsRecord.decode(must(kv, "the topic's settings"));
+  requirePartitions(topic.object, definition.partitions, partitions);
+  return partitions;
+}
