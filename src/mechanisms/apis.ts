@@ -7,6 +7,7 @@ import { twoPhaseApi } from "./agreement/two-phase/methods.ts";
 import { groupApi } from "./assignment/group/methods.ts";
 import { queueApi } from "./assignment/queue/methods.ts";
 import { scheduleApi } from "./assignment/schedule/methods.ts";
+import { shardsApi } from "./assignment/shards/methods.ts";
 import type { Api } from "./kit/method.ts";
 import { topicApi } from "./ordering/topic/methods.ts";
 import { barrierApi } from "./selection/barrier/methods.ts";
@@ -43,6 +44,7 @@ export const apis: readonly Api[] = [
   scheduleApi,
   topicApi,
   groupApi,
+  shardsApi,
   limitApi,
   counterApi,
   configApi,

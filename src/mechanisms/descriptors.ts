@@ -7,6 +7,7 @@ import { twoPhaseDescriptor } from "./agreement/two-phase/descriptor.ts";
 import { groupDescriptor } from "./assignment/group/descriptor.ts";
 import { queueDescriptor } from "./assignment/queue/descriptor.ts";
 import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
+import { shardsDescriptor } from "./assignment/shards/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
 import { topicDescriptor } from "./ordering/topic/descriptor.ts";
 import { barrierDescriptor } from "./selection/barrier/descriptor.ts";
@@ -43,6 +44,7 @@ export const descriptors: readonly Descriptor[] = [
   scheduleDescriptor,
   topicDescriptor,
   groupDescriptor,
+  shardsDescriptor,
   limitDescriptor,
   counterDescriptor,
   configDescriptor,

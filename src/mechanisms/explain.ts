@@ -14,6 +14,7 @@ import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
 import type { GroupExplanation } from "./assignment/group/explanation.ts";
 import type { QueueExplanation } from "./assignment/queue/explain.ts";
 import type { ScheduleExplanation } from "./assignment/schedule/explanation.ts";
+import type { ShardsExplanation } from "./assignment/shards/explanation.ts";
 import { descriptors } from "./descriptors.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
 import type { Name } from "./kit/name.ts";
@@ -43,6 +44,7 @@ type AnyExplanation =
   | ScheduleExplanation
   | TopicExplanation
   | GroupExplanation
+  | ShardsExplanation
   | LimitExplanation
   | CounterExplanation
   | ConfigExplanation

@@ -16,6 +16,7 @@ import { twoPhaseSteps } from "./agreement/two-phase/procedures.ts";
 import * as schedule from "./assignment/schedule/procedures.ts";
 import * as group from "./assignment/group/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
+import * as shards from "./assignment/shards/procedures.ts";
 import { checkAwaited } from "./kit/idle-workers.ts";
 import * as topic from "./ordering/topic/procedures.ts";
 import * as topicUpkeep from "./ordering/topic/upkeep.ts";
@@ -80,6 +81,11 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   limit.sweep,
   schedule.scheduleSteps,
   fireSchedule,
+  shards.create,
+  shards.step,
+  shards.serve,
+  shards.change,
+  shards.remove,
   queue.queueSteps,
   queue.queueTurns,
   queue.ripen,

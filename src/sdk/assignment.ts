@@ -57,6 +57,32 @@ export type {
 } from "../mechanisms/assignment/group/lease.ts";
 export type { MemberOptions } from "../mechanisms/assignment/group/member.ts";
 export type { OwnedPartition } from "../mechanisms/assignment/group/partitions.ts";
+export { shards } from "../mechanisms/assignment/shards/shards.ts";
+export type {
+  Merged,
+  ShardsChange,
+  ShardsHandle,
+  Split,
+} from "../mechanisms/assignment/shards/shards.ts";
+export type {
+  ShardsDefinition,
+  ShardsOptions,
+} from "../mechanisms/assignment/shards/definition.ts";
+export type {
+  ShardMember,
+  ShardsExplanation,
+} from "../mechanisms/assignment/shards/explanation.ts";
+export type {
+  NotServed,
+  OwnedShard,
+  PreviousOwner,
+  ShardOwner,
+  ShardRequest,
+  ShardWorkOptions,
+} from "../mechanisms/assignment/shards/owner.ts";
+export type { ShardRange } from "../mechanisms/assignment/shards/ranges.ts";
+export type { Route, ShardRouter } from "../mechanisms/assignment/shards/router.ts";
+export type { ShardInfo, ShardState } from "../mechanisms/assignment/shards/view.ts";
 export { anchorHash } from "../structures/assignment/anchor.ts";
 export type { AnchorHash, AnchorOptions } from "../structures/assignment/anchor.ts";
 export { jumpHash } from "../structures/assignment/jump.ts";

@@ -7,6 +7,7 @@ import { defineSaga } from "../mechanisms/agreement/saga/definition.ts";
 import { defineGroup } from "../mechanisms/assignment/group/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineTopic } from "../mechanisms/ordering/topic/definition.ts";
+import { defineShards } from "../mechanisms/assignment/shards/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 
@@ -15,6 +16,7 @@ export const define: {
   readonly topic: typeof defineTopic;
   readonly group: typeof defineGroup;
   readonly inventory: typeof defineInventory;
+  readonly shards: typeof defineShards;
   readonly config: typeof defineConfig;
   readonly outbox: typeof defineOutbox;
   readonly saga: typeof defineSaga;
@@ -24,6 +26,7 @@ export const define: {
   group: defineGroup,
   inventory: defineInventory,
   outbox: defineOutbox,
+  shards: defineShards,
   config: defineConfig,
   saga: defineSaga,
 };

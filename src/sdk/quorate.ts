@@ -42,6 +42,11 @@ import { group, type GroupHandle } from "../mechanisms/assignment/group/group.ts
 import type { ScheduleOptions } from "../mechanisms/assignment/schedule/plan.ts";
 import type { ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 import { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
+import type {
+  ShardsDefinition,
+  ShardsOptions,
+} from "../mechanisms/assignment/shards/definition.ts";
+import { shards, type ShardsHandle } from "../mechanisms/assignment/shards/shards.ts";
 import type { JsonOf } from "../contract/json-data.ts";
 import type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";
 import type { QueueHandle } from "../mechanisms/assignment/queue/queue.ts";
@@ -275,6 +280,15 @@ export class Primitives implements OnCommitment {
   /** Returns a group, whose members share partitions. Each partition has at most one owner. */
   group(given: GroupDefinition | Name, options?: GroupOptions): GroupHandle {
     return group(this, given, options);
+  }
+  /**
+   * Returns a shard map, which divides keys into ranges with one owner each. You can omit `options`
+   * if the map exists.
+   */
+  shards(definition: ShardsDefinition): ShardsHandle;
+  shards(name: Name, options?: ShardsOptions): ShardsHandle;
+  shards(given: ShardsDefinition | Name, options?: ShardsOptions): ShardsHandle {
+    return shards(this, given, options);
   }
   /**
    * Returns an inventory of units, such as seats or tickets. A unit can be held until a deadline

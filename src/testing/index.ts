@@ -12,3 +12,6 @@ export type { Ending, Recorder, Invocation } from "./simulator/recorder.ts";
 export type { FaultKind } from "./simulator/plan.ts";
 export { checkSaga, SagaCheckError } from "./check-saga.ts";
 export type { CheckSagaOptions, SagaSetup } from "./check-saga.ts";
+export { checkHistory } from "./check-history.ts";
+export type { CheckedHistory } from "./check-history.ts";
+export type { HistoryEvent } from "./checker/history/history.ts";

@@ -33,6 +33,7 @@ export const VIEWS = {
   group: ["#/group?name=price-feeds", "8 more partitions"],
   lock: ["#/lock?name=stock/teapot", "Waiters"],
   config: ["#/config?name=flags", "freeShippingCents"],
+  shards: ["#/shards?name=carts", "mia"],
   waits: ["#/waits", "Probably a deadlock"],
   store: ["#/store", "queue emails"],
   search: ["#/search?search=s", "stock/teapot"],

@@ -51,6 +51,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
   },
   topic: (q) => q.topic("a").publish(1),
   group: (q) => q.group("a", { partitions: 2 }).lease({ ttlMs: 600_000 }),
+  shards: (q) => q.shards("a", { by: "hash" }).create(),
   limit: (q) => q.limit("a", LIMIT).allow("ann"),
   counter: (q) => q.counter("a").add(1),
   config: (q) => q.config("a").set(1),

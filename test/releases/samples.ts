@@ -264,6 +264,21 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
     write: (q, name) => q.counter(name).add(41),
     check: async (q, name) => assert.equal((await q.counter(name).add(1)).value, 42),
   },
+  shards: {
+    async write(q, name) {
+      const shards = q.shards(name, { by: "hash", count: 2 });
+      leaveWaiting(shards.work(({ serve }) => serve(), { address: "a" }).done);
+      await eventually(async () => (await shards.explain()).serving === 2);
+      await shards.move(1, { to: "a" });
+      await shards.split(1);
+      await eventually(async () => (await shards.explain()).serving === 3);
+    },
+    async check(q, name) {
+      const { id, address, pinnedTo } = (await q.shards(name).locate("ann")) ?? {};
+      assert.deepEqual([id, address, pinnedTo], [4, "a", "a"]);
+      assert.deepEqual(await q.shards(name).merge(3, 4), { ok: true, id: 5 });
+    },
+  },
   config: {
     async write(q, name) {
       for (const value of ["first", "second"]) await q.config(name).set(value);

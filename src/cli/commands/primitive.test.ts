@@ -130,6 +130,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       queue: (name) => q.queue(name).add(1),
       schedule: (name) => q.schedule(name, { delayMs: 3_600_000 }).addTo("later", 1),
       group: (name) => q.group(name, { partitions: 2 }).lease({ ttlMs: 600_000 }),
+      shards: (name) => q.shards(name, { by: "hash" }).create(),
       limit: (name) => q.limit(name, { rate: "1/h", onOutage: "closed" }).allow("ann"),
       counter: (name) => q.counter(name).add(1),
       config: (name) => q.config(name).set(1),

@@ -3,7 +3,7 @@
  * only the public API. Each service has its own connection, as if it were a process.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, type Quorate } from "../../sdk/index.ts";
+import { connect, define, type Quorate } from "../../sdk/index.ts";
 import { placeOrder, workOnEmails, workOnOrders } from "./orders.ts";
 
 const DAY_MS = 86_400_000;
@@ -37,6 +37,7 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
     q.group("price-feeds", { partitions: 24 }).work(({ signal }) =>
       sleep(DAY_MS, undefined, { signal }),
     );
+  await shardCarts([web, orders, warehouse]);
   const running = Promise.allSettled([
     takeOrders(web, signal),
     ...[orders, warehouse, web].map((q) => countStock(q, signal)),
@@ -69,6 +70,17 @@ function lead(q: Quorate, signal: AbortSignal): Promise<unknown> {
   const updatePrices = ({ signal }: { readonly signal: AbortSignal }): Promise<void> =>
     sleep(3_600_000, undefined, { signal });
   return q.election("price-updater").lead(updatePrices, { signal });
+}
+
+/** Three services share the carts. An operator has split one range, and moved a half. */
+async function shardCarts(members: readonly [Quorate, ...Quorate[]]): Promise<void> {
+  const Carts = define.shards("carts", { by: "key", splitAt: ["e", "k", "p", "t"] });
+  for (const [at, q] of members.entries())
+    q.shards(Carts).work(({ serve }) => serve(), { address: `10.0.0.${at + 1}:8080` });
+  const carts = members[0].shards(Carts);
+  while ((await carts.explain()).holders.length < members.length) await sleep(10);
+  const split = await carts.split(3, { at: "mia" });
+  if (split.ok) await carts.move(split.right, { to: "10.0.0.3:8080" });
 }
 
 /** Two services take two locks in opposite order. Returns their waits, which never end. */

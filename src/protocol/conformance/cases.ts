@@ -21,6 +21,7 @@ import saga from "./cases/saga.json" with { type: "json" };
 import schedule from "./cases/schedule.json" with { type: "json" };
 import semaphore from "./cases/semaphore.json" with { type: "json" };
 import topic from "./cases/topic.json" with { type: "json" };
+import shards from "./cases/shards.json" with { type: "json" };
 import twoPhase from "./cases/two-phase.json" with { type: "json" };
 import waitingRoom from "./cases/waiting-room.json" with { type: "json" };
 
@@ -71,6 +72,7 @@ const files: Readonly<Record<string, { readonly cases: readonly unknown[] }>> = 
   schedule: schedule,
   topic: topic,
   group: group,
+  shards: shards,
   limit: limit,
   counter: counter,
   config: config,

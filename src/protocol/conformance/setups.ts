@@ -43,6 +43,15 @@ const transactionInDoubt: Setup = (q, name, signal) => {
   return q.twoPhase(name, { participants: { db } }).run({ db: "work" }, { signal });
 };
 
+/** Runs members at the addresses `a` and `b`. The first creates two shards, split at the key `m`. */
+const shardOwners: Setup = async (q, name, signal) => {
+  const shards = q.shards(name, { by: "key", splitAt: ["m"] });
+  for (const address of ["a", "b"])
+    shards.work(({ serve }) => serve(), { address, signal }).done.catch(() => {});
+  for await (const { shards: all } of shards.watch({ signal }))
+    if (new Set(all.flatMap(({ epoch, address }) => (epoch ? address : []))).size === 2) return;
+};
+
 export const SETUPS: Readonly<Record<string, Setup>> = {
   /** Holds the lock `name` as revocable, and ignores a revocation. */
   async revocableHolder(q, name, signal) {
@@ -50,5 +59,6 @@ export const SETUPS: Readonly<Record<string, Setup>> = {
     signal.addEventListener("abort", () => void held.release());
   },
   sagaWorker,
+  shardOwners,
   transactionInDoubt,
 };

@@ -65,6 +65,9 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q.topic("t"), "publish:1 producer:a read delete explain watch"],
     [q, "schedule:a"],
     [q.schedule("t", { everyMs: 60_000 }), "work:work runNow pause resume delete explain watch"],
+    [q, "shards:a"],
+    [q.shards("h", { by: "hash" }), "work:work router create split:1 merge:1:1 move:1 unpin:1"],
+    [q.shards("h"), "drain:a undrain:a locate:k list delete watch explain"],
     [q.kv, "get:k put:k:v delete:k range:k watch:k"],
     [{ etcd }, "etcd"],
   ];

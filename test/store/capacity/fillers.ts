@@ -195,6 +195,11 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
     remove: async (q, id) => (await q.schedule(id).delete()).ok,
   },
   topic: { add: (q) => q.topic("orders", { retention: { ageMs: KEEP_MS } }).publish(0) },
+  shards: {
+    add: (q, id) => q.shards(id, { by: "hash" }).create(),
+    finish: async (q) => assert.ok((await q.shards(idOf(0)).split(1)).ok),
+    remove: async (q, id) => (await q.shards(id).delete()).ok,
+  },
   limit: {
     add: async (q, id) => {
       const result = await q.limit("api", { rate: "3/min", onOutage: "closed" }).allow(id);

@@ -1,0 +1,133 @@
+/** Simulates clients, analysts and an operator, and checks what the clients and analysts saw. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { checkHistory, type HistoryEvent } from "quorate/testing";
+import type { Example, Outside } from "../runner.ts";
+import type { Query, Row, Totals } from "./protocol.ts";
+import { KEYS, keysIn, pick, post, regionOf } from "./protocol.ts";
+import { startStorage } from "./storage.ts";
+
+const CLIENTS = 8;
+const ANALYSTS = 2;
+const PAUSE_MS = 10;
+const RESHAPE_MS = 200;
+
+/** Everything that the outside world records. */
+class Records {
+  readonly histories = new Map<string, HistoryEvent[]>(KEYS.map((key) => [key, []]));
+  /** For each key, the highest version that a client has seen. */
+  readonly seen = new Map<string, number>();
+  readonly wrongTotals: string[] = [];
+  readonly counts: Record<string, number> = { read: 0, write: 0, query: 0 };
+  nextOp = 1;
+
+  count(what: string): void {
+    this.counts[what] = (this.counts[what] ?? 0) + 1;
+  }
+}
+
+type Routes = Map<string, { readonly address: string; readonly epoch: number }>;
+
+/** Reads or writes one key. Like a database driver, a client keeps a route until it fails. */
+async function access(nodes: string[], records: Records, routes: Routes, process: string) {
+  const key = pick(KEYS);
+  const known = routes.get(key);
+  const route = known ? { ok: true, value: known } : await post(`${pick(nodes)}/route`, { key });
+  if (!route.ok) return;
+  const { address, epoch } = route.value as NonNullable<typeof known>;
+  const [op, kind] = [records.nextOp++, pick(["read", "write"] as const)];
+  const history = records.histories.get(key) ?? [];
+  const call = kind === "read" ? { kind, key } : { kind, key, value: String(op) };
+  history.push({ type: "invoke", at: performance.now(), process, op, call });
+  const reply = await post<Row>(`${address}/${kind}`, { key, epoch, amount: op });
+  const at = performance.now();
+  if (!reply.ok) {
+    routes.delete(key);
+    history.push({ type: reply.reason === "refused" ? "definite" : "indefinite", at, op });
+    return;
+  }
+  const { amount, version = 0 } = reply.value;
+  const answer = kind === "read" ? { value: amount === 0 ? null : String(amount) } : {};
+  history.push({ type: "answer", at, op, answer });
+  routes.set(key, { address, epoch });
+  records.seen.set(key, Math.max(version, records.seen.get(key) ?? 0));
+  records.count(kind);
+}
+
+/**
+ * Runs a query. It is not a snapshot, so each row may count with any amount that it had while the
+ * query ran. That gives exact bounds for each total.
+ */
+async function analyse(nodes: string[], records: Records, amountsOf: AmountsOf): Promise<void> {
+  const [start = "", end] = [pick(KEYS), pick(KEYS)].toSorted();
+  const query: Query = { start, end, multipleOf: pick([1, 2, 3]) };
+  const seen = new Map(records.seen);
+  const reply = await post<Totals>(`${pick(nodes)}/query`, query, 3_500);
+  if (!reply.ok) return;
+  for (const region of new Set(KEYS.map(regionOf)))
+    for (const total of ["count", "sum"] as const) {
+      let [low, high] = [0, 0];
+      for (const key of keysIn(query).filter((each) => regionOf(each) === region)) {
+        const shares = amountsOf(key)
+          .slice(seen.get(key))
+          .map((amount) => (amount % query.multipleOf !== 0 ? 0 : total === "sum" ? amount : 1));
+        [low, high] = [low + Math.min(...shares), high + Math.max(...shares)];
+      }
+      const found = reply.value[region]?.[total] ?? 0;
+      if (found >= low && found <= high) continue;
+      const what = `the ${total} of ${region} is ${found}, not between ${low} and ${high}`;
+      records.wrongTotals.push(`${JSON.stringify(query)}: ${what}`);
+    }
+  records.count("query");
+}
+
+type AmountsOf = (key: string) => readonly number[];
+
+async function operate(nodes: string[], records: Records): Promise<void> {
+  const reply = await post<string>(`${pick(nodes)}/reshape`, {});
+  if (reply.ok) records.count(reply.value);
+}
+
+function findViolations({ histories, wrongTotals }: Records): readonly string[] {
+  const found = [...histories].flatMap(([key, history]) => {
+    if (!history.some(({ type }) => type === "answer")) return [];
+    const { result, violations } = checkHistory(history);
+    return result === "valid" ? [] : [`${key}: ${violations[0] ?? "the check did not finish"}`];
+  });
+  return [...found, ...wrongTotals];
+}
+
+const example: Example = {
+  invariant: "each key is linearizable, and a query counts each row once, with a current amount",
+  processes: 3,
+  async begin({ ports }): Promise<Outside> {
+    const nodes = ports.map((port) => `http://127.0.0.1:${port}`);
+    const [storage, records] = [await startStorage(), new Records()];
+    const { counts } = records;
+    return {
+      environment: { STORAGE: storage.url, NODES: nodes.join() },
+      load: async (stop) => {
+        const repeat = async (pauseMs: number, step: () => Promise<void>): Promise<void> => {
+          for (; !stop.aborted; await sleep(pauseMs)) await step();
+        };
+        const client = (_: unknown, at: number): Promise<void> => {
+          const routes: Routes = new Map();
+          return repeat(PAUSE_MS, () => access(nodes, records, routes, `client ${at}`));
+        };
+        const analyst = (): Promise<void> =>
+          repeat(5 * PAUSE_MS, () => analyse(nodes, records, storage.amountsOf));
+        await Promise.all([
+          ...Array.from({ length: CLIENTS }, client),
+          ...Array.from({ length: ANALYSTS }, analyst),
+          repeat(RESHAPE_MS, () => operate(nodes, records)),
+        ]);
+        const done = Object.entries(counts).map(([what, count]) => `${what} ${count}`);
+        console.log(`Completed: ${done.join(", ")}`);
+      },
+      operations: () => (counts["read"] ?? 0) + (counts["write"] ?? 0) + (counts["query"] ?? 0),
+      violations: () => findViolations(records),
+      end: () => storage.close(),
+    };
+  },
+};
+
+export default example;

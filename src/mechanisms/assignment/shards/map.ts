@@ -1,0 +1,156 @@
+/**
+ * The stored shard map: one record with the ranges, and where each range was last served. Who holds
+ * a shard is in the members' records, as in a group.
+ *
+ * Invariants:
+ * - I1 The shards cover all positions exactly once, because each stores only its start.
+ * - I2 The range of a shard never changes. A split or merge retires it, and its id is not reused.
+ * - I3 The ranges in `served` are sorted and disjoint.
+ *
+ * Source: Adya et al., Slicer (OSDI 2016); Chang et al., Bigtable (OSDI 2006) §5.2.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { Kind } from "../../kit/object.ts";
+import { record, type StoredRecord } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+import type { Member } from "../group/members.ts";
+import { byStart, gapsIn, isBoundary, type ShardedBy, type ShardRange } from "./ranges.ts";
+
+export const SHARDS: Kind = {
+  name: "shards",
+  itemName: "shard",
+  requires: { consistency: "linearizable" },
+};
+
+/** The key of the map, after the object's prefix. */
+export const MAP = "map";
+export const SHARDS_MAX = 1_000;
+export const DRAINED_MAX = 1_000;
+
+export interface StoredShard {
+  readonly id: number;
+  readonly start: string;
+  /** The address that `move` has chosen. */
+  readonly pinnedTo?: string | undefined;
+}
+
+export interface Shard extends StoredShard, ShardRange {}
+
+/** A shard that was split or merged while a member held it. */
+export interface Retired extends ShardRange {
+  readonly id: number;
+}
+
+/** The last owner that began to serve a range. It still does if its record has this token. */
+export interface Served extends ShardRange {
+  readonly shard: number;
+  readonly address: string;
+  readonly epoch: number;
+  readonly token: number;
+  /** True once that owner has released the shard. */
+  readonly released: boolean;
+}
+
+export interface ShardMap {
+  readonly by: ShardedBy;
+  /** The highest id and the highest epoch so far. */
+  readonly lastId: number;
+  readonly epoch: number;
+  readonly shards: readonly StoredShard[];
+  readonly retired: readonly Retired[];
+  readonly served: readonly Served[];
+  /** The addresses that `drain` has named. */
+  readonly drained: readonly string[];
+}
+
+/** The ranges with which a map starts. */
+export interface Layout {
+  readonly by: ShardedBy;
+  readonly boundaries: readonly string[];
+}
+
+export const addressSchema: is.Schema<string> = is.where(
+  is.text,
+  "text of 1 to 256 characters",
+  ({ length }) => length >= 1 && length <= 256,
+);
+const by = is.oneOf("hash", "key");
+const range = { start: is.shortText, end: is.optional(is.shortText) };
+
+export const layoutSchema: is.Schema<Layout> = is.where(
+  is.struct<Layout>({ by, boundaries: is.list(is.shortText, SHARDS_MAX - 1) }),
+  "ascending boundaries",
+  (layout) => coversAll(newMap(layout)),
+);
+
+export const mapRecord: StoredRecord<ShardMap> = record(
+  "shards",
+  is.where(
+    is.struct<ShardMap>({
+      by,
+      lastId: is.integerBetween(1, 2 ** 52),
+      epoch: is.integerBetween(0, 2 ** 52),
+      shards: is.list(
+        is.shape({ id: is.positive, start: is.shortText, pinnedTo: is.optional(addressSchema) }),
+        SHARDS_MAX,
+      ),
+      retired: is.list(is.shape({ id: is.positive, ...range })),
+      served: is.list(
+        is.struct<Served>({
+          ...range,
+          shard: is.positive,
+          address: addressSchema,
+          epoch: is.count,
+          token: is.count,
+          released: is.flag,
+        }),
+      ),
+      drained: is.list(addressSchema, DRAINED_MAX),
+    }),
+    "a map of disjoint ranges that cover all keys",
+    (map) => coversAll(map) && areDisjoint(map.served),
+  ),
+);
+
+function coversAll({ by, shards, lastId }: ShardMap): boolean {
+  const follows = (shard: StoredShard, before: StoredShard | undefined): boolean =>
+    before === undefined || (isBoundary(by, shard.start) && byStart(before, shard) < 0);
+  return (
+    shards[0]?.start === "" &&
+    shards.every((shard, at) => shard.id <= lastId && follows(shard, shards[at - 1])) &&
+    new Set(shards.map(({ id }) => id)).size === shards.length
+  );
+}
+
+function areDisjoint(ranges: readonly ShardRange[]): boolean {
+  return ranges.every(({ start, end }, at) => {
+    const next = ranges[at + 1];
+    if (end === undefined) return next === undefined;
+    return byStart({ start }, { start: end }) < 0 && (!next || byStart({ start: end }, next) <= 0);
+  });
+}
+
+export function mapKey(prefix: string): Bytes {
+  return (prefix + MAP) as Bytes;
+}
+
+export function newMap({ by, boundaries }: Layout): ShardMap {
+  const shards = ["", ...boundaries].map((start, at) => ({ id: at + 1, start }));
+  return { by, lastId: shards.length, epoch: 0, shards, retired: [], served: [], drained: [] };
+}
+
+/** Returns the shards in order, each with its end. */
+export function shardsOf({ shards }: ShardMap): Shard[] {
+  return shards.map((shard, at) => ({ ...shard, end: shards[at + 1]?.start }));
+}
+
+/** Returns `served` with `entries`, which are disjoint, in place of what it had in their ranges. */
+export function withServed(served: readonly Served[], entries: readonly Served[]): Served[] {
+  const sorted = entries.toSorted(byStart);
+  const rests = served.flatMap((each) => gapsIn(sorted, each).map((gap) => ({ ...each, ...gap })));
+  return [...rests, ...sorted].toSorted(byStart);
+}
+
+export function addressOf({ meta }: Pick<Member, "meta">): string {
+  return addressSchema.read(meta) ?? "";
+}

@@ -1,0 +1,221 @@
+/**
+ * The backend side of shards. Each procedure reads the map and the members, and writes at most the
+ * map and one member.
+ *
+ * Invariants:
+ * - I1 Only the holder of a shard, with its current token, changes what the map says was served there.
+ * - I2 A retired shard stays in the map for as long as a member holds it.
+ * - I3 A map is deleted only while it has no members.
+ */
+import { fail } from "../../../base/errors.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Refused } from "../../kit/object.ts";
+import { lockProcedure, procedure } from "../../kit/procedure.ts";
+import { type Accepted, type Deleted, notFound } from "../../kit/results.ts";
+import * as is from "../../kit/schema.ts";
+import { type Hold, type Member, memberKey, readRoster, rosterOf } from "../group/members.ts";
+import { type MemberStep, memberStepFields, stepMember, type Stepped } from "../group/step.ts";
+import { applyChange, type Change, type Refusal } from "./changes.ts";
+import {
+  addressOf,
+  addressSchema,
+  type Layout,
+  layoutSchema,
+  mapKey,
+  mapRecord,
+  newMap,
+  type Served,
+  type Shard,
+  type ShardMap,
+  SHARDS_MAX,
+  shardsOf,
+  withServed,
+} from "./map.ts";
+import { planShards } from "./planner.ts";
+import { type ShardedBy, within } from "./ranges.ts";
+
+interface Located {
+  /** The object's prefix. */
+  readonly prefix: string;
+}
+
+const byPrefix = ({ prefix }: Located): string => prefix;
+
+function readMap(tx: Tx, prefix: string): ShardMap | undefined {
+  const kv = tx.get(mapKey(prefix));
+  return kv && mapRecord.decode(kv);
+}
+
+function writeMap(tx: Tx, prefix: string, map: ShardMap): void {
+  tx.put(mapKey(prefix), mapRecord.encode(map));
+}
+
+/** Stores the first map. Returns false if there is one. Throws INVALID if it is of the other kind. */
+function ensureMap(tx: Tx, prefix: string, layout: Layout): boolean {
+  const stored = readMap(tx, prefix);
+  if (stored === undefined) writeMap(tx, prefix, newMap(layout));
+  else requireSameKind(stored.by, layout.by);
+  return stored === undefined;
+}
+
+/** Throws INVALID if a program states another kind of ranges than the stored map has. */
+export function requireSameKind(stored: ShardedBy, stated: ShardedBy | undefined): void {
+  if (stated === undefined || stated === stored) return;
+  throw fail("INVALID", {
+    object: "shards",
+    what: `is sharded by ${stored}, but this program states by: "${stated}"`,
+    remedy: `State by: "${stored}", or use another name.`,
+  });
+}
+
+type CreateArgs = Located & { readonly layout: Layout };
+
+export const create: Procedure<CreateArgs, Accepted> = procedure(
+  "assignment/shards/create@1",
+  is.struct<CreateArgs>({ prefix: is.prefix, layout: layoutSchema }),
+  (tx, { prefix, layout }) => ({ ok: true, duplicate: !ensureMap(tx, prefix, layout) }),
+  byPrefix,
+);
+
+type StepArgs = MemberStep & { readonly layout?: Layout | undefined };
+
+export interface SteppedShards extends Stepped {
+  readonly by?: ShardedBy | undefined;
+  /** The shards that the member holds and does not serve yet. */
+  readonly claims: readonly (Shard & { readonly previous: readonly Served[] })[];
+}
+
+/** Takes one step of a member, and notes which of the shards that it served it has released. */
+export const step: Procedure<StepArgs, SteppedShards> = lockProcedure(
+  "assignment/shards/step@1",
+  is.struct<StepArgs>({ ...memberStepFields, layout: is.optional(layoutSchema) }),
+  (tx, args) => {
+    const { prefix, layout, intent } = args;
+    if (layout !== undefined) ensureMap(tx, prefix, layout);
+    const kv = tx.get(mapKey(prefix));
+    // A member can leave a map that it cannot read.
+    const map = kv && (intent === "leave" ? mapRecord.read(kv) : mapRecord.decode(kv));
+    const heldBefore = tokensOf(readMember(tx, prefix, args.id)?.holds ?? []);
+    const stepped = stepMember(tx, args, (members) => planShards(map, members));
+    if (map === undefined) return { ...stepped, claims: [] };
+    const held = tokensOf(stepped.holds);
+    const isReleased = ({ shard, token }: Served): boolean =>
+      heldBefore.get(shard) === token && held.get(shard) !== token;
+    const served = map.served.map((each) =>
+      isReleased(each) ? { ...each, released: true } : each,
+    );
+    if (map.served.some(isReleased)) writeMap(tx, prefix, { ...map, served });
+    const claims = shardsOf(map)
+      .filter(({ id }) => held.has(id))
+      .map((shard) => ({ ...shard, previous: within(served, shard) }))
+      .filter(({ id, previous: [last] }) => last?.shard !== id || last.token !== held.get(id));
+    return { ...stepped, by: map.by, claims };
+  },
+  byPrefix,
+);
+
+function readMember(tx: Tx, prefix: string, id: string): Member | undefined {
+  const kv = tx.get(memberKey(prefix, id));
+  return kv && rosterOf(prefix, [kv]).members[0];
+}
+
+function tokensOf(holds: readonly Hold[]): ReadonlyMap<number, number> {
+  return new Map(holds.map(({ unit, token }) => [Number(unit), token]));
+}
+
+/** `ready` has the id and the token of each shard. */
+type ServeArgs = Located & { readonly ready: readonly (readonly [number, number])[] };
+
+/**
+ * Records that owners have loaded their shards. Returns the epoch of each, or 0 for a shard that is
+ * retired or no longer held with that token. Repeating the call returns the same epochs.
+ */
+export const serve: Procedure<ServeArgs, readonly number[]> = lockProcedure(
+  "assignment/shards/serve@1",
+  is.struct<ServeArgs>({
+    prefix: is.prefix,
+    ready: is.list(is.tuple<[number, number]>(is.positive, is.count), SHARDS_MAX),
+  }),
+  (tx, { prefix, ready }) => {
+    const kv = tx.get(mapKey(prefix));
+    if (kv === undefined) return ready.map(() => 0);
+    const map = mapRecord.decode(kv);
+    const shards = new Map(shardsOf(map).map((shard) => [shard.id, shard]));
+    const holders = new Map<string, Member>();
+    for (const member of readRoster(tx, prefix).members)
+      for (const { unit, token } of member.holds) holders.set(`${unit} ${token}`, member);
+    // The revision keeps a map that was deleted and created again from repeating an epoch.
+    const epoch = Math.max(map.epoch + 1, kv.modRevision);
+    const entries = new Map<number, Served>();
+    const epochs = ready.map(([id, token]) => {
+      const [shard, holder] = [shards.get(id), holders.get(`${id} ${token}`)];
+      const address = addressSchema.read(holder && addressOf(holder));
+      if (shard === undefined || address === undefined) return 0;
+      const [last] = within(map.served, shard);
+      if (last?.shard === id && last.token === token) return last.epoch;
+      const { start, end } = shard;
+      entries.set(id, { start, end, shard: id, address, epoch, token, released: false });
+      return epoch;
+    });
+    if (entries.size > 0)
+      writeMap(tx, prefix, {
+        ...map,
+        epoch,
+        served: withServed(map.served, [...entries.values()]),
+      });
+    return epochs;
+  },
+  byPrefix,
+);
+
+type ChangeArgs = Located & { readonly change: Change };
+/** `created` has the ids of the new shards, in the order of their ranges. */
+type Changed = (Accepted & { readonly created: readonly number[] }) | Refusal;
+
+const id = is.positive;
+const changeSchema = is.variants<Change, "do">(
+  "do",
+  {},
+  {
+    split: { id, at: is.optional(is.text) },
+    merge: { id, other: id },
+    move: { id, to: addressSchema },
+    unpin: { id },
+    drain: { address: addressSchema },
+    undrain: { address: addressSchema },
+  },
+);
+
+export const change: Procedure<ChangeArgs, Changed> = procedure(
+  "assignment/shards/change@1",
+  is.struct<ChangeArgs>({ prefix: is.prefix, change: changeSchema }),
+  (tx, { prefix, change }) => {
+    tx.useReserve("work");
+    const before = readMap(tx, prefix);
+    if (before === undefined) return notFound("shard map of this name");
+    const { members, isPartial } = readRoster(tx, prefix);
+    const map = applyChange(before, members, change);
+    if (!("shards" in map)) return map;
+    const held = tokensOf(members.flatMap(({ holds }) => holds));
+    const retired = map.retired.filter((each) => isPartial || held.has(each.id));
+    if (map !== before) writeMap(tx, prefix, { ...map, retired });
+    const created = map.shards.map((each) => each.id).filter((each) => each > before.lastId);
+    return { ok: true, duplicate: map === before, created };
+  },
+  byPrefix,
+);
+
+/** Deletes the map, even one that cannot be read. */
+export const remove: Procedure<Located, Deleted | Refused<"in-use">> = procedure(
+  "assignment/shards/delete@1",
+  is.struct<Located>({ prefix: is.prefix }),
+  (tx, { prefix }) => {
+    if (tx.get(mapKey(prefix)) === undefined) return notFound("shard map of this name");
+    const { members, isPartial } = readRoster(tx, prefix);
+    if (members.length > 0 || isPartial)
+      return { ok: false, reason: "in-use", why: "it has members: stop them first" };
+    tx.delete(mapKey(prefix));
+    return { ok: true };
+  },
+  byPrefix,
+);
