@@ -17,8 +17,9 @@ const CONVERGENCE_MS = 25_000;
 
 /** Runs one seed, and returns the number of ownerships. Throws `SimulationError` for a violation. */
 export async function simulateGroup(seed: number, bug?: Wrap): Promise<number> {
-  const ledger = new Ledger();
+  let ownerships = 0;
   await simulate({ seed, faultsMs: 10_000, smallerRuns: 0 }, (world) => {
+    const ledger = new Ledger();
     const names = Object.keys(WEIGHTS);
     const finished = new AbortController();
     /** The name of each member's present run, once the faults have ended. */
@@ -48,7 +49,7 @@ export async function simulateGroup(seed: number, bug?: Wrap): Promise<number> {
     disturb(world, names);
     world.process("observer", async ({ q, calm }) => {
       const check = (): void =>
-        world.expect(ledger.violations.length === 0, ledger.violations.join());
+        world.expect(ledger.violations.length === 0, ledger.violations[0] ?? "");
       const eventually = async (holds: () => unknown, what: string): Promise<void> => {
         for (const endMs = world.elapsedMs + CONVERGENCE_MS; !(await holds()); check()) {
           world.expect(world.elapsedMs < endMs, what);
@@ -66,9 +67,10 @@ export async function simulateGroup(seed: number, bug?: Wrap): Promise<number> {
         (await q.kv.range({ prefix: "group/" })).entries.length === 0;
       await eventually(isEmpty, "keys remain after all members have stopped");
       check();
+      ownerships = ledger.calls.length;
     });
   });
-  return ledger.calls.length;
+  return ownerships;
 }
 
 async function serve(world: World, { signal }: OwnedPartition, act: () => void): Promise<void> {

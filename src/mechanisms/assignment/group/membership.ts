@@ -143,18 +143,19 @@ export class Membership<J, R extends Stepped> {
       if (!call.hasEnded) return this.#loseRecord();
       this.#calls.delete(unit);
     }
+    // Callbacks from a lost session may still be cleaning up.
+    const lost = [...this.#context.running].filter((c) => this.#calls.get(c.ownership.unit) !== c);
     for (const hold of holds.values()) {
-      const call = this.#calls.get(hold.unit) ?? this.#start(hold, stepped);
+      const call = this.#calls.get(hold.unit) ?? this.#start(hold, stepped, lost);
       if (this.#intent === "drain") this.#stop(call, "SHUTDOWN");
       else if (hold.revokedAt !== undefined) this.#stop(call, "REVOKED");
     }
   }
 
-  #start(hold: Hold, stepped: R): Call<J> {
+  #start(hold: Hold, stepped: R, lost: readonly Call<J>[]): Call<J> {
     const { source, running, wake } = this.#context;
     const call = new Call(this.#context, this.#session, hold);
-    // A callback from a lost session may still be cleaning up.
-    const earlier = [...running].filter(({ ownership }) => ownership.unit === hold.unit);
+    const earlier = lost.filter(({ ownership }) => ownership.unit === hold.unit);
     this.#calls.set(hold.unit, call);
     running.add(call);
     const run = async (): Promise<void> => {

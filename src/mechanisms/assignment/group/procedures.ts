@@ -103,5 +103,6 @@ export const survey: Procedure<{ readonly prefix: string }, Survey> = procedure(
   "assignment/group/survey@1",
   is.shape({ prefix }),
   (tx, args) => ({ ...readRoster(tx, args.prefix), now: tx.now }),
-  byPrefix,
+  // If it shared a commit with a step, it could not see the tokens of that step.
+  (args) => `${args.prefix} survey`,
 );

@@ -97,7 +97,9 @@ export function stepMember(tx: Tx, step: MemberStep, plan: Planner, expiresAt?: 
   const starting = step.intent === "drain" ? { ...before, isLeaving: true } : before;
   const holds = nextHolds(roster, starting, new Map(step.ended), plan, now);
   const isSame = starting.isLeaving === before.isLeaving && isSameHolds(holds, before.holds);
-  if (stored !== undefined && isSame && expiresAt === undefined)
+  // A new token needs the commit's revision, even if an earlier step of this commit has claimed it.
+  const hasNewToken = holds.some(({ token }) => token === NEW_TOKEN);
+  if (stored !== undefined && isSame && !hasNewToken && expiresAt === undefined)
     return { isMember: true, holds, tokenBase };
   const error = holds.some(({ restarts }) => restarts !== undefined)
     ? (step.error ?? before.error)

@@ -5,6 +5,7 @@ import { assign, type Candidate } from "../../../../src/mechanisms/assignment/gr
 import { memberKey, rosterOf } from "../../../../src/mechanisms/assignment/group/members.ts";
 import { step } from "../../../../src/mechanisms/assignment/group/procedures.ts";
 import { holdsOf, type MemberStep } from "../../../../src/mechanisms/assignment/group/step.ts";
+import { EFFORT_FACTOR } from "../../../support/effort.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { fc } from "../../../support/properties.ts";
 
@@ -70,7 +71,7 @@ test("[GRP-3] the target is balanced by weight and zone, and no balanced target 
       const held = members.map(({ holds }) => holds.length);
       assert.equal(moved.length, fewestMoves(places, held, units.length));
     }),
-    { numRuns: 400 },
+    { numRuns: 150 * EFFORT_FACTOR },
   );
 });
 
@@ -169,6 +170,6 @@ test("[GRP-1] [GRP-2] [GRP-3] [GRP-10] [GRP-15] steps in any order, also repeate
       const needed = unrevoked.length - sum(held) + fewestMoves(takers, held, partitions);
       assert.equal(members.revocations, needed);
     }),
-    { numRuns: 300 },
+    { numRuns: 100 * EFFORT_FACTOR },
   );
 });

@@ -6,6 +6,7 @@ import { group } from "../../../../src/sdk/assignment.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { type Wrap, wrapped } from "../../../support/agreement/wrapped.ts";
+import { TIER } from "../../../support/effort.ts";
 import { Ledger, untilAborted } from "../../../support/group/ledger.ts";
 import { Receiver } from "./receiver.ts";
 
@@ -83,11 +84,14 @@ async function hitInPhase(
   return true;
 }
 
-for (const [cause, fault] of [
+const CASES = [
   ["joins", "kill"],
   ["leaves", "kill"],
   ["joins", "pause"],
-] as const)
+  ["leaves", "pause"],
+] as const;
+
+for (const [cause, fault] of TIER === "short" ? CASES.slice(0, 1) : CASES)
   test(`[GRP-5] a member ${cause}: after a ${fault} of any member in any phase, each partition has one owner within the TTL plus 1 s`, async (t) => {
     let runs = 0;
     for (const victim of NAMES)

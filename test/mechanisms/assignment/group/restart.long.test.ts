@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { connect } from "../../../../src/sdk/index.ts";
 import { startServer } from "../../../../src/server/index.ts";
+import { postgresMissing, startPostgres } from "../../../backends/postgres/postgres-process.ts";
 import { until } from "../../../support/until.ts";
 import type { Message } from "./member-process.ts";
 import { Receiver } from "./receiver.ts";
@@ -75,3 +76,16 @@ for (const partitions of [60, 1_000])
       rmSync(dataDir, { recursive: true });
     }
   });
+
+test(
+  "[GRP-6] a rolling restart of 6 processes on PostgreSQL moves no more than needed, and applies nothing twice",
+  { skip: postgresMissing },
+  async (t) => {
+    const server = await startPostgres({ durable: true });
+    try {
+      await restartAll(t, server.url, 60);
+    } finally {
+      await server.stop();
+    }
+  },
+);
