@@ -14,6 +14,7 @@ export interface BenchOptions {
   readonly http: Pick<BenchOptions, "inFlight" | "rounds" | "seconds">;
   readonly postgres: PostgresOptions;
   readonly saga: SagaOptions;
+  readonly topic: TopicOptions;
 }
 
 /** The `postgres` benchmark has many cells, so it has its own defaults for rounds and seconds. */
@@ -35,6 +36,12 @@ export interface SagaOptions {
   readonly seconds: number;
 }
 
+export interface TopicOptions extends Pick<BenchOptions, "inFlight" | "rounds" | "seconds"> {
+  readonly rows: readonly (typeof TOPIC_ROWS)[number][];
+  readonly events: number;
+}
+
+const TOPIC_ROWS = ["server", "postgres", "memory"] as const;
 const SAGA_ROWS = ["postgres", "server", "sleeping"] as const;
 const ROW_NAMES = Object.keys(ROWS) as RowName[];
 
@@ -47,6 +54,7 @@ const USAGE = `npm run bench -- [NAME…] [options]
   postgres         a queue, a limit, once and locks on PostgreSQL with more and more processes,
                    against pg-boss, graphile-worker and plain SQL; pg-boss needs Node 22
   saga             runs of three steps, against DBOS on PostgreSQL and Restate; needs Node 22
+  topic            events of 200 bytes, published and read, against Redis Streams and a table
   tx               jobs added in the application's transactions on PostgreSQL, against a plain insert
   http             the HTTP protocol against etcd's JSON gateway; by default 1 and 64 callers,
                    and 3 rounds of 1 second
@@ -83,7 +91,12 @@ Options of \`saga\`, where the defaults are 3 rounds of 2 seconds:
   --rows LIST        default ${SAGA_ROWS.join()}
   --in-flight LIST   runs in flight in all processes, default 1,256. With 1, the row shows the latency
   --processes LIST   processes on PostgreSQL, default 1,8
-  --keys N           sleeping runs, default 100000`;
+  --keys N           sleeping runs, default 100000
+
+Options of \`topic\`, where the defaults are 3 rounds of 1 second:
+  --rows LIST        default ${TOPIC_ROWS.join()}
+  --in-flight LIST   callers in all processes, default 64,1024
+  --keys N           events whose memory is measured, default 100000`;
 
 export function readOptions(): BenchOptions {
   const given = {
@@ -122,6 +135,13 @@ export function readOptions(): BenchOptions {
       latencies: parseChoices("latency", values.latency, LATENCIES).map(Number),
       rounds: parsePositiveInteger("rounds", values.rounds ?? "1"),
       seconds: parsePositiveInteger("seconds", values.seconds ?? "2"),
+    },
+    topic: {
+      rows: rowsOf("topic", TOPIC_ROWS),
+      inFlight: parseIntegers("in-flight", values["in-flight"] ?? "64,1024"),
+      events: parsePositiveInteger("keys", values.keys ?? "100000"),
+      rounds: parsePositiveInteger("rounds", values.rounds ?? "3"),
+      seconds: parsePositiveInteger("seconds", values.seconds ?? "1"),
     },
     saga: {
       rows: rowsOf("saga", SAGA_ROWS),

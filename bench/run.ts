@@ -22,6 +22,7 @@ import { BENCH_DIRECTORY } from "./servers.ts";
 import { startupBench } from "./startup.ts";
 import { structuresBench } from "./structures.ts";
 import { syscallsBench } from "./syscalls.ts";
+import { topicBench } from "./topic/bench.ts";
 import { transactionsBench } from "./transactions.ts";
 import { virtualBench } from "./virtual.ts";
 
@@ -37,6 +38,7 @@ const BENCHES: Readonly<Record<string, Bench>> = {
   queue: queueBench,
   postgres: postgresBench,
   saga: sagaBench,
+  topic: topicBench,
   tx: transactionsBench,
   http: httpBench,
   "etcd-put": (options, report) => etcdApiBench("put", options, report),

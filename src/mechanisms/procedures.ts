@@ -99,6 +99,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   checkAwaited,
   topic.publish,
   topic.openProducer,
+  topic.setRetention,
   topic.cancelUpkeep,
   topic.sweep,
   topicUpkeep.upkeep,

@@ -31,6 +31,7 @@ export const VIEWS = {
   compensated: ["#/saga?name=place-order&id=order-1001", "undo reserve"],
   schedule: ["#/schedule?name=sales-report", "Next runs"],
   group: ["#/group?name=price-feeds", "8 more partitions"],
+  topic: ["#/topic?name=page-views", "/teapot"],
   lock: ["#/lock?name=stock/teapot", "Waiters"],
   config: ["#/config?name=flags", "freeShippingCents"],
   shards: ["#/shards?name=carts", "mia"],

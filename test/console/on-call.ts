@@ -109,6 +109,21 @@ export function onCall(open: OpenTab): void {
       assert.deepEqual(arrows.sort(), ["waits for customers/7", "waits for orders/42"]);
     });
 
+    test("[TOP-16] the events of a topic are shown page by page", async () => {
+      const events = Array.from({ length: 50 }, (_, at) => ({ payload: `event ${at}.` }));
+      await q.topic("paged").publishMany(events);
+      await using tab = await open();
+      await tab.show(base, ["#/topic?name=paged", "event 49."]);
+      for (const [button, text] of [
+        ["Older", "event 10."],
+        ["Oldest", "event 0."],
+        ["Newer", "event 39."],
+      ] as const) {
+        await tab.button(button).click();
+        await tab.sees(text);
+      }
+    });
+
     test("[CONSOLE-5] an action on many jobs says how many, asks, and changes only those", async () => {
       await using tab = await open();
       const failed = async (): Promise<number> => (await q.queue("emails").explain()).failed;

@@ -8,6 +8,17 @@ import { placeOrder, workOnEmails, workOnOrders } from "./orders.ts";
 
 const DAY_MS = 86_400_000;
 
+const PageViews = define.topic<{ readonly visitor: string; readonly page: string }>("page-views", {
+  partitions: 3,
+  key: ({ visitor }) => visitor,
+  retention: { ageMs: 3_600_000 },
+});
+
+function viewOf(number: number): { payload: { visitor: string; page: string } } {
+  const page = ["/", "/teapot", "/cart", "/checkout"][number % 4] ?? "/";
+  return { payload: { visitor: `visitor-${number % 11}`, page } };
+}
+
 /** Starts the shop on the store at `url`. Disposing of the result stops it. */
 export async function openShop(url: string): Promise<AsyncDisposable> {
   const stop = new AbortController();
@@ -28,6 +39,7 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
 
   await web.config("flags").set({ checkout: true, freeShippingCents: 5_000 });
   await web.namespace("staging").config("flags").set({ checkout: false });
+  await web.topic(PageViews).publishMany(Array.from({ length: 120 }, (_, at) => viewOf(at)));
   workOnOrders(orders);
   await workOnEmails(mailer);
   billing
@@ -57,6 +69,7 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
 async function takeOrders(q: Quorate, signal: AbortSignal): Promise<void> {
   const checkout = q.limit("checkout", { rate: "300/min", onOutage: "open" });
   for (let number = 1_000; ; number++) {
+    await q.topic(PageViews).publishMany([viewOf(number)]);
     if ((await checkout.allow("everyone")).ok) await placeOrder(q, number);
     await sleep(number % 20 < 10 ? 200 : 1_800, undefined, { signal });
   }

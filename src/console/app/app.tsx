@@ -15,6 +15,7 @@ import { SagaPage } from "./pages/saga.tsx";
 import { SchedulePage } from "./pages/schedule.tsx";
 import { SignInPage } from "./pages/sign-in.tsx";
 import { StorePage } from "./pages/store.tsx";
+import { TopicPage } from "./pages/topic.tsx";
 import { WaitsPage } from "./pages/waits.tsx";
 import { type Route, useRoute } from "./route.ts";
 import { SessionContext, useSession } from "./session.ts";
@@ -80,6 +81,7 @@ function CurrentPage({ page, name, id }: Route) {
       <JobPage subject={subject} id={id} />
     );
   if (page === "group") return <GroupPage subject={subject} />;
+  if (page === "topic") return <TopicPage subject={subject} />;
   if (page === "saga")
     return id === undefined ? (
       <SagaPage subject={subject} />

@@ -194,11 +194,15 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
     finish: async (q) => assert.ok((await q.schedule(idOf(0)).pause()).ok),
     remove: async (q, id) => (await q.schedule(id).delete()).ok,
   },
-  topic: { add: (q) => q.topic("orders", { retention: { ageMs: KEEP_MS } }).publish(0) },
   shards: {
     add: (q, id) => q.shards(id, { by: "hash" }).create(),
     finish: async (q) => assert.ok((await q.shards(idOf(0)).split(1)).ok),
     remove: async (q, id) => (await q.shards(id).delete()).ok,
+  },
+  topic: {
+    // Events stay for days, unless the retention can be shortened while the store is full.
+    add: (q) => q.topic("orders").publish("x".repeat(198)),
+    finish: async (q) => assert.ok((await q.topic("orders").setRetention({ ageMs: KEEP_MS })).ok),
   },
   limit: {
     add: async (q, id) => {

@@ -8,6 +8,7 @@ import { simulateTwoPhase } from "../agreement/two-phase-simulation.ts";
 import { runCluster } from "../cluster/run.ts";
 import { runExecutors } from "../executor/swarm.ts";
 import { simulateGroup } from "../group/simulation.ts";
+import { simulateTopic } from "../ordering/topic-simulation.ts";
 import { Violation } from "../raft/safety.ts";
 import { simulate } from "../raft/sim-cluster.ts";
 import type { InjectedBug } from "./table.ts";
@@ -34,6 +35,7 @@ export async function searchForBug(
       else if (bug.swarm === "clusters") await runCluster({ seed, injection: bug.injection });
       else if (bug.swarm === "groups") await simulateGroup(seed, bug.wrap);
       else if (bug.swarm === "sagas") await runSagas(seed, bug.rules);
+      else if (bug.swarm === "topics") await simulateTopic(seed, bug.wrap);
       else if (bug.swarm === "transact") await simulateTransact(seed, bug.wrap);
       else await simulateTwoPhase(seed, bug.wrap);
     } catch (error) {
@@ -55,6 +57,7 @@ async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<vo
     else if (swarm === "executors") await runExecutors(seed);
     else if (swarm === "groups") await simulateGroup(seed);
     else if (swarm === "sagas") await runSagas(seed);
+    else if (swarm === "topics") await simulateTopic(seed);
     else if (swarm === "transact") await simulateTransact(seed);
     else if (swarm === "two-phase") await simulateTwoPhase(seed);
     else await runCluster({ seed });

@@ -4,7 +4,7 @@
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
  * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
- * S sagas, A groups.
+ * S sagas, A groups, L topics.
  */
 import type { SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
@@ -17,12 +17,13 @@ import * as disks from "./disks.ts";
 import * as drivers from "./drivers.ts";
 import * as group from "./group.ts";
 import * as networks from "./networks.ts";
+import * as topics from "./topics.ts";
 
 export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "clusters"; readonly injection: Injection }
   | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
   | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
-  | { readonly swarm: "transact" | "two-phase"; readonly wrap: Wrap }
+  | { readonly swarm: "transact" | "two-phase" | "topics"; readonly wrap: Wrap }
   | { readonly swarm: "sagas"; readonly rules: Partial<SagaRules> }
   | { readonly swarm: "groups"; readonly wrap: Wrap }
 );
@@ -55,6 +56,11 @@ function inGroup(id: string, title: string, wrap: Wrap): InjectedBug {
 /** Defines a bug in the clients of the simulation of two-phase commit. */
 function inTwoPhase(id: string, title: string, wrap: Wrap): InjectedBug {
   return { id, title, swarm: "two-phase", wrap };
+}
+
+/** Defines a bug in the producers of the simulation of a topic. */
+function inTopic(id: string, title: string, wrap: Wrap): InjectedBug {
+  return { id, title, swarm: "topics", wrap };
 }
 
 /** Defines a bug in the state machine of a saga's run. */
@@ -248,6 +254,9 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   inGroup("A1", "a partition is released before its callback has ended", group.releasesAtOnce),
   inGroup("A2", "a partition that comes back has its earlier token", group.remembersTokens),
   inGroup("A3", "a member's record outlives its session", group.outlivesSession),
+  inTopic("L1", "a repeated request gets a new sequence number", topics.numbersEachAttempt),
+  inTopic("L2", "a late request is applied after later ones", topics.forgetsEarlierRequests),
+  inTopic("L3", "a new epoch does not fence the old producer", topics.ignoresEpoch),
   inSaga("S1", "a step that was aborted is not compensated", {
     mayHaveRun: ({ claims = 0, state }) => claims > 0 && state !== "cancelled",
   }),

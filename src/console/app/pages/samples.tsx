@@ -11,6 +11,9 @@ emails.work((job) => console.log("send to", job.payload.to));`,
   outbox: `const hooks = q.outbox("hooks");
 await hooks.publish({ order: 42 }); // with { tx }, it commits with your SQL transaction
 hooks.relay((message) => console.log("deliver", message.payload));`,
+  topic: `const orders = q.topic("orders");
+await orders.publish({ id: 42 });
+for await (const event of orders.read()) console.log(event.position, event.payload);`,
   saga: `const PlaceOrder = define.saga("place-order");
 q.saga(PlaceOrder).work(steps(PlaceOrder)
   .step("reserve", { run: () => "shelf B7", compensate: () => console.log("release") })

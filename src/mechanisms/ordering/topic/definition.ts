@@ -132,7 +132,8 @@ export function topicRefOf(
   };
 }
 
-function parseRetention(object: string, given: RetentionOptions): Retention {
+/** Throws INVALID for an invalid retention. */
+export function parseRetention(object: string, given: RetentionOptions): Retention {
   if (given?.latestPerKey === true) {
     requireKnownOptions(`${object}, retention`, given, { latestPerKey: 0, keepDeletedMs: 0 });
     const { keepDeletedMs = KEEP_DELETED_MS } = given;

@@ -139,6 +139,15 @@ export const topicApi: Api = {
         return { ok: true, ...(await readPage(objectOf(at, TOPIC, at.name), options)) };
       },
     }),
+    setRetention: write({
+      summary: "change which events it keeps",
+      idempotent: true,
+      destructive: true,
+      positional: ["retention"],
+      input: { retention },
+      result: z.union([is.ok(), is.refused(["not-found"])]),
+      call: (at, { retention }) => handle(at).setRetention(retention, at.options),
+    }),
     delete: deletion("delete it with its events", handle, { cost: "3 round trips, 2 flushes" }),
   },
   streams: {

@@ -17,6 +17,7 @@ import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import { headKey, headRecord, partitionNumber, producersPrefix } from "./layout.ts";
 import { type TopicRef, topicRef } from "./layout.ts";
 import { type Appended, appendEvents, ensureTopic, type EventLines, eventLines } from "./log.ts";
+import { readSettings } from "./log.ts";
 
 /** How long the record of an idle producer is kept. */
 export const KEEP_PRODUCER_MS = 600_000;
@@ -103,6 +104,19 @@ export const openProducer: Procedure<OpenArgs, number> = procedure(
     return epoch;
   },
   ({ topic }) => topic.prefix,
+);
+
+/** Stores the retention of a topic, also on a full store. Returns false if there is no such topic. */
+export const setRetention: Procedure<TopicRef, boolean> = procedure(
+  "ordering/topic/set-retention@1",
+  topicRef,
+  (tx, topic) => {
+    if (readSettings(tx, topic.prefix) === undefined) return false;
+    tx.useReserve("work");
+    ensureTopic(tx, topic);
+    return true;
+  },
+  ({ prefix }) => prefix,
 );
 
 export const DEADLINES_PER_CANCEL = 32;

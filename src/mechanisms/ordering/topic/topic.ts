@@ -11,14 +11,21 @@ import type { SqlTransaction } from "../../../contract/sql.ts";
 import { stateOf } from "../../kit/explanation.ts";
 import { keepingAlive, pollChanges } from "../../kit/follow.ts";
 import { type Name, prefixEnd } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject, withObjectName } from "../../kit/object.ts";
-import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { objectOf, type PrimitiveObject, type Refused, withObjectName } from "../../kit/object.ts";
+import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
-import { TOPIC, type TopicDefinition, topicDefinitionOf, type TopicOptions } from "./definition.ts";
+import {
+  parseRetention,
+  type RetentionOptions,
+  TOPIC,
+  type TopicDefinition,
+  topicDefinitionOf,
+  type TopicOptions,
+} from "./definition.ts";
 import type { TopicEvent } from "./events.ts";
 import { explainLog, type LogExplanation } from "./explanation.ts";
 import { readState } from "./fetch.ts";
-import { cancelUpkeep, DEADLINES_PER_CANCEL } from "./procedures.ts";
+import { cancelUpkeep, DEADLINES_PER_CANCEL, setRetention } from "./procedures.ts";
 import type { EventToPublish, PublishOptions, Staged, TopicProducer } from "./producer.ts";
 import { Producer, type Publishing } from "./producer.ts";
 import { replay, type ReplayOptions } from "./replay.ts";
@@ -59,6 +66,14 @@ export interface TopicHandle<In = unknown, Out = In> {
    * CANCELLED if the topic is deleted.
    */
   read(options?: ReplayOptions): AsyncGenerator<TopicEvent<Out>, void>;
+  /**
+   * Changes the retention without publishing. It works on a full store. The next publish whose
+   * definition has a retention replaces it.
+   */
+  setRetention(
+    retention: RetentionOptions,
+    options?: CallOptions,
+  ): Promise<{ readonly ok: true } | Refused<"not-found">>;
   /** Deletes the topic with its events and stored positions. A new topic starts at position 0. */
   delete(options?: CallOptions): Promise<Deleted>;
   explain(options?: CallOptions): Promise<TopicExplanation>;
@@ -99,6 +114,10 @@ export function topic(
     publishMany: producer.publishMany.bind(producer) as TopicHandle["publishMany"],
     producer: (name, options) => producer.open(name, options),
     read: (options = {}) => replay(on, definition, options),
+    setRetention: async (given, options) => {
+      const args = { prefix: on.prefix, retention: parseRetention(on.object, given) };
+      return (await on.run(setRetention, args, options)) ? { ok: true } : notFound(on.object);
+    },
     delete: (options) => deleteTopic(on, options),
     explain,
     async *watch(options) {

@@ -1,0 +1,30 @@
+/** Tests `quorate topic` from a shell. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { upTo } from "../support/ordering/topics.ts";
+import { Shell } from "./shell.ts";
+
+test("[TOP-16] the CLI publishes the lines of its input in order, and tails them", async (context) => {
+  const shell = new Shell();
+  context.after(() => shell.close());
+  await shell.serve();
+  const tail = shell.start("quorate topic orders tail --from beginning --output json");
+  const lines = upTo(3_000).map((n) => JSON.stringify({ user: n % 3, n, text: "é".repeat(20) }));
+  const published = await shell.run(
+    "quorate topic orders publish --key-field user",
+    lines.join("\n"),
+  );
+  assert.deepEqual(published, { code: 0, stdout: "lines 3000\n", stderr: "" });
+
+  const refused = await shell.run("quorate topic orders publish", "plain text\n\n{oops\nnever\n");
+  assert.match(refused.stderr, /line 3: .* is not valid; 1 other lines were done/);
+  await tail.until(/plain text/);
+  tail.signal("SIGINT");
+  const events = (await tail.ended).stdout.trimEnd().split("\n");
+  assert.deepEqual(
+    events
+      .map((line) => JSON.parse(line))
+      .map(({ key, payload }) => [key, JSON.stringify(payload)]),
+    [...lines.map((line, n) => [String(n % 3), line]), [undefined, '"plain text"']],
+  );
+});
