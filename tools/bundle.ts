@@ -34,6 +34,7 @@ const entryPoints = {
   ordering: join(compiled, "sdk", "ordering.js"),
   resilience: join(compiled, "sdk", "resilience.js"),
   agreement: join(compiled, "sdk", "agreement.js"),
+  membership: join(compiled, "sdk", "membership.js"),
   suppression: join(compiled, "sdk", "suppression.js"),
   postgres: join(compiled, "sdk", "postgres.js"),
   etcd: join(compiled, "sdk", "etcd.js"),
@@ -89,7 +90,7 @@ function sharedCorePlugin({ inputs, outputs }: Metafile): Plugin {
     .flatMap(({ entryPoint }) => entryPoint ?? [])
     .filter((module) => !core.has(module))
     .map((module) => join(root, module))
-    .filter((path) => path !== entryPoints.ordering && path !== entryPoints.resilience);
+    .filter((path) => path !== entryPoints.resilience);
   const line = `import ${JSON.stringify(entryPoints.index)};\n`;
   return {
     name: "one-core",

@@ -10,6 +10,10 @@ import { scheduleApi } from "./assignment/schedule/methods.ts";
 import { shardsApi } from "./assignment/shards/methods.ts";
 import type { Api } from "./kit/method.ts";
 import { topicApi } from "./ordering/topic/methods.ts";
+import { registryApi } from "./membership/registry/methods.ts";
+import { blockSequenceApi } from "./ordering/block-sequence/methods.ts";
+import { sequenceApi } from "./ordering/sequence/methods.ts";
+import { snowflakeApi } from "./ordering/snowflake/methods.ts";
 import { barrierApi } from "./selection/barrier/methods.ts";
 import { dispatchApi } from "./selection/dispatch/methods.ts";
 import { doubleBarrierApi } from "./selection/double-barrier/methods.ts";
@@ -48,6 +52,10 @@ export const apis: readonly Api[] = [
   limitApi,
   counterApi,
   configApi,
+  registryApi,
+  sequenceApi,
+  blockSequenceApi,
+  snowflakeApi,
   onceApi,
   outboxApi,
 ];

@@ -10,6 +10,10 @@ import { scheduleDescriptor } from "./assignment/schedule/descriptor.ts";
 import { shardsDescriptor } from "./assignment/shards/descriptor.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
 import { topicDescriptor } from "./ordering/topic/descriptor.ts";
+import { registryDescriptor } from "./membership/registry/descriptor.ts";
+import { blockSequenceDescriptor } from "./ordering/block-sequence/descriptor.ts";
+import { sequenceDescriptor } from "./ordering/sequence/descriptor.ts";
+import { snowflakeDescriptor } from "./ordering/snowflake/descriptor.ts";
 import { barrierDescriptor } from "./selection/barrier/descriptor.ts";
 import { dispatchDescriptor } from "./selection/dispatch/descriptor.ts";
 import { doubleBarrierDescriptor } from "./selection/double-barrier/descriptor.ts";
@@ -48,6 +52,10 @@ export const descriptors: readonly Descriptor[] = [
   limitDescriptor,
   counterDescriptor,
   configDescriptor,
+  registryDescriptor,
+  sequenceDescriptor,
+  blockSequenceDescriptor,
+  snowflakeDescriptor,
   onceDescriptor,
   outboxDescriptor,
 ];

@@ -21,6 +21,10 @@ import type { Name } from "./kit/name.ts";
 import { prefixEnd } from "./kit/name.ts";
 import { objectOf, withObjectName } from "./kit/object.ts";
 import type { TopicExplanation } from "./ordering/topic/topic.ts";
+import type { RegistryExplanation } from "./membership/registry/views.ts";
+import type { BlockSequenceExplanation } from "./ordering/block-sequence/block-sequence.ts";
+import type { SequenceExplanation } from "./ordering/sequence/sequence.ts";
+import type { SnowflakeExplanation } from "./ordering/snowflake/machines.ts";
 import type { BarrierExplanation } from "./selection/barrier/arrival.ts";
 import type { LockExplanation } from "./selection/contention/explain.ts";
 import type { DispatchExplanation } from "./selection/dispatch/dispatch.ts";
@@ -48,6 +52,10 @@ type AnyExplanation =
   | LimitExplanation
   | CounterExplanation
   | ConfigExplanation
+  | RegistryExplanation
+  | SequenceExplanation
+  | BlockSequenceExplanation
+  | SnowflakeExplanation
   | OnceExplanation;
 
 /** The kind of an object, such as `queue`. */

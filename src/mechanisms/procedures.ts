@@ -20,6 +20,10 @@ import * as shards from "./assignment/shards/procedures.ts";
 import { checkAwaited } from "./kit/idle-workers.ts";
 import * as topic from "./ordering/topic/procedures.ts";
 import * as topicUpkeep from "./ordering/topic/upkeep.ts";
+import * as registry from "./membership/registry/procedures.ts";
+import * as blockSequence from "./ordering/block-sequence/procedures.ts";
+import * as sequence from "./ordering/sequence/procedures.ts";
+import * as snowflake from "./ordering/snowflake/procedures.ts";
 import * as barrier from "./selection/barrier/procedures.ts";
 import * as grant from "./selection/contention/grant-procedures.ts";
 import * as contention from "./selection/contention/procedures.ts";
@@ -77,6 +81,16 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   once.sweep,
   counter.add,
   config.write,
+  registry.register,
+  registry.lease,
+  registry.leave,
+  registry.expire,
+  registry.forget,
+  sequence.issue,
+  sequence.trim,
+  blockSequence.reserve,
+  snowflake.lease,
+  snowflake.survey,
   limit.take,
   limit.sweep,
   schedule.scheduleSteps,

@@ -8,6 +8,7 @@ import { defineGroup } from "../mechanisms/assignment/group/definition.ts";
 import { defineQueue } from "../mechanisms/assignment/queue/definition.ts";
 import { defineTopic } from "../mechanisms/ordering/topic/definition.ts";
 import { defineShards } from "../mechanisms/assignment/shards/definition.ts";
+import { defineRegistry } from "../mechanisms/membership/registry/definition.ts";
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 
@@ -18,6 +19,7 @@ export const define: {
   readonly inventory: typeof defineInventory;
   readonly shards: typeof defineShards;
   readonly config: typeof defineConfig;
+  readonly registry: typeof defineRegistry;
   readonly outbox: typeof defineOutbox;
   readonly saga: typeof defineSaga;
 } = {
@@ -28,5 +30,6 @@ export const define: {
   outbox: defineOutbox,
   shards: defineShards,
   config: defineConfig,
+  registry: defineRegistry,
   saga: defineSaga,
 };

@@ -28,6 +28,30 @@ export type {
 } from "../mechanisms/ordering/topic/producer.ts";
 export type { Published } from "../mechanisms/ordering/topic/publisher.ts";
 export type { ReplayOptions } from "../mechanisms/ordering/topic/replay.ts";
+export { blockSequence } from "../mechanisms/ordering/block-sequence/block-sequence.ts";
+export type {
+  BlockSequenceExplanation,
+  BlockSequenceHandle,
+  BlockSequenceOptions,
+  NumberBlock,
+} from "../mechanisms/ordering/block-sequence/block-sequence.ts";
+export type { Issued } from "../mechanisms/ordering/sequence/procedures.ts";
+export { sequence } from "../mechanisms/ordering/sequence/sequence.ts";
+export type {
+  SequenceEntry,
+  SequenceExplanation,
+  SequenceHandle,
+  SequenceListOptions,
+  SequenceOptions,
+  TrimOptions,
+} from "../mechanisms/ordering/sequence/sequence.ts";
+export type { SnowflakeExplanation } from "../mechanisms/ordering/snowflake/machines.ts";
+export { leasedSnowflake } from "../mechanisms/ordering/snowflake/snowflake.ts";
+export type {
+  LeasedSnowflakeOptions,
+  MachineLease,
+  SnowflakeHandle,
+} from "../mechanisms/ordering/snowflake/snowflake.ts";
 export { dottedVersions } from "../structures/ordering/dotted.ts";
 export type { DottedState, DottedVersions } from "../structures/ordering/dotted.ts";
 export { timeOfId } from "../structures/ordering/ids.ts";

@@ -64,6 +64,26 @@ import type { Kv } from "../mechanisms/kv/kv.ts";
 import { kv } from "../mechanisms/kv/kv.ts";
 import type { TopicDefinition, TopicOptions } from "../mechanisms/ordering/topic/definition.ts";
 import { topic, type TopicHandle } from "../mechanisms/ordering/topic/topic.ts";
+import type {
+  RegistryDefinition,
+  RegistryOptions,
+} from "../mechanisms/membership/registry/definition.ts";
+import { registry, type RegistryHandle } from "../mechanisms/membership/registry/registry.ts";
+import {
+  blockSequence,
+  type BlockSequenceHandle,
+  type BlockSequenceOptions,
+} from "../mechanisms/ordering/block-sequence/block-sequence.ts";
+import {
+  sequence,
+  type SequenceHandle,
+  type SequenceOptions,
+} from "../mechanisms/ordering/sequence/sequence.ts";
+import {
+  leasedSnowflake,
+  type LeasedSnowflakeOptions,
+  type SnowflakeHandle,
+} from "../mechanisms/ordering/snowflake/snowflake.ts";
 import { barrier } from "../mechanisms/selection/barrier/barrier.ts";
 import type { BarrierHandle } from "../mechanisms/selection/barrier/barrier.ts";
 import type { BarrierOptions } from "../mechanisms/selection/barrier/arrival.ts";
@@ -265,6 +285,31 @@ export class Primitives implements OnCommitment {
   config(name: Name): ConfigHandle;
   config(given: ConfigDefinition | Name, options?: ConfigOptions<unknown>): ConfigHandle {
     return config(this, given as Name, options);
+  }
+  /** Returns a registry: the live instances of a service, with their metadata and health. */
+  registry<In, Out>(definition: RegistryDefinition<In, Out>): RegistryHandle<In, Out>;
+  registry<In, Out = In>(
+    name: Name,
+    options: { readonly meta: StandardSchema<In, Out> },
+  ): RegistryHandle<In, Out>;
+  registry<T = unknown>(name: Name): RegistryHandle<T, JsonOf<T>>;
+  registry(given: RegistryDefinition | Name, options?: RegistryOptions): RegistryHandle {
+    return registry(this, given as Name, options);
+  }
+  /**
+   * Returns a sequence without gaps, which issues each number to one key. `T` is the type of the
+   * data that is stored with a number.
+   */
+  sequence<T = unknown>(name: Name, options?: SequenceOptions): SequenceHandle<T> {
+    return sequence(this, name, options);
+  }
+  /** Returns a fast sequence of unique numbers. It has gaps, because processes reserve blocks. */
+  blockSequence(name: Name, options?: BlockSequenceOptions): BlockSequenceHandle {
+    return blockSequence(this, name, options);
+  }
+  /** Returns a source of unique 64-bit ids that sort by time. It leases its machine id. */
+  snowflake(name: Name, options?: LeasedSnowflakeOptions): SnowflakeHandle {
+    return leasedSnowflake(this, name, options);
   }
   /** Returns a rate limit that all processes share. */
   limit(name: Name, options: LimitOptions): LimitHandle {

@@ -65,6 +65,14 @@ test("[JSON-2] what JSON would lose is refused with its path, before anything ha
     await assert.rejects(q.config("c").set(value), (error) =>
       String(error).includes(problem.replace("payload", "value")),
     );
+  for (const [value, problem] of cases)
+    for (const [name, call] of [
+      ["meta", () => q.registry("r").join({ address: "a", meta: value })],
+      ["data", () => q.sequence("s").next("k", { data: value })],
+    ] as const)
+      await assert.rejects(call, (error) =>
+        String(error).includes(problem.replace("payload", name)),
+      );
   const run = q.once("o", options).run("k", () => 1, { payload: new Map([["cents", 5]]) });
   await assert.rejects(run, /INVALID \(definite\).*is of type Map/);
   assert.deepEqual((await q.kv.range({ prefix: "" })).entries, []);

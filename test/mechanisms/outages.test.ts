@@ -55,6 +55,10 @@ const CHANGES: Readonly<Record<string, Act>> = {
   limit: (q) => q.limit("a", LIMIT).allow("ann"),
   counter: (q) => q.counter("a").add(1),
   config: (q) => q.config("a").set(1),
+  registry: (q) => q.registry("a").join({ address: "ann" }),
+  sequence: (q) => q.sequence("a").next("k"),
+  "block-sequence": (q) => q.blockSequence("a").next(),
+  snowflake: (q) => q.snowflake("a", { ttlMs: 3_600_000 }).next(),
   once: (q) => q.once("a", { keepMs: 3_600_000, onUnknown: "hold" }).run("k", () => 1),
   outbox: (q) => q.outbox("a").publish(1),
 };
@@ -65,6 +69,7 @@ const STREAMS: Readonly<Record<string, readonly [Act, Stream, Act | undefined]>>
   "inventory watchUnits": [() => {}, (q) => q.inventory("a").watchUnits(), CHANGES["inventory"]],
   "topic tail": [(q) => q.topic("a").publish(0), (q) => q.topic("a").read(), CHANGES["topic"]],
   "limit follow": [() => {}, (q) => q.limit("a", LIMIT).follow("ann"), CHANGES["limit"]],
+  "registry views": [() => {}, (q) => q.registry("a").views(), CHANGES["registry"]],
   "config follow": [
     () => {},
     async function* (q) {

@@ -291,6 +291,40 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       assert.equal((await q.config(name).get()).value, "first");
     },
   },
+  registry: {
+    async write(q, name) {
+      await q.registry(name).join({ address: "joined", meta: { zone: "a" } });
+      await q.registry(name).lease({ address: "for an hour", ttlMs: HOUR_MS });
+      await q.registry(name).lease({ address: "for a day", ttlMs: DAY_MS });
+    },
+    async check(q, name) {
+      await eventually(async () => (await q.registry(name).view()).members.length === 2);
+      const { members } = await q.registry(name).view();
+      const found = members.map(({ address, meta }) => [address, meta]);
+      assert.deepEqual(found, [
+        ["for a day", undefined],
+        ["joined", { zone: "a" }],
+      ]);
+    },
+  },
+  sequence: {
+    write: (q, name) => q.sequence(name).next("first", { data: "invoice" }),
+    async check(q, name) {
+      assert.equal((await q.sequence(name).next("second")).number, 2);
+      assert.equal((await q.sequence(name).get("first"))?.data, "invoice");
+    },
+  },
+  "block-sequence": {
+    write: (q, name) => q.blockSequence(name).next(),
+    check: async (q, name) => assert.equal(await q.blockSequence(name).next(), 1_001),
+  },
+  snowflake: {
+    write: (q, name) => q.snowflake(name, { ttlMs: DAY_MS }).next(),
+    async check(q, name) {
+      const ids = q.snowflake(name);
+      assert.equal(ids.parse(await ids.next()).machineId, 1);
+    },
+  },
   once: {
     write: (q, name) => q.once(name, ONCE).run("order", () => "first"),
     async check(q, name) {

@@ -1,5 +1,6 @@
 /** The conformance cases: requests and expected responses. docs/reference/protocol.md has the format. */
 import barrier from "./cases/barrier.json" with { type: "json" };
+import blockSequence from "./cases/block-sequence.json" with { type: "json" };
 import config from "./cases/config.json" with { type: "json" };
 import counter from "./cases/counter.json" with { type: "json" };
 import dispatch from "./cases/dispatch.json" with { type: "json" };
@@ -16,12 +17,15 @@ import locks from "./cases/locks.json" with { type: "json" };
 import once from "./cases/once.json" with { type: "json" };
 import outbox from "./cases/outbox.json" with { type: "json" };
 import queue from "./cases/queue.json" with { type: "json" };
+import registry from "./cases/registry.json" with { type: "json" };
 import rwlock from "./cases/rwlock.json" with { type: "json" };
 import saga from "./cases/saga.json" with { type: "json" };
 import schedule from "./cases/schedule.json" with { type: "json" };
 import semaphore from "./cases/semaphore.json" with { type: "json" };
 import topic from "./cases/topic.json" with { type: "json" };
 import shards from "./cases/shards.json" with { type: "json" };
+import sequence from "./cases/sequence.json" with { type: "json" };
+import snowflake from "./cases/snowflake.json" with { type: "json" };
 import twoPhase from "./cases/two-phase.json" with { type: "json" };
 import waitingRoom from "./cases/waiting-room.json" with { type: "json" };
 
@@ -76,6 +80,10 @@ const files: Readonly<Record<string, { readonly cases: readonly unknown[] }>> = 
   limit: limit,
   counter: counter,
   config: config,
+  registry: registry,
+  sequence: sequence,
+  "block-sequence": blockSequence,
+  snowflake: snowflake,
   once: once,
   outbox: outbox,
 };

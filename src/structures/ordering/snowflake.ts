@@ -1,6 +1,5 @@
 /**
- * Snowflake ids: 41 bits of milliseconds, 10 bits of machine id and 12 bits of sequence, in a
- * positive 64-bit integer.
+ * Snowflake ids with a machine id that the caller chooses. `q.snowflake` leases one instead.
  *
  * Invariants:
  * - I1 The ids of one process with the same machine id and epoch increase, even across generators.
@@ -10,6 +9,13 @@
  * millisecond, because waiting would block the event loop.
  */
 import { fail } from "../../base/errors.ts";
+import {
+  DEFAULT_EPOCH_MS,
+  IDS_PER_MS,
+  LIFETIME_MS,
+  snowflakeId,
+  splitSnowflakeId,
+} from "../../base/snowflake-id.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { invalid, requireDate, requireInteger } from "../arguments.ts";
 import type { ClockOptions, CurrentEnvironment } from "../process-state.ts";
@@ -46,8 +52,6 @@ export interface Snowflake {
 }
 
 const OBJECT = "snowflake";
-const DEFAULT_EPOCH_MS = 1_577_836_800_000;
-const IDS_PER_MS = 4_096;
 const AHEAD_MS_MAX = 1_000;
 
 /**
@@ -66,7 +70,7 @@ export function createSnowflake(options: SnowflakeOptions, current: CurrentEnvir
     next: () => {
       const environment = current();
       const nowMs = Math.floor(environment.clock.wallMs()) - epochMs;
-      if (nowMs < 0 || nowMs + AHEAD_MS_MAX >= 2 ** 41)
+      if (nowMs < 0 || nowMs + AHEAD_MS_MAX >= LIFETIME_MS)
         throw invalid(
           OBJECT,
           "epoch",
@@ -78,17 +82,14 @@ export function createSnowflake(options: SnowflakeOptions, current: CurrentEnvir
       const timeMs = Math.floor(tick / IDS_PER_MS);
       if (timeMs - nowMs > AHEAD_MS_MAX) throw clockBehind(timeMs - nowMs);
       last.set(series, tick);
-      return (BigInt(timeMs) << 22n) | BigInt((machineId << 12) | (tick - timeMs * IDS_PER_MS));
+      return snowflakeId(tick, machineId);
     },
     parse: (given) => {
-      const id = typeof given === "string" && /^\d{1,19}$/.test(given) ? BigInt(given) : given;
-      if (typeof id !== "bigint" || id >> 63n !== 0n)
+      const parts = splitSnowflakeId(given);
+      if (parts === undefined)
         throw invalid(OBJECT, "id", given, "an id as a bigint or as decimal text");
-      return {
-        time: new Date(epochMs + Number(id >> 22n)),
-        machineId: Number((id >> 12n) & 1_023n),
-        sequence: Number(id & 4_095n),
-      };
+      const { timeMs, ...rest } = parts;
+      return { time: new Date(epochMs + timeMs), ...rest };
     },
   };
 }

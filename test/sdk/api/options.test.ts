@@ -44,6 +44,12 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q, "group:a"],
     [q.group("g", { partitions: 1 }), "lease extendLease:a:1 releaseLease:a explain watch"],
     [q.counter("c"), "add:1 get reset watch explain"],
+    [q, "registry:a sequence:a blockSequence:a snowflake:a"],
+    [q.registry("r"), "join lease releaseLease:a view views list delete explain watch"],
+    [await q.registry("r").join({ address: "a" }), "update"],
+    [q.sequence("s"), "next:k get:k list trim:1 delete explain watch"],
+    [q.blockSequence("s"), "next reserve:1 delete explain watch"],
+    [q.snowflake("s"), "next lease delete explain watch"],
     [q, "config:a"],
     [q.config("c"), "get set:1 rollback:1 history follow delete watch explain"],
     [

@@ -125,6 +125,27 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
     finish: async (q) => assert.ok((await q.config(idOf(0)).set("x".repeat(1_000))).ok),
     remove: async (q, id) => (await q.config(id).delete()).ok,
   },
+  registry: {
+    isLock: true,
+    add: (q, id) => q.registry("search").lease({ address: id, ttlMs: KEEP_MS }),
+  },
+  sequence: {
+    add: (q, id) => q.sequence("invoices").next(id),
+    finish: async (q, { length }) => {
+      assert.equal((await q.sequence("invoices").next(idOf(0))).duplicate, true);
+      assert.equal(await q.sequence("invoices").trim(length), length);
+    },
+  },
+  "block-sequence": {
+    add: (q, id) => q.blockSequence(id).next(),
+    finish: async (q) => assert.ok((await q.blockSequence(idOf(0)).reserve(1_000_000)).ok),
+    remove: async (q, id) => (await q.blockSequence(id).delete()).ok,
+  },
+  snowflake: {
+    add: (q, id) => q.snowflake(id, { ttlMs: KEEP_MS }).next(),
+    finish: async (q) => assert.ok((await q.snowflake(idOf(0)).lease()).ok),
+    remove: async (q, id) => (await q.snowflake(id).delete()).ok,
+  },
   inventory: {
     add: async (q, id) => {
       const seats = q.inventory("seats", SEATS);

@@ -1,0 +1,192 @@
+/**
+ * Sequence: consecutive numbers without gaps, such as those of invoices.
+ *
+ * A caller can die after its number was issued, or never get the reply. A bare number would then be
+ * lost. So a number is issued only to a key, and the pair is stored: repeating the call returns the
+ * same number, and `list` shows what became of each.
+ *
+ * Rules: SEQ-1 to SEQ-6.
+ */
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
+import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { requireId } from "../../kit/arguments.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
+import { watchKey } from "../../kit/follow.ts";
+import { encodeCursor, isReadable, type Listed, listItems } from "../../kit/list.ts";
+import type { ListOptions } from "../../kit/list.ts";
+import { type Name, prefixEnd } from "../../kit/name.ts";
+import { type Kind, objectOf, type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import { asIndefinite } from "../../kit/retry-waiting.ts";
+import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { ENTRIES, entryPart, entryRecord, HEAD, headRecord, issue } from "./procedures.ts";
+import { type Issued, keyRecord, numberPart, trim } from "./procedures.ts";
+
+export const SEQUENCE: Kind = {
+  name: "sequence",
+  itemName: "number",
+  requires: { consistency: "linearizable" },
+};
+
+export interface SequenceOptions {
+  /** The first number. It is stored, and a call that gives another is refused. Default: 1. */
+  readonly start?: number | undefined;
+}
+
+export interface SequenceEntry<T = unknown> {
+  readonly number: number;
+  readonly key: string;
+  readonly state: "issued";
+  /** By the backend's clock. */
+  readonly issuedAt: Date;
+  readonly data?: T | undefined;
+}
+
+export interface SequenceListOptions extends ListOptions<"issued"> {
+  /** Begins with this number. `after` takes precedence. */
+  readonly from?: number | undefined;
+}
+
+export interface TrimOptions extends CallOptions {
+  /** Receives the number of entries that have been deleted so far. */
+  readonly onProgress?: ((count: number) => void) | undefined;
+}
+
+export interface SequenceExplanation extends Explanation<"sequence"> {
+  /** The highest number issued. Absent if there is none. */
+  readonly last?: number | undefined;
+  /** The number of entries that have not been trimmed. */
+  readonly kept: number;
+}
+
+/** `T` is the type of the data that is stored with each number. */
+export interface SequenceHandle<T = unknown> {
+  readonly name: string;
+  /**
+   * Returns the number of `key`. If the key has none, issues the next number and stores it with
+   * `data` (at most 16 KiB of JSON). A duplicate keeps the data of the first call.
+   *
+   * Cost: 1 round trip and 1 flush, shared by all callers in this process.
+   *
+   * Errors: INVALID and TOO_LARGE (definite) use no number. After an indefinite error, repeat the
+   * call with the same key.
+   */
+  next(
+    key: string,
+    options?: CallOptions & { readonly data?: T | undefined },
+  ): Promise<Issued & { readonly ok: true }>;
+  /** Returns the entry of `key`, or undefined if it has no number. Cost: 2 round trips. */
+  get(key: string, options?: CallOptions): Promise<SequenceEntry<JsonOf<T>> | undefined>;
+  /** Lists the entries by number. */
+  list(options?: SequenceListOptions): AsyncGenerator<Listed<SequenceEntry<JsonOf<T>>>, void>;
+  /**
+   * Deletes the entries up to the number `through`, and returns how many. Their numbers are never
+   * issued again, but their keys would get new ones. Cost: 1 round trip and flush per 40 entries.
+   */
+  trim(through: number, options?: TrimOptions): Promise<number>;
+  /** Deletes everything, so the numbers start again. Cost: 1 round trip and 1 flush. */
+  delete(options?: CallOptions): Promise<Deleted>;
+  explain(options?: CallOptions): Promise<SequenceExplanation>;
+  /** Yields the result of `explain` now and after every change. */
+  watch(options?: CallOptions): AsyncGenerator<SequenceExplanation, void>;
+}
+
+/** Returns the handle of a gap-free sequence. Does no I/O. Throws INVALID. */
+export function sequence<T = unknown>(
+  on: OnCommitment,
+  name: Name,
+  options: SequenceOptions = {},
+): SequenceHandle<T> {
+  const object = objectOf(on, SEQUENCE, name);
+  requireKnownOptions(object.object, options, { start: true });
+  const [{ prefix }, { start }] = [object, options];
+  if (start !== undefined) object.requireCount("start", start);
+  return {
+    name: object.name,
+    next: async (key, given = {}) => {
+      requireId(object, "key", key);
+      requireCallOptions(object.object, given, { data: true });
+      const { data, ...call } = given;
+      const copy = toJsonData(data, "data");
+      if ("problem" in copy) throw object.invalid(copy.problem, JSON_REMEDY);
+      const step = { prefix, key, data: copy.value, start };
+      return { ok: true, ...(await object.step(issue, step, call)) };
+    },
+    get: async (key, call) => {
+      requireId(object, "key", key);
+      const { kv } = await object.read(object.key(numberPart(key)), call);
+      if (kv === undefined) return undefined;
+      const found = await object.read(object.key(entryPart(keyRecord.decode(kv).number)), call);
+      const entry = found.kv && entryOf<JsonOf<T>>(found.kv);
+      // The sequence may have been deleted and used again between the two reads.
+      return entry?.key === key ? entry : undefined;
+    },
+    list: (listing = {}) => listEntries(object, listing),
+    trim: (through, given = {}) => trimEntries(object, through, given),
+    delete: async (call = {}) => {
+      requireCallOptions(object.object, call, {});
+      const key = object.withNamespace(prefix);
+      const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
+      const { deleted } = await withObjectName(object, object.layer.keyspace.call(request, call));
+      return deleteResult(object.object, deleted > 0);
+    },
+    explain: async (call) => explainHead(object, (await object.read(object.key(HEAD), call)).kv),
+    watch: (call) => watchKey(object, object.key(HEAD), call, ({ kv }) => explainHead(object, kv)),
+  };
+}
+
+function entryOf<T>(kv: KeyValue): SequenceEntry<T> {
+  const { key, atMs, data } = entryRecord.decode(kv);
+  const number = Number(kv.key.slice(kv.key.lastIndexOf("/") + 1));
+  const entry = { number, key, state: "issued", issuedAt: dateOf(atMs) } as const;
+  return data === undefined ? entry : { ...entry, data: data as T };
+}
+
+async function* listEntries<T>(
+  object: PrimitiveObject,
+  options: SequenceListOptions,
+): AsyncGenerator<Listed<SequenceEntry<T>>, void> {
+  requireCallOptions(object.object, options, { state: true, limit: true, after: true, from: true });
+  const { from = 1, ...listing } = options;
+  object.requireCount("from", from);
+  const after = listing.after ?? encodeCursor(entryPart(from - 1) as KeyValue["key"]);
+  yield* listItems(
+    object,
+    { ...listing, after },
+    {
+      states: ["issued"],
+      part: ENTRIES,
+      paging: { limit: 128, isSnapshot: false },
+      read: (kvs) =>
+        kvs.map((kv) => (isReadable(object, entryRecord, kv) ? entryOf<T>(kv) : undefined)),
+    },
+  );
+}
+
+async function trimEntries(
+  object: PrimitiveObject,
+  through: number,
+  options: TrimOptions,
+): Promise<number> {
+  object.requireCount("through", through);
+  requireCallOptions(object.object, options, { onProgress: true });
+  const { onProgress, ...call } = options;
+  for (let total = 0; ;) {
+    const { count, more } = await object
+      .run(trim, { prefix: object.prefix, through }, call)
+      .catch((error: unknown) => Promise.reject(total > 0 ? asIndefinite(error) : error));
+    total += count;
+    onProgress?.(total);
+    if (!more) return total;
+  }
+}
+
+function explainHead(object: PrimitiveObject, kv: KeyValue | undefined): SequenceExplanation {
+  if (kv === undefined) return { ...explanationOf("sequence", object, "no number yet"), kept: 0 };
+  const { start, first, last } = headRecord.decode(kv);
+  const summary = joinFacts(`last number ${last}`, first > start && `trimmed through ${first - 1}`);
+  return { ...explanationOf("sequence", object, summary), last, kept: last - first + 1 };
+}
