@@ -35,6 +35,8 @@ export const VIEWS = {
   lock: ["#/lock?name=stock/teapot", "Waiters"],
   config: ["#/config?name=flags", "freeShippingCents"],
   shards: ["#/shards?name=carts", "mia"],
+  registry: ["#/registry?name=search", "10.0.1.3:9200"],
+  sequence: ["#/sequence?name=invoices", "order-999"],
   waits: ["#/waits", "Probably a deadlock"],
   store: ["#/store", "queue emails"],
   search: ["#/search?search=s", "stock/teapot"],

@@ -5,6 +5,7 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { openShop } from "../../src/cli/demo/shop.ts";
+import { connect } from "../../src/sdk/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { launch, Tab, VIEWS } from "./browser.ts";
 
@@ -16,6 +17,14 @@ const LOOKS = {
 } as const;
 /** The charts need this long to fill. */
 const CHART_MS = 32_000;
+
+/** The shop has none, and the overview has lines for it. */
+async function addTroubleInNamespaces(url: string): Promise<void> {
+  await using q = await connect(url);
+  await q.namespace("staging").queue("emails").add(1);
+  const deep = q.namespace("tenants").namespace("acme-international-holdings").namespace("eu");
+  await deep.queue("monthly-invoice-exports").add(1);
+}
 
 const [folder] = process.argv.slice(2);
 const server = await startServer({ listen: "127.0.0.1:0" });
@@ -31,6 +40,7 @@ try {
       path: join(import.meta.dirname, "../../../docs/guide/console.png"),
     });
   } else {
+    await addTroubleInNamespaces(server.url);
     for (const [look, options] of Object.entries(LOOKS)) {
       await using tab = await Tab.open(browser, options);
       for (const [name, view] of Object.entries(VIEWS)) {

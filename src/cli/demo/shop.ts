@@ -50,6 +50,12 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
       sleep(DAY_MS, undefined, { signal }),
     );
   await shardCarts([web, orders, warehouse]);
+  for (const [at, q] of [web, orders, warehouse].entries()) {
+    const member = { address: `10.0.1.${at + 1}:9200`, meta: { zone: "ab"[at % 2] } };
+    await q.registry("search").join({ ...member, healthy: q !== warehouse });
+  }
+  for (const order of [997, 998, 999])
+    await billing.sequence("invoices").next(`order-${order}`, { data: { cents: 4_200 } });
   const running = Promise.allSettled([
     takeOrders(web, signal),
     ...[orders, warehouse, web].map((q) => countStock(q, signal)),
