@@ -9,7 +9,7 @@ import { keysIn, pick, post, REFUSED, regionOf } from "./protocol.ts";
 const { PORT, STORAGE = "", NODES = "", UNSAFE } = process.env;
 const [SHARDS_MIN, SHARDS_MAX] = [4, 12];
 
-const Table = define.shards("table", { by: "key", splitAt: ["k25", "k50", "k75"] });
+const Table = define.shards("table", { by: "key", boundaries: ["k25", "k50", "k75"] });
 
 const q = await connect(process.env["QUORATE_URL"], { sessionTtlMs: 2_000 });
 const shards = q.shards(Table);
@@ -78,9 +78,10 @@ async function scatter(query: Query, deadline: AbortSignal): Promise<Totals[]> {
 async function reshape(): Promise<Reply<string>> {
   const all = router.shards;
   const shard = pick(all);
-  const [next, at] = [all[all.indexOf(shard) + 1], pick(keysIn(shard).slice(1))];
+  const [next, boundary] = [all[all.indexOf(shard) + 1], pick(keysIn(shard).slice(1))];
   const changes = {
-    split: () => all.length < SHARDS_MAX && at !== undefined && shards.split(shard.id, { at }),
+    split: () =>
+      all.length < SHARDS_MAX && boundary !== undefined && shards.split(shard.id, { boundary }),
     merge: () => all.length > SHARDS_MIN && next !== undefined && shards.merge(shard.id, next.id),
     move: () => shards.move(shard.id, { to: pick(NODES.split(",")) }),
     unpin: () => shard.pinnedTo !== undefined && shards.unpin(shard.id),

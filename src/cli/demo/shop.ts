@@ -93,12 +93,12 @@ function lead(q: Quorate, signal: AbortSignal): Promise<unknown> {
 
 /** Three services share the carts. An operator has split one range, and moved a half. */
 async function shardCarts(members: readonly [Quorate, ...Quorate[]]): Promise<void> {
-  const Carts = define.shards("carts", { by: "key", splitAt: ["e", "k", "p", "t"] });
+  const Carts = define.shards("carts", { by: "key", boundaries: ["e", "k", "p", "t"] });
   for (const [at, q] of members.entries())
     q.shards(Carts).work(({ serve }) => serve(), { address: `10.0.0.${at + 1}:8080` });
   const carts = members[0].shards(Carts);
   while ((await carts.explain()).holders.length < members.length) await sleep(10);
-  const split = await carts.split(3, { at: "mia" });
+  const split = await carts.split(3, { boundary: "mia" });
   if (split.ok) await carts.move(split.right, { to: "10.0.0.3:8080" });
 }
 

@@ -13,6 +13,7 @@ import { QueuePage } from "./pages/queue.tsx";
 import { RunPage } from "./pages/run.tsx";
 import { SagaPage } from "./pages/saga.tsx";
 import { SchedulePage } from "./pages/schedule.tsx";
+import { ShardsPage } from "./pages/shards.tsx";
 import { SignInPage } from "./pages/sign-in.tsx";
 import { StorePage } from "./pages/store.tsx";
 import { TopicPage } from "./pages/topic.tsx";
@@ -81,7 +82,11 @@ function CurrentPage({ page, name, id }: Route) {
       <JobPage subject={subject} id={id} />
     );
   if (page === "group") return <GroupPage subject={subject} />;
+<<<<<<< HEAD
   if (page === "topic") return <TopicPage subject={subject} />;
+=======
+  if (page === "shards") return <ShardsPage subject={subject} />;
+>>>>>>> 3c96116a (shards: a page in the console; a boundary is not called at)
   if (page === "saga")
     return id === undefined ? (
       <SagaPage subject={subject} />

@@ -12,6 +12,7 @@ export function countOf(count: number, noun: string): string {
 const IRREGULAR = new Map([
   ["once", "once records"],
   ["rwlock", "read/write locks"],
+  ["shards", "shards"],
   ["two-phase", "two\u2010phase commits"], // `words` would replace a plain hyphen.
 ]);
 

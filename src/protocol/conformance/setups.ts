@@ -45,7 +45,7 @@ const transactionInDoubt: Setup = (q, name, signal) => {
 
 /** Runs members at the addresses `a` and `b`. The first creates two shards, split at the key `m`. */
 const shardOwners: Setup = async (q, name, signal) => {
-  const shards = q.shards(name, { by: "key", splitAt: ["m"] });
+  const shards = q.shards(name, { by: "key", boundaries: ["m"] });
   for (const address of ["a", "b"])
     shards.work(({ serve }) => serve(), { address, signal }).done.catch(() => {});
   for await (const { shards: all } of shards.watch({ signal }))

@@ -55,7 +55,7 @@ for (const variant of variants)
       await shards.move(1, { to: "a" });
       await served("a", "a", "a");
       const stale = router.route("é/%");
-      assert.deepEqual(await shards.split(1, { at: "é" }), { ok: true, left: 2, right: 3 });
+      assert.deepEqual(await shards.split(1, { boundary: "é" }), { ok: true, left: 2, right: 3 });
       await shards.move(3, { to: "b" });
       await served("a", "a", "b");
       assert.ok(stale.ok);

@@ -22,6 +22,8 @@ interface Props {
   readonly subject: Subject;
   readonly method: Method;
   readonly writes: readonly Method[];
+  /** Default: one for each field, and one with the actions. */
+  readonly columns?: readonly Column<Fields>[];
 }
 
 export function Listing(props: Props) {
@@ -62,7 +64,7 @@ export function Listing(props: Props) {
             {items.length === 0 ? (
               <Quiet>None.</Quiet>
             ) : (
-              <Table columns={columnsOf(props, items)} rows={items} />
+              <Table columns={props.columns ?? columnsOf(props, items)} rows={items} />
             )}
             {!isComplete && (
               <footer className="small">

@@ -9,7 +9,10 @@ export type Tone = "bad" | "warn" | "good" | "busy" | "idle";
 
 const TONES: readonly (readonly [Tone, RegExp])[] = [
   ["bad", /failed|attention|doubt|unknown|stuck|failing|unowned/],
-  ["warn", /compensat|delayed|paused|parked|blocked|cancelled|abort|moving|leaving|drained|other-count/],
+  [
+    "warn",
+    /compensat|delayed|paused|parked|blocked|cancelled|abort|moving|leaving|drained|other-count/,
+  ],
   ["good", /done|succeeded|committed|confirmed|leader|serving|^owned|^active/],
   ["busy", /running|waiting|ready|held|loading|releasing/],
 ];

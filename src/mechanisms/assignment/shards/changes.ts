@@ -5,13 +5,20 @@
 import type { Refused } from "../../kit/object.ts";
 import { notFound } from "../../kit/results.ts";
 import type { Member } from "../group/members.ts";
-import { addressOf, DRAINED_MAX, type Shard, type ShardMap, SHARDS_MAX, shardsOf } from "./map.ts";
-import type { StoredShard } from "./map.ts";
+import {
+  addressOf,
+  DRAINED_MAX,
+  type Shard,
+  type ShardMap,
+  SHARDS_MAX,
+  shardsOf,
+  type StoredShard,
+} from "./map.ts";
 import { takersOf } from "./planner.ts";
 import { BOUNDARY_FORMS, contains, isBoundary, middleOf } from "./ranges.ts";
 
 export type Change =
-  | { readonly do: "split"; readonly id: number; readonly at?: string | undefined }
+  | { readonly do: "split"; readonly id: number; readonly boundary?: string | undefined }
   | { readonly do: "merge"; readonly id: number; readonly other: number }
   | { readonly do: "move"; readonly id: number; readonly to: string }
   | { readonly do: "unpin"; readonly id: number }
@@ -36,7 +43,7 @@ export function applyChange(
   if (shard === undefined) return notFound(`shard ${change.id}`);
   switch (change.do) {
     case "split":
-      return split(map, shard, change.at);
+      return split(map, shard, change.boundary);
     case "merge": {
       const other = shards.find(({ id }) => id === change.other);
       return other === undefined ? notFound(`shard ${change.other}`) : merge(map, shard, other);
@@ -52,7 +59,8 @@ export function applyChange(
 
 function split(map: ShardMap, shard: Shard, given: string | undefined): ShardMap | Refusal {
   const at = given ?? (map.by === "hash" ? middleOf(shard) : undefined);
-  if (!isBoundary(map.by, at)) return refuse("outside", `at must be ${BOUNDARY_FORMS[map.by]}`);
+  if (!isBoundary(map.by, at))
+    return refuse("outside", `boundary must be ${BOUNDARY_FORMS[map.by]}`);
   if (at === shard.start || !contains(shard, at))
     return refuse("outside", `${JSON.stringify(at)} is not inside shard ${shard.id}`);
   if (map.shards.length >= SHARDS_MAX) return refuse("too-many", `there are ${SHARDS_MAX} shards`);

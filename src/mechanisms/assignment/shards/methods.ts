@@ -67,7 +67,7 @@ export const shardsApi: Api = {
           .max(SHARDS_MAX)
           .optional()
           .describe("by hash: how many shards; default 16"),
-        splitAt: z.array(is.word).optional().describe("by key: the keys at which shards start"),
+        boundaries: z.array(is.word).optional().describe("by key: the keys at which shards start"),
       },
       result: is.accepted,
       call: (at, options) => shards(at, at.name, options as ShardsOptions).create(at.options),
@@ -94,7 +94,7 @@ export const shardsApi: Api = {
       idempotent: true,
       input: {
         id,
-        at: is.word
+        boundary: is.word
           .optional()
           .describe("where the second shard starts; for hashes, default the middle"),
       },
@@ -102,7 +102,7 @@ export const shardsApi: Api = {
         is.ok({ left: id, right: id }),
         is.refused(["not-found", "outside", "too-many"]),
       ]),
-      call: (at, input) => handle(at).split(input.id, { at: input.at, ...at.options }),
+      call: (at, { id, boundary }) => handle(at).split(id, { boundary, ...at.options }),
     }),
     merge: write({
       summary: "merge a shard with a neighbour",

@@ -177,7 +177,7 @@ const changeSchema = is.variants<Change, "do">(
   "do",
   {},
   {
-    split: { id, at: is.optional(is.text) },
+    split: { id, boundary: is.optional(is.text) },
     merge: { id, other: id },
     move: { id, to: addressSchema },
     unpin: { id },

@@ -2,10 +2,10 @@
  * Shards: a stored map that divides keys into ranges, each with one owner. Ranges split, merge and
  * move while the service runs. Source: Adya et al., Slicer (OSDI 2016).
  */
+import { utf8 } from "../../../base/bytes.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { utf8 } from "../../../base/bytes.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { keepingAlive } from "../../kit/follow.ts";
@@ -72,8 +72,11 @@ export interface ShardsHandle {
   router(options?: CallOptions): Promise<ShardRouter>;
   /** Stores the first map, unless there is one. Only needed to change it before a member starts. */
   create(options?: CallOptions): Promise<Accepted>;
-  /** Replaces a shard by two. The second starts at `at`. For hashes, the default is the middle. */
-  split(id: number, options?: CallOptions & { readonly at?: string | undefined }): Promise<Split>;
+  /** Replaces a shard by two. The second starts at `boundary`: for hashes, by default the middle. */
+  split(
+    id: number,
+    options?: CallOptions & { readonly boundary?: string | undefined },
+  ): Promise<Split>;
   /** Replaces two neighbours by one shard. */
   merge(id: number, other: number, options?: CallOptions): Promise<Merged>;
   /**
@@ -114,12 +117,10 @@ export function shards(
 ): ShardsHandle {
   const definition = isDefinition("shards", given, options)
     ? (given as ShardsDefinition)
-    : Object.keys(options ?? {}).length === 0
-      ? undefined
-      : defineShards(given as Name, options as ShardsOptions);
-  const object = objectOf(on, SHARDS, definition?.name ?? (given as Name));
+    : defineShards(given as Name, options);
+  const object = objectOf(on, SHARDS, definition.name);
   const { prefix } = object;
-  const layout = definition?.layout;
+  const { layout } = definition;
   const read = async (call: CallOptions = {}): Promise<View> => {
     requireCallOptions(object.object, call, {});
     const view = await readView(object, call);
@@ -177,12 +178,12 @@ function changesOf(on: PrimitiveObject): Changes {
   }
   return {
     split: async (id, options = {}) => {
-      requireCallOptions(on.object, options, { at: true });
-      const { at, ...call } = options;
-      if (at !== undefined && typeof at !== "string")
-        throw on.invalid(`at is ${formatValue(at)}`, "Give text.");
+      requireCallOptions(on.object, options, { boundary: true });
+      const { boundary, ...call } = options;
+      if (boundary !== undefined && typeof boundary !== "string")
+        throw on.invalid(`boundary is ${formatValue(boundary)}`, "Give text.");
       const result = await send<"not-found" | "outside" | "too-many">(
-        { do: "split", id, at },
+        { do: "split", id, boundary },
         call,
       );
       if (!result.ok) return result;

@@ -18,7 +18,7 @@ const PHASES = [
 /** Each member has one shard, and a has the first. Each change takes the key `c` away from a's callback. */
 export const CHANGES: Readonly<Record<string, (shards: ShardsHandle, a: Node) => unknown>> = {
   move: (shards) => shards.move(1, { to: "b" }),
-  split: (shards) => shards.split(1, { at: "b" }),
+  split: (shards) => shards.split(1, { boundary: "b" }),
   merge: (shards) => shards.merge(1, 2),
   drain: (shards) => shards.drain("a"),
   shutdown: (_, a) => a.stop(),
@@ -31,7 +31,7 @@ async function stopOne(
   { atMs, state }: (typeof PHASES)[number],
   how: "kill" | "pause",
 ): Promise<void> {
-  await using service = await Service.open({ by: "key", splitAt: ["h", "p"] });
+  await using service = await Service.open({ by: "key", boundaries: ["h", "p"] });
   const { world, shards } = service;
   const nodes = new Map<string, Node>();
   for (const address of ["a", "b", "c"]) nodes.set(address, await service.start(address));

@@ -114,7 +114,7 @@ class Model {
     const keysOf = (id: number): string[] => KEYS.filter((key) => this.shardOf.get(key) === id);
     let children: string[][] = [];
     if (change.do === "split") {
-      const [keys, at] = [keysOf(change.id), change.at ?? ""];
+      const [keys, at] = [keysOf(change.id), change.boundary ?? ""];
       assert.equal(ok, keys.indexOf(at) > 0);
       children = [keys.filter((key) => key < at), keys.filter((key) => key >= at)];
     } else if (change.do === "merge") {
@@ -165,7 +165,7 @@ test("[SHA-1] [SHA-2] [SHA-3] shards cover the keys exactly, and each key has on
       else if (verb === "leave") model.step(address, model.heldBy(address), "leave");
       else if (verb === "kill") model.kill(address);
       else if (verb !== "serve")
-        model.change({ do: verb, id, other, at, to: address, address } as Change);
+        model.change({ do: verb, id, other, boundary: at, to: address, address } as Change);
       else if (tenure !== undefined) model.serve(tenure);
       model.assertCovers();
     }

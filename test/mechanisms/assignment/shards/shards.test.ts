@@ -7,7 +7,7 @@ import { define } from "../../../../src/sdk/index.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 import { reasonOf, Service, TTL_MS } from "./fixture.ts";
 
-const TWO = { by: "key", splitAt: ["m"] } as const;
+const TWO = { by: "key", boundaries: ["m"] } as const;
 const INVALID = { code: "INVALID", outcome: "definite" };
 const countOf = (owners: readonly string[], address: string): number =>
   owners.filter((each) => each === address).length;
@@ -48,9 +48,9 @@ test("[SHA-2] grandchildren wait for a shard that is still held after two more s
   await service.start("a");
   await service.start("b");
   service.releaseMs = 900;
-  await service.shards.split(1, { at: "f" });
-  await service.shards.split(3, { at: "c" });
-  await service.shards.split(5, { at: "b" });
+  await service.shards.split(1, { boundary: "f" });
+  await service.shards.split(3, { boundary: "c" });
+  await service.shards.split(5, { boundary: "b" });
   await service.owners();
   for (const key of ["a", "b", "c", "f"]) {
     const [parent, child, ...more] = service.tenuresOf(key);
@@ -94,7 +94,7 @@ test("[SHA-4] an owner refuses a route from before a move, also after the shard 
   const fresh = await requestFor(service, "k");
   assert.ok(fresh.epoch > stale.epoch);
   assert.ok(a.owner.check({ shard: 1, epoch: fresh.epoch }).ok);
-  await service.shards.split(1, { at: "f" });
+  await service.shards.split(1, { boundary: "f" });
   await service.owners();
   assert.equal(reasonOf(a.owner.check({ shard: 1, epoch: fresh.epoch })), "not-owner");
 });
@@ -220,7 +220,7 @@ test("[SHA-10] [SHA-11] during an outage a router keeps its map, and an owner se
 });
 
 test("[SHA-10] the routes of a range cover it, also where a shard has no owner", async () => {
-  await using service = await Service.open({ by: "key", splitAt: ["t", "f", "m", "\u{1F600}"] });
+  await using service = await Service.open({ by: "key", boundaries: ["t", "f", "m", "\u{1F600}"] });
   await service.start("a");
   await using router = await service.shards.router();
   service.loadMs = 500;
@@ -262,7 +262,7 @@ test("[SHA-12] an unreadable map stops no owner and no router, and can be delete
   await clock.advance(5_000);
   assert.ok(router.route("k").ok && a.owner.check(request).ok);
   assert.match(router.problem ?? "", /LAYOUT/);
-  await assert.rejects(service.shards.split(1, { at: "f" }), { code: "LAYOUT" });
+  await assert.rejects(service.shards.split(1, { boundary: "f" }), { code: "LAYOUT" });
   assert.equal(reasonOf(await service.shards.delete()), "in-use");
   a.stop();
   await clock.runUntil(a.owner.done);
@@ -286,7 +286,7 @@ test("[SHA-13] explain names a map without members, and a shard that is not serv
   assert.equal(await trouble(), "shard 1 at a has not called serve after 61 s");
   await service.world.clock.advance(10_000);
   assert.equal(await trouble(), "");
-  await service.shards.split(1, { at: "m" });
+  await service.shards.split(1, { boundary: "m" });
   await service.world.clock.advance(61_000);
   assert.equal(await trouble(), "shard 1 at a is not released after 61 s");
   service.loadMs = service.releaseMs = 0;
@@ -304,8 +304,13 @@ test("[SHA-14] 1,000 shards begin to serve with a few writes", async () => {
 test("[SHA-1] invalid options and requests are refused, and so is the other kind of map", async () => {
   await using service = await Service.open(TWO);
   const [{ q }, { owner }] = [service.world, await service.start("a")];
-  const options = [{}, { by: "range" }, { by: "key", count: 2 }, { by: "key", splitAt: [""] }];
-  for (const each of [...options, { by: "hash", count: 1_001 }, { by: "hash", splitAt: [] }])
+  const options = [
+    { count: 2 },
+    { by: "range" },
+    { by: "key", count: 2 },
+    { by: "key", boundaries: [""] },
+  ];
+  for (const each of [...options, { by: "hash", count: 1_001 }, { by: "hash", boundaries: [] }])
     assert.throws(() => define.shards("s", each as never), INVALID);
   for (const request of [undefined, { key: "k" }, { key: "k", epoch: "1" }, { epoch: 1 }])
     assert.throws(() => owner.check(request as never), INVALID);

@@ -11,7 +11,7 @@ import { seeds } from "../../../support/effort.ts";
 
 const KEYS = [..."abcdefgh"];
 const MEMBERS = ["x", "y", "z"];
-const OPTIONS = { by: "key", splitAt: ["c", "f"] } as const;
+const OPTIONS = { by: "key", boundaries: ["c", "f"] } as const;
 const TTL_MS = 2_000;
 /** After the faults, every key must be served again within this time. */
 const RECOVERY_MS = 30_000;
@@ -103,7 +103,7 @@ function ignoreFault(error: unknown): void {
 function changeAtRandom(shards: ShardsHandle, router: ShardRouter): Promise<{ ok: boolean }> {
   const at = Math.floor(Math.random() * router.shards.length);
   const [id = 1, next = 1] = router.shards.slice(at).map((shard) => shard.id);
-  const split = () => shards.split(id, { at: pick(KEYS) });
+  const split = () => shards.split(id, { boundary: pick(KEYS) });
   return pick<() => Promise<{ ok: boolean }>>([
     ...[split, split, split, split],
     () => shards.merge(id, next),
