@@ -82,11 +82,8 @@ function CurrentPage({ page, name, id }: Route) {
       <JobPage subject={subject} id={id} />
     );
   if (page === "group") return <GroupPage subject={subject} />;
-<<<<<<< HEAD
   if (page === "topic") return <TopicPage subject={subject} />;
-=======
   if (page === "shards") return <ShardsPage subject={subject} />;
->>>>>>> 3c96116a (shards: a page in the console; a boundary is not called at)
   if (page === "saga")
     return id === undefined ? (
       <SagaPage subject={subject} />
