@@ -1,15 +1,16 @@
 /** Simulates clients, analysts and an operator, and checks what the clients and analysts saw. */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Route } from "quorate/assignment";
 import { checkHistory, type HistoryEvent } from "quorate/testing";
 import type { Example, Outside } from "../runner.ts";
-import type { Query, Row, Totals } from "./protocol.ts";
-import { KEYS, keysIn, pick, post, regionOf } from "./protocol.ts";
+import type { Query, Range, Row, Totals } from "./protocol.ts";
+import { isIn, KEYS, keysIn, pick, post, regionOf } from "./protocol.ts";
 import { startStorage } from "./storage.ts";
 
-const CLIENTS = 8;
+const CLIENTS = 16;
 const ANALYSTS = 2;
-const PAUSE_MS = 10;
-const RESHAPE_MS = 200;
+const PAUSE_MS = 20;
+const RESHAPE_MS = 300;
 
 /** Everything that the outside world records. */
 class Records {
@@ -25,15 +26,18 @@ class Records {
   }
 }
 
-type Routes = Map<string, { readonly address: string; readonly epoch: number }>;
+interface Client {
+  readonly process: string;
+  /** Like a database driver, a client keeps its copy of the map until a request fails. */
+  routes: readonly (Route & Range)[];
+}
 
-/** Reads or writes one key. Like a database driver, a client keeps a route until it fails. */
-async function access(nodes: string[], records: Records, routes: Routes, process: string) {
+/** Reads or writes one key. Returns false if that failed. */
+async function access({ process, routes }: Client, records: Records): Promise<boolean> {
   const key = pick(KEYS);
-  const known = routes.get(key);
-  const route = known ? { ok: true, value: known } : await post(`${pick(nodes)}/route`, { key });
-  if (!route.ok) return;
-  const { address, epoch } = route.value as NonNullable<typeof known>;
+  const route = routes.find((each) => isIn(each, key));
+  if (route?.ok !== true) return false;
+  const { address, epoch } = route;
   const [op, kind] = [records.nextOp++, pick(["read", "write"] as const)];
   const history = records.histories.get(key) ?? [];
   const call = kind === "read" ? { kind, key } : { kind, key, value: String(op) };
@@ -41,16 +45,15 @@ async function access(nodes: string[], records: Records, routes: Routes, process
   const reply = await post<Row>(`${address}/${kind}`, { key, epoch, amount: op });
   const at = performance.now();
   if (!reply.ok) {
-    routes.delete(key);
     history.push({ type: reply.reason === "refused" ? "definite" : "indefinite", at, op });
-    return;
+    return false;
   }
-  const { amount, version = 0 } = reply.value;
+  const { amount, version } = reply.value;
   const answer = kind === "read" ? { value: amount === 0 ? null : String(amount) } : {};
   history.push({ type: "answer", at, op, answer });
-  routes.set(key, { address, epoch });
   records.seen.set(key, Math.max(version, records.seen.get(key) ?? 0));
   records.count(kind);
+  return true;
 }
 
 /**
@@ -82,8 +85,8 @@ async function analyse(nodes: string[], records: Records, amountsOf: AmountsOf):
 
 type AmountsOf = (key: string) => readonly number[];
 
-async function operate(nodes: string[], records: Records): Promise<void> {
-  const reply = await post<string>(`${pick(nodes)}/reshape`, {});
+async function operate(node: string, records: Records): Promise<void> {
+  const reply = await post<string>(`${node}/reshape`, {});
   if (reply.ok) records.count(reply.value);
 }
 
@@ -110,15 +113,19 @@ const example: Example = {
           for (; !stop.aborted; await sleep(pauseMs)) await step();
         };
         const client = (_: unknown, at: number): Promise<void> => {
-          const routes: Routes = new Map();
-          return repeat(PAUSE_MS, () => access(nodes, records, routes, `client ${at}`));
+          const own: Client = { process: `client ${at}`, routes: [] };
+          return repeat(PAUSE_MS, async () => {
+            if (await access(own, records)) return;
+            const reply = await post<Client["routes"]>(`${pick(nodes)}/routes`, {});
+            if (reply.ok) own.routes = reply.value;
+          });
         };
         const analyst = (): Promise<void> =>
           repeat(5 * PAUSE_MS, () => analyse(nodes, records, storage.amountsOf));
         await Promise.all([
           ...Array.from({ length: CLIENTS }, client),
           ...Array.from({ length: ANALYSTS }, analyst),
-          repeat(RESHAPE_MS, () => operate(nodes, records)),
+          ...nodes.map((node) => repeat(RESHAPE_MS, () => operate(node, records))),
         ]);
         const done = Object.entries(counts).map(([what, count]) => `${what} ${count}`);
         console.log(`Completed: ${done.join(", ")}`);

@@ -1,10 +1,11 @@
 /** A node of the store. It owns some ranges, routes requests to the others, and plans queries. */
+import { createServer } from "node:http";
+import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import express from "express";
 import { connect, define } from "quorate";
 import type { ShardRequest } from "quorate/assignment";
 import type { Query, Reply, Row, Totals } from "./protocol.ts";
-import { keysIn, pick, post, REFUSED, regionOf } from "./protocol.ts";
+import { keysIn, pick, post, REFUSED, regionOf, UNKNOWN } from "./protocol.ts";
 
 const { PORT, STORAGE = "", NODES = "", UNSAFE } = process.env;
 const [SHARDS_MIN, SHARDS_MAX] = [4, 12];
@@ -16,11 +17,13 @@ const shards = q.shards(Table);
 const router = await shards.router();
 /** The rows that this node has loaded. Only those of the ranges that it owns are current. */
 const rows = new Map<string, Row>();
+const rowOf = (key: string): Row => rows.get(key) ?? { amount: 0, version: 0 };
+/** Only `--unsafe` uses this. */
 let lastToken = 0;
 
 /** A reply of the storage can arrive after a newer one. */
 function remember(key: string, row: Row): void {
-  if (row.version > (rows.get(key)?.version ?? -1)) rows.set(key, row);
+  if (row.version > rowOf(key).version) rows.set(key, row);
 }
 
 const owner = shards.work(
@@ -54,7 +57,7 @@ function add(totals: Totals, region: string, count: number, sum: number): void {
 function aggregate(query: Query): Totals {
   const totals: Totals = {};
   for (const key of keysIn(query)) {
-    const amount = rows.get(key)?.amount ?? 0;
+    const { amount } = rowOf(key);
     if (amount % query.multipleOf === 0) add(totals, regionOf(key), 1, amount);
   }
   return totals;
@@ -94,12 +97,9 @@ async function reshape(): Promise<Reply<string>> {
 type KeyRequest = { key: string; epoch: number; amount: number };
 
 const handlers: Record<string, (body: never) => Promise<Reply<unknown>>> = {
-  route: async ({ key }: KeyRequest) => {
-    const route = router.route(key);
-    return route.ok ? { ok: true, value: route } : REFUSED;
-  },
+  routes: async () => ({ ok: true, value: router.routeRange() }),
   read: ({ key, epoch }: KeyRequest) =>
-    ifOwner({ key, epoch }, () => ({ ok: true, value: rows.get(key) ?? { amount: 0 } })),
+    ifOwner({ key, epoch }, () => ({ ok: true, value: rowOf(key) })),
   write: ({ key, epoch, amount }: KeyRequest) =>
     ifOwner({ key, epoch }, async ({ token }) => {
       const written = await post<Row>(`${STORAGE}/write`, { key, amount, token });
@@ -117,10 +117,9 @@ const handlers: Record<string, (body: never) => Promise<Reply<unknown>>> = {
   reshape,
 };
 
-const app = express().use(express.json());
-for (const [name, handle] of Object.entries(handlers))
-  app.post(`/${name}`, async (request, response) => {
-    const unknown = { ok: false, reason: "unknown" };
-    response.json(await handle(request.body as never).catch(() => unknown));
-  });
-app.listen(Number(PORT), "127.0.0.1", () => console.log("ready"));
+createServer(async (request, response) => {
+  const reply = json(request).then((body) =>
+    handlers[request.url?.slice(1) ?? ""]?.(body as never),
+  );
+  response.end(JSON.stringify(await reply.catch(() => UNKNOWN)));
+}).listen(Number(PORT), "127.0.0.1", () => console.log("ready"));

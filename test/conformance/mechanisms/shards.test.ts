@@ -77,7 +77,10 @@ for (const variant of variants)
     test("[SHA-1] of two concurrent splits of one shard, one happens", async ({ a, b }) => {
       await a.shards("race", { by: "hash", count: 1 }).create();
       const results = await Promise.all([a, b].map((q) => q.shards("race").split(1)));
-      assert.deepEqual(results.map(({ ok }) => Number(ok)).toSorted(), [0, 1]);
+      assert.deepEqual(
+        results.filter(({ ok }) => ok),
+        [{ ok: true, left: 2, right: 3 }],
+      );
       const starts = [];
       for await (const { cursor } of a.shards("race").list({ limit: 1 }))
         for await (const { start } of a.shards("race").list({ after: cursor })) starts.push(start);

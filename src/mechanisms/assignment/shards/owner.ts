@@ -164,7 +164,7 @@ class Tenures {
     };
     const owned: OwnedShard = {
       ...{ shard, start, end, token, signal, serve, assertHeld },
-      previous: previous.map(({ epoch: _, ...owner }) => owner),
+      previous: previous.map(({ epoch: _epoch, ...owner }) => owner),
       contains: (key) => {
         requireKey(this.#on, key);
         return contains(owned, positionOf(by, key));
@@ -177,7 +177,7 @@ class Tenures {
 
   /** Refuses further requests, and waits for those that have begun. */
   async end(owned: OwnedShard): Promise<void> {
-    const requests = this.#all.get(owned)?.requests ?? [];
+    const requests = this.#all.get(owned)?.requests ?? new Set<Promise<unknown>>();
     this.#all.delete(owned);
     await Promise.allSettled(requests);
   }

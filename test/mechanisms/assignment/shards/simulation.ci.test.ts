@@ -9,7 +9,7 @@ import { QuorateError } from "../../../../src/sdk/index.ts";
 import { type Incarnation, simulate, type World } from "../../../../src/testing/index.ts";
 import { seeds } from "../../../support/effort.ts";
 
-const KEYS = [..."abcdefgh"];
+const KEYS = "a b c d e f g h".split(" ");
 const MEMBERS = ["x", "y", "z"];
 const OPTIONS = { by: "key", boundaries: ["c", "f"] } as const;
 const TTL_MS = 2_000;
