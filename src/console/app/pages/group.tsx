@@ -13,7 +13,6 @@ type Member = Group["members"][number];
 type Partition = Group["assignment"][number];
 
 const ROWS_MAX = 16;
-const RANGES_MAX = 6;
 /** Hues that are this far apart stay distinct, however many there are. */
 const GOLDEN_ANGLE = 137.5;
 
@@ -49,7 +48,7 @@ function Counts({ partitions, members, assignment }: Group) {
   );
 }
 
-function Members({ members, assignment }: Group) {
+function Members({ members }: Group) {
   const columns: Column<Member>[] = [
     { label: "Member", cell: ({ id }) => <Owner members={members} id={id} /> },
     { label: "State", fits: true, cell: ({ state }) => <Badge state={state} /> },
@@ -57,7 +56,7 @@ function Members({ members, assignment }: Group) {
     { label: "Weight", fits: true, cell: ({ weight }) => weight },
     { label: "For", fits: true, cell: ({ sinceMs }) => formatMs(sinceMs) },
     { label: "Owns", fits: true, cell: ({ owns }) => formatCount(owns) },
-    { label: "Partitions", cell: ({ id }) => rangesOf(assignment.filter((p) => p.owner === id)) },
+    { label: "Partitions", cell: ({ ranges }) => ranges },
   ];
   const hasZones = members.some(({ zone }) => zone !== undefined);
   const shown = columns.filter(({ label }) => hasZones || label !== "Zone");
@@ -132,16 +131,4 @@ function Owner({ members, id }: { members: Group["members"]; id: string | undefi
 function colorOf(members: Group["members"], id: string | undefined): string | undefined {
   const at = members.findIndex((each) => each.id === id);
   return at < 0 ? undefined : `oklch(${at % 2 === 0 ? 66 : 78}% 0.12 ${260 + at * GOLDEN_ANGLE})`;
-}
-
-/** Such as `0–165, 400`. */
-function rangesOf(partitions: readonly Partition[]): string {
-  const ranges: { first: number; last: number }[] = [];
-  for (const { partition } of partitions) {
-    const open = ranges.at(-1);
-    if (open?.last === partition - 1) open.last = partition;
-    else ranges.push({ first: partition, last: partition });
-  }
-  const texts = ranges.map(({ first, last }) => (first === last ? first : `${first}–${last}`));
-  return texts.slice(0, RANGES_MAX).join(", ") + (texts.length > RANGES_MAX ? ", …" : "");
 }

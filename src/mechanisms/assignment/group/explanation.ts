@@ -23,6 +23,8 @@ export interface GroupMember {
   readonly state: "active" | "leaving" | "other-count";
   /** How many partitions it holds. */
   readonly owns: number;
+  /** The partitions that it holds, for people to read: `0-165, 400`. A long list is cut. */
+  readonly ranges: string;
   readonly expiresAt?: Date | undefined;
   /** The last error of a callback that keeps failing. */
   readonly error?: string | undefined;
@@ -43,10 +45,10 @@ export interface GroupPartition {
   readonly next?: string | undefined;
 }
 
-export interface GroupExplanation extends Explanation<"group"> {
+export interface GroupExplanation extends Explanation<"group", GroupMember> {
   /** The number of partitions in force. It is 0 if the group has no member. */
   readonly partitions: number;
-  /** Oldest first. */
+  /** Oldest first. `holders` lists those that hold a partition. */
   readonly members: readonly GroupMember[];
   /** Every partition, in order. */
   readonly assignment: readonly GroupPartition[];
@@ -58,6 +60,7 @@ export interface GroupExplanation extends Explanation<"group"> {
 const SETTLE_MS = 5_000;
 const RESTARTS_FAILING = 3;
 const NAMED_MAX = 3;
+const RANGES_MAX = 6;
 
 export function explainGroup(on: PrimitiveObject, survey: Survey): GroupExplanation {
   const { members, unreadable, now } = survey;
@@ -77,6 +80,7 @@ export function explainGroup(on: PrimitiveObject, survey: Survey): GroupExplanat
   );
   return {
     ...explanationOf("group", on, summary, troubleOf(survey, assignment)),
+    holders: listed.filter(({ owns }) => owns > 0),
     partitions,
     members: listed,
     assignment,
@@ -122,9 +126,21 @@ function memberOf(member: Member, partitions: number, now: number): GroupMember 
     zone,
     state: isLeaving === true ? "leaving" : staying,
     owns: holds.length,
+    ranges: rangesOf(holds),
     expiresAt: expiresAt === undefined ? undefined : dateOf(expiresAt),
     error: isFailing ? member.error : undefined,
   };
+}
+
+function rangesOf(holds: readonly Hold[]): string {
+  const ranges: { first: number; last: number }[] = [];
+  for (const partition of holds.map(({ unit }) => Number(unit)).toSorted((a, b) => a - b)) {
+    const open = ranges.at(-1);
+    if (open?.last === partition - 1) open.last = partition;
+    else ranges.push({ first: partition, last: partition });
+  }
+  const texts = ranges.map(({ first, last }) => (first === last ? first : `${first}-${last}`));
+  return texts.slice(0, RANGES_MAX).join(", ") + (texts.length > RANGES_MAX ? ", …" : "");
 }
 
 function troubleOf(survey: Survey, assignment: readonly GroupPartition[]): string {

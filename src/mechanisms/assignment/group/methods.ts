@@ -29,6 +29,7 @@ const member = is.object({
   zone: z.string().optional(),
   state: z.enum(["active", "leaving", "other-count"]),
   owns: is.count.describe("how many partitions it holds"),
+  ranges: z.string().describe("the partitions that it holds, for people to read"),
   expiresAt: is.instant.optional(),
   error: z.string().optional().describe("the last error of a callback that keeps failing"),
 });
@@ -47,6 +48,7 @@ export const groupApi: Api = {
   explanation: explains<GroupExplanation>()(
     is.object({
       ...is.explanation,
+      holders: z.array(member).describe("the members that hold a partition"),
       partitions: is.count.describe("the number of partitions in force"),
       members: z.array(member),
       assignment: z.array(partition),

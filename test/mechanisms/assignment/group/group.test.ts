@@ -116,7 +116,11 @@ test("[GRP-7] [GRP-12] a callback that ignores its revocation keeps only its own
   await world.clock.advance(56_000);
   assert.deepEqual([ledger.of("a"), ledger.of("b")], [[0, 1, 3], [2]]);
   ledger.calls[3]?.owned.assertHeld();
-  const { trouble } = await shared.explain();
+  const { trouble, holders } = await shared.explain();
+  assert.deepEqual(
+    holders.map(({ ranges }) => ranges),
+    ["0-1, 3", "2"],
+  );
   assert.equal(
     trouble,
     "partition 3: revoked 60 s ago, and not released by faulty@virtual (pid 0)",
