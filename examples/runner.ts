@@ -26,6 +26,8 @@ export interface Example {
    * the environment variables PROCESS and PORT, and prints a line when it has started up.
    */
   readonly processes: number;
+  /** True if the example can replay recorded events. */
+  readonly takesInput?: true;
   /** Starts simulating the outside world. */
   begin(context: Context): Promise<Outside>;
 }
@@ -33,6 +35,11 @@ export interface Example {
 export interface Context {
   /** The port of each process. A restarted process keeps its port. */
   readonly ports: readonly number[];
+  /** The duration of the load. */
+  readonly seconds: number;
+  /** The options `--input` and `--delay-ms`, if the example has `takesInput`. */
+  readonly input: string | undefined;
+  readonly delayMs: number | undefined;
 }
 
 /** The simulated users and external services of one run. */
@@ -48,6 +55,8 @@ export interface Outside {
    * at the end with `isOver` set.
    */
   violations(isOver: boolean): readonly string[];
+  /** Returns further fields for the result. */
+  counts?(): Readonly<Record<string, number>>;
   end(): Promise<void>;
 }
 
@@ -78,6 +87,8 @@ Runs an example while its processes are killed, and checks its invariant. Exampl
   --finish-seconds N  time allowed to finish after the last fault, default 10
   --unsafe            turns off the example's protection and stops at the first violation
   --json FILE         writes the result, which is also the last line of the output
+  --input FILE        clicks only: replays the events of a CSV file, see examples/clicks/README.md
+  --delay-ms N        clicks only: how long windows wait for events that are out of order
 
 Exit code: 0 if the invariant held, 1 if not, 2 if the example could not run`;
 
@@ -89,6 +100,8 @@ interface Settings {
   readonly finishSeconds: number;
   readonly unsafe: boolean;
   readonly json: string | undefined;
+  readonly input: string | undefined;
+  readonly delayMs: number | undefined;
 }
 
 function parseSettings(): Settings {
@@ -99,6 +112,8 @@ function parseSettings(): Settings {
     "finish-seconds": { type: "string", default: "10" },
     unsafe: { type: "boolean", default: false },
     json: { type: "string" },
+    input: { type: "string" },
+    "delay-ms": { type: "string" },
   } as const;
   const { positionals, values } = parseCommandLine(USAGE, options, true);
   const [name, ...more] = positionals;
@@ -107,7 +122,12 @@ function parseSettings(): Settings {
   if (!EXAMPLES.includes(name)) exitWithError(`There is no example ${name}. ${known}`);
   if (more.length > 0)
     exitWithError(`Run one example at a time. Unexpected arguments: ${more.join(", ")}`);
-  const { backend, unsafe, json } = values;
+  const { backend, unsafe, json, input, "delay-ms": delay } = values;
+  if (input !== undefined && !existsSync(input))
+    exitWithError(`--input ${input}: there is no such file`);
+  if (delay !== undefined && !/^\d{1,9}$/.test(delay))
+    exitWithError(`--delay-ms must be 0 or a positive integer, not ${delay}`);
+  const delayMs = delay === undefined ? undefined : Number(delay);
   if (json !== undefined && !existsSync(dirname(resolve(json))))
     exitWithError(`--json ${json}: there is no such directory`);
   if (backend?.startsWith("memory:") === true)
@@ -117,16 +137,19 @@ function parseSettings(): Settings {
   const seconds = parsePositiveInteger("seconds", values.seconds);
   const killEveryMs = parsePositiveInteger("kill-every-ms", values["kill-every-ms"]);
   const finishSeconds = parsePositiveInteger("finish-seconds", values["finish-seconds"]);
-  return { name, backend, seconds, killEveryMs, finishSeconds, unsafe, json };
+  return { name, backend, seconds, killEveryMs, finishSeconds, unsafe, json, input, delayMs };
 }
 
 async function main(): Promise<number> {
   const given = parseSettings();
   const { default: example } = (await import(`./${given.name}/index.js`)) as { default: Example };
+  const { input, delayMs } = given;
+  if ((input ?? delayMs) !== undefined && example.takesInput !== true)
+    exitWithError(`The example ${given.name} takes neither --input nor --delay-ms`);
   const directory = mkdtempSync(join(tmpdir(), `quorate-${given.name}-`));
   process.once("exit", () => rmSync(directory, { recursive: true, force: true }));
   const ports = await freePorts(example.processes);
-  const outside = await example.begin({ ports });
+  const outside = await example.begin({ ports, seconds: given.seconds, input, delayMs });
   const backend = await startBackend(given.backend, directory);
   const processes = startProcesses(given, ports, outside, backend);
   const faults = new Faults(processes, backend, given.seconds >= LONG_RUN_S);
@@ -145,6 +168,7 @@ async function main(): Promise<number> {
     operations,
     throughput: Math.round(operations / seconds),
     faults: faults.counts,
+    ...outside.counts?.(),
   });
   console.log(result);
   if (given.json !== undefined) writeFileSync(given.json, `${result}\n`);

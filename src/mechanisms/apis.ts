@@ -1,6 +1,7 @@
 /** The methods of all primitives, in the order of `descriptors.ts`. The SDK does not load them. */
 import { counterApi } from "./aggregation/counter/methods.ts";
 import { limitApi } from "./aggregation/limit/methods.ts";
+import { windowsApi } from "./aggregation/windows/methods.ts";
 import { configApi } from "./agreement/config/methods.ts";
 import { sagaApi } from "./agreement/saga/methods.ts";
 import { twoPhaseApi } from "./agreement/two-phase/methods.ts";
@@ -51,6 +52,7 @@ export const apis: readonly Api[] = [
   shardsApi,
   limitApi,
   counterApi,
+  windowsApi,
   configApi,
   registryApi,
   sequenceApi,

@@ -1,6 +1,7 @@
 /** The descriptors of all primitives, in display order. */
 import { counterDescriptor } from "./aggregation/counter/descriptor.ts";
 import { limitDescriptor } from "./aggregation/limit/descriptor.ts";
+import { windowsDescriptor } from "./aggregation/windows/descriptor.ts";
 import { configDescriptor } from "./agreement/config/descriptor.ts";
 import { sagaDescriptor } from "./agreement/saga/descriptor.ts";
 import { twoPhaseDescriptor } from "./agreement/two-phase/descriptor.ts";
@@ -51,6 +52,7 @@ export const descriptors: readonly Descriptor[] = [
   shardsDescriptor,
   limitDescriptor,
   counterDescriptor,
+  windowsDescriptor,
   configDescriptor,
   registryDescriptor,
   sequenceDescriptor,

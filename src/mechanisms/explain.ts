@@ -8,6 +8,7 @@ import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import type { CounterExplanation } from "./aggregation/counter/counter.ts";
 import type { LimitExplanation } from "./aggregation/limit/limit.ts";
+import type { WindowsExplanation } from "./aggregation/windows/explanation.ts";
 import type { ConfigExplanation } from "./agreement/config/document.ts";
 import type { SagaExplanation } from "./agreement/saga/explanation.ts";
 import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
@@ -51,6 +52,7 @@ type AnyExplanation =
   | ShardsExplanation
   | LimitExplanation
   | CounterExplanation
+  | WindowsExplanation
   | ConfigExplanation
   | RegistryExplanation
   | SequenceExplanation

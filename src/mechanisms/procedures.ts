@@ -9,6 +9,8 @@
 import type { Procedure } from "../contract/procedure.ts";
 import * as counter from "./aggregation/counter/procedures.ts";
 import * as limit from "./aggregation/limit/procedures.ts";
+import * as windows from "./aggregation/windows/procedures.ts";
+import * as windowsReads from "./aggregation/windows/reads.ts";
 import * as config from "./agreement/config/procedures.ts";
 import * as saga from "./agreement/saga/procedures.ts";
 import { fire as fireSchedule } from "./assignment/schedule/fire.ts";
@@ -80,6 +82,13 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   once.onceSteps,
   once.sweep,
   counter.add,
+  windows.declare,
+  windows.open,
+  windows.stage,
+  windows.commit,
+  windows.requestFlush,
+  windowsReads.poll,
+  windowsReads.survey,
   config.write,
   registry.register,
   registry.lease,

@@ -2,6 +2,7 @@
  * `define` creates reusable definitions of queues, sagas and other primitives. A definition is a
  * plain value and needs no connection.
  */
+import { defineWindows } from "../mechanisms/aggregation/windows/definition.ts";
 import { defineConfig } from "../mechanisms/agreement/config/definition.ts";
 import { defineSaga } from "../mechanisms/agreement/saga/definition.ts";
 import { defineGroup } from "../mechanisms/assignment/group/definition.ts";
@@ -20,6 +21,7 @@ export const define: {
   readonly shards: typeof defineShards;
   readonly config: typeof defineConfig;
   readonly registry: typeof defineRegistry;
+  readonly windows: typeof defineWindows;
   readonly outbox: typeof defineOutbox;
   readonly saga: typeof defineSaga;
 } = {
@@ -31,5 +33,6 @@ export const define: {
   shards: defineShards,
   config: defineConfig,
   registry: defineRegistry,
+  windows: defineWindows,
   saga: defineSaga,
 };

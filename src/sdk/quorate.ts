@@ -19,6 +19,12 @@ import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
 import type { CounterHandle, CounterOptions } from "../mechanisms/aggregation/counter/counter.ts";
 import { counter } from "../mechanisms/aggregation/counter/counter.ts";
+import type {
+  AggregatesByName,
+  WindowsDefinition,
+  WindowsOptions,
+} from "../mechanisms/aggregation/windows/definition.ts";
+import { windows, type WindowsHandle } from "../mechanisms/aggregation/windows/windows.ts";
 import { config, type ConfigHandle } from "../mechanisms/agreement/config/config.ts";
 import type {
   ConfigDefinition,
@@ -277,6 +283,12 @@ export class Primitives implements OnCommitment {
   /** Returns an exact counter that all processes share, with optional bounds. */
   counter(name: Name, options?: CounterOptions): CounterHandle {
     return counter(this, name, options);
+  }
+  /** Returns a job that aggregates a topic by key and time. To run it, pass its definition. */
+  windows<Value>(job: WindowsDefinition<Value> | Name): WindowsHandle;
+  windows<T>(name: Name, options: WindowsOptions<T, AggregatesByName<T>>): WindowsHandle;
+  windows(given: unknown, options?: unknown): WindowsHandle {
+    return windows(this, given as Name, options as never);
   }
   /** Returns a config: a JSON document with compare-and-set, a history and a live value. */
   config<In, Out>(definition: ConfigDefinition<In, Out>): ConfigHandle<In, Out>;

@@ -5,6 +5,7 @@ import { apis } from "../../src/mechanisms/apis.ts";
 import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { MemoryParticipant } from "../support/agreement/participant.ts";
+import { createJob } from "../support/windows/job.ts";
 import { faultyConnection } from "./faulty-connection.ts";
 
 type Act = (q: Quorate) => unknown;
@@ -54,6 +55,7 @@ const CHANGES: Readonly<Record<string, Act>> = {
   shards: (q) => q.shards("a", { by: "hash" }).create(),
   limit: (q) => q.limit("a", LIMIT).allow("ann"),
   counter: (q) => q.counter("a").add(1),
+  windows: (q) => createJob(q, "a"),
   config: (q) => q.config("a").set(1),
   registry: (q) => q.registry("a").join({ address: "ann" }),
   sequence: (q) => q.sequence("a").next("k"),

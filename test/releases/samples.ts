@@ -68,6 +68,31 @@ async function workOnSaga(
   await done;
 }
 
+const VISITS = define.topic<number>("visits", { retention: { ageMs: Infinity } });
+
+/** Runs a windows job on `VISITS` until `wait` resolves. A payload is the event's time. */
+async function workOnWindows(
+  q: Primitives,
+  name: string,
+  wait: () => Promise<unknown>,
+): Promise<void> {
+  const stop = new AbortController();
+  const job = define.windows(name, {
+    source: VISITS,
+    window: { type: "tumbling", sizeMs: 10 },
+    time: Number,
+    delayMs: 0,
+    aggregate: ({ sum, distinct }) => ({
+      sum: sum(Number),
+      users: distinct(Number, { precision: 6 }),
+    }),
+  });
+  const { done } = q.windows(job).work({ signal: stop.signal });
+  await wait();
+  stop.abort();
+  await done;
+}
+
 export const SAMPLES: Readonly<Record<string, Sample>> = {
   lock: {
     async write(q, name) {
@@ -185,6 +210,25 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
     async check(q, name) {
       assert.equal((await q.dispatch(name).accept("ride", "ann")).ok, false);
       assert.equal((await q.dispatch(name).accept("ride", "bob")).ok, true);
+    },
+  },
+  windows: {
+    async write(q, name) {
+      await q.topic(VISITS).publishMany([1, 2, 12].map((payload) => ({ payload })));
+      await workOnWindows(q, name, () =>
+        eventually(async () => (await q.windows(name).explain()).results === 1),
+      );
+    },
+    async check(q, name) {
+      await q.topic(VISITS).publish(13);
+      await workOnWindows(q, name, () => q.windows(name).flush());
+      const values = [];
+      for await (const { payload } of q.topic(`${name}/results`).read({ follow: false }))
+        values.push((payload as { readonly value: unknown }).value);
+      assert.deepEqual(values, [
+        { sum: 3, users: 2 },
+        { sum: 25, users: 2 },
+      ]);
     },
   },
   "two-phase": {

@@ -19,6 +19,7 @@ import type { Format } from "../output.ts";
 import { apis } from "../../mechanisms/apis.ts";
 import { EXPLAINABLE } from "../../mechanisms/explain.ts";
 import { callsOf, fieldsOf, LIST } from "../methods/fields.ts";
+import { createJob } from "../../../test/support/windows/job.ts";
 
 describe("generated commands for primitives", { timeout: 60_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-"));
@@ -132,6 +133,7 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       group: (name) => q.group(name, { partitions: 2 }).lease({ ttlMs: 600_000 }),
       shards: (name) => q.shards(name, { by: "hash" }).create(),
       limit: (name) => q.limit(name, { rate: "1/h", onOutage: "closed" }).allow("ann"),
+      windows: (name) => createJob(q, name),
       counter: (name) => q.counter(name).add(1),
       config: (name) => q.config(name).set(1),
       registry: (name) => q.registry(name).join({ address: "ann" }),

@@ -13,6 +13,7 @@ const IRREGULAR = new Map([
   ["once", "once records"],
   ["rwlock", "read/write locks"],
   ["shards", "shards"],
+  ["windows", "windows"],
   ["two-phase", "two\u2010phase commits"], // `words` would replace a plain hyphen.
 ]);
 

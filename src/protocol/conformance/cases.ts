@@ -28,6 +28,7 @@ import sequence from "./cases/sequence.json" with { type: "json" };
 import snowflake from "./cases/snowflake.json" with { type: "json" };
 import twoPhase from "./cases/two-phase.json" with { type: "json" };
 import waitingRoom from "./cases/waiting-room.json" with { type: "json" };
+import windows from "./cases/windows.json" with { type: "json" };
 
 export interface Step {
   /** The path below `/v1/`. A step has `get`, `post` or `await`. */
@@ -79,6 +80,7 @@ const files: Readonly<Record<string, { readonly cases: readonly unknown[] }>> = 
   shards: shards,
   limit: limit,
   counter: counter,
+  windows: windows,
   config: config,
   registry: registry,
   sequence: sequence,

@@ -1,6 +1,8 @@
 /** Prepares what a conformance case needs and only the SDK can make, such as the steps of a saga. */
+import { defineWindows } from "../../mechanisms/aggregation/windows/definition.ts";
 import { defineSaga } from "../../mechanisms/agreement/saga/definition.ts";
 import { steps } from "../../mechanisms/agreement/saga/steps.ts";
+import { defineTopic } from "../../mechanisms/ordering/topic/definition.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 
 /**
@@ -52,6 +54,27 @@ const shardOwners: Setup = async (q, name, signal) => {
     if (new Set(all.flatMap(({ epoch, address }) => (epoch ? address : []))).size === 2) return;
 };
 
+/**
+ * Creates a job that counts the events of the topic `name` per second. A payload is the event's time
+ * in ms. `windowsWorker` also runs the job.
+ */
+function windowsSetup(runs: boolean): Setup {
+  return async (q, name, signal) => {
+    const definition = defineWindows(name, {
+      source: defineTopic<number>(name),
+      window: { type: "tumbling", sizeMs: 1_000 },
+      time: (timeMs) => timeMs,
+      delayMs: 0,
+      aggregate: ({ count }) => ({ events: count() }),
+    });
+    await q.windows(definition).flush({ signal });
+    if (runs)
+      q.windows(definition)
+        .work({ signal })
+        .done.catch(() => {});
+  };
+}
+
 export const SETUPS: Readonly<Record<string, Setup>> = {
   /** Holds the lock `name` as revocable, and ignores a revocation. */
   async revocableHolder(q, name, signal) {
@@ -61,4 +84,6 @@ export const SETUPS: Readonly<Record<string, Setup>> = {
   sagaWorker,
   shardOwners,
   transactionInDoubt,
+  windowsJob: windowsSetup(false),
+  windowsWorker: windowsSetup(true),
 };

@@ -50,6 +50,8 @@ test("[API-13] every method rejects an unknown option with INVALID and lists the
     [q.sequence("s"), "next:k get:k list trim:1 delete explain watch"],
     [q.blockSequence("s"), "next reserve:1 delete explain watch"],
     [q.snowflake("s"), "next lease delete explain watch"],
+    [q, "windows:a"],
+    [q.windows("w"), "flush delete explain watch"],
     [q, "config:a"],
     [q.config("c"), "get set:1 rollback:1 history follow delete watch explain"],
     [

@@ -4,6 +4,7 @@ import { fail } from "../../../src/base/errors.ts";
 import { define, type Quorate, steps } from "../../../src/sdk/index.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-time.ts";
 import { failing, MemoryParticipant } from "../../support/agreement/participant.ts";
+import { createJob } from "../../support/windows/job.ts";
 import { forEach } from "./small-store.ts";
 
 /** Every retention time below is at most this long. */
@@ -119,6 +120,10 @@ export const FILLERS: Readonly<Record<string, Filler>> = {
     add: (q, id) => q.counter(id).add(9),
     finish: async (q) => assert.equal((await q.counter(idOf(0)).add(1_000)).ok, true),
     remove: async (q, id) => (await q.counter(id).reset()) >= 9,
+  },
+  windows: {
+    add: createJob,
+    remove: async (q, id) => (await q.windows(id).delete()).ok,
   },
   config: {
     add: (q, id) => q.config(id).set(0),

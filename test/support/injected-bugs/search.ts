@@ -11,6 +11,7 @@ import { simulateGroup } from "../group/simulation.ts";
 import { simulateTopic } from "../ordering/topic-simulation.ts";
 import { Violation } from "../raft/safety.ts";
 import { simulate } from "../raft/sim-cluster.ts";
+import { simulateWindows } from "../windows/simulation.ts";
 import type { InjectedBug } from "./table.ts";
 
 export interface Finding {
@@ -36,6 +37,7 @@ export async function searchForBug(
       else if (bug.swarm === "groups") await simulateGroup(seed, bug.wrap);
       else if (bug.swarm === "sagas") await runSagas(seed, bug.rules);
       else if (bug.swarm === "topics") await simulateTopic(seed, bug.wrap);
+      else if (bug.swarm === "windows") await simulateWindows(seed, bug.wrap);
       else if (bug.swarm === "transact") await simulateTransact(seed, bug.wrap);
       else await simulateTwoPhase(seed, bug.wrap);
     } catch (error) {
@@ -59,6 +61,7 @@ async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<vo
     else if (swarm === "sagas") await runSagas(seed);
     else if (swarm === "topics") await simulateTopic(seed);
     else if (swarm === "transact") await simulateTransact(seed);
+    else if (swarm === "windows") await simulateWindows(seed);
     else if (swarm === "two-phase") await simulateTwoPhase(seed);
     else await runCluster({ seed });
   } catch (cause) {

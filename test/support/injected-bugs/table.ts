@@ -4,7 +4,7 @@
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
  * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
- * S sagas, A groups, L topics.
+ * S sagas, A groups, L topics, V windows.
  */
 import type { SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
@@ -18,12 +18,13 @@ import * as drivers from "./drivers.ts";
 import * as group from "./group.ts";
 import * as networks from "./networks.ts";
 import * as topics from "./topics.ts";
+import * as windows from "./windows.ts";
 
 export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "clusters"; readonly injection: Injection }
   | { readonly swarm: "raft"; readonly rules: Partial<Rules> }
   | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
-  | { readonly swarm: "transact" | "two-phase" | "topics"; readonly wrap: Wrap }
+  | { readonly swarm: "transact" | "two-phase" | "topics" | "windows"; readonly wrap: Wrap }
   | { readonly swarm: "sagas"; readonly rules: Partial<SagaRules> }
   | { readonly swarm: "groups"; readonly wrap: Wrap }
 );
@@ -61,6 +62,11 @@ function inTwoPhase(id: string, title: string, wrap: Wrap): InjectedBug {
 /** Defines a bug in the producers of the simulation of a topic. */
 function inTopic(id: string, title: string, wrap: Wrap): InjectedBug {
   return { id, title, swarm: "topics", wrap };
+}
+
+/** Defines a bug in the workers of the simulation of windows. */
+function inWindows(id: string, title: string, wrap: Wrap): InjectedBug {
+  return { id, title, swarm: "windows", wrap };
 }
 
 /** Defines a bug in the state machine of a saga's run. */
@@ -239,6 +245,8 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   inTransact("T2", "a commit misses a key that was added to a range", agreement.checksNoRanges),
   inTransact("T3", "reads see the latest revision instead of a snapshot", agreement.readsLatest),
   inTransact("T4", "a commit without a reply counts as aborted", agreement.callsUnknownDefinite),
+  inWindows("V1", "results are published before the commit", windows.publishesBeforeCommit),
+  inWindows("V2", "open windows are stored after the positions", windows.storesStateAfterCommit),
   inTwoPhase(
     "P1",
     "recovery rolls back without storing its decision",

@@ -15,6 +15,7 @@ const PATHS: Readonly<Record<string, string>> = {
   schedule: `${ring(12, 12, 9)}M12 7v5l3 2`,
   group: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z",
   shards: "M10 4H4v16h8l-3-6 3-4zM15 4h5v16h-3l-3-6 3-4z",
+  windows: "M5 20v-7M10 20V5M15 20v-10M20 20v-5M3 20h19",
   lock: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",
   object: ring(12, 12, 3),
   search: `${ring(11, 11, 7)}M21 21l-5-5`,

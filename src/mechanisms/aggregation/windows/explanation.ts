@@ -1,0 +1,123 @@
+/** Explains a windows job: its watermark, the partition that holds it, its lag and its workers. */
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { explainGroup } from "../../assignment/group/explanation.ts";
+import { groupObject } from "../../assignment/group/partitions.ts";
+import { survey as surveyGroup } from "../../assignment/group/procedures.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { firstCheckpoint, groupName, type WindowsTotals } from "./layout.ts";
+import { survey } from "./reads.ts";
+import type { Window } from "./shapes.ts";
+import { estimateWatermark, idleAt } from "./watermark.ts";
+
+export interface WindowsPartition {
+  readonly partition: number;
+  /** `holding`: it holds the watermark back. `idle`: it does not count. */
+  readonly state: "holding" | "active" | "idle";
+  /** The number of its events that the job has not processed. */
+  readonly lag: number;
+  /** The highest event time that the job has processed. */
+  readonly highestAt?: Date | undefined;
+}
+
+/** The holder is the active worker, and the waiters stand by. */
+export interface WindowsExplanation extends Explanation<"windows">, WindowsTotals {
+  /** The name of the topic. This and `window` are absent if the job does not exist. */
+  readonly source?: string | undefined;
+  readonly window?: Window | undefined;
+  /** Windows that end at or before it are closed. Absent until it has moved. */
+  readonly watermarkAt?: Date | undefined;
+  /** The partition that holds the watermark back. Absent if all are idle. */
+  readonly heldBy?: number | undefined;
+  readonly lag: number;
+  /** The number of keys with an open window. */
+  readonly openKeys: number;
+  /** The size of the open windows. The store holds up to twice as much. */
+  readonly stateBytes: number;
+  readonly workers: number;
+  readonly lastFailure?: { readonly at: Date; readonly why: string } | undefined;
+  readonly partitions: readonly WindowsPartition[];
+}
+
+/** A failure counts as trouble for this long. */
+const TROUBLE_MS = 3_600_000;
+const NO_POLICY = { delayMs: 0, whenQuiet: "wait" } as const;
+
+/** Cost: two round trips. */
+export async function explainWindows(
+  on: PrimitiveObject,
+  options: CallOptions | undefined,
+): Promise<WindowsExplanation> {
+  const { nowMs, job, heads, isFlushing } = await on.run(survey, { prefix: on.prefix }, options);
+  const workers = await readWorkers(on, job?.form.source, options);
+  const { checkpoint = firstCheckpoint([], 0), policy = NO_POLICY } = job?.run ?? {};
+  const { watermarkMs, openKeys, stateBytes, totals, lastFailure } = checkpoint;
+  const states = checkpoint.partitions.map((each, at) => ({ ...each, head: heads[at] ?? 0 }));
+  const { heldBy } = estimateWatermark(states, policy, nowMs);
+  const partitions = states.map((each, partition): WindowsPartition => {
+    const other = idleAt(each, policy) <= nowMs ? "idle" : "active";
+    return {
+      partition,
+      state: partition === heldBy ? "holding" : other,
+      lag: Math.max(0, each.head - each.position),
+      ...(each.highestMs > 0 && { highestAt: dateOf(each.highestMs) }),
+    };
+  });
+  const lag = partitions.reduce((sum, each) => sum + each.lag, 0);
+  const watermarkAt = watermarkMs > 0 ? dateOf(watermarkMs) : undefined;
+  const summary = joinFacts(
+    watermarkAt === undefined ? "no watermark yet" : `watermark ${watermarkAt.toISOString()}`,
+    heldBy === undefined ? "the source is idle" : `held by partition ${heldBy}`,
+    `${openKeys} open ${openKeys === 1 ? "key" : "keys"}`,
+    lag > 0 && `lag ${lag}`,
+    totals.late > 0 && `${totals.late} late`,
+    totals.failed > 0 && `${totals.failed} failed`,
+    isFlushing && "flushing",
+  );
+  const trouble = joinFacts(
+    workers.error,
+    workers.count === 0 && (lag > 0 || isFlushing) && "no worker",
+    lastFailure !== undefined && nowMs - lastFailure.at < TROUBLE_MS && lastFailure.why,
+  );
+  return {
+    ...explanationOf("windows", on, job?.run === undefined ? "not started" : summary, trouble),
+    ...workers.parties,
+    ...(job !== undefined && { source: job.form.source, window: job.form.window }),
+    ...(watermarkAt !== undefined && { watermarkAt }),
+    ...(heldBy !== undefined && { heldBy }),
+    lag,
+    openKeys,
+    stateBytes,
+    ...totals,
+    workers: workers.count,
+    ...(lastFailure && { lastFailure: { at: dateOf(lastFailure.at), why: lastFailure.why } }),
+    partitions,
+  };
+}
+
+interface Workers {
+  readonly count: number;
+  readonly parties: Pick<Explanation, "holders" | "waiters">;
+  /** Why the active worker keeps failing. */
+  readonly error?: string | undefined;
+}
+
+/** Reads the members of the job's group. A job without a source does not exist, and has none. */
+export async function readWorkers(
+  on: PrimitiveObject,
+  source: string | undefined,
+  options: CallOptions | undefined,
+): Promise<Workers> {
+  if (source === undefined) return { count: 0, parties: { holders: [], waiters: [] } };
+  const group = groupObject({ commitment: on.layer }, groupName(on.name), source);
+  const surveyed = await on.run(surveyGroup, { prefix: group.prefix }, options);
+  const { members, assignment } = explainGroup(group, surveyed);
+  const { owner, token } = assignment[0] ?? {};
+  const holders = members.filter(({ id }) => id === owner).map(({ who }) => ({ who, token }));
+  const waiters = members
+    .filter(({ id }) => id !== owner)
+    .map(({ who }) => ({ who, why: "stands by" }));
+  const error = members.find((member) => member.error !== undefined)?.error;
+  return { count: members.length, parties: { holders, waiters }, error };
+}

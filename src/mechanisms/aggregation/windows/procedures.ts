@@ -1,0 +1,190 @@
+/**
+ * The procedures that change a windows job.
+ *
+ * Invariants:
+ * - I1 The checkpoint, which has the positions and the range of pages, is written in the same
+ *   transaction as the results, the late events and the failures.
+ * - I2 Only the worker that opened the job last can write, and each of its commits applies once.
+ * - I3 A job is opened only with the form that it was created with.
+ */
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
+import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import { canonicalJson } from "../../kit/fingerprint.ts";
+import { procedure } from "../../kit/procedure.ts";
+import * as is from "../../kit/schema.ts";
+import { changeGroup, groupFields, readGroup } from "../../ordering/topic/consumer/positions.ts";
+import { settingsKey, type TopicRef, topicRef } from "../../ordering/topic/layout.ts";
+import { appendEvents, readSettings } from "../../ordering/topic/log.ts";
+import { DROPS_MAX } from "./changelog.ts";
+import * as layout from "./layout.ts";
+import { OUTPUTS } from "./outputs.ts";
+import { readHeads, readJob, requireSource } from "./reads.ts";
+import type { WatermarkPolicy } from "./watermark.ts";
+
+const byPrefix = ({ prefix }: { readonly prefix: string }): string => prefix;
+
+type DeclareArgs = { readonly prefix: string; readonly form: layout.Form };
+const declareFields = { prefix: is.prefix, form: layout.formSchema };
+
+/** Creates the job, or checks that it has this form. Throws INVALID if it has another. */
+export const declare: Procedure<DeclareArgs, void> = procedure(
+  "aggregation/windows/declare@1",
+  is.struct<DeclareArgs>(declareFields),
+  (tx, args) => void declared(tx, args),
+  byPrefix,
+);
+
+type OpenArgs = DeclareArgs & { readonly token: number; readonly policy: WatermarkPolicy };
+
+/** Fences all earlier workers, and returns the run. Returns null while the source does not exist. */
+export const open: Procedure<OpenArgs, layout.Run | null> = procedure(
+  "aggregation/windows/open@1",
+  is.struct<OpenArgs>({ ...declareFields, token: is.positive, policy: layout.policySchema }),
+  (tx, { prefix, form, token, policy }) => {
+    const job = declared(tx, { prefix, form });
+    if (job.run !== undefined) {
+      tx.useReserve("work");
+      requireSource(tx, form, job.run);
+    }
+    const before = job.run ?? firstRun(tx, form);
+    if (before === undefined) return null;
+    if (token < before.token) throw staleToken();
+    const run = { ...before, token, epoch: before.epoch + 1, sequence: 0, policy };
+    tx.put(layout.jobKey(prefix), layout.jobRecord.encode({ ...job, run }));
+    return run;
+  },
+  byPrefix,
+);
+
+/** Identifies a commit. `token` and `epoch` are those of the run that `open` returned. */
+export interface Fence {
+  readonly prefix: string;
+  readonly token: number;
+  readonly epoch: number;
+  readonly sequence: number;
+}
+
+const fenceFields = { prefix: is.prefix, token: is.count, epoch: is.count, sequence: is.positive };
+
+type StageArgs = Fence & { readonly number: number; readonly page: string };
+
+/** Writes a page of a commit that has several. It counts only once that commit is applied. */
+export const stage: Procedure<StageArgs, void> = procedure(
+  "aggregation/windows/stage@1",
+  is.struct<StageArgs>({ ...fenceFields, number: is.count, page: is.text }),
+  (tx, { number, page, ...fence }) => {
+    const { run } = fenced(tx, fence);
+    if (fence.sequence !== run.sequence + 1) throw staleToken();
+    tx.put(layout.pageKey(fence.prefix, number), utf8(page));
+  },
+  byPrefix,
+);
+
+export interface CommitArgs extends Fence {
+  readonly checkpoint: layout.Checkpoint;
+  /** The last page of the checkpoint, if it is new. */
+  readonly page?: string | undefined;
+  readonly outputs: readonly { readonly topic: TopicRef; readonly lines: string }[];
+  /** The group of the source that shows the positions. */
+  readonly group: string;
+  /** The id of the request to flush that this commit completes. */
+  readonly flushed?: number | undefined;
+}
+
+/** Stores a checkpoint with its outputs. A repetition does nothing. Throws STALE_TOKEN. */
+export const commit: Procedure<CommitArgs, void> = procedure(
+  "aggregation/windows/commit@1",
+  is.struct<CommitArgs>({
+    ...fenceFields,
+    checkpoint: layout.checkpointSchema,
+    page: is.optional(is.text),
+    outputs: is.list(is.shape({ topic: topicRef, lines: is.text }), OUTPUTS.length),
+    group: groupFields.group,
+    flushed: is.optional(is.count),
+  }),
+  (tx, { checkpoint, page, outputs, group, flushed, ...fence }) => {
+    const { prefix, sequence } = fence;
+    const job = fenced(tx, fence);
+    if (sequence === job.run.sequence) return;
+    if (sequence !== job.run.sequence + 1) throw staleToken();
+    requireSource(tx, job.form, job.run);
+    const { first, next } = checkpoint.pages;
+    const dropFrom = Math.max(job.run.checkpoint.pages.first, first - DROPS_MAX);
+    for (let old = dropFrom; old < first; old++) tx.delete(layout.pageKey(prefix, old));
+    if (page !== undefined) tx.put(layout.pageKey(prefix, next - 1), utf8(page));
+    for (const { topic, lines } of outputs) appendEvents(tx, topic, [{ lines }]);
+    const run = { ...job.run, sequence, checkpoint };
+    tx.put(layout.jobKey(prefix), layout.jobRecord.encode({ ...job, run }));
+    // The group's record only shows the positions. One write covers any number of partitions.
+    const at = { prefix: layout.sourcePrefix(job.form), group };
+    const positions = checkpoint.partitions.map(({ position }) => position);
+    changeGroup(tx, at, readGroup(tx, at), positions);
+    const request = layout.flushKey(prefix);
+    if (flushed !== undefined && flushed === flushId(tx, request)) tx.delete(request);
+  },
+  byPrefix,
+);
+
+type Requested = "requested" | "no-source" | "not-found";
+
+/** Asks the active worker to close all windows. Its commit deletes the request. */
+export const requestFlush: Procedure<{ readonly prefix: string }, Requested> = procedure(
+  "aggregation/windows/request-flush@1",
+  is.shape({ prefix: is.prefix }),
+  (tx, { prefix }) => {
+    const job = readJob(tx, prefix);
+    if (job === undefined) return "not-found";
+    if (job.run === undefined && tx.get(settingsKey(layout.sourcePrefix(job.form))) === undefined)
+      return "no-source";
+    tx.useReserve("work");
+    const key = layout.flushKey(prefix);
+    tx.put(key, layout.flushRecord.encode({ id: flushId(tx, key) + 1 }));
+    return "requested";
+  },
+  byPrefix,
+);
+
+function flushId(tx: Tx, key: Bytes): number {
+  const kv = tx.get(key);
+  return (kv && layout.flushRecord.read(kv)?.id) ?? 0;
+}
+
+function declared(tx: Tx, { prefix, form }: DeclareArgs): layout.Job {
+  const job = readJob(tx, prefix);
+  if (job === undefined) {
+    tx.put(layout.jobKey(prefix), layout.jobRecord.encode({ form }));
+    return { form };
+  }
+  for (const part of Object.keys(form) as (keyof layout.Form)[]) {
+    const [stored, given] = [canonicalJson(job.form[part]), canonicalJson(form[part])];
+    if (stored === given) continue;
+    throw fail("INVALID", {
+      object: "windows",
+      what: `was created with ${part}: ${stored}, but this definition has ${given}`,
+      remedy: "Give the changed job a new name. Or stop the old one, and delete it.",
+    });
+  }
+  return job;
+}
+
+/** A new job starts at the oldest event. Returns undefined if the source does not exist. */
+function firstRun(tx: Tx, form: layout.Form): Omit<layout.Run, "policy" | "sequence"> | undefined {
+  const source = layout.sourcePrefix(form);
+  const [kv, settings] = [tx.get(settingsKey(source)), readSettings(tx, source)];
+  if (kv === undefined || settings === undefined) return undefined;
+  const firsts = readHeads(tx, source, settings.partitions).map(({ first }) => first);
+  const checkpoint = layout.firstCheckpoint(firsts, Math.floor(tx.now));
+  return { sourceCreated: kv.createRevision, token: 0, epoch: 0, checkpoint };
+}
+
+function fenced(tx: Tx, fence: Fence): layout.Job & { readonly run: layout.Run } {
+  const job = readJob(tx, fence.prefix);
+  if (job?.run?.token !== fence.token || job.run.epoch !== fence.epoch) throw staleToken();
+  return { ...job, run: job.run };
+}
+
+function staleToken(): Error {
+  const what = "refused a worker, because another has taken over or the job was deleted";
+  return fail("STALE_TOKEN", { object: "windows", what, remedy: "Nothing needs to be done." });
+}

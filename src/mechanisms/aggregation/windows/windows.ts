@@ -1,0 +1,180 @@
+/**
+ * Windows: a job that aggregates the events of a topic by key and time, and publishes each window's
+ * result exactly once. One worker is active, and the others stand by.
+ */
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import { requireKnownOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { OnCommitment } from "../../../contract/layer.ts";
+import { workPartitions } from "../../assignment/group/partitions.ts";
+import { isDefinition } from "../../kit/definition.ts";
+import { warn } from "../../kit/error-text.ts";
+import { stateOf } from "../../kit/explanation.ts";
+import { keepingAlive, pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
+import { type Name, prefixEnd } from "../../kit/name.ts";
+import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import { runProcedure, withObjectName } from "../../kit/object.ts";
+import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
+import type { Work } from "../../kit/worker.ts";
+import { groupKey } from "../../ordering/topic/consumer/positions.ts";
+import type { AggregatesByName, WindowsDefinition, WindowsOptions } from "./definition.ts";
+import { defineWindows, parseDefinition, WINDOWS } from "./definition.ts";
+import { explainWindows, readWorkers, type WindowsExplanation } from "./explanation.ts";
+import { flushKey, groupName, jobKey, jobRecord, sourcePrefix } from "./layout.ts";
+import { declare, requestFlush } from "./procedures.ts";
+import { Processor } from "./processor.ts";
+
+export interface WindowsWorkOptions {
+  /** Stops the worker. Another one continues from the last commit. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Receives errors instead of the logger: those that keep the job from continuing, and the last
+   * failed event or window of each commit. The topic `failed` has all of these.
+   */
+  readonly onError?: ((error: unknown) => unknown) | undefined;
+}
+
+export type Flushed = { readonly ok: true } | Refused<"timeout" | "not-found">;
+
+export interface WindowsHandle {
+  readonly name: string;
+  /**
+   * Starts a worker. `done` rejects with INVALID if the job was created with another source, window
+   * or aggregates. Throws INVALID if the handle was made from a name.
+   */
+  work(options?: WindowsWorkOptions): Work;
+  /**
+   * Closes all open windows, once the job has processed every event published before this call.
+   * Later events for those windows are late. Waits until the results are published, for at most
+   * `waitMs`. The request stays in force after a timeout.
+   */
+  flush(options?: WaitOptions): Promise<Flushed>;
+  /**
+   * Deletes the job with its open windows and positions, unless it has a worker. Its topics stay. A
+   * new job of this name starts at the oldest event, and so publishes old results again.
+   */
+  delete(options?: CallOptions): Promise<Deleted | Refused<"running">>;
+  explain(options?: CallOptions): Promise<WindowsExplanation>;
+  /** Yields the explanation, and then each change, at most once a second. */
+  watch(options?: CallOptions): AsyncGenerator<WindowsExplanation, void>;
+}
+
+/** Without `onError`, failed events are logged at most this often. */
+const WARN_EVERY_MS = 60_000;
+
+/**
+ * Returns a handle for a windows job, without I/O. A name alone is enough for all but `work`. Throws
+ * INVALID for an invalid name or option.
+ */
+export function windows<Value>(
+  on: OnCommitment,
+  job: WindowsDefinition<Value> | Name,
+): WindowsHandle;
+export function windows<T>(
+  on: OnCommitment,
+  name: Name,
+  options: WindowsOptions<T, AggregatesByName<T>>,
+): WindowsHandle;
+export function windows(
+  connection: OnCommitment,
+  given: WindowsDefinition | Name,
+  options?: WindowsOptions<unknown, AggregatesByName<unknown>>,
+): WindowsHandle {
+  let definition: WindowsDefinition | undefined;
+  if (isDefinition("windows", given, options)) definition = given as WindowsDefinition;
+  else if (options !== undefined) definition = defineWindows(given as Name, options) as never;
+  const on = objectOf(connection, WINDOWS, definition?.name ?? (given as Name));
+  return {
+    name: on.name,
+    work: (options = {}) => {
+      if (definition !== undefined) return work(on, definition, options);
+      throw on.invalid("has no definition to run", "Pass a result of define.windows.");
+    },
+    flush: (options) => flush(on, definition, options),
+    delete: (options) => deleteJob(on, options),
+    explain: (options) => explainWindows(on, options),
+    async *watch(options) {
+      requireCallOptions(on.object, options, {});
+      const changes = pollChanges(on, options?.signal, () => explainWindows(on, options), stateOf);
+      yield* keepingAlive(on.layer, changes);
+    },
+  };
+}
+
+function work(on: PrimitiveObject, given: WindowsDefinition, options: WindowsWorkOptions): Work {
+  requireKnownOptions(on.object, options, { signal: true, onError: true });
+  const { signal, onError } = options;
+  if (onError !== undefined && typeof onError !== "function")
+    throw on.invalid(`onError is ${formatValue(onError)}`, "Give a function.");
+  const definition = { ...given, ...parseDefinition(given) };
+  const { form } = definition;
+  const { clock, logger, standardError } = on.layer;
+  let warnedAt = -Infinity;
+  const onFailure = (what: string): void => {
+    const remedy = `The job continues. The topic ${given.failed.name} has all such failures.`;
+    const error = fail("INVALID", { object: on.object, what, remedy });
+    if (onError !== undefined) {
+      const report = async (): Promise<unknown> => await onError(error);
+      report().catch((thrown: unknown) => warn(on, "onError threw", thrown));
+    } else if (clock.monotonicMs() - warnedAt >= WARN_EVERY_MS) {
+      warnedAt = clock.monotonicMs();
+      warn(on, what, remedy, logger ?? standardError);
+    }
+  };
+  // A worker with another definition is refused before it joins, so it never replaces a good one.
+  const count = async (call: CallOptions): Promise<number> => {
+    await on.run(declare, { prefix: on.prefix, form }, call);
+    return 1;
+  };
+  return workPartitions(
+    { commitment: on.layer },
+    { group: groupName(on.name), topic: form.source, count },
+    (owned) => new Processor(on, definition, owned.signal, onFailure).run(owned.token),
+    { signal, onError: onError && ((error) => onError(error)) },
+  );
+}
+
+async function flush(
+  on: PrimitiveObject,
+  definition: WindowsDefinition | undefined,
+  options: WaitOptions = {},
+): Promise<Flushed> {
+  requireCallOptions(on.object, options, { waitMs: true });
+  const { prefix } = on;
+  const call = { signal: options.signal, timeoutMs: options.timeoutMs };
+  // A worker that has just been started may not have created the job yet.
+  if (definition) await on.run(declare, { prefix, form: parseDefinition(definition).form }, call);
+  const { result, revision } = await runProcedure(on, requestFlush, { prefix }, call);
+  if (result === "not-found") return notFound(on.object);
+  if (result === "no-source") return { ok: true };
+  const isGone = (kv: unknown): true | undefined => (kv === undefined ? true : undefined);
+  const isDone = await waitForKey(on, flushKey(prefix), options, isGone, revision).catch(
+    (error: unknown) => {
+      if (!QuorateError.is(error)) throw error;
+      throw new QuorateError({ ...error.failure, outcome: "indefinite" }, error.cause);
+    },
+  );
+  if (isDone === true) return { ok: true };
+  const why = "the windows are still open; a worker closes them when it has caught up";
+  return { ok: false, reason: "timeout", why };
+}
+
+/** Deletes all keys in one step, so that no worker loads half a job. */
+async function deleteJob(
+  on: PrimitiveObject,
+  options: CallOptions = {},
+): Promise<Deleted | Refused<"running">> {
+  const { kv } = await on.read(jobKey(on.prefix), options);
+  // A job whose record cannot be read can still be deleted.
+  const form = kv && jobRecord.read(kv)?.form;
+  if (form !== undefined) {
+    if ((await readWorkers(on, form.source, options)).count > 0)
+      return { ok: false, reason: "running", why: "it has a worker, which would start it again" };
+    await on.delete(groupKey({ prefix: sourcePrefix(form), group: groupName(on.name) }), options);
+  }
+  const key = on.withNamespace(on.prefix);
+  const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
+  const { deleted } = await withObjectName(on, on.layer.keyspace.call(request, options));
+  return deleteResult(on.object, deleted > 0);
+}
