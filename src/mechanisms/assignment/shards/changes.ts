@@ -95,11 +95,15 @@ function pin(map: ShardMap, shard: Shard, pinnedTo: string | undefined): ShardMa
 
 function drain(map: ShardMap, members: readonly Member[], address: string): ShardMap | Refusal {
   if (map.drained.includes(address)) return map;
-  if (!members.some((member) => addressOf(member) === address))
-    return refuse("no-member", `there is no member at ${address}`);
-  if (map.drained.length >= DRAINED_MAX)
-    return refuse("too-many", `${DRAINED_MAX} addresses are drained`);
-  return { ...map, drained: [...map.drained, address] };
+  const present = new Set(members.map(addressOf));
+  if (!present.has(address)) return refuse("no-member", `there is no member at ${address}`);
+  // Addresses of containers never return. A full list forgets the oldest that has no member.
+  const isFull = map.drained.length >= DRAINED_MAX;
+  const forgotten = isFull ? map.drained.findIndex((each) => !present.has(each)) : -1;
+  return {
+    ...map,
+    drained: [...map.drained.filter((_, at) => at !== forgotten), address].slice(-DRAINED_MAX),
+  };
 }
 
 function refuse(reason: Refusal["reason"], why: string): Refusal {

@@ -133,7 +133,7 @@ export const shardsApi: Api = {
       positional: ["address"],
       idempotent: true,
       input: { address },
-      result: z.union([is.accepted, is.refused(["not-found", "no-member", "too-many"])]),
+      result: z.union([is.accepted, is.refused(["not-found", "no-member"])]),
       call: (at, { address }) => handle(at).drain(address, at.options),
     }),
     undrain: write({

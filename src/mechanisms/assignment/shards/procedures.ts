@@ -105,7 +105,7 @@ export const step: Procedure<StepArgs, SteppedShards> = lockProcedure(
       isReleased(each) ? { ...each, released: true } : each,
     );
     if (map.served.some(isReleased)) writeMap(tx, prefix, { ...map, served });
-    const claims = shardsOf(map)
+    const claims = [...shardsOf(map), ...map.retired]
       .filter(({ id }) => held.has(id))
       .map((shard) => ({ ...shard, previous: within(served, shard) }))
       .filter(({ id, previous: [last] }) => last?.shard !== id || last.token !== held.get(id));

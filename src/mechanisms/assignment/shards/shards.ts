@@ -93,7 +93,7 @@ export interface ShardsHandle {
   drain(
     address: string,
     options?: CallOptions,
-  ): Promise<Accepted | Refused<"not-found" | "no-member" | "too-many">>;
+  ): Promise<Accepted | Refused<"not-found" | "no-member">>;
   undrain(address: string, options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /** Returns the shard of `key`, or undefined if there is no map. Cost: one round trip. */
   locate(key: string, options?: CallOptions): Promise<ShardInfo | undefined>;

@@ -321,3 +321,15 @@ test("[SHA-1] invalid options and requests are refused, and so is the other kind
   for (const call of [byHash.router(), byHash.work(() => {}, { address: "b" }).done])
     await assert.rejects(call, { ...INVALID, message: /shards s: is sharded by key/ });
 });
+
+test("[SHA-9] a full list of drained addresses forgets the oldest that has no member", async () => {
+  await using service = await Service.open(TWO);
+  const { kv } = service.world.q;
+  for (const address of ["a", "b", "c"]) await service.start(address);
+  const drained = ["a", ...Array.from({ length: 999 }, (_, at) => `gone ${at}`)];
+  const map = JSON.parse((await kv.get("shards/s/map"))?.value ?? "") as object;
+  await kv.put("shards/s/map", JSON.stringify({ ...map, drained }));
+  await service.shards.drain("b");
+  assert.deepEqual((await service.shards.explain()).drained, ["a", ...drained.slice(2), "b"]);
+  assert.deepEqual(await service.owners(), ["c", "c"]);
+});
