@@ -53,6 +53,11 @@ class Observer {
     this.writers.set(key, token);
   }
 
+  /** Only the end of a session may take a shard from a running request. */
+  fail(error: unknown): void {
+    this.#expect(QuorateError.is(error) && error.code !== "CANCELLED", String(error));
+  }
+
   #expect(holds: boolean, what: string): void {
     if (!holds) this.violations.push(what);
   }
@@ -90,14 +95,10 @@ async function runMember(world: World, seen: Observer, { q, name }: Incarnation)
     const route = router.route(key);
     if (route.ok && route.address === name) epochs.set(key, route.epoch);
     const epoch = epochs.get(key);
-    if (epoch !== undefined) request(key, epoch).catch(ignoreFault);
+    if (epoch !== undefined) request(key, epoch).catch((error: unknown) => seen.fail(error));
     await world.sleep(30);
     if (world.calm.aborted) leftMs -= 30;
   }
-}
-
-function ignoreFault(error: unknown): void {
-  if (!QuorateError.is(error)) throw error;
 }
 
 function changeAtRandom(shards: ShardsHandle, router: ShardRouter): Promise<{ ok: boolean }> {
