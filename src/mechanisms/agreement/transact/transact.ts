@@ -68,13 +68,35 @@ export async function transact<T>(
 ): Promise<Transacted<T>> {
   const layer = requireGuarantee(on.commitment, { consistency: "linearizable" }, OBJECT);
   requireArguments(work, options);
+  const { conditions = [] } = options;
+  return await runAttempts(layer, work, options, async (current, value, call) => {
+    if (current.writes.length === 0 && conditions.length === 0) return { ok: true, value };
+    const reply = layer.keyspace.call(commitRequest(current, conditions), call);
+    const { succeeded, responses } = await withObjectName({ object: OBJECT }, reply);
+    if (!succeeded)
+      return { ok: false, reason: "condition", why: "a condition for the transaction is false" };
+    const [inner] = responses;
+    return inner?.kind === "txn" && inner.succeeded ? { ok: true, value } : "conflict";
+  });
+}
+
+/** Commits an attempt whose callback has returned `value`. After a conflict, nothing is written. */
+type Commit<T, R> = (attempt: Attempt, value: T, call: CallOptions) => Promise<R | "conflict">;
+
+/** The loop of `transact`, for a primitive that commits the writes together with its own. */
+export async function runAttempts<T, R>(
+  layer: CommitmentLayer,
+  work: (tx: Transaction) => T | Promise<T>,
+  options: Omit<TransactOptions, "conditions">,
+  commit: Commit<T, R>,
+): Promise<R> {
   const { attempts, ...pauses } = parseRetry(OBJECT, RETRY, options.retry);
   const backoff = new Backoff(layer, pauses);
   return await TimeLimit.run({ layer, object: OBJECT }, options, async (limit) => {
     for (let count = 1; ; count++) {
       // After a conflict, an old snapshot would only conflict again.
       const consistency = count === 1 ? options.consistency : undefined;
-      const result = await attempt(layer, work, { ...options, consistency }, limit);
+      const result = await attempt(layer, work, consistency, limit, commit);
       if (result !== "conflict") return result;
       if (count === attempts) throw contention(attempts);
       limit.waitingFor = `a retry after ${count} conflicts`;
@@ -84,12 +106,13 @@ export async function transact<T>(
   });
 }
 
-async function attempt<T>(
+async function attempt<T, R>(
   layer: CommitmentLayer,
   work: (tx: Transaction) => T | Promise<T>,
-  { consistency, conditions = [] }: TransactOptions,
+  consistency: TransactOptions["consistency"],
   limit: TimeLimit,
-): Promise<Transacted<T> | "conflict"> {
+  commit: Commit<T, R>,
+): Promise<R | "conflict"> {
   const current = new Attempt(layer, async (request) => {
     try {
       return await layer.keyspace.call({ ...request, consistency }, limit.call);
@@ -108,14 +131,7 @@ async function attempt<T>(
     current.end();
   }
   // The callback may have caught the error of that read.
-  if (current.hasLostSnapshot) return "conflict";
-  if (current.writes.length === 0 && conditions.length === 0) return { ok: true, value };
-  const reply = layer.keyspace.call(commitRequest(current, conditions), limit.call);
-  const { succeeded, responses } = await withObjectName({ object: OBJECT }, reply);
-  if (!succeeded)
-    return { ok: false, reason: "condition", why: "a condition for the transaction is false" };
-  const [inner] = responses;
-  return inner?.kind === "txn" && inner.succeeded ? { ok: true, value } : "conflict";
+  return current.hasLostSnapshot ? "conflict" : await commit(current, value, limit.call);
 }
 
 /** Nests two transactions, so that the response tells a false condition from a conflict. */
