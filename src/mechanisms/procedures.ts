@@ -20,6 +20,7 @@ import * as group from "./assignment/group/procedures.ts";
 import * as queue from "./assignment/queue/procedures.ts";
 import * as shards from "./assignment/shards/procedures.ts";
 import { checkAwaited } from "./kit/idle-workers.ts";
+import * as consumer from "./ordering/topic/consumer/procedures.ts";
 import * as topic from "./ordering/topic/procedures.ts";
 import * as topicUpkeep from "./ordering/topic/upkeep.ts";
 import * as registry from "./membership/registry/procedures.ts";
@@ -120,6 +121,9 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   group.survey,
   group.openTopic,
   checkAwaited,
+  consumer.consume,
+  consumer.operate,
+  consumer.transact,
   topic.publish,
   topic.openProducer,
   topic.setRetention,

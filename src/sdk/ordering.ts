@@ -19,6 +19,20 @@ export type {
   TopicDefinition,
   TopicOptions,
 } from "../mechanisms/ordering/topic/definition.ts";
+export type {
+  FailingEvent,
+  GroupLag,
+  PartitionLag,
+} from "../mechanisms/ordering/topic/consumer/lag.ts";
+export type { DeadLetter } from "../mechanisms/ordering/topic/consumer/operations.ts";
+export type {
+  EventTransaction,
+  GroupReadOptions,
+  ReadEvent,
+  RunningEvent,
+  TopicBatchOptions,
+  TopicWorkOptions,
+} from "../mechanisms/ordering/topic/consumer/types.ts";
 export type { TopicEvent } from "../mechanisms/ordering/topic/events.ts";
 export type { PartitionInfo } from "../mechanisms/ordering/topic/explanation.ts";
 export type {

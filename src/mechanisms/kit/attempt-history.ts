@@ -12,6 +12,9 @@ import * as is from "./schema.ts";
 /** Work that has lost this many claims runs alone in its worker. */
 export const LOST_BEFORE_ALONE = 2;
 export const LOST_ERROR = "the worker stopped reporting";
+/** Work whose payload workers refuse waits this long for one that accepts it. Then it fails. */
+export const REFUSED_MS = 3_600_000;
+export const REFUSED_RETRY_MS = 5_000;
 const HISTORY_MAX = 10;
 /** A deadline or a reply that is late by more than this indicates an outage of the backend. */
 export const OUTAGE_MS = 1_000;

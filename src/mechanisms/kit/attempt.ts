@@ -27,7 +27,7 @@ export type ErrorListener<J> = (
 /** What all attempts of a worker share. */
 export interface AttemptContext<T extends Task, J, D> {
   readonly on: PrimitiveObject;
-  readonly source: WorkSource<T, J, D>;
+  readonly source: Pick<WorkSource<T, J, D>, "prepare">;
   readonly handler: (work: J) => unknown;
   readonly onError: ErrorListener<J> | undefined;
   readonly onEnd: (attempt: Attempt<T, J, D>) => void;
@@ -43,7 +43,7 @@ export class Attempt<T extends Task, J, D> {
   isHeld = true;
   readonly #context: AttemptContext<T, J, D>;
   readonly #signal = new HandlerSignal(() => this.#claim?.isHeld());
-  #claim: Claim | undefined;
+  #claim: Pick<Claim, "isHeld"> | undefined;
   #argument: J | undefined;
   #isReclaimed = false;
   #cancelTimeout: Cancel | undefined;
@@ -60,7 +60,7 @@ export class Attempt<T extends Task, J, D> {
   }
 
   /** Runs the handler. Never rejects. */
-  async run(claim: Claim): Promise<void> {
+  async run(claim: Pick<Claim, "isHeld">): Promise<void> {
     const { source } = this.#context;
     this.#claim = claim;
     this.#setTimeout();

@@ -7,7 +7,9 @@ export interface Metric<E = Explanation> {
   readonly help: string;
   /** How to combine objects that share their labels. Default: `sum`. */
   readonly combine?: "sum" | "max" | undefined;
-  /** Returns a value, or one for each value of the label `state`. Undefined exports nothing. */
+  /** The label that tells the values of one object apart. Default: `state`. */
+  readonly label?: "group" | undefined;
+  /** Returns a value, or one for each value of `label`. Undefined exports nothing. */
   read(explanation: E, nowMs: number): number | Readonly<Record<string, number>> | undefined;
 }
 

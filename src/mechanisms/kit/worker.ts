@@ -109,7 +109,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   readonly #on: PrimitiveObject;
   /** The loop's timers do not keep the process alive. `run` does, until `done` settles. */
   readonly #clock: Clock;
-  readonly #context: AttemptContext<T, J, D>;
+  readonly #context: AttemptContext<T, J, D> & { readonly source: WorkSource<T, J, D> };
   readonly #concurrency: number;
   readonly #stopping = new AbortController();
   /** All attempts whose outcomes are not stored yet, by the key of their task. */

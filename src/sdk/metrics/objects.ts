@@ -21,7 +21,7 @@ export function registerObjects(registry: Registry, survey: Survey, hidesNames: 
     const gauge: Gauge = new Gauge({
       name: metric.name,
       help: metric.help,
-      labelNames: ["kind", "name", "state"],
+      labelNames: ["kind", "name", metric.label ?? "state"],
       registers: [registry],
       collect: async () => {
         await survey.refresh();
@@ -45,7 +45,8 @@ export function registerObjects(registry: Registry, survey: Survey, hidesNames: 
 
 function withoutNames(metric: Metric<never>, samples: readonly Sample[]): readonly Sample[] {
   const tally = new Tally();
+  const hidden = { name: "(hidden)", ...(metric.label === "group" && { group: "(hidden)" }) };
   for (const { labels, value } of samples)
-    tally.add(metric, { labels: { ...labels, name: "(hidden)" }, value });
+    tally.add(metric, { labels: { ...labels, ...hidden }, value });
   return tally.samplesOf(metric);
 }

@@ -174,8 +174,8 @@ class PartSurvey {
       const read = metric.read(object as never, nowMs) ?? {};
       if (typeof read === "number") tally.add(metric, { labels, value: read });
       else
-        for (const [state, value] of Object.entries(read))
-          tally.add(metric, { labels: { ...labels, state }, value });
+        for (const [label, value] of Object.entries(read))
+          tally.add(metric, { labels: { ...labels, [metric.label ?? "state"]: label }, value });
     }
   }
 }

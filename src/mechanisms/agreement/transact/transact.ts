@@ -135,15 +135,21 @@ async function attempt<T, R>(
 }
 
 /** Nests two transactions, so that the response tells a false condition from a conflict. */
-function commitRequest({ compares, writes }: Attempt, conditions: readonly Compare[]): TxnRequest {
+function commitRequest(current: Attempt, conditions: readonly Compare[]): TxnRequest {
+  const { compares, writes } = changesOf(current);
+  const inner = { kind: "txn", compare: compares, success: writes, failure: [] } as const;
+  return { kind: "txn", compare: conditions, success: [inner], failure: [] };
+}
+
+/** Returns what an attempt must commit. Throws TOO_MANY_OPERATIONS if that is too much. */
+export function changesOf({ compares, writes }: Attempt): Pick<Attempt, "compares" | "writes"> {
   if (Math.max(compares.length, writes.length) > KEYS_MAX)
     throw fail("TOO_MANY_OPERATIONS", {
       object: OBJECT,
       what: `read ${compares.length} keys and ranges and wrote ${writes.length} keys, but the limit for each is ${KEYS_MAX}`,
       remedy: "Split the transaction, or keep what changes together in one value.",
     });
-  const inner = { kind: "txn", compare: compares, success: writes, failure: [] } as const;
-  return { kind: "txn", compare: conditions, success: [inner], failure: [] };
+  return { compares, writes };
 }
 
 function requireArguments(work: unknown, options: TransactOptions): void {

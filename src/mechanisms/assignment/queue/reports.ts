@@ -14,6 +14,7 @@ import {
   LOST_ERROR,
   withAttempt,
 } from "../../kit/attempt-history.ts";
+import { REFUSED_MS, REFUSED_RETRY_MS } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
 import {
   addFields,
@@ -78,10 +79,6 @@ export const reportSchema: is.Schema<Report> = is.struct<Report>({
   lines: is.optional(linesSchema),
   ...failureFields,
 });
-
-/** A job whose payload workers refuse waits this long for one that accepts it. Then it fails. */
-const REFUSED_MS = 3_600_000;
-const REFUSED_RETRY_MS = 5_000;
 
 /**
  * Applies a report on a job that is still claimed. Returns whether the claim has ended. See `Tries`

@@ -1,6 +1,7 @@
 /** Describes the topic for the docs, the CLI and `explain`. */
 import type { Descriptor } from "../../kit/descriptor.ts";
 import type { Metric } from "../../kit/metric.ts";
+import { GROUP_METRICS } from "./consumer/lag.ts";
 import { TOPIC } from "./definition.ts";
 import { topic, type TopicExplanation } from "./topic.ts";
 
@@ -35,6 +36,8 @@ export const topicDescriptor: Descriptor = {
   failureModes: [
     "after an indefinite error the event may be stored, so publishing it again can store it twice",
     "retention does not wait for readers: a reader that is too slow gets the next event that exists, with the number that it missed",
+    "a worker that crashes repeats up to 1,000 events per partition; only transact makes an effect happen once",
+    "an event that keeps failing stops its partition until you retry or skip it, unless onFailure is dead-letter",
     "the number of partitions cannot change",
     "a Quorate server keeps all events in memory: bytes × rate × retention must fit its quota",
   ],
@@ -42,13 +45,16 @@ export const topicDescriptor: Descriptor = {
     "t/<name>/m: JSON with the number of partitions and the retention",
     "h/<partition>: JSON with the next position; w/<producer>: JSON with its last request",
     "s/<partition>/<last position>: lines of <key JSON><tab><payload JSON>, after a line @<position> <time>",
+    "g<group>/: JSON with the start of each partition; g<group>/<partition>: JSON with the position and the highest token",
+    "d<group>/<partition>/<position>: JSON with a dead letter; the same key with r asks for another attempt",
   ],
   examples: [
     "orders publish '{\"id\":7}' --event-key ann --partitions 4",
     "orders list --limit 20",
+    "orders reset billing beginning --yes",
     "orders delete --yes",
   ],
   handle: topic,
   inspectOptions: {},
-  metrics: METRICS,
+  metrics: [...METRICS, ...GROUP_METRICS],
 };

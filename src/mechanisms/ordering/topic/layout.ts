@@ -7,6 +7,7 @@
  * | `h/<partition>` | the head: the next position, and the state of the partition's upkeep |
  * | `s/<partition>/<position>` | a segment: events up to this position (`segment.ts`) |
  * | `w/<producer>` | a producer's epoch, and its last request |
+ * | `g…`, `d…`, `r…` | the positions and dead letters of groups (`consumer/`) |
  *
  * Invariants:
  * - I1 The segments of a partition do not overlap. So the first key at or after a position is the

@@ -5,6 +5,7 @@ import * as is from "../../kit/method-schemas.ts";
 import { type Api, deletion, explains, read, stream } from "../../kit/method.ts";
 import { type Target, write } from "../../kit/method.ts";
 import { objectOf } from "../../kit/object.ts";
+import { groupMethods, groupsSchema } from "./consumer/methods.ts";
 import { TOPIC, type TopicOptions } from "./definition.ts";
 import { topicDescriptor } from "./descriptor.ts";
 import { PARTITIONS_MAX } from "./layout.ts";
@@ -71,6 +72,7 @@ export const topicApi: Api = {
           lastPublishedAt: is.instant.optional(),
         }),
       ),
+      groups: groupsSchema,
     }),
   ),
   methods: {
@@ -148,6 +150,7 @@ export const topicApi: Api = {
       result: z.union([is.ok(), is.refused(["not-found"])]),
       call: (at, { retention }) => handle(at).setRetention(retention, at.options),
     }),
+    ...groupMethods,
     delete: deletion("delete it with its events", handle, { cost: "3 round trips, 2 flushes" }),
   },
   streams: {
@@ -168,6 +171,14 @@ export const topicApi: Api = {
     }),
   },
   sdkOnly: {
+    work: [
+      "run a handler for each event, in a group",
+      "1 watch per partition; 1 flush for many events",
+    ],
+    workBatches: [
+      "run a handler for each batch of events",
+      "1 watch per partition; 1 flush for many events",
+    ],
     producer: ["fence earlier producers of a name, and publish", "1 round trip, 1 flush"],
   },
 };

@@ -14,6 +14,10 @@ import { type Name, prefixEnd } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused, withObjectName } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { type ConsumerMethods, consumerMethods } from "./consumer/consumer.ts";
+import { type GroupsExplanation, withGroups } from "./consumer/lag.ts";
+import { readForGroup } from "./consumer/read.ts";
+import type { GroupReadOptions, ReadEvent } from "./consumer/types.ts";
 import {
   parseRetention,
   type RetentionOptions,
@@ -30,7 +34,7 @@ import type { EventToPublish, PublishOptions, Staged, TopicProducer } from "./pr
 import { Producer, type Publishing } from "./producer.ts";
 import { replay, type ReplayOptions } from "./replay.ts";
 
-export interface TopicExplanation extends LogExplanation {}
+export interface TopicExplanation extends LogExplanation, GroupsExplanation {}
 
 interface InTransaction {
   /**
@@ -49,7 +53,7 @@ interface PublishingInTransaction<In> {
 }
 
 /** `In` is the payload type that `publish` accepts. `Out` is the type that readers receive. */
-export interface TopicHandle<In = unknown, Out = In> {
+export interface TopicHandle<In = unknown, Out = In> extends ConsumerMethods<Out> {
   readonly name: string;
   /** Appends an event. See `Publishing`, and the option `tx`. */
   readonly publish: PublishingInTransaction<In>["publish"] & Publishing<In>["publish"];
@@ -60,6 +64,12 @@ export interface TopicHandle<In = unknown, Out = In> {
    * none of their events is appended, even if it is already on its way. Cost: one round trip.
    */
   producer(name: string, options?: CallOptions): Promise<TopicProducer<In>>;
+  /**
+   * Yields the events of an owned partition from its group's stored position, until `signal` aborts.
+   * Call `ack` or `transact` of an event to move that position. After a reset, the loop continues at
+   * the new position. Throws STALE_TOKEN once it learns of a later owner.
+   */
+  read(options: GroupReadOptions): AsyncGenerator<ReadEvent<Out>, void>;
   /**
    * Yields events, and waits for new ones until `signal` aborts. It stores no position. After its
    * first read, it outlasts outages. Throws INVALID at an event that the schema refuses, and
@@ -106,14 +116,18 @@ export function topic(
   const producer = new Producer(on, definition);
   const explain: TopicHandle["explain"] = async (options) => {
     requireCallOptions(on.object, options, {});
-    return explainLog(on, definition, await readState(on, options));
+    const log = explainLog(on, definition, await readState(on, options));
+    return await withGroups(on, log, options);
   };
+  const read = (options: ReplayOptions | GroupReadOptions = {}): AsyncGenerator<TopicEvent, void> =>
+    isForGroup(options) ? readForGroup(on, definition, options) : replay(on, definition, options);
   return {
     name: on.name,
     publish: producer.publish.bind(producer) as TopicHandle["publish"],
     publishMany: producer.publishMany.bind(producer) as TopicHandle["publishMany"],
     producer: (name, options) => producer.open(name, options),
-    read: (options = {}) => replay(on, definition, options),
+    read: read as TopicHandle["read"],
+    ...consumerMethods(on, definition),
     setRetention: async (given, options) => {
       const args = { prefix: on.prefix, retention: parseRetention(on.object, given) };
       return (await on.run(setRetention, args, options)) ? { ok: true } : notFound(on.object);
@@ -126,6 +140,11 @@ export function topic(
       yield* keepingAlive(on.layer, changes);
     },
   };
+}
+
+function isForGroup(options: unknown): options is GroupReadOptions {
+  const isObject = typeof options === "object" && options !== null;
+  return isObject && ("token" in options || "group" in options);
 }
 
 /** Deletes all keys in one step, so that no publisher or reader sees half a topic. */

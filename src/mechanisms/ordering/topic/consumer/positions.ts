@@ -13,10 +13,15 @@
  */
 import { type Bytes, utf8 } from "../../../../base/bytes.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
-import { type AttemptRecord, historySchema } from "../../../kit/attempt-history.ts";
+import {
+  type AttemptRecord,
+  historySchema,
+  LOST_BEFORE_ALONE,
+} from "../../../kit/attempt-history.ts";
 import { keyPart } from "../../../kit/name.ts";
 import { record, type StoredRecord } from "../../../kit/record.ts";
 import * as is from "../../../kit/schema.ts";
+import { partitionNumber, PARTITIONS_MAX } from "../layout.ts";
 
 /** One group of a topic. `prefix` is the topic's. */
 export interface GroupRef {
@@ -42,8 +47,10 @@ export interface GroupRecord {
   readonly starts: readonly number[];
 }
 
-/** Why the event at a position is not done yet. */
+/** Why the next event of a partition is not done yet. */
 export interface Tries {
+  /** The event's position. It is after the stored position if retention has left a gap. */
+  readonly position: number;
   /** The number of failed attempts. */
   readonly failures: number;
   readonly history: readonly AttemptRecord[];
@@ -61,12 +68,13 @@ export interface PositionRecord {
   readonly token: number;
   /** The number of events that retention deleted before the group had read them. */
   readonly missed?: number | undefined;
+  /** `missed` includes every gap before this position. */
+  readonly missedUntil?: number | undefined;
   readonly tries?: Tries | undefined;
-  /** Set from when a worker opens the partition until it hands it over. See `crashes.ts`. */
+  /** Set from when a worker opens the partition until it hands it over. See `owner-steps.ts`. */
   readonly running?: "shared" | "alone" | undefined;
-  /** The number of workers that were lost while the position was below `suspectUntil`. */
+  /** The number of workers that one of the next events may have killed. */
   readonly lost?: number | undefined;
-  readonly suspectUntil?: number | undefined;
 }
 
 /** Why a commit was refused. `reset` also stands for a group that was deleted. */
@@ -78,7 +86,10 @@ export const groupFields: is.FieldsOf<GroupRef> = {
   prefix: is.prefix,
   group: is.where(is.shortText, "the name of a group", (name) => name !== ""),
 };
-export const partitionFields: is.FieldsOf<PartitionRef> = { ...groupFields, partition: is.count };
+export const partitionFields: is.FieldsOf<PartitionRef> = {
+  ...groupFields,
+  partition: partitionNumber,
+};
 export const fenceFields: is.FieldsOf<Fence> = {
   ...partitionFields,
   token: is.positive,
@@ -87,7 +98,11 @@ export const fenceFields: is.FieldsOf<Fence> = {
 
 export const groupRecord: StoredRecord<GroupRecord> = record(
   "topic",
-  is.struct<GroupRecord>({ version: is.count, generation: is.count, starts: is.list(is.count) }),
+  is.struct<GroupRecord>({
+    version: is.count,
+    generation: is.count,
+    starts: is.list(is.count, PARTITIONS_MAX),
+  }),
 );
 
 export const positionRecord: StoredRecord<PositionRecord> = record(
@@ -97,8 +112,10 @@ export const positionRecord: StoredRecord<PositionRecord> = record(
     generation: is.count,
     token: is.count,
     missed: is.optional(is.count),
+    missedUntil: is.optional(is.count),
     tries: is.optional(
       is.struct<Tries>({
+        position: is.count,
         failures: is.count,
         history: historySchema,
         error: is.shortText,
@@ -108,7 +125,6 @@ export const positionRecord: StoredRecord<PositionRecord> = record(
     ),
     running: is.optional(is.oneOf("shared", "alone")),
     lost: is.optional(is.count),
-    suspectUntil: is.optional(is.count),
   }),
 );
 
@@ -155,7 +171,8 @@ export function positionIn(
   stored: PositionRecord | undefined,
 ): PositionRecord {
   if (stored !== undefined && stored.generation >= generation) return stored;
-  return { position: starts[partition] ?? 0, generation, token: stored?.token ?? 0 };
+  const { token = 0, running } = stored ?? {};
+  return { position: starts[partition] ?? 0, generation, token, running };
 }
 
 export function readPosition(tx: Tx, at: PartitionRef, group: GroupRecord): PositionRecord {
@@ -175,11 +192,12 @@ export function openPosition(
   tx: Tx,
   at: PartitionRef & { readonly token: number },
   group: GroupRecord,
+  onNewOwner: (stored: PositionRecord) => PositionRecord = (stored) => stored,
 ): PositionRecord | "stale-token" {
   const stored = readPosition(tx, at, group);
   if (at.token < stored.token) return "stale-token";
   if (at.token === stored.token) return stored;
-  const opened = { ...stored, token: at.token };
+  const opened = { ...onNewOwner(stored), token: at.token };
   writePosition(tx, at, opened);
   return opened;
 }
@@ -195,7 +213,14 @@ export function checkFence(tx: Tx, fence: Fence): PositionRecord | Fenced {
 
 /** Returns `stored` with the events before `position` done. It never goes back. */
 export function advanced(stored: PositionRecord, position: number): PositionRecord {
-  return position > stored.position ? { ...stored, position, tries: undefined } : stored;
+  if (position <= stored.position) return stored;
+  const { tries, lost } = stored;
+  return {
+    ...stored,
+    position,
+    tries: tries !== undefined && tries.position >= position ? tries : undefined,
+    lost: lost && Math.min(lost, LOST_BEFORE_ALONE),
+  };
 }
 
 /**

@@ -1,0 +1,241 @@
+/**
+ * An owner's view of one partition: the stored position, its own position, and the events after it.
+ * `read` and `work` both build on it.
+ *
+ * Invariants:
+ * - I1 The cursor starts at the stored position, whatever this process has read before.
+ * - I2 It takes one step at a time, and sends a step until the backend answers.
+ * - I3 Its own position goes back only in `open`, which the owner calls between two events.
+ */
+import { must } from "../../../../base/assert.ts";
+import { QuorateError } from "../../../../base/errors.ts";
+import { Backoff } from "../../../../base/ports/backoff.ts";
+import { idle } from "../../../../base/ports/clock.ts";
+import type { CallOptions } from "../../../../contract/keyspace.ts";
+import { warn } from "../../../kit/error-text.ts";
+import { follow } from "../../../kit/follow.ts";
+import { isTemporary } from "../../../kit/retry-waiting.ts";
+import type { FencingToken } from "../../../kit/token.ts";
+import type { StoredEvent } from "../segment.ts";
+import { Feed } from "./feed.ts";
+import type { Failing, OwnerStep, Standing } from "./owner-steps.ts";
+import { type Fence, groupKey, groupRecord } from "./positions.ts";
+import { consume } from "./procedures.ts";
+import { startOnce, type Subscription } from "./start.ts";
+import { transactEvent } from "./transaction.ts";
+import type { GroupEvent, OwnerOptions } from "./types.ts";
+
+type Own<S> = S extends { readonly do: "open" } ? never : Omit<S, keyof Fence | "position">;
+/** A step without the fields that the cursor fills in. */
+export type CursorStep = Own<OwnerStep>;
+
+const TIMER_MS_MAX = 0x7fff_ffff;
+
+/** Opens a partition, and starts its group if it is new. */
+export async function openPartition(
+  subscription: Subscription,
+  { partition, token }: OwnerOptions,
+  isWorker: boolean,
+  call: CallOptions,
+): Promise<Standing | "stale-token"> {
+  const { on, group } = subscription;
+  const step = { prefix: on.prefix, group, partition, token, generation: 0, isWorker };
+  for (;;) {
+    const reply = await on.step(consume, { do: "open", ...step }, call);
+    if (typeof reply !== "string" || reply === "stale-token") return reply;
+    await startOnce(subscription, call);
+  }
+}
+
+/** Passes the group's version to `notice` now and after each change, until `signal` aborts. */
+export async function followGroup(
+  { on, group }: Subscription,
+  signal: AbortSignal,
+  notice: (version: number | undefined) => void,
+): Promise<void> {
+  const backoff = new Backoff({ clock: idle(on.layer.clock), entropy: on.layer.entropy });
+  while (!signal.aborted && !on.layer.closing.aborted)
+    try {
+      for await (const { kv } of follow(on, groupKey({ prefix: on.prefix, group }), { signal }))
+        notice(kv && groupRecord.read(kv)?.version);
+    } catch {
+      // The owners' steps report the backend's errors.
+      await backoff.pause(signal);
+    }
+}
+
+export class Cursor {
+  /** The events before this position are done, or were yielded. */
+  next = 0;
+  /** True until `open` has read the stored position, and again when an operator has changed it. */
+  needsOpen = true;
+  /** True once a later owner has opened the partition. */
+  isFenced = false;
+  lost = 0;
+  /** `retryAt` is by the monotonic clock. It is infinite if the partition has stopped. */
+  failing: (Failing & { readonly retryAt: number }) | undefined;
+  redriven: number | undefined;
+  fence: Fence & { readonly token: FencingToken };
+  readonly #subscription: Subscription;
+  #opened: Standing["opened"];
+  #feed: Feed | undefined;
+  #missedUntil = 0;
+  #steps: Promise<unknown> = Promise.resolve();
+  #wake: (() => void) | undefined;
+
+  constructor(subscription: Subscription, { partition, token }: OwnerOptions) {
+    const { on, group } = (this.#subscription = subscription);
+    const owner = { partition, token: token as FencingToken };
+    this.fence = { prefix: on.prefix, group, ...owner, generation: -1 };
+  }
+
+  /** True if the topic keeps the latest event of each key. Its gaps lose nothing. */
+  get isCompacted(): boolean {
+    return this.#opened?.isCompacted === true;
+  }
+
+  get isOpen(): boolean {
+    return this.#opened !== undefined;
+  }
+
+  /** True if the owner has passed every event that existed when it began. */
+  get hasCaughtUp(): boolean {
+    return this.next >= (this.#feed?.firstEnd ?? Infinity);
+  }
+
+  /** Reads the stored position. Only the first call of a reader throws a temporary error. */
+  async open(isWorker: boolean, signal: AbortSignal | undefined): Promise<void> {
+    const subscription = this.#subscription;
+    const attempt = (): Promise<Standing | "stale-token"> => {
+      this.needsOpen = false;
+      return openPartition(subscription, this.fence, isWorker, { signal });
+    };
+    await this.#steps;
+    const reply = await (isWorker || this.isOpen ? this.#insist(attempt, signal) : attempt());
+    if (reply === "stale-token") return void (this.isFenced = true);
+    if (reply.generation !== this.fence.generation) {
+      this.fence = { ...this.fence, generation: reply.generation };
+      this.next = this.#missedUntil = reply.position;
+      this.#feed?.close();
+      this.#feed = new Feed(subscription.on, this.fence.partition, this.next, () => this.wake());
+    }
+    [this.#opened, this.redriven] = [reply.opened, reply.redriven];
+    this.#adopt(reply);
+  }
+
+  /** Takes note of the group's version. */
+  notice(version: number | undefined): void {
+    if (version !== undefined && version === this.#opened?.version) return;
+    this.needsOpen = true;
+    this.wake();
+  }
+
+  /** Returns up to `size` of the next events, without waiting. Throws if they cannot be read. */
+  peek(size: number): readonly StoredEvent[] {
+    return must(this.#feed, "an open cursor").peek(this.next, size);
+  }
+
+  /** If compaction has removed the last events, moves past them and returns true. */
+  skipRemovedTail(): boolean {
+    const { end } = must(this.#feed, "an open cursor");
+    if (!this.isCompacted || end <= this.next) return false;
+    this.next = end;
+    return true;
+  }
+
+  /** Reports whether `event` follows a gap that `reportGap` must count. */
+  hasGapBefore({ position }: StoredEvent): boolean {
+    return position > Math.max(this.next, this.#missedUntil) && !this.isCompacted;
+  }
+
+  /** Counts the gap from `position` to `event`. Unlike `step`, it commits nothing. */
+  async reportGap({ position: until }: StoredEvent, signal?: AbortSignal): Promise<void> {
+    const [{ on, group }, { partition }] = [this.#subscription, this.fence];
+    const from = Math.max(this.next, this.#missedUntil);
+    const what = `group ${group} has missed ${until - from} events of partition ${partition}`;
+    const logger = on.layer.logger ?? on.layer.standardError;
+    warn(on, what, "retention removed them before they were read", logger);
+    this.#missedUntil = until;
+    const step = { do: "miss", ...this.fence, position: 0, from, until } as const;
+    await this.#insist(() => on.step(consume, step, { signal }), signal);
+  }
+
+  /**
+   * Commits `next` together with `step`. Returns undefined if that was refused. Throws if the
+   * connection has closed, or if an attempt fails after `signal` has aborted.
+   */
+  step(step: CursorStep, signal?: AbortSignal): Promise<Standing | undefined> {
+    const full = { ...step, ...this.fence, position: this.next };
+    const send = async (): Promise<Standing | undefined> => {
+      const reply = await this.#insist(() => this.#subscription.on.step(consume, full), signal);
+      if (typeof reply === "string") return void this.refused(reply, full);
+      if (step.do === "take" || step.do === "settle") this.redriven = reply.redriven;
+      this.#adopt(reply);
+      return reply;
+    };
+    const sent = this.#steps.then(send);
+    this.#steps = sent.catch(() => {});
+    return sent;
+  }
+
+  /** Takes note of why a commit with `fence` was refused. */
+  refused(reason: string, { generation }: Fence): void {
+    if (reason === "stale-token") this.isFenced = true;
+    else if (generation === this.fence.generation) this.needsOpen = true;
+    this.wake();
+  }
+
+  /** Returns `transact` for the event at a position. */
+  transactAt(at: number, isLetter: boolean): GroupEvent["transact"] {
+    const { fence } = this;
+    return async (work, options) => {
+      const target = { ...fence, at, isLetter };
+      const result = await transactEvent(this.#subscription.on, target, work, options);
+      if (!result.ok) this.refused(result.reason, fence);
+      return result;
+    };
+  }
+
+  /** Resolves when something has changed, or after `ms`. */
+  async wait(ms: number = Infinity): Promise<void> {
+    const { clock } = this.#subscription.on.layer;
+    const delayMs = Math.min(Math.ceil(ms), TIMER_MS_MAX);
+    const cancel = ms < Infinity ? clock.after(delayMs, () => this.wake()) : undefined;
+    await new Promise<void>((resolve) => (this.#wake = resolve));
+    cancel?.();
+  }
+
+  wake(): void {
+    this.#wake?.();
+  }
+
+  close(): void {
+    this.#feed?.close();
+  }
+
+  #adopt({ position, lost, failing }: Standing): void {
+    const nowMs = this.#subscription.on.layer.clock.monotonicMs();
+    this.next = Math.max(this.next, position);
+    this.lost = lost;
+    this.failing = failing && { ...failing, retryAt: nowMs + (failing.retryInMs ?? Infinity) };
+  }
+
+  /** Repeats `attempt` after every error of the backend. */
+  async #insist<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    const { on, group } = this.#subscription;
+    let [backoff, warnedOf] = [undefined as Backoff | undefined, ""];
+    for (;;)
+      try {
+        return await attempt();
+      } catch (error) {
+        if (!QuorateError.is(error) || signal?.aborted === true) throw error;
+        if (error.code === "CLOSED" || error.code === "INVALID") throw error;
+        // The connection logs an outage once for all of its workers.
+        if ((!isTemporary(error) || error.code === "QUOTA") && warnedOf !== error.code)
+          warn(on, `group ${group} is waiting for the backend`, error.message);
+        warnedOf = error.code;
+        backoff ??= new Backoff({ clock: idle(on.layer.clock), entropy: on.layer.entropy });
+        await backoff.pause(signal);
+      }
+  }
+}

@@ -1,0 +1,176 @@
+/** Explains the groups of a topic: who owns each partition, how far behind it is, and what fails. */
+import { text } from "../../../../base/bytes.ts";
+import type { CallOptions } from "../../../../contract/keyspace.ts";
+import type { KeyValue } from "../../../../contract/requests.ts";
+import { groupObject } from "../../../assignment/group/partitions.ts";
+import { survey } from "../../../assignment/group/procedures.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
+import { dateOf } from "../../../kit/date-of.ts";
+import { joinFacts } from "../../../kit/explanation.ts";
+import type { Metric } from "../../../kit/metric.ts";
+import { decodeKeyPart, prefixEnd } from "../../../kit/name.ts";
+import type { PrimitiveObject } from "../../../kit/object.ts";
+import { readPages } from "../../../kit/pages.ts";
+import type { LogExplanation, PartitionInfo } from "../explanation.ts";
+import { letterPart, LETTERS } from "./letters.ts";
+import { groupRecord, GROUPS, positionIn, positionRecord } from "./positions.ts";
+import type { PositionRecord, Tries } from "./positions.ts";
+
+/** The event at which a partition waits. */
+export interface FailingEvent {
+  readonly position: number;
+  /** `refused`: the worker's schema does not accept the payload. */
+  readonly state: "retrying" | "refused" | "stopped";
+  readonly error: string;
+  readonly retryAt?: Date | undefined;
+  readonly history: readonly AttemptInfo[];
+}
+
+export interface PartitionLag {
+  readonly partition: number;
+  /** The position of the next event to handle. */
+  readonly position: number;
+  /** The number of events that wait. With `latestPerKey`, it includes those that were replaced. */
+  readonly lag: number;
+  /** Such as `billing@pod-7 (pid 12)`. */
+  readonly owner?: string | undefined;
+  readonly failing?: FailingEvent | undefined;
+}
+
+export interface GroupLag {
+  readonly group: string;
+  readonly members: number;
+  readonly lag: number;
+  /** The number of events that retention has removed before the group read them, since its reset. */
+  readonly missed: number;
+  /** The number of partitions that have stopped at an event. */
+  readonly stopped: number;
+  readonly deadLetters: number;
+  readonly partitions: readonly PartitionLag[];
+}
+
+export interface GroupsExplanation {
+  readonly groups: readonly GroupLag[];
+}
+
+/** Adds the groups to the explanation of a log. Cost: one round trip, and two for each group. */
+export async function withGroups(
+  on: PrimitiveObject,
+  log: LogExplanation,
+  call: CallOptions = {},
+): Promise<LogExplanation & GroupsExplanation> {
+  const { length } = on.withNamespace(on.key(GROUPS));
+  const stored = new Map<string, Map<string, KeyValue>>();
+  for await (const { kvs } of readPages(on, GROUPS, call, { limit: 1_000, isSnapshot: false }))
+    for (const kv of kvs) {
+      const [part = "", partition = ""] = text(kv.key.slice(length) as typeof kv.key).split("/");
+      const group = decodeKeyPart(part);
+      if (group !== "") stored.set(group, (stored.get(group) ?? new Map()).set(partition, kv));
+    }
+  const found = await Promise.all(
+    [...stored].map(([group, kvs]) => explainGroup(on, log, group, kvs, call)),
+  );
+  const groups = found.filter((each) => each !== undefined);
+  const unreadable = [...stored.keys()].filter((_, index) => found[index] === undefined);
+  const behind = groups.toSorted((a, b) => b.lag - a.lag)[0];
+  const summary = joinFacts(
+    log.summary,
+    groups.length > 0 && plural(groups.length, "group"),
+    behind !== undefined && behind.lag > 0 && `${behind.group} is ${behind.lag} behind`,
+  );
+  const trouble = [
+    ...(log.trouble === undefined ? [] : [log.trouble]),
+    ...groups.flatMap(troubleOf),
+    ...unreadable.map((group) => `group ${group} cannot be read`),
+  ].join("; ");
+  return { ...log, summary, ...(trouble !== "" && { trouble }), groups };
+}
+
+/** Returns undefined if a record of the group cannot be read. */
+async function explainGroup(
+  on: PrimitiveObject,
+  log: LogExplanation,
+  group: string,
+  kvs: ReadonlyMap<string, KeyValue>,
+  call: CallOptions,
+): Promise<GroupLag | undefined> {
+  const own = kvs.get("");
+  const record = own && groupRecord.read(own);
+  if (record === undefined) return undefined;
+  const object = groupObject({ commitment: on.layer }, group, on.name);
+  const letters = on.key(letterPart(LETTERS, { group }));
+  const [{ members }, deadLetters] = await Promise.all([
+    object.run(survey, { prefix: object.prefix }, call),
+    on.count(letters, prefixEnd(letters), call),
+  ]);
+  const owners = new Map(members.flatMap(({ who, holds }) => holds.map(({ unit }) => [unit, who])));
+  const partitions: PartitionLag[] = [];
+  let missed = 0;
+  for (const head of log.partitions) {
+    const kv = kvs.get(String(head.partition));
+    const stored = kv && positionRecord.read(kv);
+    if (kv !== undefined && stored === undefined) return undefined;
+    const current = positionIn(record, head.partition, stored);
+    partitions.push(lagOf(head, current, owners.get(String(head.partition))));
+    const uncounted = head.first - Math.max(current.position, current.missedUntil ?? 0);
+    missed += (current.missed ?? 0) + Math.max(0, uncounted);
+  }
+  const lag = partitions.reduce((sum, each) => sum + each.lag, 0);
+  const stopped = partitions.filter(({ failing }) => failing?.state === "stopped").length;
+  return { group, members: members.length, lag, missed, stopped, deadLetters, partitions };
+}
+
+function lagOf(
+  { partition, first, next }: PartitionInfo,
+  { position, tries }: PositionRecord,
+  owner: string | undefined,
+): PartitionLag {
+  const lag = Math.max(0, next - Math.max(position, first));
+  const failing = tries && failingOf(tries);
+  return { partition, position, lag, ...(owner && { owner }), ...(failing && { failing }) };
+}
+
+function failingOf({ position, error, retryAt, refusedAt, history }: Tries): FailingEvent {
+  const event = { position, error, history: history.map(attemptInfoOf) };
+  if (retryAt === undefined) return { ...event, state: "stopped" };
+  const state = refusedAt === undefined ? "retrying" : "refused";
+  return { ...event, state, retryAt: dateOf(Math.min(retryAt, 8.64e15)) };
+}
+
+function troubleOf({ group, partitions, stopped, deadLetters }: GroupLag): string[] {
+  const inState = (state: FailingEvent["state"]): PartitionLag | undefined =>
+    partitions.find(({ failing }) => failing?.state === state);
+  const place = ({ partition, failing }: PartitionLag): string =>
+    `event ${failing?.position} of partition ${partition}`;
+  const [first, refused] = [inState("stopped"), inState("refused")];
+  const others = stopped > 1 ? ` and in ${stopped - 1} more` : "";
+  const facts = joinFacts(
+    first && `has stopped at ${place(first)}${others}`,
+    refused && `refuses the payload of ${place(refused)}`,
+    deadLetters > 0 && `has ${plural(deadLetters, "dead letter")}`,
+  );
+  return facts === "" ? [] : [`group ${group} ${facts}`];
+}
+
+function plural(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+type Counter = "lag" | "members" | "missed" | "stopped" | "deadLetters";
+
+function perGroup(name: string, field: Counter, help: string): Metric<GroupsExplanation> {
+  return {
+    name,
+    help,
+    label: "group",
+    read: ({ groups }) => Object.fromEntries(groups.map((each) => [each.group, each[field]])),
+  };
+}
+
+export const GROUP_METRICS: readonly Metric<GroupsExplanation>[] = [
+  perGroup("quorate_consumer_lag_events", "lag", "Events that a group has not handled yet."),
+  perGroup("quorate_consumer_members", "members", "Members of a topic's group."),
+  perGroup("quorate_consumer_missed_events", "missed", "Events removed before a group read them."),
+  perGroup("quorate_consumer_stopped_partitions", "stopped", "Partitions stopped at an event."),
+  perGroup("quorate_consumer_dead_letters", "deadLetters", "Dead letters of a group."),
+];

@@ -1,0 +1,227 @@
+/** What an operator does with a group: reset and delete it, and deal with events that have failed. */
+import { must } from "../../../../base/assert.ts";
+import { requireCallOptions } from "../../../../contract/call-options.ts";
+import type { CallOptions } from "../../../../contract/keyspace.ts";
+import { groupObject } from "../../../assignment/group/partitions.ts";
+import { survey } from "../../../assignment/group/procedures.ts";
+import { requireId } from "../../../kit/arguments.ts";
+import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
+import { isReadable, type Listed, listItems, type ListOptions } from "../../../kit/list.ts";
+import { prefixEnd } from "../../../kit/name.ts";
+import { type PrimitiveObject, type Refused, withObjectName } from "../../../kit/object.ts";
+import { readPages } from "../../../kit/pages.ts";
+import { type Accepted, type Deleted, deleteResult, notFound } from "../../../kit/results.ts";
+import { parseEvent, requirePartitionNumber, type TopicEvent } from "../events.ts";
+import { readState } from "../fetch.ts";
+import { requirePartition } from "../log.ts";
+import { type LetterFilter, letterPart, letterRecord, LETTERS } from "./letters.ts";
+import { parseLetterKey, REDRIVES } from "./letters.ts";
+import { groupKey } from "./positions.ts";
+import { operate } from "./procedures.ts";
+import { requirePartitionGiven, requirePosition, requireStart, startsOf } from "./start.ts";
+import type { GroupStart } from "./types.ts";
+
+export const LETTER_STATES = ["dead", "redriven"] as const;
+const REDRIVE_PAGE = 32;
+
+export interface ResetOptions extends CallOptions {
+  /** Default: all partitions. */
+  readonly partition?: number | undefined;
+}
+
+/** Names one event. */
+export interface EventOptions extends CallOptions {
+  readonly partition: number;
+  readonly position: number;
+}
+
+/** Selects dead letters. Default: all of the group. A position needs its partition. */
+export interface LetterOptions extends Omit<LetterFilter, "group">, CallOptions {}
+
+export interface RedriveOptions extends LetterOptions {
+  /** Receives the number of letters that were redriven so far. */
+  readonly onProgress?: ((count: number) => void) | undefined;
+}
+
+export interface DeadLetterOptions extends ListOptions<DeadLetter["state"]> {
+  /** Default: all groups. */
+  readonly group?: string | undefined;
+}
+
+export interface DeadLetter extends Omit<TopicEvent, "missed"> {
+  readonly group: string;
+  /** `redriven`: it waits for a worker of its group. */
+  readonly state: (typeof LETTER_STATES)[number];
+  readonly error: string;
+  readonly history: readonly AttemptInfo[];
+}
+
+export interface Counted {
+  readonly ok: true;
+  readonly count: number;
+}
+
+export async function resetGroup(
+  on: PrimitiveObject,
+  group: string,
+  to: GroupStart | number,
+  options: ResetOptions = {},
+): Promise<{ readonly ok: true } | Refused<"not-found">> {
+  requireCallOptions(on.object, options, { partition: true });
+  requireId(on, "group", group);
+  if (typeof to === "number") requirePosition(on, to);
+  else requireStart(on, "to", to);
+  const { partition, ...call } = options;
+  requirePartitionNumber(on, partition);
+  const state = await readState(on, options);
+  if (state.settings === undefined) return notFound(on.object);
+  const { partitions } = state.settings;
+  requirePartition(on.object, partition ?? 0, partitions);
+  if (typeof to === "number") {
+    if (partition === undefined && partitions > 1)
+      throw on.invalid("each partition has its own positions", "Give partition too.");
+    const next = state.heads.get(partition ?? 0)?.next ?? 0;
+    if (to > next) throw on.invalid(`has no position ${to}`, `Give at most ${next}.`);
+  }
+  const starts =
+    typeof to === "number"
+      ? Array<number>(partitions).fill(to)
+      : await startsOf(on, state, partitions, to, call);
+  const at = { prefix: on.prefix, group };
+  const step =
+    partition === undefined
+      ? ({ do: "reset", ...at, starts } as const)
+      : ({ do: "move", ...at, partition, position: must(starts[partition], "a start") } as const);
+  const outcome = await on.step(operate, step, call);
+  return outcome === "not-found" ? notFound(`group ${group} of ${on.object}`) : { ok: true };
+}
+
+export async function deleteGroup(
+  on: PrimitiveObject,
+  group: string,
+  options: CallOptions = {},
+): Promise<Deleted | Refused<"in-use">> {
+  requireCallOptions(on.object, options, {});
+  requireId(on, "group", group);
+  const object = groupObject({ commitment: on.layer }, group, on.name);
+  const [member] = (await object.run(survey, { prefix: object.prefix }, options)).members;
+  if (member !== undefined)
+    return { ok: false, reason: "in-use", why: `${member.who} is a member of group ${group}` };
+  const positions = groupKey({ prefix: on.prefix, group });
+  const counts = await deleteRanges(on, [positions, ...letterKeys(on, { group })], options);
+  return deleteResult(`group ${group} of ${on.object}`, counts.some(Boolean));
+}
+
+export async function retryOrSkip(
+  on: PrimitiveObject,
+  verb: "retry" | "skip",
+  group: string,
+  options: EventOptions,
+): Promise<Accepted | Refused<"not-found" | "not-failing">> {
+  requireCallOptions(on.object, options, { partition: true, position: true });
+  requireId(on, "group", group);
+  requirePartitionGiven(on, options?.partition);
+  const { partition, position, ...call } = options;
+  requirePosition(on, position);
+  const step = { do: verb, prefix: on.prefix, group, partition, position };
+  const outcome = await on.step(operate, step, call);
+  if (outcome === "not-found") return notFound(`group ${group} of ${on.object}`);
+  if (outcome !== "not-failing") return { ok: true, duplicate: outcome === "duplicate" };
+  const why = `event ${position} of partition ${partition} has not failed in group ${group}`;
+  return { ok: false, reason: outcome, why };
+}
+
+export async function* listLetters(
+  on: PrimitiveObject,
+  options: DeadLetterOptions = {},
+): AsyncGenerator<Listed<DeadLetter>, void> {
+  requireCallOptions(on.object, options, { group: true, state: true, limit: true, after: true });
+  const { group, ...listing } = options;
+  if (group !== undefined) requireId(on, "group", group);
+  yield* listItems<DeadLetter>(on, listing, {
+    states: LETTER_STATES,
+    part: group === undefined ? LETTERS : letterPart(LETTERS, { group }),
+    paging: { limit: 100, isSnapshot: false },
+    mayBeLarge: true,
+    read: (kvs) =>
+      kvs.map((kv) => {
+        if (!isReadable(on, letterRecord, kv)) return undefined;
+        const { partition, event, history, isRedriven, ...letter } = letterRecord.decode(kv);
+        // A payload that is not JSON is shown as text.
+        const asText = { ...event, keyJson: "", payloadJson: JSON.stringify(event.payloadJson) };
+        const { missed: _, ...parsed } =
+          parseEvent(partition, event, 0) ?? must(parseEvent(partition, asText, 0), "text is JSON");
+        return {
+          group: letter.group,
+          ...parsed,
+          state: isRedriven === true ? "redriven" : "dead",
+          error: history.at(-1)?.error ?? "",
+          history: history.map(attemptInfoOf),
+        };
+      }),
+  });
+}
+
+export async function redrive(
+  on: PrimitiveObject,
+  group: string,
+  options: RedriveOptions = {},
+): Promise<Counted> {
+  requireCallOptions(on.object, options, { partition: true, position: true, onProgress: true });
+  const { partition, position, onProgress, ...call } = options;
+  requireFilter(on, { group, partition, position });
+  let count = 0;
+  const mark = async (letters: readonly Omit<EventOptions, keyof CallOptions>[]): Promise<void> => {
+    const step = { do: "redrive", prefix: on.prefix, group } as const;
+    const steps = letters.map((letter) => on.step(operate, { ...step, ...letter }, call));
+    count += (await Promise.all(steps)).filter((outcome) => outcome === "changed").length;
+    onProgress?.(count);
+  };
+  const paging = { limit: REDRIVE_PAGE, isSnapshot: false, keysOnly: true };
+  if (partition !== undefined && position !== undefined) await mark([{ partition, position }]);
+  else
+    for await (const page of readPages(on, letterPart(LETTERS, { group, partition }), call, paging))
+      await mark(page.kvs.flatMap(({ key }) => parseLetterKey(key) ?? []));
+  return { ok: true, count };
+}
+
+export async function discard(
+  on: PrimitiveObject,
+  group: string,
+  options: LetterOptions = {},
+): Promise<Counted> {
+  requireCallOptions(on.object, options, { partition: true, position: true });
+  const { partition, position, ...call } = options;
+  const filter = { group, partition, position };
+  requireFilter(on, filter);
+  const [count = 0] = await deleteRanges(on, letterKeys(on, filter), call);
+  return { ok: true, count };
+}
+
+function requireFilter(on: PrimitiveObject, { group, partition, position }: LetterFilter): void {
+  requireId(on, "group", group);
+  if (position === undefined) return requirePartitionNumber(on, partition);
+  requirePartitionGiven(on, partition);
+  requirePosition(on, position);
+}
+
+type Prefixes = readonly PrimitiveObject["prefix"][];
+
+function letterKeys(on: PrimitiveObject, filter: LetterFilter): Prefixes {
+  return [on.key(letterPart(LETTERS, filter)), on.key(letterPart(REDRIVES, filter))];
+}
+
+/** Deletes the keys with these prefixes in one step, and returns their number for each. */
+async function deleteRanges(
+  on: PrimitiveObject,
+  prefixes: Prefixes,
+  call: CallOptions,
+): Promise<number[]> {
+  const success = prefixes.map((prefix) => {
+    const key = on.withNamespace(prefix);
+    return { kind: "deleteRange", key, end: prefixEnd(key) } as const;
+  });
+  const request = { kind: "txn", compare: [], success, failure: [] } as const;
+  const { responses } = await withObjectName(on, on.layer.keyspace.call(request, call));
+  return responses.map((each) => (each.kind === "deleteRange" ? each.deleted : 0));
+}

@@ -1,0 +1,235 @@
+/**
+ * The atomic steps of a partition's owner. Each can be repeated after a lost reply.
+ *
+ * A worker commits behind its handlers, so the store cannot tell which event killed a process.
+ * `lost` narrows that down. It counts the workers that ended without handing the partition over:
+ *
+ * - From 2, the owner commits after every event, so the stored position is that of the suspect.
+ * - From 3, the suspect runs alone in its worker. Only a death during that run counts further.
+ * - A finished event lowers the count to 2. An owner that has passed all suspects clears it.
+ *
+ * Invariants:
+ * - I1 Each failed attempt is recorded once.
+ * - I2 An event becomes a dead letter in the step that moves the position past it.
+ */
+import type { Tx } from "../../../../contract/procedure.ts";
+import {
+  type AttemptRecord,
+  LOST_BEFORE_ALONE,
+  withAttempt,
+} from "../../../kit/attempt-history.ts";
+import * as is from "../../../kit/schema.ts";
+import { readHead, readSettings, requirePartition } from "../log.ts";
+import type { StoredEvent } from "../segment.ts";
+import { firstRedriven, type Letter, readLetter, storedEvent } from "./letters.ts";
+import { takeLetter, writeLetter } from "./letters.ts";
+import { advanced, checkFence, type Fence, type Fenced, fenceFields } from "./positions.ts";
+import { openPosition, type PositionRecord, readGroup, writePosition } from "./positions.ts";
+
+export const LOST_BEFORE_SUSPECT: number = LOST_BEFORE_ALONE + 1;
+
+/** An attempt that has failed. Without `attempt`, the worker's schema has refused the payload. */
+export interface FailedAttempt {
+  readonly attempt?: number | undefined;
+  readonly by: string;
+  readonly durationMs: number;
+  readonly error: string;
+  readonly stack?: string | undefined;
+}
+
+/** `position` is the owner's: the events before it are done. */
+type Progress = Fence & { readonly position: number };
+
+export type OwnerStep =
+  | (Fence & { readonly do: "open"; readonly isWorker: boolean })
+  | (Progress & {
+      readonly do: "commit";
+      readonly running?: "shared" | "alone" | "closed" | undefined;
+      /** True if the owner has handled every event that an earlier worker may have begun. */
+      readonly hasPassedSuspects?: boolean | undefined;
+    })
+  /** Commits a position that a client has named, and checks that the event before it exists. */
+  | (Progress & { readonly do: "ack" })
+  /** Counts the events in [from, until), which retention has removed. */
+  | (Progress & { readonly do: "miss"; readonly from: number; readonly until: number })
+  | (Progress & {
+      readonly do: "fail";
+      readonly at: number;
+      readonly failed: FailedAttempt;
+      /** The pause before the next attempt. Without it and `letter`, the partition stops. */
+      readonly delayMs?: number | undefined;
+      readonly letter?: StoredEvent | undefined;
+    })
+  | (Progress & { readonly do: "take"; readonly at: number })
+  | (Progress & {
+      readonly do: "settle";
+      readonly at: number;
+      readonly outcome: "done" | "failed" | "release";
+      readonly failed?: FailedAttempt | undefined;
+    });
+
+/** What an owner must know after a step. */
+export interface Standing {
+  readonly position: number;
+  readonly generation: number;
+  readonly lost: number;
+  /** True if the step has found its events done already. */
+  readonly isDuplicate: boolean;
+  readonly failing?: Failing | undefined;
+  /** The position of a dead letter that waits for an attempt. A commit does not look for one. */
+  readonly redriven?: number | undefined;
+  /** Only from `open`. */
+  readonly opened?: { readonly version: number; readonly isCompacted: boolean } | undefined;
+  /** Only from `take`. */
+  readonly letter?: Letter | undefined;
+}
+
+export interface Failing {
+  readonly position: number;
+  readonly failures: number;
+  /** Absent if the partition has stopped. */
+  readonly retryInMs?: number | undefined;
+  readonly refusedForMs: number;
+}
+
+const failed = is.struct<FailedAttempt>({
+  attempt: is.optional(is.positive),
+  by: is.shortText,
+  durationMs: is.between(0, 1e12),
+  error: is.shortText,
+  stack: is.optional(is.shortText),
+});
+const position = is.count;
+
+export const ownerStep: is.Schema<OwnerStep> = is.variants<OwnerStep, "do", keyof Fence>(
+  "do",
+  fenceFields,
+  {
+    open: { isWorker: is.flag },
+    commit: {
+      position,
+      running: is.optional(is.oneOf("shared", "alone", "closed")),
+      hasPassedSuspects: is.optional(is.flag),
+    },
+    ack: { position },
+    miss: { position, from: position, until: position },
+    fail: {
+      position,
+      at: is.integerBetween(0, Number.MAX_SAFE_INTEGER - 1),
+      failed,
+      delayMs: is.optional(is.durationMs),
+      letter: is.optional(storedEvent),
+    },
+    take: { position, at: position },
+    settle: {
+      position,
+      at: position,
+      outcome: is.oneOf("done", "failed", "release"),
+      failed: is.optional(failed),
+    },
+  },
+);
+
+type Step<Do extends OwnerStep["do"]> = OwnerStep & { readonly do: Do };
+
+/** `open` returns `reset` if the group has not started. Only `ack` returns `not-found`. */
+export function stepOwner(tx: Tx, step: OwnerStep): Standing | Fenced | "not-found" {
+  // A dead letter is new data. On a full store, its partition waits for room.
+  if (step.do !== "fail" || step.letter === undefined) tx.useReserve("work");
+  if (step.do === "open") return open(tx, step);
+  // The outcome of a letter counts even if the partition has moved meanwhile.
+  if (step.do === "settle") settle(tx, step);
+  const stored = checkFence(tx, step);
+  if (typeof stored === "string") return stored;
+  if (step.do === "ack" && step.position > readHead(tx, step.prefix, step.partition).next)
+    return "not-found";
+  let next = advanced(stored, step.position);
+  const isDuplicate = next === stored;
+  if (step.do === "commit") next = marked(next, step);
+  else if (step.do === "miss") next = withGap(next, step);
+  else if (step.do === "fail") next = fail(tx, next, step);
+  if (next !== stored) writePosition(tx, step, next);
+  const standing = standingOf(tx, next, isDuplicate);
+  if (step.do !== "take" && step.do !== "settle") return standing;
+  const letter = step.do === "take" ? takeLetter(tx, { ...step, position: step.at }) : undefined;
+  return { ...standing, letter, redriven: firstRedriven(tx, step) };
+}
+
+function open(tx: Tx, step: Step<"open">): Standing | Fenced {
+  const group = readGroup(tx, step);
+  if (group === undefined) return "reset";
+  requirePartition("topic", step.partition, group.starts.length);
+  const stored = openPosition(tx, step, group, step.isWorker ? takenOver : undefined);
+  if (stored === "stale-token") return stored;
+  const isCompacted = readSettings(tx, step.prefix)?.retention.keepDeletedMs !== undefined;
+  return {
+    ...standingOf(tx, stored, false),
+    redriven: step.isWorker ? firstRedriven(tx, step) : undefined,
+    opened: { version: group.version, isCompacted },
+  };
+}
+
+/** Counts the previous worker as lost unless it has handed the partition over. */
+function takenOver(stored: PositionRecord): PositionRecord {
+  const { running, lost = 0 } = stored;
+  const counts = running === "alone" || (running === "shared" && lost < LOST_BEFORE_SUSPECT);
+  return { ...stored, running: "shared", lost: counts ? lost + 1 : stored.lost };
+}
+
+function marked(stored: PositionRecord, step: Step<"commit">): PositionRecord {
+  const running = step.running === "closed" ? undefined : (step.running ?? stored.running);
+  const lost = step.hasPassedSuspects === true ? undefined : stored.lost;
+  return running === stored.running && lost === stored.lost ? stored : { ...stored, running, lost };
+}
+
+function withGap(stored: PositionRecord, { from, until }: Step<"miss">): PositionRecord {
+  const count = until - Math.max(from, stored.missedUntil ?? 0);
+  if (count <= 0) return stored;
+  return { ...stored, missed: (stored.missed ?? 0) + count, missedUntil: until };
+}
+
+function fail(tx: Tx, stored: PositionRecord, step: Step<"fail">): PositionRecord {
+  const { at, failed: ended, delayMs, letter: event, group, partition } = step;
+  const before = stored.tries?.position === at ? stored.tries : undefined;
+  const { failures = 0, history = [], refusedAt = tx.now } = before ?? {};
+  const { attempt, error } = ended;
+  if (at < stored.position || (attempt !== undefined && attempt !== failures + 1)) return stored;
+  const retryAt = delayMs === undefined ? undefined : tx.now + delayMs;
+  const tries = { position: at, failures, history, error, retryAt };
+  if (attempt === undefined) return { ...stored, tries: { ...tries, refusedAt } };
+  const counted = {
+    failures: attempt,
+    history: withAttempt(history, recordOf(tx, attempt, ended)),
+  };
+  if (event === undefined) return { ...stored, tries: { ...tries, ...counted } };
+  writeLetter(tx, { ...step, position: at }, { group, partition, event, ...counted });
+  return advanced(stored, at + 1);
+}
+
+function settle(tx: Tx, step: Step<"settle">): void {
+  const at = { ...step, position: step.at };
+  const letter = readLetter(tx, at);
+  if (letter === undefined) return;
+  if (step.outcome === "done") return writeLetter(tx, at, undefined);
+  if (step.outcome === "release") return writeLetter(tx, at, { ...letter, isRedriven: true });
+  const failures = letter.failures + 1;
+  if (step.failed?.attempt !== failures) return;
+  const history = withAttempt(letter.history, recordOf(tx, failures, step.failed));
+  writeLetter(tx, at, { ...letter, failures, history });
+}
+
+function recordOf({ now }: Tx, attempt: number, ended: FailedAttempt): AttemptRecord {
+  const { by, durationMs, error, stack } = ended;
+  return { attempt, by, startedAt: now - Math.round(durationMs), endedAt: now, error, stack };
+}
+
+function standingOf({ now }: Tx, stored: PositionRecord, isDuplicate: boolean): Standing {
+  const { generation, lost = 0, tries } = stored;
+  const failing = tries && {
+    position: tries.position,
+    failures: tries.failures,
+    retryInMs: tries.retryAt === undefined ? undefined : Math.max(0, tries.retryAt - now),
+    refusedForMs: now - (tries.refusedAt ?? now),
+  };
+  return { position: stored.position, generation, lost, isDuplicate, failing };
+}

@@ -1,0 +1,261 @@
+/**
+ * Runs a handler on the events of one owned partition, until the partition must be handed over.
+ *
+ * Invariants:
+ * - I1 One handler runs at a time, in the order of the events. A redriven letter comes in between.
+ * - I2 The position passes an event only if it is done, stored as a dead letter, or skipped.
+ * - I3 `run` ends only after every finished event is committed, or a later owner has taken over.
+ * - I4 Only an attempt with a single event counts as a failure of that event.
+ */
+import { must } from "../../../../base/assert.ts";
+import type { QuorateError } from "../../../../base/errors.ts";
+import { onAbort } from "../../../../base/ports/on-abort.ts";
+import type { OwnedPartition } from "../../../assignment/group/partitions.ts";
+import { Attempt, type AttemptContext } from "../../../kit/attempt.ts";
+import { hasLostTooMany, LOST_BEFORE_ALONE, LOST_ERROR } from "../../../kit/attempt-history.ts";
+import { warn } from "../../../kit/error-text.ts";
+import type { Outcome } from "../../../kit/outcome.ts";
+import type { StoredEvent } from "../segment.ts";
+import { Committer } from "./committer.ts";
+import { Cursor } from "./cursor.ts";
+import { type Delivery, firstOf } from "./delivery.ts";
+import { type Failed, failedAttempt, failureStep, type FailurePolicy } from "./failures.ts";
+import { LOST_BEFORE_SUSPECT } from "./owner-steps.ts";
+import type { Slots } from "./slots.ts";
+import type { Subscription } from "./start.ts";
+import type { RunningEvent } from "./types.ts";
+
+type Events<T> = readonly RunningEvent<T>[];
+type Context<T> = AttemptContext<Delivery, Events<T>, never>;
+
+/** What the partitions of a worker share. */
+export interface WorkerContext<T> extends Pick<Context<T>, "source" | "onError"> {
+  readonly subscription: Subscription;
+  readonly policy: FailurePolicy;
+  readonly slots: Slots;
+  readonly size: number;
+  readonly waitMs: number;
+  /** Calls `onPartly` before it throws, if the events before an index have succeeded. */
+  readonly handler: (events: Events<T>, onPartly: (index: number) => void) => unknown;
+}
+
+export class PartitionWorker<T> {
+  readonly cursor: Cursor;
+  readonly #worker: WorkerContext<T>;
+  readonly #context: Context<T>;
+  readonly #committer: Committer;
+  readonly #signal: AbortSignal;
+  readonly #overdue: AbortSignal;
+  readonly #claim = { isHeld: (): boolean => !this.#overdue.aborted };
+  readonly #wake = (): void => this.cursor.wake();
+  #attempt: Attempt<Delivery, Events<T>, never> | undefined;
+  #onEnd = (): void => {};
+  /** The number of events of the running batch that have succeeded, if the handler has told. */
+  #succeeded: number | undefined;
+  /** Events before this position were in a batch that failed. */
+  #singlyUntil = 0;
+  #batchDueAt: number | undefined;
+
+  constructor(worker: WorkerContext<T>, owned: OwnedPartition, overdue: AbortSignal) {
+    const { subscription, source, onError } = (this.#worker = worker);
+    this.cursor = new Cursor(subscription, owned);
+    this.#committer = new Committer(this.cursor, subscription.on.layer.clock);
+    [this.#signal, this.#overdue] = [owned.signal, overdue];
+    const handler = (events: Events<T>): unknown => {
+      const attempt = this.#attempt;
+      return worker.handler(events, (index) => {
+        if (attempt === this.#attempt) this.#succeeded = index;
+      });
+    };
+    this.#context = { on: subscription.on, source, onError, handler, onEnd: () => this.#onEnd() };
+  }
+
+  get isInHandler(): boolean {
+    return this.#attempt !== undefined && this.#attempt.outcome === undefined;
+  }
+
+  async run(): Promise<void> {
+    const { cursor } = this;
+    const stops = [
+      onAbort(this.#signal, this.#wake),
+      onAbort(this.#overdue, () => this.#attempt?.abort(this.#overdue.reason as QuorateError)),
+    ];
+    try {
+      while (!this.#signal.aborted && !cursor.isFenced) await this.#advance();
+    } catch (error) {
+      if (!this.#signal.aborted) throw error;
+    } finally {
+      for (const stop of stops) stop();
+      cursor.close();
+      if (cursor.isOpen && !cursor.isFenced)
+        await this.#committer.close(this.#signal).catch(() => {});
+    }
+  }
+
+  /** Does the next thing that the partition needs, or waits until there may be one. */
+  #advance(): Promise<unknown> {
+    const [{ cursor }, { size, waitMs, slots, subscription }] = [this, this.#worker];
+    if (cursor.needsOpen) return this.#open();
+    const turning = slots.turn();
+    if (turning !== undefined) return turning;
+    if (cursor.redriven !== undefined) return this.#redrive(cursor.redriven);
+    const nowMs = subscription.on.layer.clock.monotonicMs();
+    const { failing, lost } = cursor;
+    if (failing !== undefined && failing.retryAt > nowMs)
+      return cursor.wait(failing.retryAt - nowMs);
+    const isCareful =
+      failing !== undefined || lost >= LOST_BEFORE_ALONE || cursor.next < this.#singlyUntil;
+    const wanted = isCareful ? 1 : size;
+    const events = untilGap(cursor, cursor.peek(wanted));
+    const [first] = events;
+    if (first === undefined)
+      return cursor.skipRemovedTail() ? this.#committer.commit() : cursor.wait();
+    if (cursor.hasGapBefore(first)) return cursor.reportGap(first, this.#signal);
+    if (events.length < wanted && (this.#batchDueAt ??= nowMs + waitMs) > nowMs)
+      return cursor.wait(this.#batchDueAt - nowMs);
+    if (!this.#committer.hasRoomFor(events.length)) return this.#committer.makeRoom();
+    this.#batchDueAt = undefined;
+    return this.#deliver(events);
+  }
+
+  async #open(): Promise<void> {
+    await this.#committer.flush();
+    await this.cursor.open(true, this.#signal);
+    this.#singlyUntil = 0;
+  }
+
+  async #deliver(events: readonly StoredEvent[]): Promise<void> {
+    const [{ cursor }, { slots, policy, subscription }] = [this, this.#worker];
+    const first = firstOf(events);
+    const { lost, failing } = cursor;
+    const failures = failing?.position === first.position ? failing.failures : 0;
+    const lastAttempt = events.length > 1 ? Infinity : policy.attempts;
+    const delivery = this.#deliveryOf(events, failures + 1, lastAttempt, false);
+    if (lost > LOST_BEFORE_SUSPECT && hasLostTooMany(lost, policy.attempts)) {
+      const { logger, standardError } = subscription.on.layer;
+      const what = `${delivery.label} has failed for good after ${lost} lost claims`;
+      warn(subscription.on, what, LOST_ERROR, logger ?? standardError);
+      return await this.#fail(delivery, { is: "failed", error: LOST_ERROR, final: true }, 0);
+    }
+    const isAlone = lost >= LOST_BEFORE_SUSPECT;
+    const ticket = slots.request(isAlone, this.#wake);
+    let isMarked = false;
+    try {
+      while (!ticket.isGranted && this.#mayStart) await cursor.wait();
+      isMarked = isAlone && this.#mayStart;
+      if (isMarked) await this.#committer.commit("alone", this.#signal);
+      if (!this.#mayStart) return;
+      const beganAt = subscription.on.layer.clock.monotonicMs();
+      const outcome = await this.#call(delivery);
+      // Another partition's handler may run while this one waits for the backend.
+      if (!isMarked) slots.release(ticket);
+      if (outcome.is === "done") this.#finish(delivery.events);
+      else if (outcome.is === "failed" && delivery.events.length > 1) await this.#split(delivery);
+      else if (outcome.is === "failed" || outcome.is === "refused")
+        await this.#fail(delivery, outcome, subscription.on.layer.clock.monotonicMs() - beganAt);
+    } finally {
+      if (isMarked) await this.#committer.commit("shared").finally(() => slots.release(ticket));
+      else slots.release(ticket);
+    }
+    if (lost >= LOST_BEFORE_ALONE || failing !== undefined) await this.#committer.flush();
+  }
+
+  get #mayStart(): boolean {
+    return !this.#signal.aborted && !this.cursor.needsOpen && !this.cursor.isFenced;
+  }
+
+  #call(delivery: Delivery): Promise<Outcome<never>> {
+    const attempt = (this.#attempt = new Attempt(this.#context, delivery));
+    this.#succeeded = undefined;
+    return new Promise((resolve) => {
+      this.#onEnd = () => resolve(must(attempt.outcome, "an outcome"));
+      void attempt.run(this.#claim);
+    });
+  }
+
+  #finish(events: readonly StoredEvent[]): void {
+    const last = events.at(-1);
+    if (last === undefined) return;
+    this.cursor.next = Math.max(this.cursor.next, last.position + 1);
+    this.#committer.finished(events.length);
+  }
+
+  /** After a batch has failed, its events run one at a time up to the one that may have caused it. */
+  async #split({ events }: Delivery): Promise<void> {
+    this.#finish(events.slice(0, this.#succeeded ?? 0));
+    this.#singlyUntil = must(events[this.#succeeded ?? events.length - 1], "an event").position + 1;
+    // The reply tells whether the handler has committed some events with `transact`.
+    await this.#committer.commit();
+  }
+
+  async #fail(delivery: Delivery, outcome: Failed, durationMs: number): Promise<void> {
+    const { subscription, policy } = this.#worker;
+    await this.cursor.step(failureStep(subscription.on, policy, delivery, outcome, durationMs));
+  }
+
+  /** Gives a dead letter one more attempt. */
+  async #redrive(at: number): Promise<void> {
+    const [{ cursor }, { slots, subscription }] = [this, this.#worker];
+    const { on } = subscription;
+    const ticket = slots.request(false, this.#wake);
+    try {
+      while (!ticket.isGranted && this.#mayStart) await cursor.wait();
+      if (!this.#mayStart) return;
+      const letter = (await cursor.step({ do: "take", at }, this.#signal))?.letter;
+      if (letter === undefined) return;
+      const attempt = letter.failures + 1;
+      const delivery = this.#deliveryOf([letter.event], attempt, attempt, true);
+      const beganAt = on.layer.clock.monotonicMs();
+      const outcome = await this.#call(delivery);
+      slots.release(ticket);
+      const durationMs = on.layer.clock.monotonicMs() - beganAt;
+      if (outcome.is === "failed" || outcome.is === "refused") {
+        const failed = failedAttempt(on, delivery, outcome, durationMs);
+        await cursor.step({ do: "settle", at, outcome: "failed", failed });
+      } else
+        await cursor.step({
+          do: "settle",
+          at,
+          outcome: outcome.is === "done" ? "done" : "release",
+        });
+    } finally {
+      slots.release(ticket);
+    }
+  }
+
+  #deliveryOf(
+    events: readonly StoredEvent[],
+    attempt: number,
+    lastAttempt: number,
+    isLetter: boolean,
+  ): Delivery {
+    const [{ cursor }, { policy }] = [this, this.#worker];
+    const { partition, group } = cursor.fence;
+    const { position, timeMs: addedAt } = firstOf(events);
+    const id = `${partition}/${position}`;
+    const which = events.length > 1 ? `${events.length} events from` : "event";
+    // Before an event has run alone, nothing shows that it was the cause.
+    const lost = cursor.lost > LOST_BEFORE_SUSPECT && !isLetter ? cursor.lost : 0;
+    return {
+      key: id,
+      id,
+      label: `${which} ${position} of partition ${partition} in group ${group}`,
+      attempt,
+      lastAttempt,
+      lost,
+      isLastClaim: hasLostTooMany(lost + 1, policy.attempts),
+      timeoutMs: policy.timeoutMs,
+      addedAt,
+      cursor,
+      events,
+      isLetter,
+    };
+  }
+}
+
+/** Ends a batch before a gap that retention has made, so that the gap is counted. */
+function untilGap(cursor: Cursor, events: readonly StoredEvent[]): readonly StoredEvent[] {
+  const start = events[0]?.position ?? 0;
+  if (cursor.isCompacted || events.at(-1)?.position === start + events.length - 1) return events;
+  return events.filter(({ position }, index) => position === start + index);
+}

@@ -1,0 +1,170 @@
+/**
+ * The procedures of a topic's groups: the steps of owners, the steps of operators, and the commit of
+ * a transaction together with a position.
+ *
+ * Invariants:
+ * - I1 Every change by an operator stores a new version of the group, which wakes its members.
+ * - I2 A transaction writes nothing unless its event is not done yet, and it marks the event done.
+ */
+import type { Bytes } from "../../../../base/bytes.ts";
+import { PROCEDURE_KEYS_MAX, type Procedure, type Tx } from "../../../../contract/procedure.ts";
+import { type BatchProcedure, batchProcedure } from "../../../kit/batch.ts";
+import { procedure } from "../../../kit/procedure.ts";
+import * as is from "../../../kit/schema.ts";
+import { partitionNumber, PARTITIONS_MAX, type TopicRef, topicRef } from "../layout.ts";
+import { appendEvents, ensureTopic, type EventLines, eventLines } from "../log.ts";
+import { readSettings, requirePartition, requirePartitions } from "../log.ts";
+import { readLetter, writeLetter } from "./letters.ts";
+import { LOST_BEFORE_SUSPECT, type OwnerStep, ownerStep, stepOwner } from "./owner-steps.ts";
+import { changeGroup, commitPosition, type Fence, type Fenced, fenceFields } from "./positions.ts";
+import { checkFence, groupFields, type GroupRecord, type GroupRef } from "./positions.ts";
+import { readGroup, readPosition, startGroup, writePosition } from "./positions.ts";
+
+export const consume: BatchProcedure<OwnerStep, ReturnType<typeof stepOwner>> = batchProcedure(
+  "ordering/topic/consume@1",
+  ownerStep,
+  stepOwner,
+);
+
+export type Operation =
+  /** Stores `starts` if the group is new. Creates `topic` if it does not exist. */
+  | (Starts & { readonly do: "start"; readonly topic: TopicRef })
+  | (Starts & { readonly do: "reset" })
+  | (AtPosition & { readonly do: "move" })
+  | (AtPosition & { readonly do: "retry" })
+  | (AtPosition & { readonly do: "skip" })
+  | (AtPosition & { readonly do: "redrive" });
+
+type Starts = GroupRef & { readonly starts: readonly number[] };
+type AtPosition = GroupRef & { readonly partition: number; readonly position: number };
+
+export type Operated = "changed" | "duplicate" | "not-found" | "not-failing";
+
+const starts = is.list(is.count, PARTITIONS_MAX);
+const atPosition = { partition: partitionNumber, position: is.count };
+
+export const operate: BatchProcedure<Operation, Operated> = batchProcedure(
+  "ordering/topic/operate@1",
+  is.variants<Operation, "do", keyof GroupRef>("do", groupFields, {
+    start: { starts, topic: topicRef },
+    reset: { starts },
+    move: atPosition,
+    retry: atPosition,
+    skip: atPosition,
+    redrive: atPosition,
+  }),
+  (tx, step): Operated => {
+    tx.useReserve("work");
+    if (step.do === "start" || step.do === "reset") return setStarts(tx, step);
+    const group = readGroup(tx, step);
+    if (group === undefined) return "not-found";
+    requirePartition("topic", step.partition, group.starts.length);
+    return step.do === "redrive" ? redrive(tx, step, group) : changePosition(tx, step, group);
+  },
+);
+
+function setStarts(tx: Tx, step: Operation & Starts): Operated {
+  let settings = readSettings(tx, step.prefix);
+  if (step.do === "start") settings ??= ensureTopic(tx, { ...step.topic, prefix: step.prefix });
+  if (settings === undefined) return "not-found";
+  requirePartitions("topic", step.starts.length, settings.partitions);
+  if (step.do === "start") startGroup(tx, step, () => step.starts);
+  else changeGroup(tx, step, readGroup(tx, step), step.starts);
+  return "changed";
+}
+
+function redrive(tx: Tx, at: AtPosition, group: GroupRecord): Operated {
+  const letter = readLetter(tx, at);
+  if (letter === undefined) return "not-found";
+  if (letter.isRedriven === true) return "duplicate";
+  writeLetter(tx, at, { ...letter, isRedriven: true });
+  changeGroup(tx, at, group);
+  return "changed";
+}
+
+function changePosition(tx: Tx, step: Operation & AtPosition, group: GroupRecord): Operated {
+  const { position } = step;
+  const stored = readPosition(tx, step, group);
+  const { token, running, tries, lost } = stored;
+  if (step.do === "move") {
+    const generation = changeGroup(tx, step, group).version;
+    writePosition(tx, step, { position, generation, token, running });
+    return "changed";
+  }
+  if (position < stored.position) return "duplicate";
+  if (tries?.position !== position) return "not-failing";
+  const again = { ...tries, failures: 0, retryAt: tx.now, refusedAt: undefined };
+  const changed =
+    step.do === "skip"
+      ? { position: position + 1, tries: undefined, lost: undefined }
+      : { tries: again, lost: lost && Math.min(lost, LOST_BEFORE_SUSPECT) };
+  writePosition(tx, step, { ...stored, ...changed });
+  changeGroup(tx, step, group);
+  return "changed";
+}
+
+/** A key that must still have `revision`, or a range in which no key may be newer than it. */
+export interface Read {
+  readonly key: string;
+  readonly end?: string | undefined;
+  readonly revision: number;
+}
+
+export interface TransactArgs extends Fence {
+  /** The position of the event. */
+  readonly at: number;
+  /** True if the event is a dead letter. The transaction then deletes the letter. */
+  readonly isLetter: boolean;
+  readonly reads: readonly Read[];
+  /** A write without a value deletes its key. */
+  readonly writes: readonly { readonly key: string; readonly value?: string | undefined }[];
+  readonly appends: readonly { readonly topic: TopicRef; readonly events: readonly EventLines[] }[];
+}
+
+export type Transacted = "committed" | "duplicate" | "conflict" | Fenced;
+
+export const transact: Procedure<TransactArgs, Transacted> = {
+  ...procedure(
+    "ordering/topic/transact@1",
+    is.struct<TransactArgs>({
+      ...fenceFields,
+      at: is.integerBetween(0, Number.MAX_SAFE_INTEGER - 1),
+      isLetter: is.flag,
+      reads: is.list(
+        is.struct<Read>({ key: is.bytes, end: is.optional(is.key), revision: is.count }),
+        PROCEDURE_KEYS_MAX,
+      ),
+      writes: is.list(is.shape({ key: is.key, value: is.optional(is.bytes) }), PROCEDURE_KEYS_MAX),
+      appends: is.list(is.shape({ topic: topicRef, events: eventLines }), PROCEDURE_KEYS_MAX),
+    }),
+    (tx, args): Transacted => {
+      const stored = checkFence(tx, args);
+      if (typeof stored === "string") return stored;
+      const letter = { ...args, position: args.at };
+      if (args.isLetter ? readLetter(tx, letter) === undefined : args.at < stored.position)
+        return "duplicate";
+      if (!args.reads.every((read) => isUnchanged(tx, read))) return "conflict";
+      if (args.isLetter) writeLetter(tx, letter, undefined);
+      else commitPosition(tx, args, args.at + 1);
+      for (const { key, value } of args.writes)
+        if (value === undefined) tx.delete(key as Bytes);
+        else tx.put(key as Bytes, value as Bytes);
+      for (const { topic, events } of args.appends) appendEvents(tx, topic, events, args.at);
+      return "committed";
+    },
+    ({ prefix }) => prefix,
+  ),
+  // Each partition that it publishes to takes several writes.
+  isBatch: true,
+};
+
+/** Revision 0 is that of a key which an earlier call of the same commit has written. */
+function isUnchanged(tx: Tx, { key, end, revision }: Read): boolean {
+  if (end === undefined) {
+    const kv = tx.get(key as Bytes);
+    return kv === undefined ? revision === 0 : revision !== 0 && kv.modRevision === revision;
+  }
+  // The client has read no more keys than this, so any further key is a new one.
+  const kvs = tx.range(key as Bytes, end as Bytes, { limit: PROCEDURE_KEYS_MAX + 1 });
+  return kvs.every(({ modRevision }) => modRevision !== 0 && modRevision <= revision);
+}

@@ -1,0 +1,203 @@
+/** Reads one partition from a group's stored position: as a loop, or one page for each call. */
+import { fail, type QuorateError } from "../../../../base/errors.ts";
+import { onAbort } from "../../../../base/ports/on-abort.ts";
+import { formatValue, requireCallOptions } from "../../../../contract/call-options.ts";
+import { requireKnownOptions } from "../../../../contract/call-options.ts";
+import type { CallOptions } from "../../../../contract/keyspace.ts";
+import { groupHolding } from "../../../assignment/group/partitions.ts";
+import { requireId } from "../../../kit/arguments.ts";
+import { CallTime } from "../../../kit/call-time.ts";
+import { keepingAlive, type WaitOptions } from "../../../kit/follow.ts";
+import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
+import { type Accepted, notFound } from "../../../kit/results.ts";
+import { interruptionError } from "../../../kit/retry-waiting.ts";
+import * as is from "../../../kit/schema.ts";
+import type { TopicDefinition } from "../definition.ts";
+import { applySchema, parseEvent, type TopicEvent } from "../events.ts";
+import { fetchEvents, type Fetched } from "../fetch.ts";
+import { Cursor, followGroup, openPartition } from "./cursor.ts";
+import { consume } from "./procedures.ts";
+import { requireOwner, requirePosition, type Subscription, subscriptionOf } from "./start.ts";
+import { fenceRefusal } from "./transaction.ts";
+import type { FenceRefusal, GroupReadOptions, OwnerOptions, ReadEvent } from "./types.ts";
+
+const READ_OPTIONS = { partition: 0, token: 0, group: 0, from: 0, signal: 0 };
+/** `read` ignores these, so that it accepts the argument of a group's callback as it is. */
+const OWNED_FIELDS = { partitions: 0, assertHeld: 0 };
+export const CONSUME_LIMIT_MAX = 1_000;
+/** A page ends after this many characters of payloads. */
+const PAGE_LENGTH = 262_144;
+
+/** See `read` in `TopicHandle`. */
+export async function* readForGroup<T>(
+  on: PrimitiveObject,
+  definition: TopicDefinition<unknown, T>,
+  options: GroupReadOptions,
+): AsyncGenerator<ReadEvent<T>, void> {
+  requireKnownOptions(on.object, options, { ...READ_OPTIONS, ...OWNED_FIELDS });
+  requireCallOptions(on.object, { signal: options.signal }, {});
+  requireOwner(on, options);
+  if (options.signal?.aborted === true) return;
+  const { group = groupHolding(on.layer, on.name, options) } = options;
+  if (group === undefined)
+    throw on.invalid(
+      `no group of this connection owns partition ${options.partition} with this token`,
+      "Give the option group.",
+    );
+  const subscription = subscriptionOf(on, definition, group, options.from);
+  yield* keepingAlive(on.layer, readEvents(subscription, definition, options));
+}
+
+async function* readEvents<T>(
+  subscription: Subscription,
+  definition: TopicDefinition<unknown, T>,
+  options: GroupReadOptions,
+): AsyncGenerator<ReadEvent<T>, void> {
+  const [{ on }, { partition, signal }] = [subscription, options];
+  const cursor = new Cursor(subscription, options);
+  const following = new AbortController();
+  const stops = [signal, on.layer.closing].map((each) => onAbort(each, () => cursor.wake()));
+  const isAborted = (): boolean => signal?.aborted === true;
+  void followGroup(subscription, following.signal, (version) => cursor.notice(version));
+  try {
+    while (!isAborted()) {
+      if (on.layer.closing.aborted) throw on.layer.closing.reason;
+      if (cursor.isFenced) throw staleToken(on, partition);
+      const [stored] = cursor.needsOpen ? [] : cursor.peek(1);
+      if (cursor.needsOpen) await cursor.open(false, signal);
+      else if (stored === undefined) await cursor.wait();
+      else if (cursor.hasGapBefore(stored)) await cursor.reportGap(stored, signal);
+      else {
+        const parsed = parseEvent(partition, stored, cursor.next);
+        const { fence } = cursor;
+        cursor.next = stored.position + 1;
+        if (parsed === undefined) continue;
+        const ack: ReadEvent["ack"] = async (call) => {
+          const step = { do: "commit", ...fence, position: stored.position + 1 } as const;
+          const reply = await on.step(consume, step, call);
+          if (typeof reply !== "string") return { ok: true, duplicate: reply.isDuplicate };
+          cursor.refused(reply, fence);
+          return fenceRefusal(reply === "stale-token" ? reply : "reset");
+        };
+        const transact = cursor.transactAt(stored.position, false);
+        yield { ...(await applySchema(on, definition, parsed)), token: fence.token, ack, transact };
+      }
+    }
+  } catch (error) {
+    if (!isAborted()) throw error;
+  } finally {
+    following.abort();
+    cursor.close();
+    for (const stop of stops) stop();
+  }
+}
+
+function staleToken({ object }: PrimitiveObject, partition: number): QuorateError {
+  const what = `partition ${partition} was opened by a later owner`;
+  return fail("STALE_TOKEN", { object, what, remedy: "Stop reading this partition." });
+}
+
+export interface ConsumeOptions extends OwnerOptions, WaitOptions {
+  /** The maximum number of events, up to 1,000. Default: 100. */
+  readonly limit?: number | undefined;
+}
+
+export type Consumed<T = unknown> =
+  | {
+      readonly ok: true;
+      /** Pass it to `ack`. It changes when the group is reset. */
+      readonly generation: number;
+      /** Empty if `waitMs` has passed. */
+      readonly events: readonly TopicEvent<T>[];
+    }
+  | Refused<"stale-token">;
+
+export interface AckOptions extends Omit<OwnerOptions, "from">, CallOptions {
+  readonly generation: number;
+  /** The position of the last event that is done. */
+  readonly position: number;
+}
+
+/** See `consume` in `ConsumerMethods`. */
+export async function consumePage<T>(
+  on: PrimitiveObject,
+  definition: TopicDefinition<unknown, T>,
+  group: string,
+  options: ConsumeOptions,
+): Promise<Consumed<T>> {
+  const names = { partition: true, token: true, from: true, limit: true, waitMs: true };
+  requireCallOptions(on.object, options, names);
+  requireOwner(on, options);
+  const { partition, token, limit = 100, signal, timeoutMs } = options;
+  if (is.integerBetween(1, CONSUME_LIMIT_MAX).read(limit) === undefined)
+    throw on.invalid(`limit is ${formatValue(limit)}`, "Give a whole number from 1 to 1,000.");
+  const subscription = subscriptionOf(on, definition, group, options.from);
+  const time = new CallTime(on.layer.clock, options, Infinity);
+  const standing = await openPartition(subscription, options, false, { signal, timeoutMs });
+  if (standing === "stale-token") return { ...fenceRefusal(standing), reason: standing };
+  const { generation, position: from } = standing;
+  const events: TopicEvent<T>[] = [];
+  let length = 0;
+  for (const stored of await firstEvents(on, partition, from, time, signal)) {
+    if (events.length === limit || length > PAGE_LENGTH) break;
+    const parsed = parseEvent(partition, stored, (events.at(-1)?.position ?? from - 1) + 1);
+    if (parsed !== undefined) events.push(await applySchema(on, definition, parsed));
+    length += stored.payloadJson.length;
+  }
+  const until = events[0]?.position ?? from;
+  if (until > from && standing.opened?.isCompacted === false) {
+    const fence = { prefix: on.prefix, group, partition, token, generation };
+    await on.step(consume, { do: "miss", ...fence, position: 0, from, until }, { signal });
+  }
+  return { ok: true, generation, events };
+}
+
+/** Returns the first page of events from a position on. Waits for one as long as `time` allows. */
+async function firstEvents(
+  on: PrimitiveObject,
+  partition: number,
+  from: number,
+  time: CallTime,
+  signal: AbortSignal | undefined,
+): Promise<Fetched["events"]> {
+  const read = { partition, positions: new Map([[partition, from]]) };
+  for await (const { events } of fetchEvents(on, { ...read, signal, follow: false }))
+    if (events.length > 0) return events;
+  const elapsed = new AbortController();
+  const waiting = on.layer.anySignal([signal, elapsed.signal]);
+  const { waitMs } = time;
+  const cancel =
+    waitMs < Infinity ? on.layer.clock.after(waitMs, () => elapsed.abort()) : undefined;
+  try {
+    const pages = keepingAlive(on.layer, fetchEvents(on, { ...read, signal: waiting.signal }));
+    if (waitMs > 0) for await (const { events } of pages) if (events.length > 0) return events;
+  } finally {
+    cancel?.();
+    waiting.stop();
+  }
+  if (signal?.aborted === true) throw interruptionError(on, signal);
+  if (time.hasTimedOut) throw time.timeoutError(on.object, "no event came", on.layer.keyspace);
+  return [];
+}
+
+/** See `ack` in `ConsumerMethods`. */
+export async function ackPosition(
+  on: PrimitiveObject,
+  group: string,
+  options: AckOptions,
+): Promise<Accepted | FenceRefusal | Refused<"not-found">> {
+  const names = { partition: true, token: true, generation: true, position: true };
+  requireCallOptions(on.object, options, names);
+  requireId(on, "group", group);
+  requireOwner(on, options);
+  const { partition, token, generation, position, signal, timeoutMs } = options;
+  on.requireCount("generation", generation);
+  requirePosition(on, position);
+  const fence = { prefix: on.prefix, group, partition, token, generation };
+  const step = { do: "ack", ...fence, position: position + 1 } as const;
+  const reply = await on.step(consume, step, { signal, timeoutMs });
+  if (reply === "not-found") return notFound(`event ${position} in partition ${partition}`);
+  return typeof reply === "string"
+    ? fenceRefusal(reply)
+    : { ok: true, duplicate: reply.isDuplicate };
+}

@@ -1,0 +1,104 @@
+/** `event.transact`: the loop of `q.transact`, with a commit that also moves the group's position. */
+import { must } from "../../../../base/assert.ts";
+import type { Bytes } from "../../../../base/bytes.ts";
+import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
+import { requireKnownOptions } from "../../../../contract/call-options.ts";
+import { OPEN_END } from "../../../../contract/requests.ts";
+import { changesOf, runAttempts } from "../../../agreement/transact/transact.ts";
+import type { Attempt, Transaction } from "../../../agreement/transact/transaction.ts";
+import { objectOf, type PrimitiveObject } from "../../../kit/object.ts";
+import { TOPIC, topicDefinitionOf, topicRefOf } from "../definition.ts";
+import { joinEvents, prepareEvent } from "../events.ts";
+import type { TopicRef } from "../layout.ts";
+import type { EventLines } from "../log.ts";
+import type { Fenced } from "./positions.ts";
+import { type Read, transact, type TransactArgs } from "./procedures.ts";
+import type { EventTransacted, EventTransaction, FenceRefusal, GroupEvent } from "./types.ts";
+
+type Target = Omit<TransactArgs, "reads" | "writes" | "appends">;
+type Appends = TransactArgs["appends"];
+
+/** The keys of `q.kv` are UTF-8, which has no such byte. */
+const AFTER_ALL_KEYS = "\xff";
+
+export function fenceRefusal(reason: Fenced): FenceRefusal {
+  const why =
+    reason === "reset"
+      ? "the group was reset or deleted after the event was read"
+      : "a later owner has opened the partition";
+  return { ok: false, reason, why };
+}
+
+/** See `transact` in `GroupEvent`. */
+export async function transactEvent<R>(
+  on: PrimitiveObject,
+  target: Target,
+  work: (tx: EventTransaction) => R | Promise<R>,
+  options: Parameters<GroupEvent["transact"]>[1] = {},
+): Promise<EventTransacted<R>> {
+  requireCallOptions(on.object, options, { retry: true });
+  requireCallback(on.object, work);
+  return await runAttempts(
+    on.layer,
+    (tx) => collect(on, tx, work),
+    options,
+    async (attempt, { value, appends }, call): Promise<EventTransacted<R> | "conflict"> => {
+      const args = { ...target, ...keysOf(on.layer.prefix, attempt), appends };
+      const outcome = await on.run(transact, args, call);
+      if (outcome === "committed") return { ok: true, duplicate: false, value };
+      if (outcome === "duplicate") return { ok: true, duplicate: true };
+      return outcome === "conflict" ? outcome : fenceRefusal(outcome);
+    },
+  );
+}
+
+/** Calls `work`, and returns its result with the events that it has published. */
+async function collect<R>(
+  on: PrimitiveObject,
+  keys: Transaction,
+  work: (tx: EventTransaction) => R | Promise<R>,
+): Promise<{ readonly value: R; readonly appends: Appends }> {
+  const staged = new Map<string, { topic: TopicRef; events: Promise<EventLines>[] }>();
+  let hasEnded = false;
+  const publish: EventTransaction["publish"] = (given, payload, routing = {}) => {
+    if (hasEnded)
+      throw on.invalid("publish was used after its callback had ended", "Await all work in it.");
+    const definition = topicDefinitionOf(given);
+    const to = objectOf({ commitment: on.layer }, TOPIC, definition.name);
+    requireKnownOptions(to.object, routing, { key: true, partition: true });
+    const event = Promise.resolve(prepareEvent(to, definition, payload, routing));
+    // If the callback throws, nobody awaits the schema's result.
+    event.catch(() => {});
+    if (!staged.has(to.name)) staged.set(to.name, { topic: topicRefOf(definition), events: [] });
+    must(staged.get(to.name), "its topic").events.push(event);
+  };
+  let value: R;
+  try {
+    value = await work({ ...keys, publish });
+  } finally {
+    hasEnded = true;
+  }
+  const appends = [];
+  for (const { topic, events } of staged.values())
+    appends.push({ topic, events: joinEvents(await Promise.all(events)) });
+  return { value, appends };
+}
+
+/** Converts an attempt's compares and writes. A procedure's keys do not include the namespace. */
+function keysOf(namespace: Bytes, attempt: Attempt): Pick<TransactArgs, "reads" | "writes"> {
+  const { compares, writes } = changesOf(attempt);
+  const inside = (key: Bytes): string => key.slice(namespace.length);
+  const reads = compares.map(({ key, end, target }): Read => {
+    const value = Number(target.value);
+    if (end === undefined) return { key: inside(key), revision: value };
+    const isOpen = end === OPEN_END || !end.startsWith(namespace);
+    return { key: inside(key), end: isOpen ? AFTER_ALL_KEYS : inside(end), revision: value - 1 };
+  });
+  return {
+    reads,
+    writes: writes.flatMap((write) => {
+      if (write.kind === "put") return { key: inside(write.key), value: write.value };
+      return write.kind === "deleteRange" ? { key: inside(write.key) } : [];
+    }),
+  };
+}
