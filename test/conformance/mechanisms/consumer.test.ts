@@ -1,0 +1,5 @@
+/** Runs the tests of a topic's groups on every backend. */
+import { variants } from "../variants.ts";
+import { consumerConformance } from "./consumer.ts";
+
+for (const variant of variants) consumerConformance(variant);
