@@ -11,6 +11,10 @@ const attempts = (retries: number): Series => ({
   [`quorate_attempts_total{${queue},outcome="done"}`]: "0+60x30",
   [`quorate_attempts_total{${queue},outcome="retry"}`]: `0+${retries}x30`,
 });
+const consumer = (lag: number | string, members: number): Series => ({
+  'quorate_consumer_lag_events{kind="topic",name="orders",group="billing"}': lag,
+  'quorate_consumer_members{kind="topic",name="orders",group="billing"}': members,
+});
 const flushes = (fast: number): Series => ({
   'quorate_log_flush_seconds_bucket{le="0.064"}': `0+${fast}x30`,
   'quorate_log_flush_seconds_bucket{le="1.024"}': "0+1000x30",
@@ -35,6 +39,10 @@ export const ALERT_CASES: Readonly<Record<string, { fires: Series[]; silent: Ser
   QuorateBacklogOld: {
     fires: [{ [`quorate_oldest_job_age_seconds{${queue}}`]: "0+60x30" }],
     silent: [{ [`quorate_oldest_job_age_seconds{${queue}}`]: 600 }],
+  },
+  QuorateConsumerBehind: {
+    fires: [consumer("0+500x30", 2), consumer(5_000, 2), consumer(3, 0)],
+    silent: [consumer("90000-1000x30", 2), consumer(40, 2), consumer(0, 0)],
   },
   QuorateSagaNeedsAttention: {
     fires: [{ [`quorate_saga_runs{${saga},state="needs-attention"}`]: 1, ...trouble(saga) }],

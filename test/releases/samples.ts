@@ -286,6 +286,19 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       const orders = q.topic(name, { partitions: 2, retention: { ageMs: DAY_MS } });
       await orders.publishMany([1, 2].map((payload) => ({ payload, key: "ann" })));
       await (await orders.producer("importer")).publish(3, { key: "ann" });
+      const failing = q.topic(name, { retry: { attempts: 1 }, onFailure: "dead-letter" });
+      const stop = new AbortController();
+      const handler = ({ payload }: { readonly payload: unknown }): void => {
+        if (payload === 2) throw Object.assign(new Error("no"), { stack: "" });
+      };
+      const { done } = failing.work(handler, {
+        group: "billing",
+        signal: stop.signal,
+        onError: () => {},
+      });
+      await eventually(async () => (await orders.explain()).groups[0]?.lag === 0);
+      stop.abort();
+      await done;
       await q.topic("kept for an hour", { retention: { ageMs: HOUR_MS } }).publish(1);
     },
     async check(q, name) {
@@ -294,6 +307,13 @@ export const SAMPLES: Readonly<Record<string, Sample>> = {
       const payloads = [];
       for await (const { payload } of q.topic(name).read({ follow: false })) payloads.push(payload);
       assert.deepEqual(payloads, [1, 2, 3, 4, 5]);
+      const [stop, handled] = [new AbortController(), [] as unknown[]];
+      await q.topic(name).redrive("billing");
+      await q.topic(name).work(({ payload }) => handled.push(payload) === 3 && stop.abort(), {
+        group: "billing",
+        signal: stop.signal,
+      }).done;
+      assert.deepEqual(handled, [2, 4, 5]);
       await eventually(async () => (await q.topic("kept for an hour").explain()).bytes === 0);
     },
   },

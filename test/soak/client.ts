@@ -57,6 +57,12 @@ const order = steps(Orders)
   .step("reserve", { run: () => report("steps"), compensate: () => {} })
   .sleep("sleep", { delayMs: 100 })
   .signal("paid", { timeoutMs: 1_000 });
+const events = q.topic<Work>("events", {
+  partitions: 4,
+  key: ({ tenant }) => tenant,
+  retention: { ageMs: 10 * KEEP_MS },
+  retry: RETRY,
+});
 const stock = q.inventory("stock", { holdMs: 2_000, keepMs: KEEP_MS });
 await stock.stock(1_000);
 
@@ -64,6 +70,7 @@ const workers = [
   jobs.work(handler("jobs"), { concurrency: 4 }),
   q.saga(Orders).work(order),
   messages.relay(handler("messages")),
+  events.work(handler("events"), { group: "readers", concurrency: 4 }),
   q.schedule("tick", { everyMs: 1_000 }).work(() => report("ticks")),
 ];
 for (const { done } of workers) done.catch(reportError);
@@ -99,6 +106,7 @@ function callsOf(round: number, id: string): readonly Promise<unknown>[] {
   return [
     jobs.add(work([0, 0, 1, 0, RETRY.attempts][round % 5] ?? 0), { delayMs: 500 * (round % 2) }),
     messages.publish(work(round % 5 === 0 ? 1 : 0)),
+    events.publish(work(round % 10 === 0 ? 1 : 0)),
     pay().then(pay),
     allow(round % 2 === 0 ? id : "shared"),
     q.lock("shared").run(() => sleep(5)),

@@ -10,7 +10,7 @@ import { judge } from "./series.ts";
 const SAMPLES = 45;
 const SHOW_EVERY = 3;
 /** Each kind of work must finish in the last third of the run. */
-const EVENTS = ["rounds", "jobs", "messages", "steps", "ticks"];
+const EVENTS = ["rounds", "jobs", "messages", "events", "steps", "ticks"];
 
 const USAGE = `npm run soak -- [options]
 

@@ -28,6 +28,17 @@ groups:
         annotations:
           summary: "{{ $labels.kind }} {{ $labels.name }}: the oldest job was added {{ $value | humanizeDuration }} ago"
           runbook: docs/guide/on-call.md#quoratebacklogold
+      - alert: QuorateConsumerBehind
+        expr: |
+          max by (job, kind, name, group) (
+            quorate_consumer_lag_events > 1000 and delta(quorate_consumer_lag_events[10m]) >= 0
+            or quorate_consumer_lag_events > 0 and quorate_consumer_members == 0
+          )
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "topic {{ $labels.name }}: group {{ $labels.group }} is {{ $value }} events behind, and not catching up"
+          runbook: docs/guide/on-call.md#quorateconsumerbehind
       - alert: QuorateSagaNeedsAttention
         expr: max by (job, kind, name) (quorate_saga_runs{state="needs-attention"}) > 0
         for: 1m

@@ -3,7 +3,7 @@
  * only the public API. Each service has its own connection, as if it were a process.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, define, type Quorate } from "../../sdk/index.ts";
+import { connect, define, type Quorate, type RunningEvent } from "../../sdk/index.ts";
 import { placeOrder, workOnEmails, workOnOrders } from "./orders.ts";
 
 const DAY_MS = 86_400_000;
@@ -12,11 +12,18 @@ const PageViews = define.topic<{ readonly visitor: string; readonly page: string
   partitions: 3,
   key: ({ visitor }) => visitor,
   retention: { ageMs: 3_600_000 },
+  retry: { attempts: 2, minMs: 100 },
+  onFailure: "dead-letter",
 });
 
 function viewOf(number: number): { payload: { visitor: string; page: string } } {
   const page = ["/", "/teapot", "/cart", "/checkout"][number % 4] ?? "/";
   return { payload: { visitor: `visitor-${number % 11}`, page } };
+}
+
+/** Two views fail all their attempts. They succeed when they are redriven. */
+function recommend({ partition, position, attempt }: RunningEvent): void {
+  if (partition < 2 && position === 5 && attempt <= 2) throw new Error("the model is not loaded");
 }
 
 /** Starts the shop on the store at `url`. Disposing of the result stops it. */
@@ -40,6 +47,9 @@ export async function openShop(url: string): Promise<AsyncDisposable> {
   await web.config("flags").set({ checkout: true, freeShippingCents: 5_000 });
   await web.namespace("staging").config("flags").set({ checkout: false });
   await web.topic(PageViews).publishMany(Array.from({ length: 120 }, (_, at) => viewOf(at)));
+  for (const q of [orders, warehouse])
+    q.topic(PageViews).work(() => sleep(300), { group: "analytics", drainMs: 500 });
+  mailer.topic(PageViews).work(recommend, { group: "recommendations" });
   workOnOrders(orders);
   await workOnEmails(mailer);
   billing

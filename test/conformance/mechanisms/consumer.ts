@@ -16,7 +16,8 @@ const reasonOf = (result?: { readonly ok: boolean; readonly reason?: string }): 
   result?.reason ?? result?.ok;
 
 export function consumerConformance(variant: Variant): void {
-  const suite = (test: Test): void => [positions, transactions, workers].forEach((add) => add(test));
+  const suite = (test: Test): void =>
+    [positions, transactions, workers].forEach((add) => add(test));
   onVariant("consumer", variant, suite, 16);
 }
 
@@ -61,7 +62,10 @@ function positions(test: Test): void {
     assert.deepEqual(started.ok && started.events, []);
     for (const partition of [1, 2]) await publishNumbers(orders, 10, { partition, first: 100 });
     for (const partition of [1, 2]) {
-      const events = await take(b.topic("unopened").read({ ...owner(2, partition), from: "end" }), 10);
+      const events = await take(
+        b.topic("unopened").read({ ...owner(2, partition), from: "end" }),
+        10,
+      );
       assert.deepEqual(
         events.map(({ payload }) => payload),
         upTo(10).map((n) => 100 + n),
@@ -167,7 +171,8 @@ function transactions(test: Test): void {
       const result = await event?.transact(async (tx) => {
         await tx.range({ prefix });
         const { key, value } = change("k/old");
-        if (++runs === 1) await (value === undefined ? theirs.kv.delete(key) : theirs.kv.put(key, value));
+        if (++runs === 1)
+          await (value === undefined ? theirs.kv.delete(key) : theirs.kv.put(key, value));
       });
       assert.ok(result?.ok === true && runs >= 2, `${runs} runs`);
     });

@@ -60,6 +60,8 @@ const outboxOf = (q: Quorate, { name, ...times }: Settings) => q.outbox(name, { 
 const scheduleOf = (q: Quorate, { name, ...times }: Settings) =>
   q.schedule(name, { ...times, retry, everyMs: HOUR_MS });
 const sagaOf = ({ name, ...times }: Settings) => define.saga(name, { ...times, retry });
+const topicOf = (q: Quorate, { name, timeoutMs }: Settings) =>
+  q.topic(name, { partitions: 1, timeoutMs, retry });
 const onceOf = (q: Quorate, { name, claimMs }: Settings) =>
   q.once(name, { claimMs, keepMs: HOUR_MS, onUnknown: "rerun" });
 
@@ -130,6 +132,16 @@ export const SUBJECTS: Readonly<Record<string, Subject>> = {
       assert.ok((await q.saga(name).cancel("it")).ok);
       return before?.steps.length === 1;
     },
+    hasTimeout: true,
+  },
+  topic: {
+    submit: (q, settings) => topicOf(q, settings).publish(1),
+    work: (q, settings, handler, stop) =>
+      topicOf(q, settings).work(handler, { ...stop, onError, group: "it" }).done,
+    isReady: async (q, settings) =>
+      (await topicOf(q, settings).explain()).groups.some(({ members }) => members > 0),
+    hasEnded: async (q, settings) =>
+      (await topicOf(q, settings).explain()).groups.some((each) => each.lag === each.stopped),
     hasTimeout: true,
   },
   once: {

@@ -8,6 +8,7 @@ import { simulateTwoPhase } from "../agreement/two-phase-simulation.ts";
 import { runCluster } from "../cluster/run.ts";
 import { runExecutors } from "../executor/swarm.ts";
 import { simulateGroup } from "../group/simulation.ts";
+import { simulateConsumers } from "../ordering/consumer-simulation.ts";
 import { simulateTopic } from "../ordering/topic-simulation.ts";
 import { Violation } from "../raft/safety.ts";
 import { simulate } from "../raft/sim-cluster.ts";
@@ -36,6 +37,7 @@ export async function searchForBug(
       else if (bug.swarm === "clusters") await runCluster({ seed, injection: bug.injection });
       else if (bug.swarm === "groups") await simulateGroup(seed, bug.wrap);
       else if (bug.swarm === "sagas") await runSagas(seed, bug.rules);
+      else if (bug.swarm === "consumers") await simulateConsumers(seed, bug.wrap);
       else if (bug.swarm === "topics") await simulateTopic(seed, bug.wrap);
       else if (bug.swarm === "windows") await simulateWindows(seed, bug.wrap);
       else if (bug.swarm === "transact") await simulateTransact(seed, bug.wrap);
@@ -59,6 +61,7 @@ async function checkWithoutBug({ swarm }: InjectedBug, seed: number): Promise<vo
     else if (swarm === "executors") await runExecutors(seed);
     else if (swarm === "groups") await simulateGroup(seed);
     else if (swarm === "sagas") await runSagas(seed);
+    else if (swarm === "consumers") await simulateConsumers(seed);
     else if (swarm === "topics") await simulateTopic(seed);
     else if (swarm === "transact") await simulateTransact(seed);
     else if (swarm === "windows") await simulateWindows(seed);

@@ -76,6 +76,8 @@ export const SEEDS: Readonly<Record<string, number>> = {
   A1: 1,
   A2: 1,
   A3: 1,
+  C1: 1,
+  C2: 1,
   S1: 3,
   S2: 2,
 };

@@ -4,7 +4,7 @@
  *
  * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
  * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
- * S sagas, A groups, L topics, V windows.
+ * S sagas, A groups, L topics, C their consumers, V windows.
  */
 import type { SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
@@ -13,6 +13,7 @@ import type { Injection } from "../cluster/injection.ts";
 import type { Safeguards } from "../executor/store.ts";
 import * as agreement from "./agreement.ts";
 import { stopsWhenPaused } from "./clocks.ts";
+import * as consumers from "./consumers.ts";
 import * as disks from "./disks.ts";
 import * as drivers from "./drivers.ts";
 import * as group from "./group.ts";
@@ -26,7 +27,7 @@ export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "executors"; readonly safeguards: Partial<Safeguards> }
   | { readonly swarm: "transact" | "two-phase" | "topics" | "windows"; readonly wrap: Wrap }
   | { readonly swarm: "sagas"; readonly rules: Partial<SagaRules> }
-  | { readonly swarm: "groups"; readonly wrap: Wrap }
+  | { readonly swarm: "groups" | "consumers"; readonly wrap: Wrap }
 );
 
 /** Defines a bug for the simulation of whole servers and their clients. */
@@ -57,6 +58,11 @@ function inGroup(id: string, title: string, wrap: Wrap): InjectedBug {
 /** Defines a bug in the clients of the simulation of two-phase commit. */
 function inTwoPhase(id: string, title: string, wrap: Wrap): InjectedBug {
   return { id, title, swarm: "two-phase", wrap };
+}
+
+/** Defines a bug in the members of the simulation of a topic's groups. */
+function inConsumer(id: string, title: string, wrap: Wrap): InjectedBug {
+  return { id, title, swarm: "consumers", wrap };
 }
 
 /** Defines a bug in the producers of the simulation of a topic. */
@@ -262,6 +268,8 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   inGroup("A1", "a partition is released before its callback has ended", group.releasesAtOnce),
   inGroup("A2", "a partition that comes back has its earlier token", group.remembersTokens),
   inGroup("A3", "a member's record outlives its session", group.outlivesSession),
+  inConsumer("C1", "a commit ignores its token", consumers.ignoresToken),
+  inConsumer("C2", "a transaction commits although its event is done", consumers.ignoresPosition),
   inTopic("L1", "a repeated request gets a new sequence number", topics.numbersEachAttempt),
   inTopic("L2", "a late request is applied after later ones", topics.forgetsEarlierRequests),
   inTopic("L3", "a new epoch does not fence the old producer", topics.ignoresEpoch),

@@ -17,7 +17,8 @@ import { define } from "../../../src/sdk/index.ts";
 import { simulate, type World } from "../../../src/testing/index.ts";
 import { disturb } from "../agreement/disturb.ts";
 import { type Wrap, wrapped } from "../agreement/wrapped.ts";
-import { eventsOf, lossy } from "./topics.ts";
+import { lossy } from "./topic-simulation.ts";
+import { eventsOf } from "./topics.ts";
 
 const KEYS = ["a", "b", "c", "d", "e"];
 const retry = { attempts: 1_000, minMs: 10, maxMs: 100 };
@@ -47,7 +48,10 @@ export async function simulateConsumers(seed: number, bug?: Wrap): Promise<numbe
     let count = 0;
     world.process("producer", async ({ q, calm }) => {
       for (; !calm.aborted; await world.sleep(Math.random() * 150))
-        await q.topic(Orders).publish(count, { key: KEYS[count++ % KEYS.length] }).catch(ignore);
+        await q
+          .topic(Orders)
+          .publish(count, { key: KEYS[count++ % KEYS.length] })
+          .catch(ignore);
     });
     for (const name of MEMBERS)
       world.process(name, async ({ q }) => {

@@ -82,7 +82,8 @@ function ignore(error: unknown): undefined {
   if (!QuorateError.is(error)) throw error;
 }
 
-function lossy(world: World): Wrap {
+/** Delays some requests, and loses some replies. */
+export function lossy(world: World): Wrap {
   return (inner) => ({
     run: async (procedure, args, options) => {
       if (chance(0.1)) {

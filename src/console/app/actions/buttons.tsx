@@ -7,7 +7,8 @@ import { Dropdown } from "../ui/dropdown.tsx";
 import { type Action, StartAction, titleOf } from "./action.ts";
 
 /** Programs call these methods to take and finish work. A person rarely does. */
-const FOR_PROGRAMS = /^(accept|admit|allow|complete|confirm|decline|extend|extendLease|release)$/;
+const FOR_PROGRAMS =
+  /^(accept|ack|admit|allow|complete|confirm|decline|extend|extendLease|release)$/;
 
 export function isForPrograms({ name, waits, input }: Method): boolean {
   return waits === true || input.required?.includes("claimId") === true || FOR_PROGRAMS.test(name);

@@ -1,4 +1,4 @@
-/** The page of a topic: its events, page by page, and its partitions. */
+/** The page of a topic: its groups, its events page by page, and its partitions. */
 import type { TopicEvent } from "../../../mechanisms/ordering/topic/events.ts";
 import type { TopicExplanation } from "../../../mechanisms/ordering/topic/topic.ts";
 import { formatBytes, formatCount } from "../format.ts";
@@ -11,6 +11,7 @@ import { Loaded } from "../ui/loaded.tsx";
 import { type Column, Table } from "../ui/table.tsx";
 import { Time } from "../ui/time.tsx";
 import { ObjectFrame } from "./frame.tsx";
+import { TopicGroup } from "./topic-groups.tsx";
 
 type Topic = Wire<TopicExplanation>;
 type Partition = Topic["partitions"][number];
@@ -23,6 +24,9 @@ export function TopicPage({ subject }: { readonly subject: Subject }) {
     <ObjectFrame subject={subject} live={useObject<Topic>(subject)}>
       {(topic) => (
         <>
+          {topic.groups.map((group) => (
+            <TopicGroup key={group.group} subject={subject} group={group} />
+          ))}
           <Events subject={subject} partitions={topic.partitions} />
           <Partitions partitions={topic.partitions} />
         </>

@@ -8,10 +8,10 @@ import { Icon } from "./icon.tsx";
 export type Tone = "bad" | "warn" | "good" | "busy" | "idle";
 
 const TONES: readonly (readonly [Tone, RegExp])[] = [
-  ["bad", /failed|attention|doubt|unknown|stuck|failing|unowned/],
+  ["bad", /failed|stopped|^dead$|refused|attention|doubt|unknown|stuck|failing|unowned/],
   [
     "warn",
-    /compensat|delayed|paused|parked|blocked|cancelled|abort|moving|leaving|drained|other-count/,
+    /compensat|retrying|redriven|delayed|paused|parked|blocked|cancelled|abort|moving|leaving|drained|other-count/,
   ],
   ["good", /done|succeeded|committed|confirmed|leader|serving|^owned|^active/],
   ["busy", /running|waiting|ready|held|loading|releasing/],

@@ -58,7 +58,11 @@ test("[CON-8] [CON-9] members that join and stop under load handle each event on
     };
     member.q.topic(Orders).work(handler, { group, concurrency: 2, signal: stop.signal });
     await clock.advance(200);
-    if (name === 0) assert.ok(seen.every(({ length }) => length > 10), "a partition starves");
+    if (name === 0)
+      assert.ok(
+        seen.every(({ length }) => length > 10),
+        "a partition starves",
+      );
     if (stops.push(stop) > 2) stops.shift()?.abort();
   }
   await clock.advance(2_000);
@@ -227,7 +231,8 @@ for (const onFailure of ["stop", "dead-letter"] as const)
       const handler = async ({ partition, payload }: Event): Promise<void> => {
         // The other partitions' events take long, so each death hits one of them too.
         if (partition > 0) await clock.sleep(500);
-        if (partition > 0 || payload !== 10) return void (isDead || done.add(`${partition}/${payload}`));
+        if (partition > 0 || payload !== 10)
+          return void (isDead || done.add(`${partition}/${payload}`));
         [isDead, deaths] = [true, deaths + 1];
         process.kill();
         await supervise();
@@ -296,7 +301,11 @@ test("[CON-15] [WRK-8] a payload that old workers refuse waits for a new worker,
   await using world = await virtual();
   const { q, clock } = world;
   await q.topic("orders").publishMany([1, "two", 3].map((payload) => ({ payload })));
-  const [old, stop, seen] = [q.topic("orders", { payload: z.number() }), new AbortController(), [] as unknown[]];
+  const [old, stop, seen] = [
+    q.topic("orders", { payload: z.number() }),
+    new AbortController(),
+    [] as unknown[],
+  ];
   const handler = (events: readonly { payload: unknown; attempt: number }[]): unknown =>
     seen.push(events.map(({ payload, attempt }) => `${String(payload)}:${attempt}`).join());
   old.workBatches(handler, { group, size: 3, signal: stop.signal });
@@ -307,7 +316,10 @@ test("[CON-15] [WRK-8] a payload that old workers refuse waits for a new worker,
   q.topic("orders").workBatches(handler, { group, size: 3 });
   await clock.advance(HOUR_MS);
   assert.deepEqual(seen, ["1:1", "two:1", "3:1"]);
-  assert.equal((await old.explain()).trouble, "group forgotten has stopped at event 1 of partition 0");
+  assert.equal(
+    (await old.explain()).trouble,
+    "group forgotten has stopped at event 1 of partition 0",
+  );
 });
 
 test("[WRK-1] an event that was finished in an outage is not repeated, although the partition was lost", async () => {
