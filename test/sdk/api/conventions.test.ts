@@ -58,7 +58,9 @@ test("[API-17] for a missing item, get returns undefined and updates return `not
       if (positional[0] === "claimId") continue;
       // A limit has no missing keys: each begins with the full rate.
       if (kind === "limit" && name === "get") continue;
-      const result = JSON.stringify(await made[name]?.(...positional));
+      const place = name === "reset" ? "end" : { partition: 0, position: 0 };
+      const given = positional[0] === "group" ? ["group", place] : positional;
+      const result = JSON.stringify(await made[name]?.(...given));
       if (name === "get") assert.equal(result, undefined, kind);
       else
         assert.match(result, /^{"ok":false,"reason":"not-found","why":".+"}$/, `${kind} ${name}`);

@@ -104,6 +104,8 @@ async function explainGroup(
     on.count(letters, prefixEnd(letters), call),
   ]);
   const owners = new Map(members.flatMap(({ who, holds }) => holds.map(({ unit }) => [unit, who])));
+  // The one active worker of a windows job reads every partition.
+  const ownerOfAll = members[0]?.partitions === 1 ? owners.get("0") : undefined;
   const partitions: PartitionLag[] = [];
   let missed = 0;
   for (const head of log.partitions) {
@@ -111,7 +113,7 @@ async function explainGroup(
     const stored = kv && positionRecord.read(kv);
     if (kv !== undefined && stored === undefined) return undefined;
     const current = positionIn(record, head.partition, stored);
-    partitions.push(lagOf(head, current, owners.get(String(head.partition))));
+    partitions.push(lagOf(head, current, ownerOfAll ?? owners.get(String(head.partition))));
     const uncounted = head.first - Math.max(current.position, current.missedUntil ?? 0);
     missed += (current.missed ?? 0) + Math.max(0, uncounted);
   }
