@@ -4,6 +4,7 @@
  * Streams, and Quorate on PostgreSQL with a table. The sides alternate, and the first round is an
  * uncounted warm-up.
  */
+import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/sdk/index.ts";
 import { postgresMissing } from "../../test/backends/postgres/postgres-process.ts";
 import { exitWithError } from "../../tools/command-line.ts";
@@ -150,23 +151,30 @@ async function measureMemory({ events }: TopicOptions, report: Report): Promise<
   for (const [how, load] of [
     ["1000 at a time", { ...IN_BULK, events }],
     ["by 64 callers", { callers: 64, atOnce: 1, events }],
-    ["one by one", { callers: 1, atOnce: 1, events: Math.ceil(events / 4) }],
+    ["one by one", { callers: 1, atOnce: 1, events: Math.ceil(events / 10) }],
   ] as const) {
     const server = await startQuorate({ probed: true });
     const url = `quorate://127.0.0.1:${server.port}`;
     const [producer, q] = [await startClient("quorate", url), await connect(url)];
     const { keyspace } = q.commitment;
     const used = async (): Promise<number> => {
+      // A collection frees buffers in the background, so only the next one sees them gone.
+      await memoryOf(server);
+      await sleep(200);
       const { heapBytes, externalBytes } = await memoryOf(server);
       return heapBytes + externalBytes;
     };
     const usedWithoutHistory = async (): Promise<number> => {
+      // The server also keeps the last 16 MiB of its log. Give them the same content each time.
+      await producer.run("publish", "padding", { ...IN_BULK, events: 100_000 });
+      await producer.run("delete", "padding");
+      await q.kv.put("last", "");
       const { revision } = await keyspace.call({ kind: "status" });
       await keyspace.call({ kind: "compact", revision, physical: true });
       return await used();
     };
-    // The first events also fill the buffers of the server, and make it compile its code.
-    await producer.run("publish", "first", load);
+    // The first events make the server compile its code.
+    await producer.run("publish", "first", { ...load, events: load.events / 5 });
     const before = await usedWithoutHistory();
     const bytes = EVENT_BYTES * (await producer.run("publish", "second", load));
     const withHistory = ((await used()) - before) / bytes;
