@@ -181,7 +181,7 @@ export function onCall(open: OpenTab): void {
       await tenants.namespace("acme").namespace("eu").queue("invoices").add(1);
       await using tab = await open();
       await tab.show(base, ["#/?namespace=tenants", "Needs attention (1)"]);
-      await tab.link(/invoices in tenants \/ acme \/ eu/).click();
+      await tab.link(/invoices .*in namespace tenants \/ acme \/ eu/).click();
       await tab.sees("1 ready");
       await tenants.namespace("acme").namespace("eu").queue("invoices").cancel("#1");
       await Promise.all(

@@ -57,8 +57,7 @@ async function check(namespace: Path, signal: AbortSignal): Promise<Scan<Concern
     client.get<WaitGraph>("/waits", {}, signal),
   ]);
   const concern = (page: string, name: string | undefined, text: string): Concern => {
-    const title = `${name ?? "Deadlock"} in ${namespace.join(" / ")}`;
-    return { namespace, page, name, title, text };
+    return { namespace, page, name, title: name ?? "Deadlock", text };
   };
   return {
     items: [

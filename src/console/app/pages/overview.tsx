@@ -175,13 +175,14 @@ function Attention({
 }
 
 function line({ title, text, ...place }: Concern): ReactNode {
-  const { page, name } = place;
+  const { page, name, namespace } = place;
   return (
     <li key={`${linkTo(place)} ${name ?? text}`}>
       <a className="line" href={linkTo(place)}>
         <span className="kind">{words(page)}</span> <b>{title}</b>{" "}
         <span className="text">
           <Sentence text={text} />
+          {namespace && <div className="muted">in namespace {namespace.join(" / ")}</div>}
         </span>
         <Icon name="next" />
       </a>

@@ -8,12 +8,12 @@ import { Icon } from "./icon.tsx";
 export type Tone = "bad" | "warn" | "good" | "busy" | "idle";
 
 const TONES: readonly (readonly [Tone, RegExp])[] = [
-  ["bad", /failed|stopped|^dead$|refused|attention|doubt|unknown|stuck|failing|unowned/],
+  ["bad", /failed|stopped|^dead$|refused|attention|unreadable|doubt|unknown|stuck|failing|unowned/],
   [
     "warn",
-    /compensat|retrying|redriven|delayed|paused|parked|blocked|cancelled|abort|moving|leaving|drained|other-count/,
+    /compensat|unhealthy|retrying|redriven|delayed|paused|parked|blocked|cancelled|abort|moving|leaving|drained|other-count/,
   ],
-  ["good", /done|succeeded|committed|confirmed|leader|serving|^owned|^active/],
+  ["good", /done|succeeded|healthy|committed|confirmed|leader|serving|^owned|^active/],
   ["busy", /running|waiting|ready|held|loading|releasing/],
 ];
 

@@ -13,7 +13,7 @@ const prefix = "s/";
 
 test("[SEQ-1] [SEQ-2] [SEQ-5] a sequence behaves like an array of keys", () => {
   const operation = fc.oneof(
-    fc.array(fc.constantFrom(..."abcdefgh"), { maxLength: 4 }),
+    fc.array(fc.constantFrom(..."a b c d e f g h".split(" ")), { maxLength: 4 }),
     fc.nat(12),
   );
   fc.assert(

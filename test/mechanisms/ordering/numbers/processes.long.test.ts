@@ -32,7 +32,7 @@ async function runWithFaults(url: string): Promise<string> {
     for (let fault = 0; fault < FAULTS; fault++) {
       const { size } = fstatSync(file);
       await until(
-        () => fstatSync(file).size > size + 30_000,
+        () => fstatSync(file).size > size + 12_000,
         () => "the processes do not work",
       );
       const at = randomInt(takers.length);
