@@ -33,6 +33,8 @@ export type Authorize = (
 /** The store as one caller sees it. */
 export interface Grant extends OnCommitment {
   readonly access: Permission["access"];
+  /** Set if the caller is a user of this server. All its tokens share one limit of watches. */
+  readonly user?: string | undefined;
   /** Throws UNAUTHENTICATED or PERMISSION_DENIED if the permission has ended. */
   check(): Promise<void>;
   /** Lists the cluster's members. Only a server that is a member has this. */

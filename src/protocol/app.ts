@@ -72,7 +72,7 @@ export function createApp(options: AppOptions): App {
     const grant = { ...given, commitment, access: isReadOnly ? "read" : given.access } as const;
     const untilGone: Exchange["untilGone"] = () =>
       commitment.anySignal([c.env.signal(), options.stopping]);
-    const countWatch = (ended: AbortSignal): void => takePlace(given.commitment, ended);
+    const countWatch = (ended: AbortSignal): void => takePlace(given, ended);
     return {
       request,
       query,

@@ -20,6 +20,7 @@ import { encodeBody } from "../../src/wire/http/messages.ts";
 import { byToken } from "../backends/http/gateway.ts";
 import { failsWith } from "../conformance/keyspace/fixture.ts";
 import { SimClock } from "../support/sim-clock.ts";
+import { serverWithUsers } from "./secured.ts";
 
 const EVERYTHING = { key: OPEN_END, end: OPEN_END };
 const put = (key: string, lease?: bigint) =>
@@ -275,7 +276,7 @@ test("[HTB-15] watches and event streams share a limit for each granted namespac
   };
   const events = "events?kind=counter&name=c";
   const others = Array.from({ length: 4_095 }, () => new AbortController());
-  for (const { signal } of others) takePlace(store.namespace("a").commitment, signal);
+  for (const { signal } of others) takePlace(store.namespace("a"), signal);
   await ask("read.a", "keyspace", {
     method: "POST",
     body: encodeBody({ kind: "watch", request: EVERYTHING }),
@@ -288,6 +289,19 @@ test("[HTB-15] watches and event streams share a limit for each granted namespac
   others[0]?.abort();
   assert.match(await ask("read.a", events), /event: state/);
   assert.match(await ask("read.a", events), /OVERLOADED/);
+});
+
+test("[HTB-15] all tokens of a server's user share one limit of watches", async () => {
+  await using secured = await serverWithUsers();
+  const { q, writer, reader } = secured;
+  const others = Array.from({ length: 4_096 }, () => new AbortController());
+  for (const { signal } of others) takePlace({ commitment: q.commitment, user: "writer" }, signal);
+  const events = "events?kind=counter&name=c";
+  assert.match(await (await writer.fetch(events)).text(), /OVERLOADED/);
+  const allowed = await reader.fetch(events);
+  assert.equal(allowed.status, 200);
+  await allowed.body?.cancel();
+  for (const each of others) each.abort();
 });
 
 test("[HTB-15] a watch that nobody reads ends after five minutes", async (t) => {

@@ -70,8 +70,10 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
     callers.set(key, caller);
     const [oldest = ""] = callers.keys();
     if (callers.size > CALLERS_MAX) callers.delete(oldest);
-    const access = isOpen || mayWrite(driver, caller.identify()) ? "write" : "read";
-    return { commitment: caller.commitment, access, check, members: parts.members };
+    const identity = caller.identify();
+    const access = isOpen || mayWrite(driver, identity) ? "write" : "read";
+    const user = identity.kind === "user" ? identity.name : undefined;
+    return { commitment: caller.commitment, access, user, check, members: parts.members };
   };
   const login = (user: string, password: string): Promise<string> =>
     authenticator.login(user, password);

@@ -139,7 +139,7 @@ export function registry(
     releaseLease: async (address, call) => {
       requireId(stored, "address", address);
       const existed = await stored.run(leave, { prefix, address }, call);
-      return deleteResult(`lease of ${address} in ${object}`, existed);
+      return deleteResult(`member ${address} with a deadline in ${object}`, existed);
     },
     list: (listing = {}) =>
       listItems(stored, listing, {
