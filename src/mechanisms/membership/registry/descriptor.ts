@@ -37,7 +37,7 @@ export const registryDescriptor: Descriptor = {
     'registry/<name>/d/<address>: JSON {"layout":1,"atMs"}, the deadline of a member without a session',
   ],
   examples: [
-    `search lease 10.0.0.4:8080 --ttl 30s --meta '{"zone":"a"}'`,
+    `search lease 10.0.0.4:8080 --ttl-ms 30000 --meta '{"zone":"a"}'`,
     "search view",
     "search release-lease 10.0.0.4:8080",
   ],

@@ -25,7 +25,7 @@ export const snowflakeDescriptor: Descriptor = {
     'snowflake/<name>/epoch: JSON {"layout":1,"epochMs"}',
     'snowflake/<name>/m/<machine id in 4 digits>: JSON {"layout":1,"holder","by","fromMs","untilMs"}',
   ],
-  examples: ["events lease --ttl 1m", "events explain"],
+  examples: ["events lease --ttl-ms 60000", "events explain"],
   handle: leasedSnowflake,
   inspectOptions: {},
 };
