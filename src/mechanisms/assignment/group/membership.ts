@@ -10,6 +10,7 @@
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Cancel, type Clock, idle } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
@@ -42,7 +43,7 @@ export class Membership<J, R extends Stepped> {
   /** The calls that ended early and wait for the pause to end. */
   readonly #resting = new Set<Call<J>>();
   readonly #restarts: Backoff;
-  readonly #onSessionEnd = (): void => this.#lose(this.#session.signal.reason as QuorateError);
+  #forgetSession = (): void => {};
   #cancelRestart: Cancel | undefined;
   #restartedAt = -Infinity;
   #intent: MemberStep["intent"] = "join";
@@ -57,8 +58,9 @@ export class Membership<J, R extends Stepped> {
     this.#id = `${session.lease.toString(16)}-${session.nextHold()}`;
     this.#clock = idle(clock);
     this.#restarts = new Backoff({ clock, entropy }, RESTART_PAUSES);
-    if (session.signal.aborted) this.isLost = true;
-    else session.signal.addEventListener("abort", this.#onSessionEnd, { once: true });
+    const { signal } = session;
+    if (signal.aborted) this.isLost = true;
+    else this.#forgetSession = onAbort(signal, () => this.#lose(signal.reason as QuorateError));
   }
 
   /** True if no callback of this membership runs. */
@@ -204,6 +206,6 @@ export class Membership<J, R extends Stepped> {
 
   #end(): void {
     this.#cancelRestart?.();
-    this.#session.signal.removeEventListener("abort", this.#onSessionEnd);
+    this.#forgetSession();
   }
 }
