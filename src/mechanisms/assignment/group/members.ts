@@ -83,26 +83,65 @@ export const profileFields: is.FieldsOf<Profile> = {
   meta: is.optional(is.json),
 };
 
-const hold = is.struct<Hold>({
-  unit: is.shortText,
+/**
+ * Neighbouring holds that differ only in their unit. One step usually claims or revokes many units, so
+ * this form is a tenth of the size. Every member receives and parses each version of each record.
+ */
+type Run = Omit<Hold, "unit"> & { readonly units: readonly string[] };
+type Packed = Omit<MemberRecord, "holds"> & { readonly holds: readonly Run[] };
+
+const run = is.struct<Run>({
+  units: is.list(is.shortText),
   token: is.count,
   since: is.instantMs,
   revokedAt: is.optional(is.instantMs),
   restarts: is.optional(is.count),
 });
 
-export const memberRecord: StoredRecord<MemberRecord> = record(
+const packedRecord = record(
   "group",
-  is.struct<MemberRecord>({
+  is.struct<Packed>({
     ...profileFields,
     since: is.instantMs,
     tokenBase: is.count,
-    holds: is.list(hold, 2 * UNITS_MAX),
+    holds: is.where(
+      is.list(run),
+      `a list of at most ${2 * UNITS_MAX} units`,
+      (runs) => runs.reduce((sum, { units }) => sum + units.length, 0) <= 2 * UNITS_MAX,
+    ),
     isLeaving: is.optional(is.flag),
     error: is.optional(is.shortText),
     expiresAt: is.optional(is.instantMs),
   }),
 );
+
+export const memberRecord: StoredRecord<MemberRecord> = {
+  encode: (member) => packedRecord.encode({ ...member, holds: pack(member.holds) }),
+  decode: (kv) => unpack(packedRecord.decode(kv)),
+  read: (kv) => {
+    const packed = packedRecord.read(kv);
+    return packed && unpack(packed);
+  },
+};
+
+function pack(holds: readonly Hold[]): Run[] {
+  const runs: (Run & { readonly units: string[] })[] = [];
+  for (const { unit, token, since, revokedAt, restarts } of holds) {
+    const last = runs.at(-1);
+    const isSameClaim = last?.token === token && last.since === since;
+    if (isSameClaim && last.revokedAt === revokedAt && last.restarts === restarts)
+      last.units.push(unit);
+    else runs.push({ units: [unit], token, since, revokedAt, restarts });
+  }
+  return runs;
+}
+
+function unpack(packed: Packed): MemberRecord {
+  const holds: Hold[] = [];
+  for (const { units, token, since, revokedAt, restarts } of packed.holds)
+    for (const unit of units) holds.push({ unit, token, since, revokedAt, restarts });
+  return { ...packed, holds };
+}
 
 export function memberKey(prefix: string, id: string): Bytes {
   return (prefix + MEMBERS + id) as Bytes;

@@ -152,9 +152,9 @@ function nextHolds(
     return [isMine(hold.unit) || hold.revokedAt !== undefined ? hold : { ...hold, revokedAt: now }];
   });
   if (isPartial) return holds;
-  const taken = new Set(all.flatMap((each) => each.holds.map(({ unit }) => unit)));
-  for (const unit of target.keys())
-    if (isMine(unit) && !taken.has(unit)) holds.push({ unit, token: NEW_TOKEN, since: now });
+  const free = new Set([...target.keys()].filter(isMine));
+  for (const each of all) for (const { unit } of each.holds) free.delete(unit);
+  for (const unit of free) holds.push({ unit, token: NEW_TOKEN, since: now });
   return holds;
 }
 

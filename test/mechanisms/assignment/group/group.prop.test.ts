@@ -103,7 +103,8 @@ class Members {
     this.sent.push(args);
     const told = holdsOf(this.store.run(step, args));
     const after = this.all;
-    assert.deepEqual(told, after.find(({ id }) => id === args.id)?.holds ?? []);
+    const { holds: stored = [] } = after.find(({ id }) => id === args.id) ?? {};
+    assert.equal(JSON.stringify(told), JSON.stringify(stored));
     const units = after.flatMap(({ holds }) => holds.map(({ unit }) => unit));
     assert.equal(new Set(units).size, units.length, "a partition has two owners");
     const counts = after.flatMap(({ holds, partitions }) => (holds.length > 0 ? partitions : []));
