@@ -80,4 +80,6 @@ export const SEEDS: Readonly<Record<string, number>> = {
   C2: 1,
   S1: 3,
   S2: 2,
+  V2: 1,
+  V1: 2,
 };

@@ -5,18 +5,19 @@
 import { must } from "../../../src/base/assert.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { windows } from "../../../src/sdk/aggregation.ts";
-import { simulate } from "../../../src/testing/index.ts";
+import { simulate, type World } from "../../../src/testing/index.ts";
 import { disturb } from "../agreement/disturb.ts";
 import { type Wrap, wrapped } from "../agreement/wrapped.ts";
 import { assertEqualsBatch, defineJob, WINDOWS } from "./job.ts";
 
 const WORKERS = ["x", "y", "z"];
+const EVENTS_MAX = 100;
 const below = (limit: number): number => Math.floor(Math.random() * limit);
 
 /** Runs one seed, and returns the job's totals. Throws `SimulationError` for a violation. */
 export async function simulateWindows(seed: number, bug?: Wrap) {
   const window = must(WINDOWS[seed % WINDOWS.length], "a window");
-  const defined = defineJob("clicks", window, { delayMs: 50 });
+  const defined = defineJob("clicks", window, { delayMs: 10 });
   const totals = { results: 0, late: 0 };
   await simulate({ seed, faultsMs: 8_000, smallerRuns: 0 }, (world) => {
     let [isOver, difference] = [false, "the job was not checked" as string | undefined];
@@ -26,7 +27,10 @@ export async function simulateWindows(seed: number, bug?: Wrap) {
         async ({ q }) => {
           const stop = new AbortController();
           const options = { signal: stop.signal, onError: () => {} };
-          const { done } = windows(wrapped(q, bug), defined.job).work(options);
+          const { done } = windows(
+            wrapped(wrapped(q, unlucky(world, name)), bug),
+            defined.job,
+          ).work(options);
           while (!isOver) await world.sleep(500);
           stop.abort();
           await done;
@@ -34,14 +38,16 @@ export async function simulateWindows(seed: number, bug?: Wrap) {
         { sessionTtlMs: 500 },
       );
     world.process("publisher", async ({ q, calm }) => {
-      for (; !calm.aborted; await world.sleep(below(100))) {
-        const events = Array.from({ length: 4 }, () => {
-          const timeMs = Math.floor(world.elapsedMs / 4) + below(150);
-          const payload = { key: `key ${below(5)}`, timeMs, amount: below(100) };
-          return { payload, partition: below(4) };
-        });
+      // A simulated server takes commits of up to 32 KiB. All results together stay below that.
+      for (let left = EVENTS_MAX; !calm.aborted; await world.sleep(below(150))) {
+        if (left-- <= 0) continue;
+        const timeMs = Math.floor(world.elapsedMs / 6) + below(250);
+        const payload = { key: `key ${below(3)}`, timeMs, amount: below(100) };
         // The model reads the topic, so it does not matter whether a failed call has happened.
-        await q.topic(defined.source).publishMany(events).catch(rethrowBug);
+        await q
+          .topic(defined.source)
+          .publish(payload, { partition: below(4) })
+          .catch(rethrowBug);
       }
       await world.sleep(2_000);
       while ((await q.windows(defined.job).flush().catch(rethrowBug)) === undefined);
@@ -55,6 +61,18 @@ export async function simulateWindows(seed: number, bug?: Wrap) {
     });
   });
   return totals;
+}
+
+/** Faults at random times mostly hit a worker that waits. This one hits it during a request. */
+function unlucky(world: World, name: string): Wrap {
+  return (inner) => ({
+    run: (...all) => {
+      const fault = Math.random() < 0.5 ? "crash" : "pause";
+      if (!world.calm.aborted && Math.random() < 0.05)
+        void world.sleep(below(10)).then(() => world.fault[fault](name, { forMs: 1 + below(800) }));
+      return inner.run(...all);
+    },
+  });
 }
 
 function rethrowBug(error: unknown): undefined {
