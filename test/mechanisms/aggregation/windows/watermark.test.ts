@@ -141,6 +141,26 @@ test("[WIN-6] a flush without a worker times out, is shown, and is done by the n
   assert.deepEqual(await closed(world, job), [[0, 60_000, 4]]);
 });
 
+test("[WIN-5] the source shows the job's lag as a group, and a reset of that group repeats nothing", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const job = defineJob("clicks", MINUTE);
+  const lags = async (): Promise<unknown> =>
+    (await q.topic("clicks").explain()).groups.map(({ group, lag }) => [group, lag]);
+  const stop = new AbortController();
+  q.windows(job.job).work({ signal: stop.signal });
+  await publishAt(q, job, 10_000);
+  await clock.settle();
+  stop.abort();
+  await publishAt(q, job, 20_000, [1, 2]);
+  assert.deepEqual(await lags(), [["windows/clicks", 2]]);
+  await q.topic("clicks").reset("windows/clicks", "beginning");
+  q.windows(job.job).work();
+  await clock.runUntil(q.windows("clicks").flush());
+  assert.deepEqual(await closed(world, job), [[0, 60_000, 6]]);
+  assert.deepEqual(await lags(), [["windows/clicks", 0]]);
+});
+
 test("[WIN-6] with whenQuiet: advance, event time follows the clock from the last event", async () => {
   await using world = await virtual();
   const job = defineJob("clicks", MINUTE, { idleMs: 5_000, delayMs: 2_000, whenQuiet: "advance" });
