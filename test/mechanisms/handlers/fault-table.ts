@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { connect, type Quorate, QuorateError } from "../../../src/sdk/index.ts";
+import { connect, type ConnectOptions, type Quorate, QuorateError } from "../../../src/sdk/index.ts";
 import { isLong } from "../../support/effort.ts";
 import { until } from "../../support/until.ts";
 import { OutageProxy } from "./outage-proxy.ts";
@@ -17,7 +17,7 @@ export interface TableBackend {
   /** A connection that no fault affects. */
   readonly q: Quorate;
   /** Connects a worker. Default: `connect`. */
-  readonly connect?: (url: string) => Promise<Quorate>;
+  readonly connect?: (url: string, options: ConnectOptions) => Promise<Quorate>;
   /** Returns the URL for the workers of a row. */
   urlFor(row: string): Promise<string>;
   /** Allows or refuses the logins of a row's workers, which connect through `proxy`. */
@@ -51,7 +51,8 @@ class Row {
     const proxy = await OutageProxy.start(
       (this.#url ??= await this.#backend.urlFor(this.settings.name)),
     );
-    const q = await (this.#backend.connect ?? connect)(proxy.url);
+    // The worker of a topic holds its partitions with its session, and has no other claim.
+    const q = await (this.#backend.connect ?? connect)(proxy.url, { sessionTtlMs: CLAIM_MS });
     const recorded: Handler = (work) => {
       this.runs.push(work.attempt);
       return handler(work);

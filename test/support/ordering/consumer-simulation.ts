@@ -41,9 +41,11 @@ function ignore(error: unknown): undefined {
 
 /** Runs one seed, and returns its number of events. Throws `SimulationError` for a violation. */
 export async function simulateConsumers(seed: number, bug?: Wrap): Promise<number> {
-  const mailed: GroupEvent<number>[] = [];
   let audit: Audit | undefined;
-  await simulate({ seed, faultsMs: 5_000, smallerRuns: 0 }, (world) => {
+  await simulate({ seed, faultsMs: 5_000, sessionTtlMs: 1_000, smallerRuns: 0 }, (world) => {
+    // A run that fails is repeated, to record its trace.
+    audit = undefined;
+    const mailed: GroupEvent<number>[] = [];
     const finished = new AbortController();
     let count = 0;
     world.process("producer", async ({ q, calm }) => {
@@ -104,7 +106,11 @@ function join(
     return orders.work((event) => mailed.push(event), { ...options, group: "mail" });
   const read = async (partition: number, token: number, until: AbortSignal): Promise<void> => {
     for await (const event of orders.read({ group: "billing", partition, token, signal: until }))
-      await apply(world, [event]);
+      for (let isDone = false; !isDone && !until.aborted; )
+        isDone = await apply(world, [event]).then(
+          () => true,
+          () => false,
+        );
   };
   return group(on, "billing", { topic: Orders }).work(
     async ({ partition, token, signal: owned }) => {

@@ -6,7 +6,7 @@ import { simulateConsumers } from "../../../support/ordering/consumer-simulation
 
 test("[CON-2] [CON-3] [CON-9] each event has its effect once and in order, despite lost replies, kills, pauses and partitions", async (t) => {
   const sum = { seeds: 0, events: 0 };
-  for (const seed of seeds({ count: Infinity, ms: 1_000 })) {
+  for (const seed of seeds({ count: Infinity, ms: 2_000 })) {
     sum.events += await simulateConsumers(seed);
     sum.seeds++;
   }
