@@ -19,7 +19,7 @@ const PageViews = define.topic<{ readonly visitor: string; readonly page: string
 
 function viewOf(number: number): { payload: { visitor: string; page: string } } {
   const page = ["/", "/teapot", "/cart", "/checkout"][number % 4] ?? "/";
-  return { payload: { visitor: `visitor-${number % 11}`, page } };
+  return { payload: { visitor: `visitor-${number % 23}`, page } };
 }
 
 /** Two views fail all their attempts. They succeed when they are redriven. */

@@ -7,7 +7,12 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { connect, type ConnectOptions, type Quorate, QuorateError } from "../../../src/sdk/index.ts";
+import {
+  connect,
+  type ConnectOptions,
+  type Quorate,
+  QuorateError,
+} from "../../../src/sdk/index.ts";
 import { isLong } from "../../support/effort.ts";
 import { until } from "../../support/until.ts";
 import { OutageProxy } from "./outage-proxy.ts";

@@ -76,7 +76,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   A1: 1,
   A2: 1,
   A3: 1,
-  C1: 3,
+  C1: 1,
   C2: 6,
   S1: 3,
   S2: 2,

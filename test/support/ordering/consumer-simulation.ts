@@ -42,7 +42,7 @@ function ignore(error: unknown): undefined {
 /** Runs one seed, and returns its number of events. Throws `SimulationError` for a violation. */
 export async function simulateConsumers(seed: number, bug?: Wrap): Promise<number> {
   let audit: Audit | undefined;
-  await simulate({ seed, faultsMs: 5_000, sessionTtlMs: 1_000, smallerRuns: 0 }, (world) => {
+  await simulate({ seed, faultsMs: 5_000, smallerRuns: 0 }, (world) => {
     // A run that fails is repeated, to record its trace.
     audit = undefined;
     const mailed: GroupEvent<number>[] = [];
@@ -56,14 +56,18 @@ export async function simulateConsumers(seed: number, bug?: Wrap): Promise<numbe
           .catch(ignore);
     });
     for (const name of MEMBERS)
-      world.process(name, async ({ q }) => {
-        const on = wrapped(wrapped(q, lossy(world)), bug);
-        const stop = new AbortController();
-        const { done } = join(world, on, name, mailed, stop.signal);
-        while (!finished.signal.aborted) await world.sleep(500);
-        stop.abort();
-        await done;
-      });
+      world.process(
+        name,
+        async ({ q }) => {
+          const on = wrapped(wrapped(q, lossy(world)), bug);
+          const stop = new AbortController();
+          const { done } = join(world, on, name, mailed, stop.signal);
+          while (!finished.signal.aborted) await world.sleep(500);
+          stop.abort();
+          await done;
+        },
+        { sessionTtlMs: 1_000 },
+      );
     disturb(world, MEMBERS);
     world.process("auditor", async ({ q, calm }) => {
       while (!calm.aborted) await world.sleep(1_000);
@@ -106,7 +110,7 @@ function join(
     return orders.work((event) => mailed.push(event), { ...options, group: "mail" });
   const read = async (partition: number, token: number, until: AbortSignal): Promise<void> => {
     for await (const event of orders.read({ group: "billing", partition, token, signal: until }))
-      for (let isDone = false; !isDone && !until.aborted; )
+      for (let isDone = false; !isDone && !until.aborted;)
         isDone = await apply(world, [event]).then(
           () => true,
           () => false,
