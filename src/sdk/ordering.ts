@@ -40,6 +40,7 @@ export type {
   PublishOptions,
   TopicProducer,
 } from "../mechanisms/ordering/topic/producer.ts";
+export type { ListedEvent, ListEventsOptions } from "../mechanisms/ordering/topic/pages.ts";
 export type { Published } from "../mechanisms/ordering/topic/publisher.ts";
 export type { ReplayOptions } from "../mechanisms/ordering/topic/replay.ts";
 export { blockSequence } from "../mechanisms/ordering/block-sequence/block-sequence.ts";

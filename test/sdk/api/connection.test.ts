@@ -385,6 +385,8 @@ describe("connection", { timeout: 120_000 }, () => {
       "inventory.explainUnit does not exist",
       // The outbox calls it. It is not part of the queue's public type.
       "queue.retryDelayed is not described",
+      // The SDK has it as `read({ from: "end" })`.
+      "topic.tail does not exist",
     ]);
   });
 

@@ -208,6 +208,7 @@ test("[API-20] every listing can resume from a cursor, even if the cursor's item
     await q.queue<string>("a", { fairBy: (tenant) => tenant }).add(id, { id });
     await q.outbox("a").publish(1, { id });
     await q.saga("a").start(1, { id });
+    await q.topic("a", { partitions: 2 }).publish(id, { partition: Number(id !== "ä") });
     await q.once("a", ONCE).run(id, () => 1);
     await q.inventory("a").hold([id], { for: id });
   }
@@ -215,6 +216,7 @@ test("[API-20] every listing can resume from a cursor, even if the cursor's item
     (options) => q.queue("a").list({ state: "ready", ...options }),
     (options) => q.queue("flow").children("#1", options),
     (options) => q.outbox("a").list(options),
+    (options) => q.topic("a").events(options),
     (options) => q.saga("a").list({ state: "running", ...options }),
     (options) => q.once("a", ONCE).list(options),
     (options) => q.inventory("a").list(options),

@@ -82,4 +82,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   S2: 2,
   V2: 1,
   V1: 2,
+  L1: 1,
+  L2: 25,
+  L3: 1,
 };

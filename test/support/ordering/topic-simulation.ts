@@ -34,8 +34,9 @@ const placeOf = (at: Pick<Event, "partition" | "position">): string =>
 
 /** Runs one seed, and counts the calls by outcome. Throws `SimulationError` for a violation. */
 export async function simulateTopic(seed: number, bug?: Wrap): Promise<Outcomes> {
-  const [calls, readers] = [[] as Call[], [] as Event[][]];
+  const outcomes = { published: 0, refused: 0, unknown: 0 };
   await simulate({ seed, faultsMs: 6_000, smallerRuns: 0 }, (world) => {
+    const [calls, readers] = [[] as Call[], [] as Event[][]];
     for (const name of ["p", "q", "r"])
       world.process(name, async ({ q, calm }) => {
         const log = topic(wrapped(wrapped(q, lossy(world)), bug), Log);
@@ -69,12 +70,11 @@ export async function simulateTopic(seed: number, bug?: Wrap): Promise<Outcomes>
       await world.sleep(15_000);
       log = await eventsOf(q.topic(Log));
     });
-    world.check("each event is stored once, in order, and readers agree", () =>
-      checkLog(log, calls, readers),
-    );
+    world.check("each event is stored once, in order, and readers agree", () => {
+      for (const { outcome } of calls) outcomes[outcome]++;
+      checkLog(log, calls, readers);
+    });
   });
-  const outcomes = { published: 0, refused: 0, unknown: 0 };
-  for (const { outcome } of calls) outcomes[outcome]++;
   return outcomes;
 }
 

@@ -57,7 +57,7 @@ function Events(props: { readonly subject: Subject; readonly partitions: readonl
   const from = Math.max(first, given ?? next - SHOWN);
   const live = useLive(
     [partition, given],
-    (signal) => call<Page<Event>>("list", { partition, from, limit: SHOWN }, signal),
+    (signal) => call<Page<Event>>("events", { partition, from, limit: SHOWN }, signal),
     { size: from },
   );
   const after = (live.data?.items.at(-1)?.position ?? next) + 1;

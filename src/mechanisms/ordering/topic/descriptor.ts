@@ -50,7 +50,7 @@ export const topicDescriptor: Descriptor = {
   ],
   examples: [
     "orders publish '{\"id\":7}' --event-key ann --partitions 4",
-    "orders list --limit 20",
+    "orders events --limit 20",
     "orders reset billing beginning --yes",
     "orders delete --yes",
   ],

@@ -9,7 +9,7 @@ import { groupMethods, groupsSchema } from "./consumer/methods.ts";
 import { TOPIC, type TopicOptions } from "./definition.ts";
 import { topicDescriptor } from "./descriptor.ts";
 import { PARTITIONS_MAX } from "./layout.ts";
-import { listEvents, readPage } from "./pages.ts";
+import { readPage } from "./pages.ts";
 import { topic, type TopicExplanation, type TopicHandle } from "./topic.ts";
 
 const handle = (at: Target, options?: TopicOptions<unknown>): TopicHandle =>
@@ -102,25 +102,23 @@ export const topicApi: Api = {
       result: is.ok({ events: z.array(is.object({ partition, position })) }),
       call: async (at, { events, ...options }) => {
         const results = await handle(at, options).publishMany(events, at.options);
-        return { ok: true, events: results.map(({ ok: _, ...place }) => place) };
+        return {
+          ok: true,
+          events: results.map(({ partition, position }) => ({ partition, position })),
+        };
       },
     }),
-    list: read({
+    events: read({
       summary: "list the events",
       cost: "4 round trips for each partition",
       input: {
         partition: partition.optional().describe("default: one after the other"),
         from: from.optional().describe("where to start; default: beginning"),
         ...paging,
-        after: z
-          .string()
-          .regex(/^\d{1,4}\/\d{1,15}$/, "expected `next` of the last page")
-          .optional()
-          .describe(paging.after.description ?? ""),
       },
       result: pageOf(event),
       call: (at, { limit, ...options }) =>
-        page(listEvents(objectOf(at, TOPIC, at.name), { ...options, ...at.options }), limit),
+        page(handle(at).events({ ...options, ...at.options }), limit),
     }),
     read: read({
       summary: "wait for the next events of a partition",
@@ -134,7 +132,7 @@ export const topicApi: Api = {
       },
       result: is.ok({
         events: z.array(is.object({ ...event, missed })),
-        next: is.count.describe("the position to give as `from` in the next call"),
+        nextPosition: is.count.describe("the position to give as `from` in the next call"),
       }),
       call: async (at, { partition = 0, from = "beginning", limit = PAGE_ITEMS, waitMs }) => {
         const options = { partition, from, limit, waitMs, ...at.options };

@@ -3,10 +3,9 @@ import { utf8 } from "../../../base/bytes.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import { deferCall } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
-import { lru } from "../../kit/lru.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
@@ -68,7 +67,6 @@ export class Producer {
   readonly #topic: TopicRef;
   readonly #named: Publisher | undefined;
   readonly #options: typeof OPTIONS;
-  #shared: Publisher | undefined;
 
   constructor(on: PrimitiveObject, definition: TopicDefinition, named?: Publisher) {
     this.#on = on;
@@ -121,14 +119,8 @@ export class Producer {
     };
   }
 
-  /** All handles of a topic on one connection share a publisher, and with it their order. */
   #publisher(): Publisher {
-    const known = this.#named ?? this.#shared;
-    if (known !== undefined) return known;
-    const { keyspace, prefix, entropy } = this.#on.layer;
-    const fresh = new Publisher(this.#on, { id: randomId(entropy) });
-    if (keyspace.spansRequests === true) return fresh;
-    return (this.#shared = lru(keyspace, `topic ${prefix}${this.#on.prefix}`, fresh));
+    return this.#named ?? sharedPublisher(this.#on);
   }
 
   async #stage(prepared: Prepared, options: TxOptions): Promise<Staged> {
@@ -145,4 +137,28 @@ export class Producer {
     }
     return { ok: true };
   }
+}
+
+/** The publishers of each connection, by the topic's prefix with its namespace. */
+const PUBLISHERS = new WeakMap<Keyspace, Map<string, Publisher>>();
+const IDLE_PUBLISHERS_MAX = 1_000;
+
+/**
+ * All handles of a topic on one connection share a publisher, and with it their order. An idle one
+ * is kept, because each new one leaves a record in the store for some minutes.
+ */
+function sharedPublisher(on: PrimitiveObject): Publisher {
+  const { keyspace, entropy } = on.layer;
+  const key = on.withNamespace(on.prefix);
+  const all = PUBLISHERS.get(keyspace) ?? new Map<string, Publisher>();
+  const known = all.get(key);
+  if (known !== undefined) return known;
+  const fresh = new Publisher(on, { id: randomId(entropy) });
+  if (keyspace.spansRequests === true) return fresh;
+  for (const [oldest, publisher] of all) {
+    if (all.size < IDLE_PUBLISHERS_MAX) break;
+    if (!publisher.isBusy) all.delete(oldest);
+  }
+  PUBLISHERS.set(keyspace, all.set(key, fresh));
+  return fresh;
 }

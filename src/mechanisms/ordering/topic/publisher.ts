@@ -83,6 +83,11 @@ export class Publisher {
     this.#spread = on.layer.entropy.u32();
   }
 
+  /** True while a call has not ended. */
+  get isBusy(): boolean {
+    return this.#isBusy;
+  }
+
   /** Appends `events` after those of all earlier calls, and returns a result for each. */
   send(
     topic: TopicRef,

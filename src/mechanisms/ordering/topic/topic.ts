@@ -29,6 +29,7 @@ import {
 import type { TopicEvent } from "./events.ts";
 import { explainLog, type LogExplanation } from "./explanation.ts";
 import { readState } from "./fetch.ts";
+import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
 import { cancelUpkeep, DEADLINES_PER_CANCEL, setRetention } from "./procedures.ts";
 import type { EventToPublish, PublishOptions, Staged, TopicProducer } from "./producer.ts";
 import { Producer, type Publishing } from "./producer.ts";
@@ -76,6 +77,8 @@ export interface TopicHandle<In = unknown, Out = In> extends ConsumerMethods<Out
    * CANCELLED if the topic is deleted.
    */
   read(options?: ReplayOptions): AsyncGenerator<TopicEvent<Out>, void>;
+  /** Lists the events that exist, as they are stored: it does not apply the schema. */
+  events(options?: ListEventsOptions): AsyncGenerator<ListedEvent, void>;
   /**
    * Changes the retention without publishing. It works on a full store. The next publish whose
    * definition has a retention replaces it.
@@ -128,6 +131,7 @@ export function topic(
     producer: (name, options) => producer.open(name, options),
     read: read as TopicHandle["read"],
     ...consumerMethods(on, definition),
+    events: (options) => listEvents(on, options),
     setRetention: async (given, options) => {
       const args = { prefix: on.prefix, retention: parseRetention(on.object, given) };
       return (await on.run(setRetention, args, options)) ? { ok: true } : notFound(on.object);

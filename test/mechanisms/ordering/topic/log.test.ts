@@ -44,6 +44,16 @@ test("[TOP-1] calls keep their order across handles, although their schemas fini
   assert.deepEqual(await payloadsOf(q.topic("t")), upTo(4));
 });
 
+test("[TOP-1] calls keep their order while the connection publishes to 1,200 other topics", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const first = q.topic("t", { payload: numbers(() => clock.sleep(100)) }).publish(0);
+  for (const wave of upTo(3))
+    await Promise.all(upTo(400).map((at) => q.topic([wave, at]).publish(0)));
+  await clock.runUntil(Promise.all([first, q.topic("t").publish(1)]));
+  assert.deepEqual(await payloadsOf(q.topic("t")), [0, 1]);
+});
+
 test("[TOP-2] a request that arrives after its producer gave it up does not follow later events", async () => {
   await using world = await virtual();
   const { q, clock } = world;
