@@ -33,6 +33,7 @@ export const descriptionSchema: z.ZodType = is.ok({
           input: jsonSchema,
           result: jsonSchema,
           positional: z.array(z.string()).optional(),
+          perLine: z.string().optional().describe("the field that the CLI can read line by line"),
           preview: z.string().optional(),
           ...{ waits: flag, destructive: flag, idempotent: flag, creates: flag, bulk: flag },
         }),
