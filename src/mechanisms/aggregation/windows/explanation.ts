@@ -29,7 +29,7 @@ export interface WindowsExplanation extends Explanation<"windows">, WindowsTotal
   /** Windows that end at or before it are closed. Absent until it has moved. */
   readonly watermarkAt?: Date | undefined;
   /** The partition that holds the watermark back. Absent if all are idle. */
-  readonly heldBy?: number | undefined;
+  readonly heldByPartition?: number | undefined;
   readonly lag: number;
   /** The number of keys with an open window. */
   readonly openKeys: number;
@@ -85,7 +85,7 @@ export async function explainWindows(
     ...workers.parties,
     ...(job !== undefined && { source: job.form.source, window: job.form.window }),
     ...(watermarkAt !== undefined && { watermarkAt }),
-    ...(heldBy !== undefined && { heldBy }),
+    ...(heldBy !== undefined && { heldByPartition: heldBy }),
     lag,
     openKeys,
     stateBytes,

@@ -28,7 +28,7 @@ export const windowsApi: Api = {
       source: z.string().optional().describe("the topic that it reads"),
       window: window.optional(),
       watermarkAt: is.instant.optional().describe("windows that end by this time are closed"),
-      heldBy: is.count.optional().describe("the partition that holds the watermark back"),
+      heldByPartition: is.count.optional().describe("the partition that holds the watermark back"),
       lag: is.count.describe("events that it has not processed"),
       openKeys: is.count,
       stateBytes: is.count,

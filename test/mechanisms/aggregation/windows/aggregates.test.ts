@@ -48,6 +48,32 @@ test("[WIN-10] every aggregate merges across slices and survives a restart", asy
   assert.equal(countMinSketch.fromBytes(Buffer.from(byUser, "base64")).count("user 3"), 10);
 });
 
+test("[WIN-1] the results of one job can be the source of another", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const fine = define.windows("fine", {
+    source,
+    window: { type: "tumbling", sizeMs: 10 },
+    time: ({ at }) => at,
+    delayMs: 0,
+    aggregate: ({ count }) => ({ requests: count() }),
+  });
+  const coarse = define.windows("coarse", {
+    source: fine.results,
+    window: { type: "tumbling", sizeMs: 100 },
+    time: ({ startAt }) => startAt,
+    delayMs: 0,
+    aggregate: ({ max }) => ({ peak: max(({ value }) => value.requests) }),
+  });
+  q.windows(coarse).work();
+  q.windows(fine).work();
+  for (const at of [1, 20, 21, 99, 100, 110])
+    await q.topic(source).publish({ at, user: "", ms: 0 });
+  await clock.settle();
+  const values = (await payloadsOf(q, coarse.results)).map(({ value }) => value);
+  assert.deepEqual(values, [{ peak: 2 }]);
+});
+
 test("[WIN-9] a sketch of another size is another definition", async () => {
   await using world = await virtual();
   const flush = (precision: number): Promise<unknown> =>

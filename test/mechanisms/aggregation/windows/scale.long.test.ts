@@ -18,7 +18,7 @@ for (const window of WINDOWS)
     const { q, clock } = world;
     const defined = defineJob("clicks", window, { delayMs: 100 });
     const random = prng(1);
-    const events = Array.from({ length: 1.25 * KEYS }, (_, at) => ({
+    const events = Array.from({ length: KEYS + 10_000 }, (_, at) => ({
       payload: { key: `user ${at % KEYS}`, timeMs: 1_000 + (random.u32() % 80), amount: at },
       partition: random.u32() % 4,
     }));

@@ -32,7 +32,7 @@ test("[WIN-3] a partition without events holds the watermark only for idleMs, an
   await clock.advance(2_999);
   assert.deepEqual(await closed(world, job), []);
   const waiting = await handle.explain();
-  assert.equal(waiting.heldBy, 3);
+  assert.equal(waiting.heldByPartition, 3);
   assert.match(waiting.summary, /held by partition 3/);
   await clock.advance(1);
   assert.deepEqual(await closed(world, job), [[0, 60_000, 3]]);
@@ -47,7 +47,7 @@ test("[WIN-3] a partition without events holds the watermark only for idleMs, an
     { partition: 3, position: 0, key: "a", at, watermarkAt, payload },
   ]);
   const after = await handle.explain();
-  assert.deepEqual([after.watermarkAt, after.heldBy, after.late], [watermarkAt, 3, 1]);
+  assert.deepEqual([after.watermarkAt, after.heldByPartition, after.late], [watermarkAt, 3, 1]);
 });
 
 test("[WIN-3] a partition that falls silent becomes idle, although the worker keeps being replaced", async () => {
