@@ -77,7 +77,7 @@ function positions(test: Test): void {
     a,
   }) => {
     const prices = a.topic<string>("compacted", { retention: { latestPerKey: true } });
-    await prices.publishMany([..."abcxxxx"].map((key) => ({ key, payload: key })));
+    await prices.publishMany("a b c x x x x".split(" ").map((key) => ({ key, payload: key })));
     await (await take(prices.read(owner(1)), 3)).at(-1)?.ack();
     await until(
       async () => (await payloadsOf(prices)).length === 4,

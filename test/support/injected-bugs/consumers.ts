@@ -28,4 +28,7 @@ export const ignoresToken = committing((_, { token }) => ({ token }));
 
 export const ignoresPosition = committing(({ at }, { position }) => ({
   at: Math.max(at, position),
+  from: position,
 }));
+
+export const checksOnlyLastEvent = committing(({ at }) => ({ from: at }));

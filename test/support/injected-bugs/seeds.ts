@@ -77,6 +77,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   A2: 1,
   A3: 1,
   C1: 1,
+  C3: 1,
   C2: 6,
   S1: 3,
   S2: 2,

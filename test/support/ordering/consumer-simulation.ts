@@ -18,7 +18,7 @@ import { simulate, type World } from "../../../src/testing/index.ts";
 import { disturb } from "../agreement/disturb.ts";
 import { type Wrap, wrapped } from "../agreement/wrapped.ts";
 import { lossy } from "./topic-simulation.ts";
-import { eventsOf } from "./topics.ts";
+import { eventsOf, upTo } from "./topics.ts";
 
 const KEYS = ["a", "b", "c", "d", "e"];
 const retry = { attempts: 1_000, minMs: 10, maxMs: 100 };
@@ -49,11 +49,11 @@ export async function simulateConsumers(seed: number, bug?: Wrap): Promise<numbe
     const finished = new AbortController();
     let count = 0;
     world.process("producer", async ({ q, calm }) => {
-      for (; !calm.aborted; await world.sleep(Math.random() * 150))
-        await q
-          .topic(Orders)
-          .publish(count, { key: KEYS[count++ % KEYS.length] })
-          .catch(ignore);
+      for (; !calm.aborted; await world.sleep(Math.random() * 500)) {
+        const burst = upTo(1 + Math.floor(Math.random() * 8)).map(() => count++);
+        const events = burst.map((payload) => ({ payload, key: KEYS[payload % KEYS.length] }));
+        await q.topic(Orders).publishMany(events).catch(ignore);
+      }
     });
     for (const name of MEMBERS)
       world.process(

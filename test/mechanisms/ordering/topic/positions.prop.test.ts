@@ -86,9 +86,10 @@ test("[CON-2] [CON-3] [CON-4] [CON-10] [CON-11] positions, failures and effects 
       } else if (verb === "transact") {
         const key = `effect ${index}`;
         const changes = { reads: [], writes: [{ key, value: "" }], appends: [] };
-        store.run(procedures.transact, { ...fence, at: position, isLetter: false, ...changes });
-        if (isValid && position >= row.position) effects.add(key);
-        if (isValid) advance(row, position + 1);
+        const span = { at: position, from: Math.max(0, position + 1 - attempt), isLetter: false };
+        store.run(procedures.transact, { ...fence, ...span, ...changes });
+        if (isValid && span.from >= row.position) effects.add(key);
+        if (effects.has(key)) advance(row, position + 1);
       } else {
         const event = { position, timeMs: 0, keyJson: "", payloadJson: "1" };
         const step = { position: 0, at: position, failed: { ...failed, attempt } };

@@ -4,7 +4,9 @@ import { test } from "node:test";
 import * as z from "zod";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define, JobError, QuorateError } from "../../../../src/sdk/index.ts";
+import type { RunningEvent } from "../../../../src/sdk/ordering.ts";
 import { virtual } from "../../../../src/testing/index.ts";
+import { isLong } from "../../../support/effort.ts";
 import { lagOf, publishNumbers, take } from "../../../support/ordering/consumers.ts";
 import { upTo } from "../../../support/ordering/topics.ts";
 import { observed } from "../../handlers/observed.ts";
@@ -216,6 +218,40 @@ for (const how of ["throws", "returns an Error"])
       [1],
     );
   });
+
+test("[CON-3] a batch that has timed out commits nothing once one of its events was repeated", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const orders = q.topic<number>("orders", { timeoutMs: 1_000 });
+  await publishNumbers(orders, 5);
+  const append = (events: readonly RunningEvent<number>[]) =>
+    events.at(-1)?.transact(async (tx) => {
+      const before = (await tx.get("applied"))?.value ?? "";
+      tx.put("applied", before + events.map(({ payload }) => payload).join(""));
+    });
+  const handler = async (events: readonly RunningEvent<number>[]): Promise<void> => {
+    await clock.sleep(events.length === 3 ? 1_500 : 400);
+    if (events.length === 3) await append(events);
+    else for (const event of events) await append([event]);
+  };
+  orders.workBatches(handler, { group, size: 3, onError });
+  await clock.advance(10_000);
+  assert.equal((await q.kv.get("applied"))?.value, "01234");
+});
+
+test("[CON-5] a worker passes a large compacted gap, and then has no lag", async () => {
+  const last = 3 + (isLong ? 100_000 : 2_000);
+  await using world = await virtual();
+  const { q, clock } = world;
+  const prices = q.topic<number>("prices", { retention: { latestPerKey: true } });
+  await prices.publishMany(upTo(last + 1).map((n) => ({ payload: n, key: `${Math.min(n, 3)}` })));
+  await prices.reset(group, 3);
+  await clock.advance(120_000);
+  const seen: number[] = [];
+  prices.work(({ position }) => seen.push(position), { group });
+  await clock.advance(1_000);
+  assert.deepEqual([seen, (await lagOf(prices)).lag], [[last], 0]);
+});
 
 for (const onFailure of ["stop", "dead-letter"] as const)
   test(`[CON-14] [WRK-5] an event that kills its process fails alone, with ${onFailure}`, async () => {

@@ -11,7 +11,6 @@ import { must } from "../../../../base/assert.ts";
 import { QuorateError } from "../../../../base/errors.ts";
 import { Backoff } from "../../../../base/ports/backoff.ts";
 import { idle } from "../../../../base/ports/clock.ts";
-import type { CallOptions } from "../../../../contract/keyspace.ts";
 import { warn } from "../../../kit/error-text.ts";
 import { follow } from "../../../kit/follow.ts";
 import { isTemporary } from "../../../kit/retry-waiting.ts";
@@ -21,7 +20,7 @@ import { Feed } from "./feed.ts";
 import type { Failing, OwnerStep, Standing } from "./owner-steps.ts";
 import { type Fence, groupKey, groupRecord } from "./positions.ts";
 import { consume } from "./procedures.ts";
-import { startOnce, type Subscription } from "./start.ts";
+import { openPartition, type Subscription } from "./start.ts";
 import { transactEvent } from "./transaction.ts";
 import type { GroupEvent, OwnerOptions } from "./types.ts";
 
@@ -29,23 +28,14 @@ type Own<S> = S extends { readonly do: "open" } ? never : Omit<S, keyof Fence | 
 /** A step without the fields that the cursor fills in. */
 export type CursorStep = Own<OwnerStep>;
 
-const TIMER_MS_MAX = 0x7fff_ffff;
-
-/** Opens a partition, and starts its group if it is new. */
-export async function openPartition(
-  subscription: Subscription,
-  { partition, token }: OwnerOptions,
-  isWorker: boolean,
-  call: CallOptions,
-): Promise<Standing | "stale-token"> {
-  const { on, group } = subscription;
-  const step = { prefix: on.prefix, group, partition, token, generation: 0, isWorker };
-  for (;;) {
-    const reply = await on.step(consume, { do: "open", ...step }, call);
-    if (typeof reply !== "string" || reply === "stale-token") return reply;
-    await startOnce(subscription, call);
-  }
+/** The events that a handler has received together. */
+export interface Span {
+  /** The first position that none of their transactions has committed. */
+  from: number;
+  readonly isLetter: boolean;
 }
+
+const TIMER_MS_MAX = 0x7fff_ffff;
 
 /** Passes the group's version to `notice` now and after each change, until `signal` aborts. */
 export async function followGroup(
@@ -168,7 +158,10 @@ export class Cursor {
     const full = { ...step, ...this.fence, position: this.next };
     const send = async (): Promise<Standing | undefined> => {
       const reply = await this.#insist(() => this.#subscription.on.step(consume, full), signal);
-      if (typeof reply === "string") return void this.refused(reply, full);
+      if (typeof reply === "string") {
+        this.refused(reply, full);
+        return undefined;
+      }
       if (step.do === "take" || step.do === "settle") this.redriven = reply.redriven;
       this.#adopt(reply);
       return reply;
@@ -185,13 +178,14 @@ export class Cursor {
     this.wake();
   }
 
-  /** Returns `transact` for the event at a position. */
-  transactAt(at: number, isLetter: boolean): GroupEvent["transact"] {
+  /** Returns `transact` for the event at a position. The events of a batch share `span`. */
+  transactAt(at: number, span: Span): GroupEvent["transact"] {
     const { fence } = this;
     return async (work, options) => {
-      const target = { ...fence, at, isLetter };
+      const target = { ...fence, at, from: Math.min(span.from, at), isLetter: span.isLetter };
       const result = await transactEvent(this.#subscription.on, target, work, options);
-      if (!result.ok) this.refused(result.reason, fence);
+      if (result.ok) span.from = Math.max(span.from, at + 1);
+      else this.refused(result.reason, fence);
       return result;
     };
   }

@@ -6,14 +6,13 @@ import type { FencingToken } from "../../../kit/token.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { parseEvent, type TopicEvent } from "../events.ts";
 import type { StoredEvent } from "../segment.ts";
-import type { Cursor } from "./cursor.ts";
+import type { Cursor, Span } from "./cursor.ts";
 import type { RunningEvent } from "./types.ts";
 
-export interface Delivery extends Task {
+export interface Delivery extends Task, Span {
   readonly cursor: Cursor;
   /** A batch is cut before the first event that the worker cannot read. */
   events: readonly StoredEvent[];
-  readonly isLetter: boolean;
 }
 
 export function firstOf<E>(events: readonly E[]): E {
@@ -78,7 +77,7 @@ class Running<T> implements RunningEvent<T> {
     this.missed = event.missed;
     this.attempt = delivery.attempt;
     this.token = delivery.cursor.fence.token;
-    this.transact = delivery.cursor.transactAt(event.position, delivery.isLetter);
+    this.transact = delivery.cursor.transactAt(event.position, delivery);
     this.#signal = signal;
     Object.defineProperty(this, "signal", Running.#SIGNAL);
   }

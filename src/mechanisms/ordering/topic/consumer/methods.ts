@@ -85,7 +85,7 @@ export const groupMethods: Api["methods"] = {
         generation: is.count.describe("give it to ack; it changes when the group is reset"),
         events: z.array(is.object({ ...event, missed: is.count })),
       }),
-      is.refused(["stale-token"]),
+      is.refused(["stale-token", "not-found"]),
     ]),
     call: (at, { group, ...options }) => handle(at).consume(group, { ...options, ...at.options }),
   }),

@@ -248,6 +248,7 @@ export class PartitionWorker<T> {
       addedAt,
       cursor,
       events,
+      from: position,
       isLetter,
     };
   }

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 Every change by an operator stores a new version of the group, which wakes its members.
- * - I2 A transaction writes nothing unless its event is not done yet, and it marks the event done.
+ * - I2 A transaction writes nothing if any of its events is done, and it marks them all done.
  */
 import type { Bytes } from "../../../../base/bytes.ts";
 import { PROCEDURE_KEYS_MAX, type Procedure, type Tx } from "../../../../contract/procedure.ts";
@@ -54,9 +54,10 @@ export const operate: BatchProcedure<Operation, Operated> = batchProcedure(
     redrive: atPosition,
   }),
   (tx, step): Operated => {
-    tx.useReserve("work");
-    if (step.do === "start" || step.do === "reset") return setStarts(tx, step);
     const group = readGroup(tx, step);
+    // A new group is new data, which a full store refuses.
+    if (group !== undefined) tx.useReserve("work");
+    if (step.do === "start" || step.do === "reset") return setStarts(tx, step);
     if (group === undefined) return "not-found";
     requirePartition("topic", step.partition, group.starts.length);
     return step.do === "redrive" ? redrive(tx, step, group) : changePosition(tx, step, group);
@@ -113,6 +114,8 @@ export interface Read {
 export interface TransactArgs extends Fence {
   /** The position of the event. */
   readonly at: number;
+  /** The transaction also stands for the events of its batch from this position on. */
+  readonly from: number;
   /** True if the event is a dead letter. The transaction then deletes the letter. */
   readonly isLetter: boolean;
   readonly reads: readonly Read[];
@@ -121,7 +124,7 @@ export interface TransactArgs extends Fence {
   readonly appends: readonly { readonly topic: TopicRef; readonly events: readonly EventLines[] }[];
 }
 
-export type Transacted = "committed" | "duplicate" | "conflict" | Fenced;
+export type Transacted = "committed" | "duplicate" | "overlap" | "conflict" | Fenced;
 
 export const transact: Procedure<TransactArgs, Transacted> = {
   ...procedure(
@@ -129,6 +132,7 @@ export const transact: Procedure<TransactArgs, Transacted> = {
     is.struct<TransactArgs>({
       ...fenceFields,
       at: is.integerBetween(0, Number.MAX_SAFE_INTEGER - 1),
+      from: is.count,
       isLetter: is.flag,
       reads: is.list(
         is.struct<Read>({ key: is.bytes, end: is.optional(is.key), revision: is.count }),
@@ -143,6 +147,7 @@ export const transact: Procedure<TransactArgs, Transacted> = {
       const letter = { ...args, position: args.at };
       if (args.isLetter ? readLetter(tx, letter) === undefined : args.at < stored.position)
         return "duplicate";
+      if (!args.isLetter && args.from < stored.position) return "overlap";
       if (!args.reads.every((read) => isUnchanged(tx, read))) return "conflict";
       if (args.isLetter) writeLetter(tx, letter, undefined);
       else commitPosition(tx, args, args.at + 1);

@@ -15,8 +15,10 @@ import * as is from "../../../kit/schema.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { applySchema, parseEvent, type TopicEvent } from "../events.ts";
 import { fetchEvents, type Fetched } from "../fetch.ts";
-import { Cursor, followGroup, openPartition } from "./cursor.ts";
+import { settingsKey } from "../layout.ts";
+import { Cursor, followGroup } from "./cursor.ts";
 import { consume } from "./procedures.ts";
+import { openPartition, tryOpen } from "./start.ts";
 import { requireOwner, requirePosition, type Subscription, subscriptionOf } from "./start.ts";
 import { fenceRefusal } from "./transaction.ts";
 import type { FenceRefusal, GroupReadOptions, OwnerOptions, ReadEvent } from "./types.ts";
@@ -79,7 +81,7 @@ async function* readEvents<T>(
           cursor.refused(reply, fence);
           return fenceRefusal(reply === "stale-token" ? reply : "reset");
         };
-        const transact = cursor.transactAt(stored.position, false);
+        const transact = cursor.transactAt(stored.position, { from: stored.position, isLetter: false });
         yield { ...(await applySchema(on, definition, parsed)), token: fence.token, ack, transact };
       }
     }
@@ -110,7 +112,7 @@ export type Consumed<T = unknown> =
       /** Empty if `waitMs` has passed. */
       readonly events: readonly TopicEvent<T>[];
     }
-  | Refused<"stale-token">;
+  | Refused<"stale-token" | "not-found">;
 
 export interface AckOptions extends Omit<OwnerOptions, "from">, CallOptions {
   readonly generation: number;
@@ -133,7 +135,14 @@ export async function consumePage<T>(
     throw on.invalid(`limit is ${formatValue(limit)}`, "Give a whole number from 1 to 1,000.");
   const subscription = subscriptionOf(on, definition, group, options.from);
   const time = new CallTime(on.layer.clock, options, Infinity);
-  const standing = await openPartition(subscription, options, false, { signal, timeoutMs });
+  const call = { signal, timeoutMs };
+  let standing = await tryOpen(subscription, options, false, call);
+  if (standing === "reset") {
+    // `openPartition` would wait for the topic without a limit.
+    const { kv } = await on.read(settingsKey(on.prefix), call);
+    if (kv === undefined && definition.partitions === undefined) return notFound(on.object);
+    standing = await openPartition(subscription, options, false, call);
+  }
   if (standing === "stale-token") return { ...fenceRefusal(standing), reason: standing };
   const { generation, position: from } = standing;
   const events: TopicEvent<T>[] = [];

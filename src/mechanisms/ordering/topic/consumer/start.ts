@@ -1,4 +1,4 @@
-/** Starts a group: turns `beginning`, `end` or a time into one position for each partition. */
+/** Starts a group at the beginning, the end or a time, and opens its partitions. */
 import { formatValue } from "../../../../contract/call-options.ts";
 import type { CallOptions, Keyspace } from "../../../../contract/keyspace.ts";
 import { requireId } from "../../../kit/arguments.ts";
@@ -11,8 +11,9 @@ import { readState, type TopicState } from "../fetch.ts";
 import { settingsKey } from "../layout.ts";
 import { requirePartitions } from "../log.ts";
 import { resolveFrom } from "../replay.ts";
-import { groupKey } from "./positions.ts";
-import { operate } from "./procedures.ts";
+import type { Standing } from "./owner-steps.ts";
+import { type Fenced, groupKey } from "./positions.ts";
+import { consume, operate } from "./procedures.ts";
 import type { GroupStart, OwnerOptions } from "./types.ts";
 
 /** A group of a topic, as one client uses it. */
@@ -98,7 +99,7 @@ const starting = new WeakMap<Keyspace, Map<string, Promise<unknown>>>();
  * Like `startSubscription`, for the owners of many partitions, which share one call. Another owner's
  * signal may end that call, so the caller must check that the group exists.
  */
-export async function startOnce(subscription: Subscription, call: CallOptions): Promise<void> {
+async function startOnce(subscription: Subscription, call: CallOptions): Promise<void> {
   const { on, group } = subscription;
   const calls = starting.get(on.layer.keyspace) ?? new Map<string, Promise<unknown>>();
   starting.set(on.layer.keyspace, calls);
@@ -109,3 +110,30 @@ export async function startOnce(subscription: Subscription, call: CallOptions): 
   calls.set(key, own);
   await own;
 }
+
+/** Opens a partition. Returns `reset` if its group has not started. */
+export async function tryOpen(
+  { on, group }: Subscription,
+  { partition, token }: OwnerOptions,
+  isWorker: boolean,
+  call: CallOptions,
+): Promise<Standing | Fenced> {
+  const step = { prefix: on.prefix, group, partition, token, generation: 0, isWorker };
+  const reply = await on.step(consume, { do: "open", ...step }, call);
+  return reply === "not-found" ? "reset" : reply;
+}
+
+/** Opens a partition, and starts its group if it is new. */
+export async function openPartition(
+  subscription: Subscription,
+  owner: OwnerOptions,
+  isWorker: boolean,
+  call: CallOptions,
+): Promise<Standing | "stale-token"> {
+  for (;;) {
+    const reply = await tryOpen(subscription, owner, isWorker, call);
+    if (reply !== "reset") return reply;
+    await startOnce(subscription, call);
+  }
+}
+

@@ -1,6 +1,7 @@
 /** `event.transact`: the loop of `q.transact`, with a commit that also moves the group's position. */
 import { must } from "../../../../base/assert.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
+import { fail } from "../../../../base/errors.ts";
 import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
 import { requireKnownOptions } from "../../../../contract/call-options.ts";
 import { OPEN_END } from "../../../../contract/requests.ts";
@@ -47,9 +48,15 @@ export async function transactEvent<R>(
       const outcome = await on.run(transact, args, call);
       if (outcome === "committed") return { ok: true, duplicate: false, value };
       if (outcome === "duplicate") return { ok: true, duplicate: true };
+      if (outcome === "overlap") throw overlap(on);
       return outcome === "conflict" ? outcome : fenceRefusal(outcome);
     },
   );
+}
+
+function overlap({ object }: PrimitiveObject): Error {
+  const what = "another transaction has committed a part of this batch, so this one wrote nothing";
+  return fail("CONTENTION", { object, what, remedy: "Throw, and the other events run again." });
 }
 
 /** Calls `work`, and returns its result with the events that it has published. */
