@@ -270,7 +270,11 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   inGroup("A3", "a member's record outlives its session", group.outlivesSession),
   inConsumer("C1", "a commit ignores its token", consumers.ignoresToken),
   inConsumer("C2", "a transaction commits although its event is done", consumers.ignoresPosition),
-  inConsumer("C3", "a batch commits although its first events are done", consumers.checksOnlyLastEvent),
+  inConsumer(
+    "C3",
+    "a batch commits although its first events are done",
+    consumers.checksOnlyLastEvent,
+  ),
   inTopic("L1", "a repeated request gets a new sequence number", topics.numbersEachAttempt),
   inTopic("L2", "a late request is applied after later ones", topics.forgetsEarlierRequests),
   inTopic("L3", "a new epoch does not fence the old producer", topics.ignoresEpoch),

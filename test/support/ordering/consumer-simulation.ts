@@ -21,8 +21,9 @@ import { lossy } from "./topic-simulation.ts";
 import { eventsOf, upTo } from "./topics.ts";
 
 const KEYS = ["a", "b", "c", "d", "e"];
+const TIMEOUT_MS = 400;
 const retry = { attempts: 1_000, minMs: 10, maxMs: 100 };
-const Orders = define.topic<number>("orders", { partitions: 3, retry, timeoutMs: 2_000 });
+const Orders = define.topic<number>("orders", { partitions: 3, retry, timeoutMs: TIMEOUT_MS });
 type Receipt = { readonly n: number; readonly partition: number; readonly token: number };
 const Receipts = define.topic<Receipt>("receipts");
 const MEMBERS = ["worker", "batches", "reader", "mail 1", "mail 2"];
@@ -135,6 +136,8 @@ function join(
 /** Appends each event to the list of its key, and publishes a receipt. It fails now and then. */
 async function apply(world: World, events: readonly GroupEvent<number>[]): Promise<void> {
   if (chance(0.3)) await world.sleep(Math.random() * 50);
+  // A handler that has timed out goes on beside the next attempt.
+  if (chance(0.05 * events.length)) await world.sleep(TIMEOUT_MS + Math.random() * 100);
   if (chance(0.03)) throw new Error("before the commit");
   await events.at(-1)?.transact(async (tx) => {
     for (const { key = "", payload: n, partition, token } of events) {

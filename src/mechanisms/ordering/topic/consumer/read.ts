@@ -81,7 +81,10 @@ async function* readEvents<T>(
           cursor.refused(reply, fence);
           return fenceRefusal(reply === "stale-token" ? reply : "reset");
         };
-        const transact = cursor.transactAt(stored.position, { from: stored.position, isLetter: false });
+        const transact = cursor.transactAt(stored.position, {
+          from: stored.position,
+          isLetter: false,
+        });
         yield { ...(await applySchema(on, definition, parsed)), token: fence.token, ack, transact };
       }
     }

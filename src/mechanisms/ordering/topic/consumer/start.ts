@@ -136,4 +136,3 @@ export async function openPartition(
     await startOnce(subscription, call);
   }
 }
-
