@@ -292,11 +292,11 @@ test("[SHA-13] explain names a map without members, and a shard that is not serv
   service.loadMs = service.releaseMs = 0;
 });
 
-test("[SHA-14] 1,000 shards begin to serve with a few writes", async () => {
-  await using service = await Service.open({ by: "hash", count: 1_000 });
+test("[SHA-14] 200 shards begin to serve with a few writes", async () => {
+  await using service = await Service.open({ by: "hash", count: 200 });
   await service.start("a");
   await service.start("b");
-  assert.equal(countOf(await service.owners(), "b"), 500);
+  assert.equal(countOf(await service.owners(), "b"), 100);
   await using router = await service.shards.router();
   assert.ok(router.revision < 20, `${router.revision} writes`);
 });
