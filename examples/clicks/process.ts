@@ -26,7 +26,7 @@ async function post(path: string, body: FeedRequest | WindowReport | LateReport)
 }
 
 // A short session lets the other processes take over soon after a kill.
-const q = await connect(QUORATE_URL, { sessionTtlMs: 2_000 });
+const q = await connect(QUORATE_URL, { sessionTtlMs: 1_000 });
 const clicks = q.topic(Clicks);
 
 /**

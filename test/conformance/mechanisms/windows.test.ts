@@ -13,7 +13,7 @@ for (const variant of variants)
     variant,
     (test) => {
       for (const window of WINDOWS)
-        test(`[WIN-1] [WIN-5] ${window.type} windows equal a batch model across a hand-over`, async ({
+        test(`[WND-1] [WND-5] ${window.type} windows equal a batch model across a hand-over`, async ({
           a,
           b,
         }) => {
@@ -45,7 +45,7 @@ for (const variant of variants)
           assert.deepEqual([events, lag, openKeys], [120, 0, 0]);
         });
 
-      test("[WIN-8] [WIN-10] states larger than a page are stored, and another worker continues them", async ({
+      test("[WND-8] [WND-10] states larger than a page are stored, and another worker continues them", async ({
         a,
         b,
       }) => {

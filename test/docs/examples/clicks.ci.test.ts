@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { resultOf, run } from "./run.ts";
 
-test("[EXA-1] [WIN-2] clicks counts the windows and the late events of a recording", (t) => {
+test("[EXA-1] [WND-2] clicks counts the windows and the late events of a recording", (t) => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-clicks-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, "events.csv");

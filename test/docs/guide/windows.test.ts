@@ -6,7 +6,7 @@ import { Recipe } from "./recipe.ts";
 
 const page = readFileSync(new URL("../../../../docs/guide/windows.md", import.meta.url), "utf8");
 
-test("[WIN-1] [WIN-2] the program of the windows guide prints what the guide shows", async () => {
+test("[WND-1] [WND-2] the program of the windows guide prints what the guide shows", async () => {
   using recipe = new Recipe("windows");
   assert.equal(
     await recipe.run("clicks.mjs", {}).waitForExit(),

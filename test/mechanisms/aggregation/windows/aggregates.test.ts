@@ -8,7 +8,7 @@ import { payloadsOf } from "../../../support/windows/job.ts";
 
 const source = define.topic<{ at: number; user: string; ms: number }>("requests");
 
-test("[WIN-10] every aggregate merges across slices and survives a restart", async () => {
+test("[WND-10] every aggregate merges across slices and survives a restart", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const job = define.windows("latency", {
@@ -48,7 +48,7 @@ test("[WIN-10] every aggregate merges across slices and survives a restart", asy
   assert.equal(countMinSketch.fromBytes(Buffer.from(byUser, "base64")).count("user 3"), 10);
 });
 
-test("[WIN-1] the results of one job can be the source of another", async () => {
+test("[WND-1] the results of one job can be the source of another", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const fine = define.windows("fine", {
@@ -74,7 +74,7 @@ test("[WIN-1] the results of one job can be the source of another", async () => 
   assert.deepEqual(values, [{ peak: 2 }]);
 });
 
-test("[WIN-9] a sketch of another size is another definition", async () => {
+test("[WND-9] a sketch of another size is another definition", async () => {
   await using world = await virtual();
   const flush = (precision: number): Promise<unknown> =>
     world.q
@@ -88,7 +88,7 @@ test("[WIN-9] a sketch of another size is another definition", async () => {
   await assert.rejects(flush(11), { code: "INVALID", message: /aggregates/ });
 });
 
-test("[WIN-10] an invalid definition is refused with the name of its option", () => {
+test("[WND-10] an invalid definition is refused with the name of its option", () => {
   const valid = {
     source,
     window: { type: "tumbling", sizeMs: 10 },

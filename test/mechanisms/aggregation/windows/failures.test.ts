@@ -14,7 +14,7 @@ import { publishAt, resultsOf } from "../../../support/windows/job.ts";
 
 const window: Window = { type: "tumbling", sizeMs: 100 };
 
-test("[WIN-7] an event that cannot be used goes to failed, and changes neither a window nor the watermark", async () => {
+test("[WND-7] an event that cannot be used goes to failed, and changes neither a window nor the watermark", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const payload = z.object({ key: z.any(), at: z.any(), n: z.any() });
@@ -59,7 +59,7 @@ test("[WIN-7] an event that cannot be used goes to failed, and changes neither a
   assert.equal((await q.windows(job).explain()).trouble, undefined);
 });
 
-test("[WIN-7] a window whose aggregate breaks goes to failed, also after a restart, and the others go on", async () => {
+test("[WND-7] a window whose aggregate breaks goes to failed, also after a restart, and the others go on", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const source = define.topic<{ key: string; at: number }>("words");
@@ -98,7 +98,7 @@ test("[WIN-7] a window whose aggregate breaks goes to failed, also after a resta
     assert.match(why, [/state has \d+ bytes/, /half done/, /is NaN/][at % 3] as RegExp);
 });
 
-test("[WIN-9] a worker with a changed definition is refused, and does not disturb the running one", async () => {
+test("[WND-9] a worker with a changed definition is refused, and does not disturb the running one", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const first = defineJob("clicks", window);
@@ -130,7 +130,7 @@ for (const [title, message] of [
   ["a page that cannot be read", /cannot read/],
   ["a missing page", /page 0 is missing/],
 ] as const)
-  test(`[WIN-9] ${title} stops the job with a reason, until it is deleted`, async () => {
+  test(`[WND-9] ${title} stops the job with a reason, until it is deleted`, async () => {
     await using world = await virtual();
     const { q, clock } = world;
     const job = defineJob("clicks", window);
@@ -159,7 +159,7 @@ for (const [title, message] of [
     await assertEqualsBatch(q, job);
   });
 
-test("[WIN-9] events that retention deletes before the job reads them are counted", async () => {
+test("[WND-9] events that retention deletes before the job reads them are counted", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const source = define.topic<ModelEvent>("clicks", { retention: { ageMs: 1_000 } });
@@ -179,7 +179,7 @@ test("[WIN-9] events that retention deletes before the job reads them are counte
   assert.deepEqual([missed, lag, trouble], [3, 0, "3 events were gone before they were read"]);
 });
 
-test("[WIN-5] a commit whose reply is lost applies once, and a delayed commit of an old worker is refused", async () => {
+test("[WND-5] a commit whose reply is lost applies once, and a delayed commit of an old worker is refused", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const job = defineJob("clicks", window);

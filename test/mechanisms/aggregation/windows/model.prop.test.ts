@@ -51,7 +51,7 @@ function modelOf(window: Window, delayMs: number, log: readonly (readonly ModelE
 }
 
 for (const [type, windows] of Object.entries(WINDOWS))
-  test(`[WIN-1] [WIN-2] ${type} windows on 4 partitions equal a batch model`, () => {
+  test(`[WND-1] [WND-2] ${type} windows on 4 partitions equal a batch model`, () => {
     const limits = fc.integer({ min: 1, max: 9 });
     const property = fc.property(
       windows,
@@ -88,7 +88,7 @@ for (const window of [
   { type: "hopping", sizeMs: 30, everyMs: 10 },
   { type: "sliding", sizeMs: 30 },
 ] as const)
-  test(`[WIN-8] closing many ${window.type} windows continues after a restart at any commit`, () => {
+  test(`[WND-8] closing many ${window.type} windows continues after a restart at any commit`, () => {
     const events = Array.from({ length: 2_000 }, (_, at) => {
       return { key: `key ${at % 1_500}`, timeMs: 100 + (at % 7), amount: at };
     });
@@ -100,7 +100,7 @@ for (const window of [
     assert.deepEqual(job.results, batchWindows(window, events));
   });
 
-test("[WIN-8] a sliding window costs a few merges, however many events it has", () => {
+test("[WND-8] a sliding window costs a few merges, however many events it has", () => {
   const of = aggregatesOf<ModelEvent>();
   const counting = combine([of.count(), of.count(), of.count()]);
   let merges = 0;
@@ -112,7 +112,7 @@ test("[WIN-8] a sliding window costs a few merges, however many events it has", 
   assert.ok(merges < 6 * job.results.length, `${merges} merges`);
 });
 
-test("[WIN-8] the changelog equals a map, takes bounded space, and writes little for a small change", () => {
+test("[WND-8] the changelog equals a map, takes bounded space, and writes little for a small change", () => {
   const change = fc.tuple(fc.nat(60), fc.option(fc.constantFrom(1, 900, 70_000), { freq: 3 }));
   const commits = fc.array(fc.array(change, { maxLength: 6 }), { maxLength: 60, size: "max" });
   const property = fc.property(commits, (all) => {

@@ -13,7 +13,7 @@ import { assertEqualsBatch, defineJob, publishAt, WINDOWS } from "../../../suppo
 const KEYS = 100_000;
 
 for (const window of WINDOWS)
-  test(`[WIN-1] [WIN-8] ${window.type} windows with 100,000 open keys equal a batch model`, async (t) => {
+  test(`[WND-1] [WND-8] ${window.type} windows with 100,000 open keys equal a batch model`, async (t) => {
     await using world = await virtual();
     const { q, clock } = world;
     const defined = defineJob("clicks", window, { delayMs: 100 });
@@ -58,7 +58,7 @@ for (const window of WINDOWS)
     assert.deepEqual((await q.kv.range({ prefix: "windows/clicks/p/" })).entries, []);
   });
 
-test("[WIN-1] a source of 1,024 partitions equals a batch model", async () => {
+test("[WND-1] a source of 1,024 partitions equals a batch model", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const source = define.topic<ModelEvent>("clicks", { partitions: 1_024 });

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { seeds } from "../../../support/effort.ts";
 import { simulateWindows } from "../../../support/windows/simulation.ts";
 
-test("[WIN-5] each result is published once and equals a batch model, despite kills, pauses and partitions", async (t) => {
+test("[WND-5] each result is published once and equals a batch model, despite kills, pauses and partitions", async (t) => {
   const sum = { seeds: 0, results: 0, late: 0 };
   for (const seed of seeds({ count: Infinity, ms: 2_000 })) {
     const { results, late } = await simulateWindows(seed);

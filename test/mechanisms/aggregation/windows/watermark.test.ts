@@ -20,7 +20,7 @@ async function closed({ q, clock }: Virtual, job: Job): Promise<number[][]> {
   ]);
 }
 
-test("[WIN-3] a partition without events holds the watermark only for idleMs, and explain names it", async () => {
+test("[WND-3] a partition without events holds the watermark only for idleMs, and explain names it", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const job = defineJob("clicks", MINUTE, { idleMs: 5_000 });
@@ -50,7 +50,7 @@ test("[WIN-3] a partition without events holds the watermark only for idleMs, an
   assert.deepEqual([after.watermarkAt, after.heldByPartition, after.late], [watermarkAt, 3, 1]);
 });
 
-test("[WIN-3] a partition that falls silent becomes idle, although the worker keeps being replaced", async () => {
+test("[WND-3] a partition that falls silent becomes idle, although the worker keeps being replaced", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const job = defineJob("clicks", MINUTE, { idleMs: 5_000 });
@@ -67,7 +67,7 @@ test("[WIN-3] a partition that falls silent becomes idle, although the worker ke
   assert.deepEqual(await closed(world, job), [[0, 60_000, 4]]);
 });
 
-test("[WIN-3] a partition with unread events is not idle, however old they are", async () => {
+test("[WND-3] a partition with unread events is not idle, however old they are", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const source = define.topic<ModelEvent>("clicks", { partitions: 2 });
@@ -95,20 +95,20 @@ async function sessionsOf(times: readonly (readonly [key: string, timeMs: number
   };
 }
 
-test("[WIN-4] an event inside a closed session is late, and opens no second one", async () => {
+test("[WND-4] an event inside a closed session is late, and opens no second one", async () => {
   // prettier-ignore
   const found = await sessionsOf([["a", 0], ["other", 6_000], ["a", 3_000], ["other", 20_000]]);
   assert.deepEqual(found, { sessions: [[0, 5_000, 1]], late: [3_000] });
 });
 
-test("[WIN-4] a late event is not counted in the next session, but one inside an open session is", async () => {
+test("[WND-4] a late event is not counted in the next session, but one inside an open session is", async () => {
   const times = [0, 7_000, 4_000, 10_000, 8_000].map((timeMs) => ["a", timeMs] as const);
   const { sessions, late } = await sessionsOf([...times, ["other", 20_000]]);
   assert.deepEqual(sessions.flat(), [0, 5_000, 1, 7_000, 15_000, 3]);
   assert.deepEqual(late, [4_000]);
 });
 
-test("[WIN-6] while the source is quiet, the last window waits for flush, and the worker sends nothing", async () => {
+test("[WND-6] while the source is quiet, the last window waits for flush, and the worker sends nothing", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const job = defineJob("clicks", MINUTE, { idleMs: 5_000 });
@@ -128,7 +128,7 @@ test("[WIN-6] while the source is quiet, the last window waits for flush, and th
   assert.equal((await q.windows("clicks").explain()).late, 1);
 });
 
-test("[WIN-6] a flush without a worker times out, is shown, and is done by the next worker", async () => {
+test("[WND-6] a flush without a worker times out, is shown, and is done by the next worker", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const job = defineJob("clicks", MINUTE);
@@ -141,7 +141,7 @@ test("[WIN-6] a flush without a worker times out, is shown, and is done by the n
   assert.deepEqual(await closed(world, job), [[0, 60_000, 4]]);
 });
 
-test("[WIN-5] the source shows the job's lag as a group, and a reset of that group repeats nothing", async () => {
+test("[WND-5] the source shows the job's lag as a group, and a reset of that group repeats nothing", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const job = defineJob("clicks", MINUTE);
@@ -161,7 +161,7 @@ test("[WIN-5] the source shows the job's lag as a group, and a reset of that gro
   assert.deepEqual(await lags(), [["windows/clicks", 0]]);
 });
 
-test("[WIN-6] with whenQuiet: advance, event time follows the clock from the last event", async () => {
+test("[WND-6] with whenQuiet: advance, event time follows the clock from the last event", async () => {
   await using world = await virtual();
   const job = defineJob("clicks", MINUTE, { idleMs: 5_000, delayMs: 2_000, whenQuiet: "advance" });
   world.q.windows(job.job).work();
@@ -172,7 +172,7 @@ test("[WIN-6] with whenQuiet: advance, event time follows the clock from the las
   assert.deepEqual(await closed(world, job), [[0, 60_000, 1]]);
 });
 
-test("[WIN-6] without time, a window has the events published in it, and closes a second after its end", async () => {
+test("[WND-6] without time, a window has the events published in it, and closes a second after its end", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const source = define.topic("clicks", { partitions: 4 });
