@@ -9,7 +9,7 @@ const times = <T>(length: number, make: (at: number) => Promise<T>): Promise<T[]
 
 for (const variant of variants)
   onVariant("sequences", variant, (test) => {
-    test("[SEQ-1] [SEQ-2] concurrent calls give 100 keys the numbers 1 to 100, whoever repeats them", async ({
+    test("[GAPLESS-1] [GAPLESS-2] concurrent calls give 100 keys the numbers 1 to 100, whoever repeats them", async ({
       a,
       b,
     }) => {
@@ -29,7 +29,7 @@ for (const variant of variants)
       assert.equal(count, 100);
     });
 
-    test("[SEQ-3] [SEQ-4] a refused call uses no number, even in a batch with others", async ({
+    test("[GAPLESS-3] [GAPLESS-4] a refused call uses no number, even in a batch with others", async ({
       a,
     }) => {
       const invoices = a.sequence("refused", { start: 500 });
@@ -45,7 +45,7 @@ for (const variant of variants)
       assert.deepEqual([number, await invoices.get("y")], [501, undefined]);
     });
 
-    test("[SEQ-5] trim deletes old entries, and the numbers go on", async ({ a }) => {
+    test("[GAPLESS-5] trim deletes old entries, and the numbers go on", async ({ a }) => {
       const tickets = a.sequence("trimmed");
       await times(45, (at) => tickets.next(`old ${at}`));
       await tickets.next("kept");

@@ -5,7 +5,7 @@
  * lost. So a number is issued only to a key, and the pair is stored: repeating the call returns the
  * same number, and `list` shows what became of each.
  *
- * Rules: SEQ-1 to SEQ-6.
+ * Rules: GAPLESS-1 to GAPLESS-6.
  */
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";

@@ -19,7 +19,7 @@ function losingFirstReply(on: OnCommitment): OnCommitment {
   }));
 }
 
-test("[SEQ-2] [BLOCK-2] [FLAKE-2] a lost reply costs a block, but neither a gap-free number nor a machine id", async () => {
+test("[GAPLESS-2] [BLOCK-2] [FLAKE-2] a lost reply costs a block, but neither a gap-free number nor a machine id", async () => {
   await using world = await virtual();
   const invoices = sequence(losingFirstReply(world.q), "s");
   await assert.rejects(invoices.next("lost"), { outcome: "indefinite" });
@@ -49,7 +49,7 @@ test("[BLOCK-2] callers share one refill, and one that gives up does not fail th
   assert.deepEqual([taken, (await numbers.explain()).reserved], [[1, 2], 10]);
 });
 
-test("[SEQ-6] an unreadable record stops only its own key, and is never overwritten", async () => {
+test("[GAPLESS-6] an unreadable record stops only its own key, and is never overwritten", async () => {
   await using world = await virtual();
   const { q } = world;
   const invoices = q.sequence("s");

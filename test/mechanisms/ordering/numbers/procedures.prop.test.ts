@@ -11,7 +11,7 @@ import { fc } from "../../../support/properties.ts";
 
 const prefix = "s/";
 
-test("[SEQ-1] [SEQ-2] [SEQ-5] a sequence behaves like an array of keys", () => {
+test("[GAPLESS-1] [GAPLESS-2] [GAPLESS-5] a sequence behaves like an array of keys", () => {
   const operation = fc.oneof(
     fc.array(fc.constantFrom(..."a b c d e f g h".split(" ")), { maxLength: 4 }),
     fc.nat(12),

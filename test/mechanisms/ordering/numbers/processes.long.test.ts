@@ -75,7 +75,7 @@ async function check(t: TestContext, url: string): Promise<void> {
 }
 
 const TITLE =
-  "[SEQ-1] [BLOCK-1] [FLAKE-1] under kills and pauses there is no gap, and nothing repeats";
+  "[GAPLESS-1] [BLOCK-1] [FLAKE-1] under kills and pauses there is no gap, and nothing repeats";
 
 test(`${TITLE}: on a server`, async (t) => await check(t, (await serve(t)).url));
 

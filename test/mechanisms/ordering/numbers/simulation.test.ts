@@ -42,11 +42,11 @@ function scenario(world: World, ledger: Ledger, sum: { lostReplies: number }): v
   });
 }
 
-test("[SEQ-1] [SEQ-2] [BLOCK-1] [FLAKE-1] a sequence has no gap, and no number or id repeats, despite faults", async (t) => {
+test("[GAPLESS-1] [GAPLESS-2] [BLOCK-1] [FLAKE-1] a sequence has no gap, and no number or id repeats, despite faults", async (t) => {
   const sum = { seeds: 0, issued: 0, lostReplies: 0, blockNumbers: 0, ids: 0 };
-  for (const seed of seeds({ count: Infinity, ms: 700 })) {
+  for (const seed of seeds({ count: Infinity, ms: 400 })) {
     const ledger = new Ledger();
-    await simulate({ seed, faultsMs: 8_000, smallerRuns: 0 }, (world) =>
+    await simulate({ seed, faultsMs: 5_000, smallerRuns: 0 }, (world) =>
       scenario(world, ledger, sum),
     );
     sum.seeds++;

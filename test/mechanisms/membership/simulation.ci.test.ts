@@ -57,7 +57,7 @@ function scenario(world: World, byEpoch: Map<number, string>): void {
 
 test("[REG-2] [REG-3] [REG-5] equal epochs mean equal views, and every update arrives, despite faults", async (t) => {
   const sum = { seeds: 0, views: 0 };
-  for (const seed of seeds({ count: Infinity, ms: 700 })) {
+  for (const seed of seeds({ count: Infinity, ms: 1_500 })) {
     const byEpoch = new Map<number, string>();
     await simulate({ seed, faultsMs: 25_000, smallerRuns: 0 }, (world) => scenario(world, byEpoch));
     sum.seeds++;

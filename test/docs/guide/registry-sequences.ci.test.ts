@@ -4,7 +4,7 @@ import { Recipe } from "./recipe.ts";
 
 for (const [rules, page, program] of [
   ["[REG-1]", "registry", "discovery.mjs"],
-  ["[SEQ-2]", "sequences", "numbers.mjs"],
+  ["[GAPLESS-2]", "sequences", "numbers.mjs"],
 ] as const)
   test(`${rules} the program in ${page}.md prints the output shown in its comments`, async () => {
     using recipe = new Recipe(page);
