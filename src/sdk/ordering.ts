@@ -32,7 +32,7 @@ export type {
   RunningEvent,
   TopicBatchOptions,
   TopicWorkOptions,
-} from "../mechanisms/ordering/topic/consumer/types.ts";
+} from "../mechanisms/ordering/topic/consumer/api.ts";
 export type { TopicEvent } from "../mechanisms/ordering/topic/events.ts";
 export type { PartitionInfo } from "../mechanisms/ordering/topic/explanation.ts";
 export type {

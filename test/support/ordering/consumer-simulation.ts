@@ -10,7 +10,7 @@ import assert from "node:assert/strict";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { OnCommitment } from "../../../src/contract/layer.ts";
 import { group } from "../../../src/mechanisms/assignment/group/group.ts";
-import type { GroupEvent } from "../../../src/mechanisms/ordering/topic/consumer/types.ts";
+import type { GroupEvent } from "../../../src/mechanisms/ordering/topic/consumer/api.ts";
 import type { TopicEvent } from "../../../src/mechanisms/ordering/topic/events.ts";
 import { topic } from "../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../src/sdk/index.ts";

@@ -17,7 +17,7 @@ import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { type ConsumerMethods, consumerMethods } from "./consumer/consumer.ts";
 import { type GroupsExplanation, withGroups } from "./consumer/lag.ts";
 import { readForGroup } from "./consumer/read.ts";
-import type { GroupReadOptions, ReadEvent } from "./consumer/types.ts";
+import type { GroupReadOptions, ReadEvent } from "./consumer/api.ts";
 import {
   parseRetention,
   type RetentionOptions,

@@ -8,8 +8,8 @@ import type { TopicDefinition } from "../definition.ts";
 import * as operations from "./operations.ts";
 import { type AckOptions, ackPosition, type Consumed } from "./read.ts";
 import { type ConsumeOptions, consumePage } from "./read.ts";
-import type { FenceRefusal, GroupStart, RunningEvent } from "./types.ts";
-import type { TopicBatchOptions, TopicWorkOptions } from "./types.ts";
+import type { FenceRefusal, GroupStart, RunningEvent } from "./api.ts";
+import type { TopicBatchOptions, TopicWorkOptions } from "./api.ts";
 import { work, workBatches } from "./worker.ts";
 
 type Changed = Promise<Accepted | Refused<"not-found" | "not-failing">>;

@@ -22,7 +22,7 @@ import { type Fence, groupKey, groupRecord } from "./positions.ts";
 import { consume } from "./procedures.ts";
 import { openPartition, type Subscription } from "./start.ts";
 import { transactEvent } from "./transaction.ts";
-import type { GroupEvent, OwnerOptions } from "./types.ts";
+import type { GroupEvent, OwnerOptions } from "./api.ts";
 
 type Own<S> = S extends { readonly do: "open" } ? never : Omit<S, keyof Fence | "position">;
 /** A step without the fields that the cursor fills in. */

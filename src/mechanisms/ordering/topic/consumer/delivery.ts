@@ -7,7 +7,7 @@ import type { TopicDefinition } from "../definition.ts";
 import { parseEvent, type TopicEvent } from "../events.ts";
 import type { StoredEvent } from "../segment.ts";
 import type { Cursor, Span } from "./cursor.ts";
-import type { RunningEvent } from "./types.ts";
+import type { RunningEvent } from "./api.ts";
 
 export interface Delivery extends Task, Span {
   readonly cursor: Cursor;

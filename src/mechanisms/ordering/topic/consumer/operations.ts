@@ -19,7 +19,7 @@ import { parseLetterKey, REDRIVES } from "./letters.ts";
 import { groupKey } from "./positions.ts";
 import { operate } from "./procedures.ts";
 import { requirePartitionGiven, requirePosition, requireStart, startsOf } from "./start.ts";
-import type { GroupStart } from "./types.ts";
+import type { GroupStart } from "./api.ts";
 
 export const LETTER_STATES = ["dead", "redriven"] as const;
 const REDRIVE_PAGE = 32;

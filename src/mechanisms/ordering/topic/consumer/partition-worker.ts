@@ -23,7 +23,7 @@ import { type Failed, failedAttempt, failureStep, type FailurePolicy } from "./f
 import { LOST_BEFORE_SUSPECT } from "./owner-steps.ts";
 import type { Slots } from "./slots.ts";
 import type { Subscription } from "./start.ts";
-import type { RunningEvent } from "./types.ts";
+import type { RunningEvent } from "./api.ts";
 
 type Events<T> = readonly RunningEvent<T>[];
 type Context<T> = AttemptContext<Delivery, Events<T>, never>;

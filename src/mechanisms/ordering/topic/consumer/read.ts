@@ -21,7 +21,7 @@ import { consume } from "./procedures.ts";
 import { openPartition, tryOpen } from "./start.ts";
 import { requireOwner, requirePosition, type Subscription, subscriptionOf } from "./start.ts";
 import { fenceRefusal } from "./transaction.ts";
-import type { FenceRefusal, GroupReadOptions, OwnerOptions, ReadEvent } from "./types.ts";
+import type { FenceRefusal, GroupReadOptions, OwnerOptions, ReadEvent } from "./api.ts";
 
 const READ_OPTIONS = { partition: 0, token: 0, group: 0, from: 0, signal: 0 };
 /** `read` ignores these, so that it accepts the argument of a group's callback as it is. */

@@ -14,7 +14,7 @@ import { resolveFrom } from "../replay.ts";
 import type { Standing } from "./owner-steps.ts";
 import { type Fenced, groupKey } from "./positions.ts";
 import { consume, operate } from "./procedures.ts";
-import type { GroupStart, OwnerOptions } from "./types.ts";
+import type { GroupStart, OwnerOptions } from "./api.ts";
 
 /** A group of a topic, as one client uses it. */
 export interface Subscription {

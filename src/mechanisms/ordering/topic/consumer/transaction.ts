@@ -14,7 +14,7 @@ import type { TopicRef } from "../layout.ts";
 import type { EventLines } from "../log.ts";
 import type { Fenced } from "./positions.ts";
 import { type Read, transact, type TransactArgs } from "./procedures.ts";
-import type { EventTransacted, EventTransaction, FenceRefusal, GroupEvent } from "./types.ts";
+import type { EventTransacted, EventTransaction, FenceRefusal, GroupEvent } from "./api.ts";
 
 type Target = Omit<TransactArgs, "reads" | "writes" | "appends">;
 type Appends = TransactArgs["appends"];

@@ -17,7 +17,7 @@ import { failurePolicyOf } from "./failures.ts";
 import { PartitionWorker, type WorkerContext } from "./partition-worker.ts";
 import { Slots } from "./slots.ts";
 import { startSubscription, subscriptionOf } from "./start.ts";
-import type { RunningEvent, TopicBatchOptions, TopicWorkOptions } from "./types.ts";
+import type { RunningEvent, TopicBatchOptions, TopicWorkOptions } from "./api.ts";
 
 const OPTIONS = { ...WORK_OPTIONS, group: true, from: true, weight: true, zone: true };
 
