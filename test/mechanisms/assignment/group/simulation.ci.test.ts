@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seeds } from "../../../support/effort.ts";
 import { simulateGroup } from "../../../support/group/simulation.ts";
+import { SEEDS } from "../../../support/injected-bugs/seeds.ts";
+import { INJECTED_BUGS } from "../../../support/injected-bugs/table.ts";
 
 test("[GRP-17] owners never overlap, tokens grow and the group converges, despite kills, pauses and partitions", async (t) => {
   const sum = { seeds: 0, ownerships: 0 };
@@ -13,3 +15,8 @@ test("[GRP-17] owners never overlap, tokens grow and the group converges, despit
   t.diagnostic(JSON.stringify(sum));
   assert.ok(sum.ownerships >= 8 * sum.seeds);
 });
+
+for (const bug of INJECTED_BUGS)
+  if (bug.swarm === "groups")
+    test(`[GRP-17] the simulation finds an injected bug: ${bug.title}`, () =>
+      assert.rejects(simulateGroup(SEEDS[bug.id] ?? 1, bug.wrap), /expectation at/));
