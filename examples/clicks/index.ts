@@ -12,7 +12,7 @@ const CLICKS_PER_FEED = 500;
 const example: Example = {
   invariant:
     "each window has one result, which equals a batch count of the clicks that were on time",
-  processes: 2,
+  processes: 3,
   takesInput: true,
   async begin({ seconds, input, delayMs = DELAY_MS }): Promise<Outside> {
     const traffic = input === undefined ? generateTraffic(seconds) : readTraffic(input);

@@ -26,7 +26,7 @@ async function post(path: string, body: FeedRequest | WindowReport | LateReport)
 }
 
 // A short session lets the other processes take over soon after a kill.
-const q = await connect(QUORATE_URL, { sessionTtlMs: 1_000 });
+const q = await connect(QUORATE_URL, { sessionTtlMs: 2_000 });
 const clicks = q.topic(Clicks);
 
 /**
@@ -50,13 +50,15 @@ q.group("publishers", { partitions }).work(publish, { onError: () => {} });
 if (UNSAFE === undefined) q.windows(PerSecond).work();
 else countInMemory(q, Clicks, PerSecond.results.name, delayMs);
 
+// Processes die so often here that a harmless report could use up the default five attempts.
+const retry = { attempts: 1_000 };
 // A report can be repeated after a kill. Its position lets the dashboard ignore the repetition.
-q.topic(PerSecond.results).work(
+q.topic({ ...PerSecond.results, retry }).work(
   ({ position, payload: { key, startAt, value } }) =>
     post("/window", { position, page: key, startMs: startAt.getTime(), clicks: value.clicks }),
   { group: "dashboard", from: "beginning" },
 );
-q.topic(PerSecond.late).work(
+q.topic({ ...PerSecond.late, retry }).work(
   ({ position, payload }) => post("/late", { position, id: (payload.payload as Click).id }),
   { group: "dashboard", from: "beginning" },
 );
