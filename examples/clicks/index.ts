@@ -18,12 +18,13 @@ const example: Example = {
     const traffic = input === undefined ? generateTraffic(seconds) : readTraffic(input);
     const dashboard = new Dashboard(traffic, delayMs);
     const published = traffic.map(() => 0);
-    const beginMs = Date.now();
+    let beginMs: number | undefined;
     let isStopped = false;
 
     /** The clicks arrive evenly during the run, so a recording is replayed faster than it was made. */
     function feed({ server, from }: FeedRequest): Feed {
       const all = traffic[server] ?? [];
+      beginMs ??= Date.now();
       const share = isStopped ? 1 : (Date.now() - beginMs) / (seconds * 1_000);
       published[server] = Math.max(from, published[server] ?? 0);
       return {
@@ -34,7 +35,9 @@ const example: Example = {
 
     const service = await startJsonService((path, body) => {
       if (path === "/feed") return feed(body as FeedRequest);
-      if (path === "/window") dashboard.addWindow(body as WindowReport);
+      if (path === "/windows/next") return dashboard.windows;
+      if (path === "/late/next") return dashboard.late;
+      if (path === "/windows") dashboard.addWindow(body as WindowReport);
       else dashboard.addLate(body as LateReport);
       return "ok";
     });

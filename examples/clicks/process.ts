@@ -2,8 +2,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define } from "quorate";
 import type { OwnedPartition } from "quorate/assignment";
+import type { TopicDefinition } from "quorate/ordering";
 import { countInMemory } from "./in-memory.ts";
-import type { Click, Feed, FeedRequest, LateReport, WindowReport } from "./protocol.ts";
+import type { Click, Feed, LateReport, WindowReport } from "./protocol.ts";
 import { WINDOW_MS } from "./protocol.ts";
 
 const { QUORATE_URL, SITE = "", SERVERS, DELAY_MS, UNSAFE } = process.env;
@@ -21,7 +22,7 @@ const PerSecond = define.windows("clicks-per-second", {
   aggregate: ({ count }) => ({ clicks: count() }),
 });
 
-async function post(path: string, body: FeedRequest | WindowReport | LateReport): Promise<unknown> {
+async function post(path: string, body: object = {}): Promise<unknown> {
   return await (await fetch(SITE + path, { method: "POST", body: JSON.stringify(body) })).json();
 }
 
@@ -50,16 +51,24 @@ q.group("publishers", { partitions }).work(publish, { onError: () => {} });
 if (UNSAFE === undefined) q.windows(PerSecond).work();
 else countInMemory(q, Clicks, PerSecond.results.name, delayMs);
 
-// Processes die so often here that a harmless report could use up the default five attempts.
-const retry = { attempts: 1_000 };
-// A report can be repeated after a kill. Its position lets the dashboard ignore the repetition.
-q.topic({ ...PerSecond.results, retry }).work(
-  ({ position, payload: { key, startAt, value } }) =>
-    post("/window", { position, page: key, startMs: startAt.getTime(), clicks: value.clicks }),
-  { group: "dashboard", from: "beginning" },
-);
-q.topic({ ...PerSecond.late, retry }).work(
-  ({ position, payload }) => post("/late", { position, id: (payload.payload as Click).id }),
-  { group: "dashboard", from: "beginning" },
-);
+/** Sends a topic to the dashboard, from the position that the dashboard has reached. */
+function report<T>(
+  path: "/windows" | "/late",
+  topic: TopicDefinition<never, T>,
+  reportOf: (payload: T, position: number) => WindowReport | LateReport,
+): void {
+  const send = async ({ signal }: OwnedPartition): Promise<void> => {
+    const from = (await post(`${path}/next`)) as number;
+    for await (const { payload, position } of q.topic(topic).read({ from, signal }))
+      await post(path, reportOf(payload, position));
+  };
+  q.group(["reporters", path], { partitions: 1 }).work(send, { onError: () => {} });
+}
+
+report("/windows", PerSecond.results, ({ key, startAt, value }, position) => {
+  return { position, page: key, startMs: startAt.getTime(), clicks: value.clicks };
+});
+report("/late", PerSecond.late, ({ payload }, position) => {
+  return { position, id: (payload as Click).id };
+});
 console.log("ready");
