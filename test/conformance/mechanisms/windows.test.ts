@@ -1,9 +1,21 @@
 /** Conformance tests for windows, on every backend. */
 import assert from "node:assert/strict";
 import { prng } from "../../../src/base/prng.ts";
+import {
+  parseDefinition,
+  WINDOWS as KIND,
+} from "../../../src/mechanisms/aggregation/windows/definition.ts";
+import { open, stage } from "../../../src/mechanisms/aggregation/windows/procedures.ts";
+import { objectOf } from "../../../src/mechanisms/kit/object.ts";
 import { define } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
-import { assertEqualsBatch, defineJob, payloadsOf, WINDOWS } from "../../support/windows/job.ts";
+import {
+  assertEqualsBatch,
+  defineJob,
+  payloadsOf,
+  publishAt,
+  WINDOWS,
+} from "../../support/windows/job.ts";
 import { variants } from "../variants.ts";
 import { onVariant } from "./fixture.ts";
 
@@ -45,6 +57,27 @@ for (const variant of variants)
           assert.deepEqual([events, lag, openKeys], [120, 0, 0]);
         });
 
+      test("[WND-5] a page of a commit that was never completed does not count, and its writer is fenced", async ({
+        a,
+        b,
+      }) => {
+        const defined = defineJob("staged", { type: "tumbling", sizeMs: 100 });
+        await publishAt(a, defined, 10);
+        const on = objectOf(a, KIND, "staged");
+        const { form, policy } = parseDefinition(defined.job);
+        const opened = await on.run(open, { prefix: on.prefix, form, policy, token: 1 });
+        const fence = { prefix: on.prefix, token: 1, epoch: opened?.epoch ?? 0, sequence: 1 };
+        const staged = { ...fence, number: 0, page: '"0 a"\t[100,[7,7,7]]' };
+        await on.run(stage, staged);
+        const stop = new AbortController();
+        const { done } = b.windows(defined.job).work({ signal: stop.signal });
+        await b.windows(defined.job).flush();
+        stop.abort();
+        await done;
+        await assertEqualsBatch(b, defined);
+        await assert.rejects(on.run(stage, staged), { code: "STALE_TOKEN" });
+      });
+
       test("[WND-8] [WND-10] states larger than a page are stored, and another worker continues them", async ({
         a,
         b,
@@ -79,5 +112,5 @@ for (const variant of variants)
         assert.deepEqual(await a.explain("visitors", { kind: "windows" }), []);
       });
     },
-    5,
+    6,
   );

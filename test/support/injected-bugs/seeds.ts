@@ -82,7 +82,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   S1: 3,
   S2: 2,
   V2: 1,
-  V1: 2,
+  V1: 3,
   L1: 1,
   L2: 25,
   L3: 1,
