@@ -14,7 +14,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
-import { type Explanation, explanationOf, stateOf } from "../../kit/explanation.ts";
+import { type Explanation, explanationOf, plural, stateOf } from "../../kit/explanation.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { pollChanges } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
@@ -226,7 +226,7 @@ class Limit implements LimitHandle {
     // Count only keys that start with a lowercase letter. Keys with a capital letter belong to the
     // `within` limit, and the bare prefix marks a scheduled cleanup.
     const keys = await object.count(object.key("a"), object.key("{"), options);
-    const summary = `${keys} ${keys === 1 ? "key" : "keys"} in use`;
+    const summary = `${plural(keys, "key")} in use`;
     return { ...explanationOf("limit", object, summary), keys };
   }
 

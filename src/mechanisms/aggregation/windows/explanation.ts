@@ -4,7 +4,7 @@ import { explainGroup } from "../../assignment/group/explanation.ts";
 import { groupObject } from "../../assignment/group/partitions.ts";
 import { survey as surveyGroup } from "../../assignment/group/procedures.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
+import { type Explanation, explanationOf, joinFacts, plural } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { firstCheckpoint, groupName, type WindowsTotals } from "./layout.ts";
 import { survey } from "./reads.ts";
@@ -69,7 +69,7 @@ export async function explainWindows(
   const summary = joinFacts(
     watermarkAt === undefined ? "no watermark yet" : `watermark ${watermarkAt.toISOString()}`,
     heldBy === undefined ? "the source is idle" : `held by partition ${heldBy}`,
-    `${openKeys} open ${openKeys === 1 ? "key" : "keys"}`,
+    plural(openKeys, "open key"),
     lag > 0 && `lag ${lag}`,
     totals.late > 0 && `${totals.late} late`,
     totals.failed > 0 && `${totals.failed} failed`,

@@ -5,6 +5,7 @@ import {
   explanationOf,
   formatDuration,
   joinFacts,
+  plural,
 } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { assignPartitions, partitionsOf } from "./assignor.ts";
@@ -73,10 +74,11 @@ export function explainGroup(on: PrimitiveObject, survey: Survey): GroupExplanat
   const others = listed.filter(({ state }) => state === "other-count").length;
   const summary = joinFacts(
     members.length === 0 && "no members",
-    members.length > 0 && `${count(partitions, "partition")} on ${count(members.length, "member")}`,
+    members.length > 0 &&
+      `${plural(partitions, "partition")} on ${plural(members.length, "member")}`,
     moving > 0 && `${moving} moving`,
     unowned > 0 && `${unowned} without an owner`,
-    others > 0 && `${count(others, "member")} idle with another number of partitions`,
+    others > 0 && `${plural(others, "member")} idle with another number of partitions`,
   );
   return {
     ...explanationOf("group", on, summary, troubleOf(survey, assignment)),
@@ -168,7 +170,7 @@ function troubleOf(survey: Survey, assignment: readonly GroupPartition[]): strin
       return `the callback of ${who} ended early ${restarts} times (${error})`;
     }),
     unowned.length > 0 && !isSettling && `${namesOf(unowned)}: no owner`,
-    unreadable.length > 0 && `${count(unreadable.length, "member")} cannot be read`,
+    unreadable.length > 0 && `${plural(unreadable.length, "member")} cannot be read`,
     isPartial && "no partition can be claimed",
   ];
   return facts.filter(Boolean).join("; ");
@@ -179,8 +181,4 @@ function namesOf(found: readonly GroupPartition[]): string {
   const named = found.slice(0, NAMED_MAX).map(({ partition }) => partition);
   const rest = found.length > NAMED_MAX ? ` and ${found.length - NAMED_MAX} more` : "";
   return `${found.length === 1 ? "partition" : "partitions"} ${named.join(", ")}${rest}`;
-}
-
-function count(number: number, noun: string): string {
-  return `${number} ${noun}${number === 1 ? "" : "s"}`;
 }

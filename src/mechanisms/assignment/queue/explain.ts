@@ -12,6 +12,7 @@ import {
   formatDuration,
   joinFacts,
   type Party,
+  plural,
 } from "../../kit/explanation.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
@@ -130,7 +131,7 @@ export async function explainQueue<Kind extends string>(
   const states = Object.entries(counts).map(([state, jobs]) => jobs > 0 && `${jobs} ${state}`);
   const summary = joinFacts(
     joinFacts(...states) || "empty",
-    workers === 0 ? `no ${worker}` : `${workers} ${worker}${workers === 1 ? "" : "s"}`,
+    workers === 0 ? `no ${worker}` : plural(workers, worker),
     paused && "paused",
   );
   const failures = joinFacts(

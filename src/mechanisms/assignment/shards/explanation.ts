@@ -4,6 +4,7 @@ import {
   explanationOf,
   formatDuration,
   type Party,
+  plural,
 } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import type { Member } from "../group/members.ts";
@@ -84,8 +85,4 @@ function troubleOf({ map, roster, shards }: View, nowMs: number): string | undef
       return loading.has(unit) ? `${what} has not called serve after ${formatDuration(forMs)}` : [];
     });
   return members.flatMap(troubleOfMember)[0];
-}
-
-function plural(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }

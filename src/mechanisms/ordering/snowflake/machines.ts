@@ -1,7 +1,7 @@
 /** Explains and deletes the leases of machine ids. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, type Party } from "../../kit/explanation.ts";
+import { type Explanation, explanationOf, type Party, plural } from "../../kit/explanation.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, type Refused, withObjectName } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
@@ -23,7 +23,7 @@ export async function explainMachines(
 ): Promise<SnowflakeExplanation> {
   const { nowMs, leases, unreadable } = await object.run(survey, { prefix: object.prefix }, call);
   const holding = leases.length;
-  const summary = `${holding} machine ${holding === 1 ? "id" : "ids"} leased`;
+  const summary = `${plural(holding, "machine id")} leased`;
   const trouble = unreadable > 0 ? `${unreadable} unreadable` : "";
   const holders = leases.slice(0, HOLDERS_MAX).map(({ machineId, by, fromMs, untilMs }) => ({
     who: by,

@@ -5,7 +5,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
+import { type Explanation, explanationOf, joinFacts, plural } from "../../kit/explanation.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
@@ -59,7 +59,7 @@ export async function explain(
   const expired = kvs.filter(({ value }) => Number(value) <= time);
   const unknown = expired.length;
   const trouble = unknown > 0 && `${more ? "at least " : ""}${unknown} with an unknown outcome`;
-  const summary = joinFacts(`${keys} ${keys === 1 ? "key" : "keys"}`, trouble);
+  const summary = joinFacts(plural(keys, "key"), trouble);
   const unknownKeys = expired
     .slice(0, NAMED_MAX)
     .map(({ key }) => text(key.slice(marker.length) as Bytes));

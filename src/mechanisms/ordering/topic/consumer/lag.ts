@@ -6,7 +6,7 @@ import { groupObject } from "../../../assignment/group/partitions.ts";
 import { survey } from "../../../assignment/group/procedures.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
 import { dateOf } from "../../../kit/date-of.ts";
-import { joinFacts } from "../../../kit/explanation.ts";
+import { joinFacts, plural } from "../../../kit/explanation.ts";
 import type { Metric } from "../../../kit/metric.ts";
 import { decodeKeyPart, prefixEnd } from "../../../kit/name.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
@@ -152,10 +152,6 @@ function troubleOf({ group, partitions, stopped, deadLetters }: GroupLag): strin
     deadLetters > 0 && `has ${plural(deadLetters, "dead letter")}`,
   );
   return facts === "" ? [] : [`group ${group} ${facts}`];
-}
-
-function plural(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
 
 type Counter = "lag" | "members" | "missed" | "stopped" | "deadLetters";
