@@ -144,6 +144,17 @@ export class PrimitiveObject {
     return (await withObjectName(this, reply)).deleted > 0;
   }
 
+  /**
+   * Deletes all keys of the object in one step, even unreadable ones. Reports whether there were any.
+   * Cost: one round trip and one flush.
+   */
+  async deleteAll(options: CallOptions = {}): Promise<boolean> {
+    requireCallOptions(this.object, options, {});
+    const key = this.withNamespace(this.prefix);
+    const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
+    return (await withObjectName(this, this.layer.keyspace.call(request, options))).deleted > 0;
+  }
+
   /** Prepends the namespace to `key`, as requests and watches require. */
   withNamespace(key: Bytes): Bytes {
     return (this.layer.prefix + key) as Bytes;

@@ -12,9 +12,9 @@ import { isDefinition } from "../../kit/definition.ts";
 import { warn } from "../../kit/error-text.ts";
 import { stateOf } from "../../kit/explanation.ts";
 import { keepingAlive, pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import { type Name, prefixEnd } from "../../kit/name.ts";
+import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { runProcedure, withObjectName } from "../../kit/object.ts";
+import { runProcedure } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import type { Work } from "../../kit/worker.ts";
 import { groupKey } from "../../ordering/topic/consumer/positions.ts";
@@ -173,8 +173,5 @@ async function deleteJob(
       return { ok: false, reason: "running", why: "it has a worker, which would start it again" };
     await on.delete(groupKey({ prefix: sourcePrefix(form), group: groupName(on.name) }), options);
   }
-  const key = on.withNamespace(on.prefix);
-  const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
-  const { deleted } = await withObjectName(on, on.layer.keyspace.call(request, options));
-  return deleteResult(on.object, deleted > 0);
+  return deleteResult(on.object, await on.deleteAll(options));
 }

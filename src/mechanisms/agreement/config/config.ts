@@ -14,8 +14,8 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { watchKey } from "../../kit/follow.ts";
-import { type Name, prefixEnd } from "../../kit/name.ts";
-import { type Refused, withObjectName } from "../../kit/object.ts";
+import type { Name } from "../../kit/name.ts";
+import type { Refused } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { count } from "../../kit/schema.ts";
 import type { ConfigDefinition, ConfigOptions, OptionsWithSchema } from "./definition.ts";
@@ -123,7 +123,7 @@ export function config(
     },
     history: (call) => document.history(call),
     follow: (call) => followConfig(document, call),
-    delete: (call) => deleteAll(document, call),
+    delete: async (call) => deleteResult(document.object, await document.deleteAll(call)),
     explain: async (call) => await document.explain(await document.readCurrent(call)),
     async *watch(call) {
       for await (const kv of watchKey(document, currentKey(document.prefix), call, ({ kv }) => kv))
@@ -159,13 +159,4 @@ async function writeVersion(
 
 function missingVersion({ object }: Untyped, revision: number | undefined): Refused<"not-found"> {
   return notFound(`revision ${revision} in the history of ${object}`);
-}
-
-/** Deletes the keys without reading them, so that it also removes unreadable records. */
-async function deleteAll(document: Untyped, options: CallOptions = {}): Promise<Deleted> {
-  requireCallOptions(document.object, options, {});
-  const key = document.withNamespace(document.prefix);
-  const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
-  const reply = document.layer.keyspace.call(request, options);
-  return deleteResult(document.object, (await withObjectName(document, reply)).deleted > 0);
 }

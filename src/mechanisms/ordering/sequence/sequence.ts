@@ -18,8 +18,8 @@ import { type Explanation, explanationOf, joinFacts } from "../../kit/explanatio
 import { watchKey } from "../../kit/follow.ts";
 import { encodeCursor, isReadable, type Listed, listItems } from "../../kit/list.ts";
 import type { ListOptions } from "../../kit/list.ts";
-import { type Name, prefixEnd } from "../../kit/name.ts";
-import { type Kind, objectOf, type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import type { Name } from "../../kit/name.ts";
+import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { ENTRIES, entryPart, entryRecord, HEAD, headRecord, issue } from "./procedures.ts";
@@ -126,13 +126,7 @@ export function sequence<T = unknown>(
     },
     list: (listing = {}) => listEntries(object, listing),
     trim: (through, given = {}) => trimEntries(object, through, given),
-    delete: async (call = {}) => {
-      requireCallOptions(object.object, call, {});
-      const key = object.withNamespace(prefix);
-      const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
-      const { deleted } = await withObjectName(object, object.layer.keyspace.call(request, call));
-      return deleteResult(object.object, deleted > 0);
-    },
+    delete: async (call) => deleteResult(object.object, await object.deleteAll(call)),
     explain: async (call) => explainHead(object, (await object.read(object.key(HEAD), call)).kv),
     watch: (call) => watchKey(object, object.key(HEAD), call, ({ kv }) => explainHead(object, kv)),
   };

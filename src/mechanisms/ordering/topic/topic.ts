@@ -10,8 +10,8 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { SqlTransaction } from "../../../contract/sql.ts";
 import { stateOf } from "../../kit/explanation.ts";
 import { keepingAlive, pollChanges } from "../../kit/follow.ts";
-import { type Name, prefixEnd } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject, type Refused, withObjectName } from "../../kit/object.ts";
+import type { Name } from "../../kit/name.ts";
+import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { type ConsumerMethods, consumerMethods } from "./consumer/consumer.ts";
@@ -154,13 +154,11 @@ function isForGroup(options: unknown): options is GroupReadOptions {
 /** Deletes all keys in one step, so that no publisher or reader sees half a topic. */
 async function deleteTopic(on: PrimitiveObject, options: CallOptions = {}): Promise<Deleted> {
   requireCallOptions(on.object, options, {});
-  const key = on.withNamespace(on.prefix);
   // A topic whose records cannot be read can still be deleted.
   const state = await readState(on, options).catch((error: unknown) => {
     if (!QuorateError.is(error, "LAYOUT")) throw error;
   });
-  const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
-  const { deleted } = await withObjectName(on, on.layer.keyspace.call(request, options));
+  const existed = await on.deleteAll(options);
   const all = [...(state?.heads ?? [])].flatMap(([partition, { dueAt }]) =>
     dueAt === undefined ? [] : [[partition, dueAt] as const],
   );
@@ -169,5 +167,5 @@ async function deleteTopic(on: PrimitiveObject, options: CallOptions = {}): Prom
     // A deadline that remains does nothing, so an error here does not fail the deletion.
     await on.run(cancelUpkeep, args, options).catch(() => (all.length = 0));
   }
-  return deleteResult(on.object, deleted > 0);
+  return deleteResult(on.object, existed);
 }
