@@ -31,6 +31,11 @@ export function readArguments<A>(name: string, schema: Schema<A>, given: unknown
   });
 }
 
+/** The contention key of a procedure whose calls conflict within one object. */
+export function byPrefix({ prefix }: { readonly prefix: string }): string {
+  return prefix;
+}
+
 /** Declares a procedure that clients call. */
 export function procedure<A, R>(
   name: string,

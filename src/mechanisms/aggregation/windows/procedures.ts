@@ -11,7 +11,7 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { byPrefix, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { changeGroup, groupFields, readGroup } from "../../ordering/topic/consumer/positions.ts";
 import { settingsKey, type TopicRef, topicRef } from "../../ordering/topic/layout.ts";
@@ -21,8 +21,6 @@ import * as layout from "./layout.ts";
 import { OUTPUTS } from "./outputs.ts";
 import { readHeads, readJob, requireSource } from "./reads.ts";
 import type { WatermarkPolicy } from "./watermark.ts";
-
-const byPrefix = ({ prefix }: { readonly prefix: string }): string => prefix;
 
 type DeclareArgs = { readonly prefix: string; readonly form: layout.Form };
 const declareFields = { prefix: is.prefix, form: layout.formSchema };

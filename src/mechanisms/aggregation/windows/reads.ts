@@ -6,7 +6,7 @@ import { text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { byPrefix, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import * as topic from "../../ordering/topic/layout.ts";
 import { readSegments } from "../../ordering/topic/partition.ts";
@@ -72,7 +72,7 @@ export const poll: Procedure<PollArgs, Polled> = procedure(
     const isCompacted = retention.keepDeletedMs !== undefined;
     return { nowMs: Math.floor(tx.now), heads, flush, isCompacted, batches };
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 export interface Survey {
@@ -93,7 +93,7 @@ export const survey: Procedure<{ readonly prefix: string }, Survey> = procedure(
     const isFlushing = tx.get(layout.flushKey(prefix)) !== undefined;
     return { nowMs: Math.floor(tx.now), job, heads: heads.map(({ next }) => next), isFlushing };
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 export function readJob(tx: Tx, prefix: string): layout.Job | undefined {

@@ -7,15 +7,13 @@
  */
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { YEAR_MS } from "../../kit/arguments.ts";
-import { deadlineProcedure, lockProcedure, procedure } from "../../kit/procedure.ts";
+import { byPrefix, deadlineProcedure, lockProcedure, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { type TopicRef, topicRef } from "../../ordering/topic/layout.ts";
 import { ensureTopic } from "../../ordering/topic/log.ts";
 import { assignPartitions } from "./assignor.ts";
 import { memberKey, memberRecord, readRoster, type Roster } from "./members.ts";
 import { type MemberStep, memberStepFields, stepMember, type Stepped } from "./step.ts";
-
-const byPrefix = ({ prefix }: { readonly prefix: string }): string => prefix;
 
 /** Takes one step of a member that has a session. See `stepMember`. */
 export const step: Procedure<MemberStep, Stepped> = lockProcedure(

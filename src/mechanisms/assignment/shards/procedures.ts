@@ -10,7 +10,7 @@
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { Refused } from "../../kit/object.ts";
-import { lockProcedure, procedure } from "../../kit/procedure.ts";
+import { byPrefix, lockProcedure, procedure } from "../../kit/procedure.ts";
 import { type Accepted, type Deleted, notFound } from "../../kit/results.ts";
 import * as is from "../../kit/schema.ts";
 import { type Hold, type Member, memberKey, readRoster, rosterOf } from "../group/members.ts";
@@ -38,8 +38,6 @@ interface Located {
   /** The object's prefix. */
   readonly prefix: string;
 }
-
-const byPrefix = ({ prefix }: Located): string => prefix;
 
 function readMap(tx: Tx, prefix: string): ShardMap | undefined {
   const kv = tx.get(mapKey(prefix));

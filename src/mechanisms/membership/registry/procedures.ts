@@ -16,7 +16,7 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
-import { deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
+import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
@@ -76,7 +76,6 @@ const PLACE = {
 export const memberKey = ({ prefix, address }: Place): Bytes =>
   (prefix + MEMBERS + utf8(address)) as Bytes;
 const deadlineKey = ({ prefix, address }: Place): Bytes => `${prefix}d/${utf8(address)}` as Bytes;
-const byPrefix = ({ prefix }: { readonly prefix: string }): string => prefix;
 
 export interface RegisterArgs extends Place, Announced {
   readonly lease: string;

@@ -11,7 +11,7 @@ import { fail } from "../../../base/errors.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
 import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { byPrefix, procedure } from "../../kit/procedure.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
@@ -126,7 +126,7 @@ export const trim: Procedure<
     tx.put(at(HEAD), headRecord.encode({ ...head, first: end }));
     return { count, more: end <= last };
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 function invalid(what: string, remedy: string): Error {

@@ -14,7 +14,7 @@ import { LIFETIME_MS, MACHINE_IDS } from "../../../base/snowflake-id.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { byPrefix, procedure } from "../../kit/procedure.ts";
 import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
@@ -99,7 +99,7 @@ export const lease: Procedure<LeaseArgs, LeaseReply> = procedure(
     }
     return free === undefined ? { retryAfterMs } : grant(free, undefined);
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 export interface Survey {
@@ -123,7 +123,7 @@ export const survey: Procedure<{ readonly prefix: string }, Survey> = procedure(
     }
     return { nowMs: tx.now, leases, unreadable };
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 function readMachines(tx: Tx, prefix: string): readonly KeyValue[] {

@@ -10,7 +10,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import { procedure } from "../../kit/procedure.ts";
+import { byPrefix, procedure } from "../../kit/procedure.ts";
 import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
@@ -116,7 +116,7 @@ export const setRetention: Procedure<TopicRef, boolean> = procedure(
     ensureTopic(tx, topic);
     return true;
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 export const DEADLINES_PER_CANCEL = 32;
@@ -140,7 +140,7 @@ export const cancelUpkeep: Procedure<CancelArgs, void> = procedure(
       if (kv === undefined || headRecord.read(kv)?.dueAt !== dueAt) tx.cancelDue(dueAt, key);
     }
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 function readProducer(tx: Tx, prefix: string, id: string): Producer | undefined {

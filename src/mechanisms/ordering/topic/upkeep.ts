@@ -14,7 +14,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { deadlineProcedure } from "../../kit/procedure.ts";
+import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { compact, nextCompactionAt } from "./compact.ts";
 import {
@@ -72,7 +72,7 @@ export const upkeep: Procedure<UpkeepArgs, void> = deadlineProcedure(
     const done = retain(at, head, settings);
     putHead(at, done.head, head.small >= SEGMENTS_PER_READ ? tx.now : done.nextAt);
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );
 
 /** Joins neighbouring small segments, once there is a page of them. */
@@ -119,5 +119,5 @@ export const review: Procedure<ReviewArgs, void> = deadlineProcedure(
     }
     if (heads.length === HEADS_PER_REVIEW && last > from) reviewLater(tx, prefix, last);
   },
-  ({ prefix }) => prefix,
+  byPrefix,
 );

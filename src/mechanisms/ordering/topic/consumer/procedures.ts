@@ -9,7 +9,7 @@
 import type { Bytes } from "../../../../base/bytes.ts";
 import { PROCEDURE_KEYS_MAX, type Procedure, type Tx } from "../../../../contract/procedure.ts";
 import { type BatchProcedure, batchProcedure } from "../../../kit/batch.ts";
-import { procedure } from "../../../kit/procedure.ts";
+import { byPrefix, procedure } from "../../../kit/procedure.ts";
 import * as is from "../../../kit/schema.ts";
 import { partitionNumber, PARTITIONS_MAX, type TopicRef, topicRef } from "../layout.ts";
 import { appendEvents, ensureTopic, type EventLines, eventLines } from "../log.ts";
@@ -157,7 +157,7 @@ export const transact: Procedure<TransactArgs, Transacted> = {
       for (const { topic, events } of args.appends) appendEvents(tx, topic, events, args.at);
       return "committed";
     },
-    ({ prefix }) => prefix,
+    byPrefix,
   ),
   // Each partition that it publishes to takes several writes.
   isBatch: true,
