@@ -123,6 +123,11 @@ export function partitionPart(partition: number): string {
   return String(partition).padStart(PARTITION_DIGITS, "0");
 }
 
+/** Encodes a position so that keys sort by its number. */
+export function positionPart(position: number): string {
+  return String(position).padStart(POSITION_DIGITS, "0");
+}
+
 export const settingsKey = (prefix: string): Bytes => `${prefix}m` as Bytes;
 export const headsPrefix = (prefix: string): Bytes => `${prefix}h/` as Bytes;
 export const producersPrefix = (prefix: string): Bytes => `${prefix}w/` as Bytes;
@@ -137,7 +142,7 @@ export function segmentsPrefix(prefix: string, partition?: number): Bytes {
 }
 
 export function segmentKey(prefix: string, partition: number, last: number): Bytes {
-  return (segmentsPrefix(prefix, partition) + String(last).padStart(POSITION_DIGITS, "0")) as Bytes;
+  return (segmentsPrefix(prefix, partition) + positionPart(last)) as Bytes;
 }
 
 type Keyed = Pick<KeyValue, "key">;

@@ -10,14 +10,13 @@
  * Cost of an append: one read, and for each partition that it touches one read, two writes and one
  * more write per 64 KiB. Scheduling the partition's upkeep sometimes takes two more writes.
  */
-import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import {
   DEFAULT_RETENTION,
   EMPTY_HEAD,
-  endOfSegment,
   type Head,
   headKey,
   headRecord,
@@ -30,15 +29,12 @@ import {
   type TopicRef,
 } from "./layout.ts";
 import {
-  decodeSegment,
   encodeMark,
   EVENT_BYTES_MAX,
   partitionOfLine,
   SEGMENT_BYTES,
   SMALL_SEGMENT_BYTES,
-  type StoredEvent,
 } from "./segment.ts";
-import { readSegments } from "./partition.ts";
 import { putHeadAfterAppend, reviewLater } from "./upkeep.ts";
 
 /** Events to append: lines from `encodeEvent`, joined. Without `partition`, their keys decide. */
@@ -188,27 +184,6 @@ function cutSegment(
     count++;
   }
   return { end, count };
-}
-
-/**
- * Reads events from a position on, and stops after the segment that reaches `bytesMax`. `next` is
- * the position at which to continue. Cost: one read.
- */
-export function readEvents(
-  tx: Tx,
-  prefix: string,
-  partition: number,
-  from: number,
-  bytesMax: number,
-): { readonly events: readonly StoredEvent[]; readonly next: number } {
-  const events: StoredEvent[] = [];
-  let next = from;
-  for (const kv of readSegments({ tx, prefix, partition }, from, bytesMax)) {
-    const end = endOfSegment(kv);
-    for (const event of decodeSegment(text(kv.value), next, end)) events.push(event);
-    next = end;
-  }
-  return { events, next };
 }
 
 function isSameRetention(a: Retention, b: Retention): boolean {

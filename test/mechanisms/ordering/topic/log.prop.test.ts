@@ -1,11 +1,17 @@
 /** Compares the log and its retention with a reference model: a list of all events ever published. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { text } from "../../../../src/base/bytes.ts";
 import type { Tx } from "../../../../src/contract/procedure.ts";
-import type { Retention } from "../../../../src/mechanisms/ordering/topic/layout.ts";
-import { readEvents, readHead } from "../../../../src/mechanisms/ordering/topic/log.ts";
+import { endOfSegment, type Retention } from "../../../../src/mechanisms/ordering/topic/layout.ts";
+import { readHead } from "../../../../src/mechanisms/ordering/topic/log.ts";
+import { readSegments } from "../../../../src/mechanisms/ordering/topic/partition.ts";
 import { publish } from "../../../../src/mechanisms/ordering/topic/procedures.ts";
-import { encodeEvent, encodeSegment } from "../../../../src/mechanisms/ordering/topic/segment.ts";
+import {
+  decodeSegment,
+  encodeEvent,
+  encodeSegment,
+} from "../../../../src/mechanisms/ordering/topic/segment.ts";
 import type { StoredEvent } from "../../../../src/mechanisms/ordering/topic/segment.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { fc } from "../../../support/properties.ts";
@@ -63,7 +69,12 @@ class Run {
     const positions: number[] = [];
     for (let from = 0, isAtEnd = false; !isAtEnd;)
       run((tx) => {
-        const { events, next } = readEvents(tx, prefix, 0, from, 1_000_000);
+        const events: StoredEvent[] = [];
+        let next = from;
+        for (const kv of readSegments({ tx, prefix, partition: 0 }, from, 1_000_000)) {
+          events.push(...decodeSegment(text(kv.value), next, endOfSegment(kv)));
+          next = endOfSegment(kv);
+        }
         for (const event of events) assert.deepEqual(event, this.all[event.position]);
         positions.push(...events.map(({ position }) => position));
         [isAtEnd, from] = [next === from, next];

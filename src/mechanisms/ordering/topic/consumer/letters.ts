@@ -15,13 +15,12 @@ import { type AttemptRecord, historySchema } from "../../../kit/attempt-history.
 import { keyPart, prefixEnd } from "../../../kit/name.ts";
 import { record, type StoredRecord } from "../../../kit/record.ts";
 import * as is from "../../../kit/schema.ts";
-import { partitionNumber, partitionPart } from "../layout.ts";
+import { partitionNumber, partitionPart, positionPart } from "../layout.ts";
 import type { StoredEvent } from "../segment.ts";
 import type { PartitionRef } from "./positions.ts";
 
 export const LETTERS = "d";
 export const REDRIVES = "r";
-const POSITION_DIGITS = 16;
 
 export interface LetterRef extends PartitionRef {
   readonly position: number;
@@ -68,7 +67,7 @@ type Kind = typeof LETTERS | typeof REDRIVES;
 export function letterPart(kind: Kind, { group, partition, position }: LetterFilter): string {
   const ofGroup = `${kind}${keyPart(group)}/`;
   if (partition === undefined) return ofGroup;
-  const last = position === undefined ? "" : String(position).padStart(POSITION_DIGITS, "0");
+  const last = position === undefined ? "" : positionPart(position);
   return `${ofGroup}${partitionPart(partition)}/${last}`;
 }
 
