@@ -46,7 +46,7 @@ export interface InputBatch {
   readonly partition: number;
   readonly events: readonly InputEvent[];
   readonly next: number;
-  /** How many positions before `next` have lost their events, as to retention. */
+  /** The number of events before `next` that were removed before they were read. */
   readonly missed: number;
 }
 

@@ -1,5 +1,6 @@
 /**
- * A member's life within one session: it joins, keeps its calls equal to its record, and leaves.
+ * A member's life within one session: it joins, runs one callback for each unit that it holds, and
+ * leaves.
  *
  * Invariants:
  * - I1 A unit is released only after its callback has ended.

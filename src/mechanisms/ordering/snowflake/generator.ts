@@ -47,14 +47,14 @@ export class Generator {
     return snowflakeId(tick, lease.machineId);
   }
 
-  /** Reports whether to start a renewal. It says so again only after a pause. */
+  /** Reports whether to start a renewal. After true, it returns false until a retry is due. */
   shouldRenew(now: number): boolean {
     if (now < this.#renewAt) return false;
     this.#renewAt = now + this.#retryMs;
     return true;
   }
 
-  /** Takes over the reply to a request that was sent at `sentAt`. */
+  /** Stores the lease from a request that was sent at `sentAt`. */
   accept(granted: Granted, sentAt: number, ttlMs: number): void {
     // With a lower machine id, the next id is higher only in a later millisecond.
     if (granted.machineId !== this.machineId)

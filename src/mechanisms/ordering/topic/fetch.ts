@@ -37,7 +37,7 @@ export interface Fetched {
   readonly partition: number;
   /** It is empty if retention has removed all events before `next`. */
   readonly events: readonly StoredEvent[];
-  /** The position at which the reader stood. If the first event is later, the others are gone. */
+  /** The position that was requested. If the first event is later, the others are gone. */
   readonly from: number;
   /** The position at which the reader continues. */
   readonly next: number;

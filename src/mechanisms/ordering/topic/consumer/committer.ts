@@ -33,7 +33,7 @@ export class Committer {
     return uncommitted === 0 || uncommitted + count <= UNCOMMITTED_MAX;
   }
 
-  /** Takes note that the cursor has passed `count` more events. */
+  /** Records that the cursor has passed `count` more events. */
   finished(count: number): void {
     this.#finished += count;
     if (this.#finished - this.#sent >= UNCOMMITTED_MAX / 2) this.#commitBehind();

@@ -101,7 +101,7 @@ export class Cursor {
       return openPartition(subscription, this.fence, isWorker, { signal });
     };
     await this.#steps;
-    const reply = await (isWorker || this.isOpen ? this.#insist(attempt, signal) : attempt());
+    const reply = await (isWorker || this.isOpen ? this.#retry(attempt, signal) : attempt());
     if (reply === "stale-token") return void (this.isFenced = true);
     if (reply.generation !== this.fence.generation) {
       this.fence = { ...this.fence, generation: reply.generation };
@@ -113,7 +113,7 @@ export class Cursor {
     this.#adopt(reply);
   }
 
-  /** Takes note of the group's version. */
+  /** Requests an `open` if the group's version has changed. */
   notice(version: number | undefined): void {
     if (version !== undefined && version === this.#opened?.version) return;
     this.needsOpen = true;
@@ -147,7 +147,7 @@ export class Cursor {
     warn(on, what, "retention removed them before they were read", logger);
     this.#missedUntil = until;
     const step = { do: "miss", ...this.fence, position: 0, from, until } as const;
-    await this.#insist(() => on.step(consume, step, { signal }), signal);
+    await this.#retry(() => on.step(consume, step, { signal }), signal);
   }
 
   /**
@@ -157,7 +157,7 @@ export class Cursor {
   step(step: CursorStep, signal?: AbortSignal): Promise<Standing | undefined> {
     const full = { ...step, ...this.fence, position: this.next };
     const send = async (): Promise<Standing | undefined> => {
-      const reply = await this.#insist(() => this.#subscription.on.step(consume, full), signal);
+      const reply = await this.#retry(() => this.#subscription.on.step(consume, full), signal);
       if (typeof reply === "string") {
         this.refused(reply, full);
         return undefined;
@@ -171,7 +171,7 @@ export class Cursor {
     return sent;
   }
 
-  /** Takes note of why a commit with `fence` was refused. */
+  /** Records why a commit with `fence` was refused. */
   refused(reason: string, { generation }: Fence): void {
     if (reason === "stale-token") this.isFenced = true;
     else if (generation === this.fence.generation) this.needsOpen = true;
@@ -215,7 +215,7 @@ export class Cursor {
   }
 
   /** Repeats `attempt` after every error of the backend. */
-  async #insist<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  async #retry<T>(attempt: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
     const { on, group } = this.#subscription;
     let [backoff, warnedOf] = [undefined as Backoff | undefined, ""];
     for (;;)

@@ -50,7 +50,7 @@ export class PartitionWorker<T> {
   readonly #wake = (): void => this.cursor.wake();
   #attempt: Attempt<Delivery, Events<T>, never> | undefined;
   #onEnd = (): void => {};
-  /** The number of events of the running batch that have succeeded, if the handler has told. */
+  /** The number of events of the running batch that have succeeded, if the handler reported it. */
   #succeeded: number | undefined;
   /** Events before this position were in a batch that failed. */
   #singlyUntil = 0;
