@@ -223,6 +223,22 @@ export async function* pollChanges<T>(
   }
 }
 
+/** Returns a signal that aborts with `signal`, or after `waitMs`. Call `stop` after the wait. */
+export function limitWait(
+  layer: Pick<CommitmentLayer, "anySignal" | "clock">,
+  signal: AbortSignal | undefined,
+  waitMs: number,
+): { readonly signal: AbortSignal; readonly stop: () => void } {
+  const elapsed = new AbortController();
+  const cancel = waitMs < Infinity ? layer.clock.after(waitMs, () => elapsed.abort()) : undefined;
+  const any = layer.anySignal([signal, elapsed.signal]);
+  const stop = (): void => {
+    cancel?.();
+    any.stop();
+  };
+  return { signal: any.signal, stop };
+}
+
 /** Options of a call that waits. */
 export interface WaitOptions extends CallOptions {
   /**

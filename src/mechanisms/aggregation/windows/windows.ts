@@ -2,7 +2,7 @@
  * Windows: a job that aggregates the events of a topic by key and time, and publishes each window's
  * result exactly once. One worker is active, and the others stand by.
  */
-import { fail, QuorateError } from "../../../base/errors.ts";
+import { fail } from "../../../base/errors.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -16,6 +16,7 @@ import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { runProcedure } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
+import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { Work } from "../../kit/worker.ts";
 import { groupKey } from "../../ordering/topic/consumer/positions.ts";
 import type { AggregatesByName, WindowsDefinition, WindowsOptions } from "./definition.ts";
@@ -150,10 +151,7 @@ async function flush(
   if (result === "no-source") return { ok: true };
   const isGone = (kv: unknown): true | undefined => (kv === undefined ? true : undefined);
   const isDone = await waitForKey(on, flushKey(prefix), options, isGone, revision).catch(
-    (error: unknown) => {
-      if (!QuorateError.is(error)) throw error;
-      throw new QuorateError({ ...error.failure, outcome: "indefinite" }, error.cause);
-    },
+    (error: unknown) => Promise.reject(asIndefinite(error)),
   );
   if (isDone === true) return { ok: true };
   const why = "the windows are still open; a worker closes them when it has caught up";

@@ -1,6 +1,7 @@
 /** The methods of the registry in the protocol and the CLI. */
 import * as z from "zod";
 import { YEAR_MS } from "../../kit/arguments.ts";
+import { limitWait } from "../../kit/follow.ts";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
@@ -27,17 +28,14 @@ async function viewAfter(at: Target, known: number, waitMs: number): Promise<Vie
   const [layer, { signal, timeoutMs }] = [at.commitment, at.options];
   let view = await handle(at).view(at.options);
   if (view.epoch > known || waitMs === 0) return view;
-  const elapsed = new AbortController();
-  const cancel = waitMs < Infinity ? layer.clock.after(waitMs, () => elapsed.abort()) : undefined;
-  const waiting = layer.anySignal([signal, elapsed.signal]);
+  const waiting = limitWait(layer, signal, waitMs);
   try {
     for await (view of handle(at).views({ signal: waiting.signal, timeoutMs }))
       if (view.epoch > known) return view;
   } finally {
-    cancel?.();
     waiting.stop();
   }
-  if (elapsed.signal.aborted) return view;
+  if (waiting.signal.aborted && signal?.aborted !== true) return view;
   throw interruptionError({ layer, object: `registry ${at.name}` }, signal);
 }
 

@@ -5,17 +5,18 @@
  * Invariants:
  * - I1 The events of a partition come in the order of their positions, each at most once.
  * - I2 An event is skipped only if retention has removed it, or if it cannot be read.
- * - I3 Once the first read has succeeded, a reader outlasts outages of the backend.
+ * - I3 Once its first read has succeeded, `fetchEvents` outlasts outages of the backend.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import type { CallOptions, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
-import { readAndWatch } from "../../kit/follow.ts";
+import type { CallTime } from "../../kit/call-time.ts";
+import { keepingAlive, limitWait, readAndWatch } from "../../kit/follow.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
-import { isTemporary } from "../../kit/retry-waiting.ts";
+import { interruptionError, isTemporary } from "../../kit/retry-waiting.ts";
 import * as layout from "./layout.ts";
 import { decodeSegment, lastTimeOf, type StoredEvent } from "./segment.ts";
 
@@ -152,6 +153,39 @@ export async function* fetchEvents(
       await backoff.pause(options.signal);
     }
   }
+}
+
+type CallRead = Omit<FetchOptions, "follow">;
+
+/** Yields the events that exist now. Unlike `fetchEvents`, it throws every error of the backend. */
+export async function* fetchExisting(
+  on: PrimitiveObject,
+  options: CallRead,
+): AsyncGenerator<Fetched, void> {
+  const reader = new Reader(on, { ...options, follow: false });
+  for (let isBehind = true; isBehind;) ({ isBehind } = yield* reader.readPages());
+}
+
+/**
+ * For a call that returns one page, and so ends the loop when it has events. Yields the events that
+ * exist, and then waits as long as `time` allows. Throws ABORTED and TIMEOUT (both definite).
+ */
+export async function* fetchOrWait(
+  on: PrimitiveObject,
+  options: CallRead,
+  time: CallTime,
+): AsyncGenerator<Fetched, void> {
+  const { signal } = options;
+  yield* fetchExisting(on, options);
+  const waiting = limitWait(on.layer, signal, time.waitMs);
+  try {
+    const pages = fetchEvents(on, { ...options, signal: waiting.signal });
+    if (time.waitMs > 0) yield* keepingAlive(on.layer, pages);
+  } finally {
+    waiting.stop();
+  }
+  if (signal?.aborted === true) throw interruptionError(on, signal);
+  if (time.hasTimedOut) throw time.timeoutError(on.object, "no event came", on.layer.keyspace);
 }
 
 class Reader {

@@ -1,15 +1,15 @@
 /** Reads a bounded part of a topic, for callers that cannot keep a loop open. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import type { CallOptions } from "../../../contract/keyspace.ts";
+import { CallTime } from "../../kit/call-time.ts";
 import type { WaitOptions } from "../../kit/follow.ts";
 import { decodeCursor, encodeCursor, type Listed, type ListOptions } from "../../kit/list.ts";
 import { parseNumbers } from "../../kit/numbers.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
 import { parseEvent, requirePartitionNumber, type TopicEvent } from "./events.ts";
-import { fetchEvents, readState } from "./fetch.ts";
-import { findStart, type From, replay, requireFrom } from "./replay.ts";
+import { fetchExisting, fetchOrWait, readState } from "./fetch.ts";
+import { findStart, type From, requireFrom } from "./replay.ts";
 
 const PAGE_CHARACTERS = 1_048_576;
 
@@ -25,32 +25,22 @@ interface PageOptions extends WaitOptions {
  */
 export async function readPage(
   on: PrimitiveObject,
-  { partition, from, limit, waitMs = Infinity, signal, timeoutMs }: PageOptions,
+  { partition, from, limit, waitMs, signal, timeoutMs }: PageOptions,
 ): Promise<{ readonly events: readonly TopicEvent[]; readonly nextPosition: number }> {
+  const time = new CallTime(on.layer.clock, { waitMs, timeoutMs }, Infinity);
   const positions = await findStart(on, {}, { partition, from, signal, timeoutMs });
   const events: TopicEvent[] = [];
   let [next, characters] = [positions.get(partition) ?? 0, 0];
-  const fill = async (options: CallOptions & { readonly follow: boolean }): Promise<void> => {
-    for await (const fetched of fetchEvents(on, { partition, positions, timeoutMs, ...options })) {
-      for (const stored of fetched.events) {
-        const event = parseEvent(partition, stored, next);
-        if (event === undefined) continue;
-        next = event.position + 1;
-        characters += stored.keyJson.length + stored.payloadJson.length;
-        if (events.push(event) === limit || characters > PAGE_CHARACTERS) return;
-      }
-      if (events.length > 0) return;
+  for await (const fetched of fetchOrWait(on, { partition, positions, signal, timeoutMs }, time)) {
+    for (const stored of fetched.events) {
+      const event = parseEvent(partition, stored, next);
+      if (event === undefined) continue;
+      next = event.position + 1;
+      characters += stored.keyJson.length + stored.payloadJson.length;
+      if (events.push(event) === limit || characters > PAGE_CHARACTERS) break;
     }
-  };
-  await fill({ signal, follow: false });
-  if (events.length === 0 && waitMs > 0) {
-    const elapsed = new AbortController();
-    const waiting = on.layer.anySignal([signal, elapsed.signal]);
-    const cancel =
-      waitMs < Infinity ? on.layer.clock.after(waitMs, () => elapsed.abort()) : undefined;
-    await fill({ signal: waiting.signal, follow: true }).finally(cancel).finally(waiting.stop);
+    if (events.length > 0) break;
   }
-  if (signal?.aborted === true) throw interruptionError(on, signal);
   return { events, nextPosition: next };
 }
 
@@ -82,12 +72,16 @@ export async function* listEvents(
   for (const partition of heads.keys()) {
     if (partition < afterPartition) continue;
     const start = partition === afterPartition ? afterPosition + 1 : from;
-    const reading = replay(on, {}, { partition, from: start, follow: false, signal, timeoutMs });
-    for await (const { position, key, payload, publishedAt } of reading) {
-      const cursor = encodeCursor(`${partition} ${position}` as Bytes);
-      yield { partition, position, key, payload, publishedAt, cursor };
-      if (++count === limit) return;
-    }
+    const read = { partition, signal, timeoutMs };
+    const positions = await findStart(on, {}, { ...read, from: start });
+    for await (const { events } of fetchExisting(on, { ...read, positions }))
+      for (const stored of events) {
+        if (signal?.aborted === true) throw interruptionError(on, signal);
+        const event = parseEvent(partition, stored, 0);
+        if (event === undefined) continue;
+        const { missed: _, ...listed } = event;
+        yield { ...listed, cursor: encodeCursor(`${partition} ${event.position}` as Bytes) };
+        if (++count === limit) return;
+      }
   }
-  if (signal?.aborted === true) throw interruptionError(on, signal);
 }

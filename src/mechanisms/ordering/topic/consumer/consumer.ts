@@ -40,7 +40,8 @@ export interface ConsumerMethods<T> {
   /**
    * Returns the events after the group's stored position in one partition, or waits for some. It
    * returns the same events until `ack` has passed them. It needs no session: take the token from a
-   * group's lease. Cost: three round trips.
+   * group's lease. A page ends before an event that the schema refuses, and the call throws INVALID
+   * if that event is the next. Cost: three round trips.
    */
   consume(group: string, options: ConsumeOptions): Promise<Consumed<T>>;
   /** Stores that an event from `consume` and all before it are done. Cost: one flush. */

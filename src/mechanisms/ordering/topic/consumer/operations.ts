@@ -1,5 +1,6 @@
 /** What an operator does with a group: reset and delete it, and deal with events that have failed. */
 import { must } from "../../../../base/assert.ts";
+import { QuorateError } from "../../../../base/errors.ts";
 import { requireCallOptions } from "../../../../contract/call-options.ts";
 import type { CallOptions } from "../../../../contract/keyspace.ts";
 import { groupObject } from "../../../assignment/group/partitions.ts";
@@ -11,6 +12,7 @@ import { prefixEnd } from "../../../kit/name.ts";
 import { type PrimitiveObject, type Refused, withObjectName } from "../../../kit/object.ts";
 import { readPages } from "../../../kit/pages.ts";
 import { type Accepted, type Deleted, deleteResult, notFound } from "../../../kit/results.ts";
+import { asIndefinite } from "../../../kit/retry-waiting.ts";
 import { parseEvent, requirePartitionNumber, type TopicEvent } from "../events.ts";
 import { readState } from "../fetch.ts";
 import { requirePartition } from "../log.ts";
@@ -174,14 +176,29 @@ export async function redrive(
   const mark = async (letters: readonly Omit<EventOptions, keyof CallOptions>[]): Promise<void> => {
     const step = { do: "redrive", prefix: on.prefix, group } as const;
     const steps = letters.map((letter) => on.step(operate, { ...step, ...letter }, call));
-    count += (await Promise.all(steps)).filter((outcome) => outcome === "changed").length;
+    const outcomes = await Promise.allSettled(steps);
+    count += outcomes.filter((each) => "value" in each && each.value === "changed").length;
+    const errors = outcomes.flatMap((each): unknown[] => ("reason" in each ? [each.reason] : []));
+    const indefinite = errors.find(
+      (each) => QuorateError.is(each) && each.outcome === "indefinite",
+    );
+    if (errors.length > 0) throw indefinite ?? errors[0];
     onProgress?.(count);
   };
   const paging = { limit: REDRIVE_PAGE, isSnapshot: false, keysOnly: true };
-  if (partition !== undefined && position !== undefined) await mark([{ partition, position }]);
-  else
-    for await (const page of readPages(on, letterPart(LETTERS, { group, partition }), call, paging))
-      await mark(page.kvs.flatMap(({ key }) => parseLetterKey(key) ?? []));
+  try {
+    if (partition !== undefined && position !== undefined) await mark([{ partition, position }]);
+    else
+      for await (const page of readPages(
+        on,
+        letterPart(LETTERS, { group, partition }),
+        call,
+        paging,
+      ))
+        await mark(page.kvs.flatMap(({ key }) => parseLetterKey(key) ?? []));
+  } catch (error) {
+    throw count > 0 ? asIndefinite(error) : error;
+  }
   return { ok: true, count };
 }
 

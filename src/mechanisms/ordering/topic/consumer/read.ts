@@ -10,11 +10,10 @@ import { CallTime } from "../../../kit/call-time.ts";
 import { keepingAlive, type WaitOptions } from "../../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
 import { type Accepted, notFound } from "../../../kit/results.ts";
-import { interruptionError } from "../../../kit/retry-waiting.ts";
 import * as is from "../../../kit/schema.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { applySchema, parseEvent, type TopicEvent } from "../events.ts";
-import { fetchEvents, type Fetched } from "../fetch.ts";
+import { type Fetched, fetchOrWait } from "../fetch.ts";
 import { settingsKey } from "../layout.ts";
 import { Cursor, followGroup } from "./cursor.ts";
 import { consume } from "./procedures.ts";
@@ -148,13 +147,11 @@ export async function consumePage<T>(
   }
   if (standing === "stale-token") return { ...fenceRefusal(standing), reason: standing };
   const { generation, position: from } = standing;
-  const events: TopicEvent<T>[] = [];
-  let length = 0;
-  for (const stored of await firstEvents(on, partition, from, time, signal)) {
-    if (events.length === limit || length > PAGE_LENGTH) break;
-    const parsed = parseEvent(partition, stored, (events.at(-1)?.position ?? from - 1) + 1);
-    if (parsed !== undefined) events.push(await applySchema(on, definition, parsed));
-    length += stored.payloadJson.length;
+  const positions = new Map([[partition, from]]);
+  let events: TopicEvent<T>[] = [];
+  for await (const fetched of fetchOrWait(on, { partition, positions, ...call }, time)) {
+    events = await pageOf(on, definition, { ...fetched, from }, limit);
+    if (events.length > 0) break;
   }
   const until = events[0]?.position ?? from;
   if (until > from && standing.opened?.isCompacted === false) {
@@ -164,32 +161,31 @@ export async function consumePage<T>(
   return { ok: true, generation, events };
 }
 
-/** Returns the first page of events from a position on. Waits for one as long as `time` allows. */
-async function firstEvents(
+/**
+ * Parses the start of `stored`. The page ends before an event that the schema refuses, so that the
+ * events before it can be handled. If that event is the first, this throws INVALID.
+ */
+async function pageOf<T>(
   on: PrimitiveObject,
-  partition: number,
-  from: number,
-  time: CallTime,
-  signal: AbortSignal | undefined,
-): Promise<Fetched["events"]> {
-  const read = { partition, positions: new Map([[partition, from]]) };
-  for await (const { events } of fetchEvents(on, { ...read, signal, follow: false }))
-    if (events.length > 0) return events;
-  const elapsed = new AbortController();
-  const waiting = on.layer.anySignal([signal, elapsed.signal]);
-  const { waitMs } = time;
-  const cancel =
-    waitMs < Infinity ? on.layer.clock.after(waitMs, () => elapsed.abort()) : undefined;
-  try {
-    const pages = keepingAlive(on.layer, fetchEvents(on, { ...read, signal: waiting.signal }));
-    if (waitMs > 0) for await (const { events } of pages) if (events.length > 0) return events;
-  } finally {
-    cancel?.();
-    waiting.stop();
+  definition: TopicDefinition<unknown, T>,
+  { partition, from, events: stored }: Fetched,
+  limit: number,
+): Promise<TopicEvent<T>[]> {
+  const events: TopicEvent<T>[] = [];
+  let length = 0;
+  for (const each of stored) {
+    if (events.length === limit || length > PAGE_LENGTH) break;
+    const parsed = parseEvent(partition, each, (events.at(-1)?.position ?? from - 1) + 1);
+    if (parsed === undefined) continue;
+    try {
+      events.push(await applySchema(on, definition, parsed));
+    } catch (error) {
+      if (events.length === 0) throw error;
+      break;
+    }
+    length += each.payloadJson.length;
   }
-  if (signal?.aborted === true) throw interruptionError(on, signal);
-  if (time.hasTimedOut) throw time.timeoutError(on.object, "no event came", on.layer.keyspace);
-  return [];
+  return events;
 }
 
 /** See `ack` in `ConsumerMethods`. */

@@ -1,0 +1,83 @@
+/** Tests the calls of a topic that take several requests, when one of the later requests fails. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as z from "zod";
+import { fail } from "../../../../src/base/errors.ts";
+import type { Keyspace } from "../../../../src/contract/keyspace.ts";
+import type { OnCommitment } from "../../../../src/contract/layer.ts";
+import { TOPIC } from "../../../../src/mechanisms/ordering/topic/definition.ts";
+import { readPage } from "../../../../src/mechanisms/ordering/topic/pages.ts";
+import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
+import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
+import { JobError, type Quorate } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { publishNumbers, take } from "../../../support/ordering/consumers.ts";
+import { withMethods } from "../../handlers/observed.ts";
+
+const group = "billing";
+const owner = { partition: 0, token: 1 };
+
+/** Returns a view of `q` in which the reads fail for which `fails` returns true. */
+function failingReads({ commitment }: Quorate, fails: (key: string) => boolean): OnCommitment {
+  const call: Keyspace["call"] = async (request, options) => {
+    if (request.kind !== "range" || !fails(request.key))
+      return await commitment.keyspace.call(request, options);
+    throw fail("UNAVAILABLE", { object: "test", what: "is away", remedy: "", outcome: "definite" });
+  };
+  return { commitment: { ...commitment, keyspace: withMethods(commitment.keyspace, { call }) } };
+}
+
+test("[CON-7] consume returns the events before one that the schema refuses", async () => {
+  await using world = await virtual();
+  await world.q.topic("orders").publishMany([1, 2, "three", 4].map((payload) => ({ payload })));
+  const orders = world.q.topic("orders", { payload: z.number() });
+  const page = await orders.consume(group, owner);
+  assert.ok(page.ok);
+  assert.deepEqual(
+    page.events.map(({ payload }) => payload),
+    [1, 2],
+  );
+  await orders.ack(group, { ...owner, generation: page.generation, position: 1 });
+  await assert.rejects(orders.consume(group, owner), /event 2 of partition 0 does not match/);
+});
+
+const limits = { waitMs: 0, timeoutMs: 1_000 };
+const first = { partition: 0, from: 0, limit: 1 };
+const calls: Readonly<Record<string, (on: OnCommitment) => Promise<unknown>>> = {
+  consume: (on) => topic(on, "orders").consume(group, { ...owner, ...limits }),
+  events: (on) => take(topic(on, "orders").events({ timeoutMs: 1_000 })),
+  "the protocol's read": (on) => readPage(objectOf(on, TOPIC, "orders"), { ...first, ...limits }),
+};
+
+for (const [name, call] of Object.entries(calls))
+  test(`${name} throws in time if the backend fails after its first read`, async () => {
+    await using world = await virtual();
+    await world.q.topic("orders").publish(1);
+    let outcome: unknown = "is still running";
+    call(failingReads(world.q, (key) => key.includes("orders/s/"))).then(
+      () => (outcome = "has returned"),
+      (error: { readonly code: string }) => (outcome = error.code),
+    );
+    await world.clock.advance(2_000);
+    assert.equal(outcome, "UNAVAILABLE");
+  });
+
+test("[CON-12] an error of redrive is indefinite only after it has redriven a letter", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic<number>("orders", { onFailure: "dead-letter" });
+  await publishNumbers(orders, 40);
+  const stop = new AbortController();
+  const refuse = (): Promise<never> => Promise.reject(new JobError("no", { retry: false }));
+  orders.work(refuse, { group, signal: stop.signal, onError: () => {} });
+  await world.clock.advance(1_000);
+  stop.abort();
+  await world.clock.advance(1_000);
+  const redrive = (pages: number): Promise<unknown> =>
+    topic(
+      failingReads(world.q, () => pages-- <= 0),
+      "orders",
+    ).redrive(group);
+  await assert.rejects(redrive(0), { outcome: "definite" });
+  await assert.rejects(redrive(1), { outcome: "indefinite" });
+  assert.equal((await take(orders.deadLetters({ state: "redriven" }))).length, 32);
+});
