@@ -31,6 +31,8 @@ export interface RunOptions {
   readonly calmMs: number;
   /** If set to `"lies"`, server disks acknowledge writes that are not durable. */
   readonly disk: "honest" | "lies";
+  /** The size of the largest commit that the servers accept, in bytes. */
+  readonly commitBytesMax?: number | undefined;
   /** Creates a recorder for the calls of the run. */
   readonly history?: (() => Recorder) | undefined;
   /** If set, the run records a history with this header and checks it at the end. */
@@ -69,6 +71,7 @@ export async function runPlan(plan: Plan, options: RunOptions, detailed = false)
     plan,
     scheduler: simulationScheduler,
     honestDisk: options.disk === "honest",
+    commitBytesMax: options.commitBytesMax,
     history: options.historyHeader,
   });
   const recorders: Recorder[] = options.history === undefined ? [] : [options.history()];

@@ -5,6 +5,7 @@
  */
 import { fail } from "../base/errors.ts";
 import { formatValue } from "../contract/call-options.ts";
+import { WRITE_BYTES_MAX } from "../contract/procedure.ts";
 import { minimise } from "./simulator/minimise.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { loadExplain } from "../sdk/load-explain.ts";
@@ -56,6 +57,11 @@ export interface SimulateOptions {
    * your checks detect data loss. Default `"honest"`.
    */
   readonly disk?: "honest" | "lies" | undefined;
+  /**
+   * The size of the largest commit, in bytes, up to 4 MiB. Default: about 30,000, because small log
+   * files make runs fast and recoveries frequent. A larger commit ends the run.
+   */
+  readonly commitBytesMax?: number | undefined;
   /** Creates a recorder for the client calls. Called once per run. */
   readonly history?: (() => Recorder) | undefined;
   /** The maximum number of extra runs spent on minimising a failure. Default 60. */
@@ -154,10 +160,14 @@ export function spaceOf(options: SimulateOptions): PlanSpace {
 
 /** Returns the options for a single run, with defaults applied. */
 export function runOptions(options: SimulateOptions, scenario: Scenario): RunOptions {
-  const { calmMs = 120_000, disk = "honest", history } = options;
+  const { calmMs = 120_000, disk = "honest", commitBytesMax = 0, history } = options;
   if (!(typeof calmMs === "number" && calmMs >= 0))
     throw invalid(`calmMs ${formatValue(calmMs)}`, "0 or more milliseconds");
-  return { scenario, calmMs, disk, history };
+  if (
+    !(Number.isInteger(commitBytesMax) && commitBytesMax >= 0 && commitBytesMax <= WRITE_BYTES_MAX)
+  )
+    throw invalid(`commitBytesMax ${formatValue(commitBytesMax)}`, "bytes, up to 4 MiB");
+  return { scenario, calmMs, disk, commitBytesMax, history };
 }
 
 function plansOf(options: SimulateOptions, space: PlanSpace): readonly Plan[] {

@@ -44,6 +44,8 @@ export interface ServerParts {
   readonly network: SimNetwork;
   readonly disk: SimDisk;
   readonly speed: DiskSpeed;
+  /** A commit must fit into one log segment, so this makes the segments larger. */
+  readonly commitBytesMax?: number | undefined;
   /** The initial cluster configuration. Absent for a standalone server. */
   readonly membership?: Membership | undefined;
   /** Called when this server sees a new leader or term. */
@@ -118,6 +120,8 @@ export class SimServer {
     this.#starts++;
     driver.onStopped(({ code, what }) => {
       if (this.#disk.hasFailed && code === "DISK") this.#exit(what);
+      else if (what.includes("a batch fits a segment"))
+        report("server-runs", "got a commit that is too large for its log; raise commitBytesMax");
       else report("server-runs", `stopped unexpectedly: ${code} ${what}`);
     });
     driver.onMemberState((standing) => this.#parts.onRoleChange(standing));
@@ -132,7 +136,7 @@ export class SimServer {
   }
 
   #open(member: SimMember | undefined): Promise<Driver> {
-    const { machine, speed } = this.#parts;
+    const { machine, speed, commitBytesMax = 0 } = this.#parts;
     const { clock } = machine;
     return openDriver({
       disk: this.#disk.mount(speed.of(clock)),
@@ -140,7 +144,7 @@ export class SimServer {
       entropy: machine.random,
       procedures,
       label: machine.name,
-      segmentBytes: SEGMENT_BYTES,
+      segmentBytes: SEGMENT_BYTES * (1 + Math.ceil((1.25 * commitBytesMax) / SEGMENT_BYTES)),
       snapshotLogBytes: SNAPSHOT_LOG_BYTES,
       cluster: member?.clusterOptions,
     });

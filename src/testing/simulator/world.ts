@@ -44,6 +44,7 @@ export interface SimWorldOptions {
   readonly scheduler: Scheduler;
   /** If false, server disks acknowledge writes that are not durable. */
   readonly honestDisk: boolean;
+  readonly commitBytesMax?: number | undefined;
   readonly latency?: Latency | undefined;
   /** If set, the run records a history with this header. */
   readonly history?: Header | undefined;
@@ -96,7 +97,7 @@ export class SimWorld {
     this.leaderTerms = new LeaderTerms((rule, text) => this.reportViolation(rule, text));
     this.settings = randomSettings(this.random("shape"));
     this.#honestDisks = options.honestDisk;
-    this.servers = this.#makeServers();
+    this.servers = this.#makeServers(options.commitBytesMax);
     const thrown = (machine: Machine, error: unknown): void =>
       this.reportViolation("error", `${machine.name} threw: ${describe(error)}`, error);
     this.runner = new Runner({ queue: this.queue, trace: this.trace, scheduler, thrown });
@@ -107,7 +108,7 @@ export class SimWorld {
     return new SimDisk({ random: this.random(`disk ${name}`), honest: this.#honestDisks });
   }
 
-  #makeServers(): readonly SimServer[] {
+  #makeServers(commitBytesMax: number | undefined): readonly SimServer[] {
     const count = this.plan.servers;
     const names = Array.from({ length: count }, (_, at) =>
       count === 1 ? "server" : `server-${at + 1}`,
@@ -121,6 +122,7 @@ export class SimWorld {
           network: this.network,
           disk: this.disk(name),
           speed: new DiskSpeed(this.queue),
+          commitBytesMax,
           membership: count === 1 ? undefined : { id: at + 1, members, ...this.settings },
           onRoleChange: (standing) => this.leaderTerms.recordRole(name, standing),
           log: (text) => this.timeline.add(name, text),

@@ -29,6 +29,17 @@ async function expectFailure(
 }
 
 describe("World", { timeout: 480_000 }, () => {
+  test("[SIM-SIZE-1] a commit that is too large for the simulated log names the option that allows it", async () => {
+    const scenario: Scenario = (world) =>
+      void world.process(
+        "a",
+        async ({ q }) => void (await q.topic("t").publish("x".repeat(100_000))),
+      );
+    const { message } = await expectFailure({ ...QUIET, smallerRuns: 0 }, scenario);
+    assert.match(message, /raise commitBytesMax/);
+    await simulate({ ...QUIET, commitBytesMax: 110_000 }, scenario);
+  });
+
   test("[SIM-LIFE-1] a killed process restarts with a new session, and its old lock lasts until the lease expires", async () => {
     const seen: string[] = [];
     await simulate(QUIET, async (world) => {
