@@ -1,5 +1,6 @@
-/** Formats explanations for people. It uses only the fields that every kind of object has. */
+/** Formats explanations for people. */
 import { utf8 } from "../base/bytes.ts";
+import type { Descriptor } from "../mechanisms/kit/descriptor.ts";
 import { type Explanation, formatDuration, type Party } from "../mechanisms/kit/explanation.ts";
 import { escapeBytes } from "./output.ts";
 
@@ -41,6 +42,19 @@ export function partyTable({ holders, waiters }: Explanation, now: number): Tabl
       ...holders.map((party) => row("holder", party)),
       ...waiters.map((party, at) => row(`waiter ${party.position ?? at + 1}`, party)),
     ],
+  );
+}
+
+/** Returns the tables that only this kind of object has, such as the groups of a topic. */
+export function ownTables(
+  descriptor: Descriptor | undefined,
+  explanation: Explanation,
+): readonly Table[] {
+  return (descriptor?.tables?.(explanation as never) ?? []).map((rows) =>
+    withoutEmptyColumns(
+      Object.keys(rows[0] ?? {}),
+      rows.map((row) => Object.values(row).map(formatValue)),
+    ),
   );
 }
 

@@ -22,6 +22,7 @@ import {
   escapeText,
   type Located,
   objectTable,
+  ownTables,
   partyTable,
   summarize,
 } from "../explain-format.ts";
@@ -66,8 +67,10 @@ export async function printByName(
   const now = await backendTime(context, q);
   for (const explained of items) {
     terminal.line(summarize(explained));
-    const { heading, rows } = partyTable(explained, now);
-    if (rows.length > 0) terminal.line(await table(heading, rows));
+    const descriptor = EXPLAINABLE.find((each) => each.name === explained.kind);
+    const tables = [partyTable(explained, now), ...ownTables(descriptor, explained)];
+    for (const [at, { heading, rows }] of tables.filter((each) => each.rows.length > 0).entries())
+      terminal.line((at > 0 ? "\n" : "") + (await table(heading, rows)));
   }
   return EXIT.ok;
 }

@@ -373,6 +373,21 @@ describe("generated commands for primitives", { timeout: 60_000 }, () => {
       assert.equal((await run(`queue mail ${method} it`))[0], 1);
   });
 
+  test("[CLI-16] explain shows the groups of a topic, and all that retry needs for each failing event", async () => {
+    await using q = await connect(`file:${directory}`, { service: "mailer" });
+    const topic = q.topic("signups", { partitions: 2, retry: { attempts: 1 } });
+    for (const partition of [0, 1]) await topic.publish("ann", { partition });
+    topic.work(() => Promise.reject(new Error("no\u001Bmail")), { group: "mail", onError() {} });
+    await until(
+      async () => (await topic.explain()).groups[0]?.stopped === 2,
+      () => "both partitions stop",
+    );
+    const [, printed] = await run("topic signups explain");
+    assert.match(printed, /group +lag +owners\nmail +2 +mailer@/);
+    for (const partition of [0, 1])
+      assert.match(printed, new RegExp(`\\nmail +${partition} +0 +stopped +1 +Error: no.x1bmail`));
+  });
+
   test("[CLI-32] invalid arguments are rejected with an error that lists the accepted ones", async () => {
     const assertInvalid = async (
       line: string,

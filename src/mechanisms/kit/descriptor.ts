@@ -18,6 +18,8 @@ export type Mechanism =
   | "suppression"
   | "convergence";
 
+export type Rows = readonly Readonly<Record<string, string | number | undefined>>[];
+
 export interface Descriptor extends Kind {
   readonly mechanism: Mechanism;
   readonly layer: "commitment" | "intent";
@@ -55,6 +57,11 @@ export interface Descriptor extends Kind {
    * skips this primitive. Omit them if another primitive already explains the same keys.
    */
   readonly inspectOptions?: object | undefined;
+  /**
+   * Returns the tables that the CLI prints below the summary, from the explanation. A row has the
+   * headings as its keys.
+   */
+  readonly tables?: ((explanation: never) => readonly Rows[]) | undefined;
   /** The metrics that are read from the explanation, besides `COMMON_METRICS`. */
   readonly metrics?: readonly Metric<never>[] | undefined;
   /**

@@ -2,6 +2,7 @@
 import type { Descriptor } from "../../kit/descriptor.ts";
 import type { Metric } from "../../kit/metric.ts";
 import { GROUP_METRICS } from "./consumer/lag.ts";
+import { groupTables } from "./consumer/tables.ts";
 import { TOPIC } from "./definition.ts";
 import { topic, type TopicExplanation } from "./topic.ts";
 
@@ -56,5 +57,6 @@ export const topicDescriptor: Descriptor = {
   ],
   handle: topic,
   inspectOptions: {},
+  tables: groupTables,
   metrics: [...METRICS, ...GROUP_METRICS],
 };
