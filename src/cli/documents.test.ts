@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
+import { HELP_WIDTH } from "./catalogue/catalogue.ts";
 import { COMMANDS } from "./catalogue/commands.ts";
 import { inSections } from "./catalogue/sections.ts";
 import { parseSubject } from "./commands/explain.ts";
@@ -31,6 +32,12 @@ test("[CLI-8] docs/reference/cli.md lists every command with its summary, in its
     ),
   ]);
   assertTable("| command | what it does |", rows);
+});
+
+test("[CLI-39] no line of a list of methods is wrapped", () => {
+  for (const { path, details = "" } of COMMANDS)
+    for (const line of details.split("Methods:\n")[1]?.split("\n") ?? [])
+      assert.ok(line.length <= HELP_WIDTH, `${path}: ${line}`);
 });
 
 test("[CLI-39] the help groups all commands by task, and begins with explain and the queue", () => {

@@ -9,7 +9,13 @@
 import { Command, CommanderError, Help, Option } from "commander";
 import { fail, type QuorateError } from "../base/errors.ts";
 import { missingUrlError, redactQuoted, redactUrl } from "../sdk/address.ts";
-import { type CommandSpec, FIXED_COMMANDS, GROUPS, NAMESPACE } from "./catalogue/catalogue.ts";
+import {
+  type CommandSpec,
+  FIXED_COMMANDS,
+  GROUPS,
+  HELP_WIDTH,
+  NAMESPACE,
+} from "./catalogue/catalogue.ts";
 import { inSections } from "./catalogue/sections.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, EXIT_MEANING, type ExitCode } from "./exit-codes.ts";
@@ -206,8 +212,6 @@ function commandsBeforeFlags(command: Command, help: Help): string {
   const rank = (block: string): number => Number(block.startsWith("Options:"));
   return `${blocks.toSorted((a, b) => rank(a) - rank(b)).join("\n\n")}\n`;
 }
-
-const HELP_WIDTH = 110;
 
 const EXAMPLES = [
   `quorate queue emails add '{"to":"ann"}'`,

@@ -17,7 +17,7 @@ test("[TOP-16] the CLI publishes the lines of its input in order, and tails them
   assert.deepEqual(published, { code: 0, stdout: "lines 3000\n", stderr: "" });
 
   const refused = await shell.run("quorate topic orders publish", "plain text\n\n{oops\nnever\n");
-  assert.match(refused.stderr, /line 3: .* is not valid; 1 other lines were done/);
+  assert.match(refused.stderr, /line 3: .* is not valid; 1 other line was done/);
   await tail.until(/plain text/);
   tail.signal("SIGINT");
   const events = (await tail.ended).stdout.trimEnd().split("\n");

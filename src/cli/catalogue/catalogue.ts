@@ -373,3 +373,6 @@ export const GROUPS: Readonly<Record<string, string>> = {
   snapshot: "Back up a server and restore it",
   log: "Inspect the log in a data directory",
 };
+
+/** The column at which the help wraps. */
+export const HELP_WIDTH = 110;

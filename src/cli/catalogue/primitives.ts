@@ -17,7 +17,13 @@ import {
   previewOf,
   type Syntax,
 } from "../methods/fields.ts";
-import { type CommandSpec, FIXED_COMMANDS, type FlagSpec, NAMESPACE } from "./catalogue.ts";
+import {
+  type CommandSpec,
+  FIXED_COMMANDS,
+  type FlagSpec,
+  HELP_WIDTH,
+  NAMESPACE,
+} from "./catalogue.ts";
 
 const CONFIRMATION_FLAGS: readonly FlagSpec[] = [
   { usage: "--yes", meaning: "do not ask for confirmation" },
@@ -65,8 +71,12 @@ function methodLines(api: Api): string {
     const summary = call.summary + reads + asks;
     return [[word, ...shown.map(usageOf)].join(" "), summary] as const;
   });
-  const width = Math.max(...lines.map(([usage]) => usage.length));
-  return lines.map(([usage, summary]) => `  ${usage.padEnd(width)}  ${summary}`).join("\n");
+  const room = HELP_WIDTH - 4 - Math.max(...lines.map(([, summary]) => summary.length));
+  const width = Math.max(0, ...lines.map(([{ length }]) => (length > room ? 0 : length)));
+  // A usage that is too long for the column has its summary on the next line.
+  const pad = (usage: string): string =>
+    usage.length > width ? `${usage}\n  ${" ".repeat(width)}` : usage.padEnd(width);
+  return lines.map(([usage, summary]) => `  ${pad(usage)}  ${summary}`).join("\n");
 }
 
 function commandOf(api: Api): CommandSpec {

@@ -32,7 +32,7 @@ export async function callPerLine(
     if (failed === undefined) continue;
     const { line, error } = failed;
     if (!QuorateError.is(error)) throw error;
-    const what = `line ${line}: ${error.failure.what}; ${done} other lines were done`;
+    const what = `line ${line}: ${error.failure.what}; ${done} other ${done === 1 ? "line was" : "lines were"} done`;
     throw new QuorateError({ ...error.failure, what }, error);
   }
   return done;
