@@ -13,6 +13,7 @@ import { SYSTEM } from "../contract/auth.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import type { Driver } from "../store/driver/api.ts";
 import type { PeerAddress } from "../store/driver/peers.ts";
+import { fieldsOf, stringIn } from "../mechanisms/kit/fields.ts";
 import { locateKey } from "../mechanisms/list-objects.ts";
 import { decodeRecord, describe } from "../mechanisms/selection/contention/layout.ts";
 import type { Bytes } from "../base/bytes.ts";
@@ -128,8 +129,10 @@ export class OperatorLog {
     const objects = [...new Set(held.flatMap(({ key }) => objectOf(key)))];
     const driver = this.#driver;
     if (first === undefined || objects.length === 0 || driver === undefined) return;
-    const of = held.find(({ key }) => objectOf(key).length > 0) ?? first;
-    const client = describe(decodeRecord(of), text(of.key));
+    const ofObjects = held.filter(({ key }) => objectOf(key).length > 0);
+    const client =
+      ofObjects.map(clientOf).find((each) => each !== undefined) ??
+      describe({}, text((ofObjects[0] ?? first).key));
     const some = objects.slice(0, NAMED_MAX).join(", ");
     const more = objects.length > NAMED_MAX ? ` and ${objects.length - NAMED_MAX} more` : "";
     const message = `lost session of ${client}: not renewed for ${ttlMs / 1_000} s; it held or waited for ${some}${more}`;
@@ -218,6 +221,14 @@ export class OperatorLog {
     const member = this.#members.get(id);
     return member === undefined ? "" : nameOf(member);
   }
+}
+
+/** Returns the process that the record of a contender, or of a member of a group or registry, names. */
+function clientOf(kv: KeyValue): string | undefined {
+  const contender = decodeRecord(kv);
+  if (contender.service !== undefined) return describe(contender, text(kv.key));
+  const fields = fieldsOf(kv.value);
+  return stringIn(fields, "who") ?? stringIn(fields, "by");
 }
 
 function byId(members: readonly PeerAddress[]): ReadonlyMap<number, PeerAddress> {

@@ -1,5 +1,6 @@
 /** Tests the events that a server logs for its operator. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import type { MemberState } from "../../src/store/driver/api.ts";
@@ -9,6 +10,7 @@ import { connect } from "../../src/sdk/index.ts";
 import type { ServerEvent } from "../../src/server/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { OperatorLog } from "../../src/server/operator-log.ts";
+import { until } from "../support/until.ts";
 
 test("[SRV-5] a lost session logs one event that names the client and its locks and elections", async () => {
   const events: ServerEvent[] = [];
@@ -50,6 +52,35 @@ test("[SRV-5] a lost session logs one event that names the client and its locks 
       },
     },
   ]);
+});
+
+test("[SRV-5] the lost session of a member of a group or registry names its process", async () => {
+  await using q = await connect("memory:", { service: "billing" });
+  const work = ({ signal }: { signal: AbortSignal }): Promise<unknown> => once(signal, "abort");
+  q.group("pollers", { partitions: 1 }).work(work);
+  await q.registry("api").join({ address: "a:1" });
+  await until(
+    async () => (await q.group("pollers").explain()).holders.length > 0,
+    () => "the member joins",
+  );
+  const all = { kind: "range", key: utf8("a"), end: utf8("z") } as const;
+  const held = (await q.commitment.keyspace.call(all)).kvs.filter(({ lease }) => lease !== 0n);
+  assert.equal(held.length, 2);
+  const messages: string[] = [];
+  const log = new OperatorLog(({ message }) => messages.push(message));
+  const driver = {
+    members: () => [],
+    memberState: () => ({ leader: 0 }),
+    submit: (_: unknown, __: unknown, done: (result: object) => void) => done({ ok: true }),
+  };
+  log.follow(driver as never, { observe: () => () => {} });
+  for (const kv of held) log.expired([kv], 1_000);
+  await until(
+    () => messages.length === 2,
+    () => messages.join(),
+  );
+  log.close();
+  for (const message of messages) assert.match(message, /^lost session of billing@/);
 });
 
 test("[SRV-5] every slow flush is measured, but at most one is logged per ten seconds", async () => {
