@@ -59,10 +59,14 @@ function notAnObject(options: unknown): { readonly what: string; readonly remedy
   return { what: `was given ${formatValue(options)} as options`, remedy: "Give an object." };
 }
 
-/** Throws INVALID unless `work` is a function. */
-export function requireCallback(object: string, work: unknown): void {
+/** Throws INVALID unless `work` is a function. The error shows `example`. */
+export function requireCallback(
+  object: string,
+  work: unknown,
+  example = "async ({ signal, token }) => { … }",
+): void {
   if (typeof work === "function") return;
-  const remedy = "Give a function, such as async ({ signal, token }) => { … }.";
+  const remedy = `Give a function, such as ${example}.`;
   throw fail("INVALID", { object, what: `was given ${formatValue(work)} to run`, remedy });
 }
 

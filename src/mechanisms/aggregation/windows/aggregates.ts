@@ -152,7 +152,7 @@ function numeric<T>(
   neutral: number,
   merge: (a: number, b: number) => number,
 ): Aggregate<T, number, number, number> {
-  requireCallback(`${OBJECT} ${name}`, of);
+  requireCallback(`${OBJECT} ${name}`, of, "(event) => event.cents");
   const check = (value: unknown, max: number): number => {
     if (typeof value === "number" && Math.abs(value) <= max) return value;
     throw new Error(`${name} cannot use ${formatValue(value)} as a number`);
@@ -176,8 +176,8 @@ function sketched<T, R, V, S extends Sketch<V>, Options>(
   of: (payload: T) => V,
   result: (sketch: S) => R,
 ): Aggregate<T, R, S, V> {
-  requireCallback(`${OBJECT} ${name}`, type);
-  requireCallback(`${OBJECT} ${name}`, of);
+  requireCallback(`${OBJECT} ${name}`, type, "countMinSketch");
+  requireCallback(`${OBJECT} ${name}`, of, "(event) => event.user");
   // Only a sketch knows which values it takes, so `read` tries each value on this one.
   const trial = type(options);
   // An empty sketch tells its kind and its size. With its own checksum, all would hash alike.
@@ -209,7 +209,8 @@ function custom<T, S, R>(
   if (typeof name !== "string") throw invalid(OBJECT, "the name", name, "a string");
   requireKnownOptions(`${OBJECT} ${name}`, aggregate, { of: true, merge: true, result: true });
   const { of, merge, result = (state) => state } = aggregate;
-  for (const each of [of, merge, result]) requireCallback(`${OBJECT} ${name}`, each);
+  for (const each of [of, merge, result])
+    requireCallback(`${OBJECT} ${name}`, each, "merge: (a, b) => a + b");
   const copy = <V>(value: V | undefined, what: string): V => {
     const data = toJsonData(value, `the ${what} of ${name}`);
     if ("problem" in data) throw new Error(data.problem);

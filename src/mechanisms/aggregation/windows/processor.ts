@@ -14,12 +14,13 @@ import { sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
-import { follow, followRange, waitForKey } from "../../kit/follow.ts";
+import { follow, followRange } from "../../kit/follow.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { isTemporary } from "../../kit/retry-waiting.ts";
 import { TOPIC, topicRefOf } from "../../ordering/topic/definition.ts";
-import { headsPrefix, settingsKey } from "../../ordering/topic/layout.ts";
+import { headsPrefix } from "../../ordering/topic/layout.ts";
+import { waitForTopic } from "../../ordering/topic/wait-for-topic.ts";
 import { type Commit, Computation } from "./computation.ts";
 import type { ParsedDefinition, WindowsDefinition } from "./definition.ts";
 import { inputOf } from "./input.ts";
@@ -80,8 +81,7 @@ export class Processor {
     for (;;) {
       const run = await this.#call(open, { prefix: this.#on.prefix, form, policy, token });
       if (run !== null) return run;
-      const settings = settingsKey(this.#source.prefix);
-      await waitForKey(this.#source, settings, { signal: this.#signal }, (kv) => kv);
+      await waitForTopic(this.#source, { signal: this.#signal });
     }
   }
 

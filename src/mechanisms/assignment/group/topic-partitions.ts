@@ -2,12 +2,12 @@
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { must } from "../../../base/assert.ts";
-import { waitForKey } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf } from "../../kit/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../../ordering/topic/definition.ts";
 import { settingsKey, settingsRecord } from "../../ordering/topic/layout.ts";
 import { requirePartitions } from "../../ordering/topic/log.ts";
+import { waitForTopic } from "../../ordering/topic/wait-for-topic.ts";
 import type { GroupOptions } from "./definition.ts";
 import { openTopic } from "./procedures.ts";
 
@@ -23,13 +23,12 @@ export async function topicPartitions(
 ): Promise<number> {
   const definition = topicDefinitionOf(given as Name);
   const topic = objectOf(on, TOPIC, definition.name);
-  const key = settingsKey(topic.prefix);
-  let { kv } = await topic.read(key, call);
+  let { kv } = await topic.read(settingsKey(topic.prefix), call);
   if (kv === undefined && definition === given)
     return await topic.run(openTopic, topicRefOf(definition), call);
   if (kv === undefined && !mayWait)
     throw topic.invalid("does not exist", "Publish to it first, or give its definition.");
-  kv ??= await waitForKey(topic, key, call, (found) => found);
+  kv ??= await waitForTopic(topic, call);
   const { partitions } = settingsRecord.decode(must(kv, "the topic's settings"));
   requirePartitions(topic.object, definition.partitions, partitions);
   return partitions;

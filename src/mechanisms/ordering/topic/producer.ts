@@ -93,6 +93,8 @@ export class Producer {
     if (!Array.isArray(given))
       throw on.invalid(`was given ${formatValue(given)}`, "Give a list of { payload }.");
     const prepare = (event: EventToPublish<unknown>): EventLines | Promise<EventLines> => {
+      if (typeof event !== "object" || event === null || !("payload" in event))
+        throw on.invalid("was given an event without a payload", "Give a list of { payload }.");
       requireKnownOptions(on.object, event, EVENT_FIELDS);
       return prepareEvent(on, this.#definition, event.payload, event);
     };

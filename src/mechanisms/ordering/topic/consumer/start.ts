@@ -2,15 +2,14 @@
 import { formatValue } from "../../../../contract/call-options.ts";
 import type { CallOptions, Keyspace } from "../../../../contract/keyspace.ts";
 import { requireId } from "../../../kit/arguments.ts";
-import { waitForKey } from "../../../kit/follow.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { instantMs } from "../../../kit/when.ts";
 import { type TopicDefinition, topicRefOf } from "../definition.ts";
 import { requirePartitionNumber } from "../events.ts";
 import { readState, type TopicState } from "../fetch.ts";
-import { settingsKey } from "../layout.ts";
 import { requirePartitions } from "../log.ts";
 import { resolveFrom } from "../replay.ts";
+import { waitForTopic } from "../wait-for-topic.ts";
 import type { Standing } from "./owner-steps.ts";
 import { type Fenced, groupKey } from "./positions.ts";
 import { consume, operate } from "./procedures.ts";
@@ -81,7 +80,7 @@ export async function startSubscription(
   const state = await readState(on, call);
   const partitions = state.settings?.partitions ?? definition.partitions;
   if (partitions === undefined) {
-    await waitForKey(on, settingsKey(on.prefix), call, (kv) => kv);
+    await waitForTopic(on, call);
     const since = from === "end" ? "beginning" : from;
     return await startSubscription({ on, definition, group, from: since }, call);
   }

@@ -1,0 +1,30 @@
+/** Lets a worker wait for a topic that it cannot create. */
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { warn } from "../../kit/error-text.ts";
+import { waitForKey } from "../../kit/follow.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { settingsKey } from "./layout.ts";
+
+/** A worker often starts shortly before its publisher, which deserves no warning. */
+const WARN_AFTER_MS = 30_000;
+
+/**
+ * Returns the topic's settings once they exist. Warns once if that takes long, because a worker with
+ * a misspelled name would otherwise wait unnoticed.
+ */
+export async function waitForTopic(
+  topic: PrimitiveObject,
+  call: CallOptions,
+): Promise<KeyValue | undefined> {
+  const { clock, logger, standardError } = topic.layer;
+  const cancel = clock.after(WARN_AFTER_MS, () => {
+    const what = `a worker has waited ${WARN_AFTER_MS / 1_000} s for this topic to be created`;
+    warn(topic, what, "check its name, or publish to it", logger ?? standardError);
+  });
+  try {
+    return await waitForKey(topic, settingsKey(topic.prefix), call, (kv) => kv);
+  } finally {
+    cancel();
+  }
+}
