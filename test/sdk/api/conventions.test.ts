@@ -119,8 +119,20 @@ test("[API-18] a repeated request returns the first result as a duplicate", asyn
 test("[API-14] q.queue() and similar methods accept options after a name, but not after a definition object", async () => {
   await using world = await virtual();
   const { q } = world;
-  for (const [kind, make] of Object.entries(define as unknown as Methods))
-    assert.throws(() => (q as unknown as Methods)[kind]?.(make("a"), {}), /definition and options/);
+  const required: Readonly<Record<string, object>> = {
+    windows: {
+      source: define.topic("a"),
+      window: { type: "tumbling", sizeMs: 1 },
+      aggregate: ({ count }: { count: () => unknown }) => ({ all: count() }),
+    },
+  };
+  for (const [kind, make] of Object.entries(define as unknown as Methods)) {
+    const definition = make("a", required[kind]);
+    assert.throws(
+      () => (q as unknown as Methods)[kind]?.(definition, {}),
+      /definition and options/,
+    );
+  }
   const [jobs, hooks] = [q.queue("a", { key: () => "k" }), q.outbox("a", { key: () => "k" })];
   for (const n of [1, 2]) await Promise.all([jobs.add(n), hooks.publish(n)]);
   for (const each of [jobs, hooks]) assert.equal((await each.explain()).parked, 1);
