@@ -66,7 +66,8 @@ for (const variant of variants)
         const on = objectOf(a, KIND, "staged");
         const { form, policy } = parseDefinition(defined.job);
         const opened = await on.run(open, { prefix: on.prefix, form, policy, token: 1 });
-        const fence = { prefix: on.prefix, token: 1, epoch: opened?.epoch ?? 0, sequence: 1 };
+        assert.ok(opened !== null && opened !== "again");
+        const fence = { prefix: on.prefix, token: 1, epoch: opened.epoch, sequence: 1 };
         const staged = { ...fence, number: 0, page: '"0 a"\t[100,[7,7,7]]' };
         await on.run(stage, staged);
         const stop = new AbortController();

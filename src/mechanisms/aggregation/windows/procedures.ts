@@ -11,6 +11,7 @@ import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
+import { prefixEnd } from "../../kit/name.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { changeGroup, groupFields, readGroup } from "../../ordering/topic/consumer/positions.ts";
@@ -35,8 +36,11 @@ export const declare: Procedure<DeclareArgs, void> = procedure(
 
 type OpenArgs = DeclareArgs & { readonly token: number; readonly policy: WatermarkPolicy };
 
-/** Fences all earlier workers, and returns the run. Returns null while the source does not exist. */
-export const open: Procedure<OpenArgs, layout.Run | null> = procedure(
+/**
+ * Fences all earlier workers, deletes the pages that they have staged in vain, and returns the run.
+ * Returns `again` if more such pages may be left, and null while the source does not exist.
+ */
+export const open: Procedure<OpenArgs, layout.Run | "again" | null> = procedure(
   "aggregation/windows/open@1",
   is.struct<OpenArgs>({ ...declareFields, token: is.positive, policy: layout.policySchema }),
   (tx, { prefix, form, token, policy }) => {
@@ -50,7 +54,12 @@ export const open: Procedure<OpenArgs, layout.Run | null> = procedure(
     if (token < before.token) throw staleToken();
     const run = { ...before, token, epoch: before.epoch + 1, sequence: 0, policy };
     tx.put(layout.jobKey(prefix), layout.jobRecord.encode({ ...job, run }));
-    return run;
+    const start = layout.pageKey(prefix, run.checkpoint.pages.next);
+    const staged = tx.range(start, prefixEnd((prefix + layout.PAGES) as Bytes), {
+      limit: DROPS_MAX,
+    });
+    for (const { key } of staged) tx.delete(key);
+    return staged.length < DROPS_MAX ? run : "again";
   },
   byPrefix,
 );

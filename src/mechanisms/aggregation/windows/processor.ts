@@ -80,6 +80,7 @@ export class Processor {
     const { form, policy } = this.#definition;
     for (;;) {
       const run = await this.#call(open, { prefix: this.#on.prefix, form, policy, token });
+      if (run === "again") continue;
       if (run !== null) return run;
       await waitForTopic(this.#source, { signal: this.#signal });
     }

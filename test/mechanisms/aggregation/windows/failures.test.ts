@@ -205,3 +205,38 @@ test("[WND-5] a commit whose reply is lost applies once, and a delayed commit of
   for (const again of sent) await assert.rejects(again, { code: "STALE_TOKEN" });
   await assertEqualsBatch(q, job);
 });
+
+test("[WND-8] the next worker deletes the pages of a commit that was never finished", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const source = define.topic<number>("large");
+  const job = define.windows("large", {
+    source,
+    window,
+    key: String,
+    time: () => 10,
+    delayMs: 0,
+    aggregate: ({ custom }) => ({
+      size: custom("text", { of: () => "x".repeat(70_000), merge: (a) => a, result: () => 1 }),
+    }),
+  });
+  await q.topic(source).publishMany(Array.from({ length: 40 }, (_, payload) => ({ payload })));
+  const full = wrapped(q, (inner) => ({
+    run: (procedure, ...rest) =>
+      procedure.name === commit.name
+        ? Promise.reject(fail("QUOTA", { object: "", what: "", remedy: "" }))
+        : inner.run(procedure, ...rest),
+  }));
+  const pages = async (): Promise<number> =>
+    (await q.kv.range({ prefix: "windows/large/p/" })).entries.length;
+  const stop = new AbortController();
+  const { done } = windows(full, job).work({ signal: stop.signal });
+  await clock.advance(100);
+  stop.abort();
+  await clock.runUntil(done);
+  assert.equal(await pages(), 39);
+  await clock.runUntil(q.windows(job).flush({ waitMs: 0 }));
+  q.windows(job).work();
+  await clock.runUntil(q.windows(job).flush());
+  assert.deepEqual([(await payloadsOf(q, job.results)).length, await pages()], [40, 0]);
+});
