@@ -21,6 +21,7 @@ import {
   headKey,
   headRecord,
   partitionNumber,
+  PARTITIONS_MAX,
   type Retention,
   segmentKey,
   type Settings,
@@ -102,6 +103,23 @@ export function requirePartition(object: string, partition: number, partitions: 
   });
 }
 
+/** Returns the error with which an append would refuse these events, each of which is one line. */
+export function refusalOf(
+  topic: TopicRef,
+  stored: Settings | undefined,
+  events: readonly EventLines[],
+): unknown {
+  const partitions = stored?.partitions ?? topic.partitions ?? PARTITIONS_MAX;
+  const needsKeys = (topic.retention ?? stored?.retention)?.keepDeletedMs !== undefined;
+  try {
+    requirePartitions("topic", topic.partitions, partitions);
+    for (const { partition = 0 } of events) requirePartition("topic", partition, partitions);
+  } catch (error) {
+    return error;
+  }
+  return needsKeys && events.some(({ lines }) => lines[0] !== '"') ? keyMissing() : undefined;
+}
+
 /** A partition without a head has had no event. */
 export function readHead(tx: Tx, prefix: string, partition: number): Head {
   const kv = tx.get(headKey(prefix, partition));
@@ -178,8 +196,7 @@ function cutSegment(
         "was given a line that is not an event of at most 256 KiB",
         "Correct the call.",
       );
-    if (!hasKey && keepDeletedMs !== undefined)
-      throw invalid("keeps the latest event per key, and was given one without a key", "Give key.");
+    if (!hasKey && keepDeletedMs !== undefined) throw keyMissing();
     end = stop;
     count++;
   }
@@ -188,6 +205,10 @@ function cutSegment(
 
 function isSameRetention(a: Retention, b: Retention): boolean {
   return a.ageMs === b.ageMs && a.sizeBytes === b.sizeBytes && a.keepDeletedMs === b.keepDeletedMs;
+}
+
+function keyMissing(): Error {
+  return invalid("keeps the latest event per key, and was given one without a key", "Give key.");
 }
 
 function invalid(what: string, remedy: string): Error {

@@ -6,12 +6,12 @@ import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import { deferCall } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
 import { joinEvents, prepareEvent, type Routing } from "./events.ts";
-import type { TopicRef } from "./layout.ts";
-import type { EventLines } from "./log.ts";
+import { type Settings, settingsKey, settingsRecord, type TopicRef } from "./layout.ts";
+import { type EventLines, refusalOf } from "./log.ts";
 import { openProducer, publish } from "./procedures.ts";
 import { type Published, Publisher } from "./publisher.ts";
 
@@ -128,6 +128,7 @@ export class Producer {
   async #stage(prepared: Prepared, options: TxOptions): Promise<Staged> {
     const events = await prepared;
     const joined = await joinTransaction(this.#on, options);
+    await withObjectName(this.#on, this.#requireAppendable(events, options));
     const spread = this.#on.layer.entropy.u32();
     for (let start = 0, end = 0; start < events.length; start = end) {
       for (let characters = 0; end - start < STAGED_EVENTS_MAX; end++) {
@@ -139,7 +140,22 @@ export class Producer {
     }
     return { ok: true };
   }
+
+  /** After the commit, an error could not reach the caller. Cost: one read, for the first call. */
+  async #requireAppendable(events: readonly EventLines[], { signal }: CallOptions): Promise<void> {
+    const publisher = this.#publisher();
+    const known = SETTINGS.get(publisher);
+    if (known !== undefined && refusalOf(this.#topic, known, events) === undefined) return;
+    const { kv } = await this.#on.read(settingsKey(this.#on.prefix), { signal });
+    const stored = kv && settingsRecord.decode(kv);
+    SETTINGS.set(publisher, stored);
+    const refusal = refusalOf(this.#topic, stored, events);
+    if (refusal !== undefined) throw refusal;
+  }
 }
+
+/** The settings that a connection has last read for a topic. */
+const SETTINGS = new WeakMap<Publisher, Settings | undefined>();
 
 /** The publishers of each connection, by the topic's prefix with its namespace. */
 const PUBLISHERS = new WeakMap<Keyspace, Map<string, Publisher>>();

@@ -42,5 +42,15 @@ test(
       upTo(44).map((n) => 7 * n),
     );
     assert.ok(ofKey.every((event) => event.partition === partition));
+
+    // What the topic would refuse after the commit is refused while the caller can still roll back.
+    await q.topic("prices", { retention: { latestPerKey: true } }).publish(1, { key: "a" });
+    await using tx = await fixture.begin();
+    for (const [call, message] of [
+      [() => q.topic("orders", { partitions: 2 }).publish(1, { tx }), /created with 4/],
+      [() => q.topic("orders").publish(1, { tx, partition: 4 }), /has no partition 4/],
+      [() => q.topic("prices").publishMany([{ payload: 1 }], { tx }), /without a key/],
+    ] as const)
+      await assert.rejects(call, { code: "INVALID", outcome: "definite", message });
   },
 );
