@@ -139,12 +139,15 @@ async function apply(world: World, events: readonly GroupEvent<number>[]): Promi
   // A handler that has timed out goes on beside the next attempt.
   if (chance(0.05 * events.length)) await world.sleep(TIMEOUT_MS + Math.random() * 100);
   if (chance(0.03)) throw new Error("before the commit");
-  await events.at(-1)?.transact(async (tx) => {
-    for (const { key = "", payload: n, partition, token } of events) {
-      tx.put(key, `${(await tx.get(key))?.value ?? ""}${n} `);
-      tx.publish(Receipts, { n, partition, token });
-    }
-  });
+  await events.at(-1)?.transact(
+    async (tx) => {
+      for (const { key = "", payload: n, partition, token } of events) {
+        tx.put(key, `${(await tx.get(key))?.value ?? ""}${n} `);
+        tx.publish(Receipts, { n, partition, token });
+      }
+    },
+    { includeEarlier: true },
+  );
   if (chance(0.03)) throw new Error("after the commit");
 }
 

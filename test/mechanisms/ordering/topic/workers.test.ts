@@ -225,10 +225,13 @@ test("[CON-3] a batch that has timed out commits nothing once one of its events 
   const orders = q.topic<number>("orders", { timeoutMs: 1_000 });
   await publishNumbers(orders, 5);
   const append = (events: readonly RunningEvent<number>[]) =>
-    events.at(-1)?.transact(async (tx) => {
-      const before = (await tx.get("applied"))?.value ?? "";
-      tx.put("applied", before + events.map(({ payload }) => payload).join(""));
-    });
+    events.at(-1)?.transact(
+      async (tx) => {
+        const before = (await tx.get("applied"))?.value ?? "";
+        tx.put("applied", before + events.map(({ payload }) => payload).join(""));
+      },
+      { includeEarlier: true },
+    );
   const handler = async (events: readonly RunningEvent<number>[]): Promise<void> => {
     await clock.sleep(events.length === 3 ? 1_500 : 400);
     if (events.length === 3) await append(events);

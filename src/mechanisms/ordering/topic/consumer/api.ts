@@ -36,19 +36,31 @@ export type EventTransacted<T> =
   | { readonly ok: true; readonly duplicate: true; readonly value?: undefined }
   | FenceRefusal;
 
+export interface EventTransactOptions extends Pick<
+  TransactOptions,
+  "retry" | "signal" | "timeoutMs"
+> {
+  /**
+   * In a batch: the transaction also stands for the earlier events. Without it, each of them must
+   * have committed its own transaction. Otherwise the call throws CONTENTION (definite).
+   */
+  readonly includeEarlier?: boolean | undefined;
+}
+
 /** An event that was read for a group. */
 export interface GroupEvent<T = unknown> extends TopicEvent<T> {
   /** The partition's fencing token. It is greater than that of every earlier owner. */
   readonly token: FencingToken;
   /**
    * Like `q.transact`. The keys, the published events and the group's position after this event
-   * commit together, at most once. It is safe to call again after any error.
+   * commit together, at most once. It is safe to call again after any error. In a handler, a call
+   * without `timeoutMs` waits for room in a full store.
    *
    * Cost: one round trip per read, and one round trip and flush for the commit.
    */
   readonly transact: <R>(
     work: (tx: EventTransaction) => R | Promise<R>,
-    options?: Pick<TransactOptions, "retry" | "signal" | "timeoutMs">,
+    options?: EventTransactOptions,
   ) => Promise<EventTransacted<R>>;
 }
 

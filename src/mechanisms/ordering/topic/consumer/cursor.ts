@@ -21,19 +21,11 @@ import type { Failing, OwnerStep, Standing } from "./owner-steps.ts";
 import { type Fence, groupKey, groupRecord } from "./positions.ts";
 import { consume } from "./procedures.ts";
 import { openPartition, type Subscription } from "./start.ts";
-import { transactEvent } from "./transaction.ts";
-import type { GroupEvent, OwnerOptions } from "./api.ts";
+import type { OwnerOptions } from "./api.ts";
 
 type Own<S> = S extends { readonly do: "open" } ? never : Omit<S, keyof Fence | "position">;
 /** A step without the fields that the cursor fills in. */
 export type CursorStep = Own<OwnerStep>;
-
-/** The events that a handler has received together. */
-export interface Span {
-  /** The first position that none of their transactions has committed. */
-  from: number;
-  readonly isLetter: boolean;
-}
 
 const TIMER_MS_MAX = 0x7fff_ffff;
 
@@ -176,18 +168,6 @@ export class Cursor {
     if (reason === "stale-token") this.isFenced = true;
     else if (generation === this.fence.generation) this.needsOpen = true;
     this.wake();
-  }
-
-  /** Returns `transact` for the event at a position. The events of a batch share `span`. */
-  transactAt(at: number, span: Span): GroupEvent["transact"] {
-    const { fence } = this;
-    return async (work, options) => {
-      const target = { ...fence, at, from: Math.min(span.from, at), isLetter: span.isLetter };
-      const result = await transactEvent(this.#subscription.on, target, work, options);
-      if (result.ok) span.from = Math.max(span.from, at + 1);
-      else this.refused(result.reason, fence);
-      return result;
-    };
   }
 
   /** Resolves when something has changed, or after `ms`. */

@@ -6,10 +6,13 @@ import type { FencingToken } from "../../../kit/token.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { parseEvent, type TopicEvent } from "../events.ts";
 import type { StoredEvent } from "../segment.ts";
-import type { Cursor, Span } from "./cursor.ts";
+import type { Cursor } from "./cursor.ts";
+import type { Span } from "./span.ts";
 import type { RunningEvent } from "./api.ts";
 
-export interface Delivery extends Task, Span {
+export interface Delivery extends Task {
+  readonly span: Span;
+  readonly isLetter: boolean;
   readonly cursor: Cursor;
   /** A batch is cut before the first event that the worker cannot read. */
   events: readonly StoredEvent[];
@@ -77,7 +80,7 @@ class Running<T> implements RunningEvent<T> {
     this.missed = event.missed;
     this.attempt = delivery.attempt;
     this.token = delivery.cursor.fence.token;
-    this.transact = delivery.cursor.transactAt(event.position, delivery);
+    this.transact = delivery.span.transactFor(event, signal);
     this.#signal = signal;
     Object.defineProperty(this, "signal", Running.#SIGNAL);
   }

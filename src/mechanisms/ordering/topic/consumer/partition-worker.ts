@@ -22,6 +22,7 @@ import { type Delivery, firstOf } from "./delivery.ts";
 import { type Failed, failedAttempt, failureStep, type FailurePolicy } from "./failures.ts";
 import { LOST_BEFORE_SUSPECT } from "./owner-steps.ts";
 import type { Slots } from "./slots.ts";
+import { Span } from "./span.ts";
 import type { Subscription } from "./start.ts";
 import type { RunningEvent } from "./api.ts";
 
@@ -149,7 +150,10 @@ export class PartitionWorker<T> {
       const outcome = await this.#call(delivery);
       // Another partition's handler may run while this one waits for the backend.
       if (!isMarked) slots.release(ticket);
-      if (outcome.is === "done") this.#finish(delivery.events);
+      // A transaction that the handler has not awaited must come before the position passes it.
+      if (outcome.is === "done" && delivery.span.ended !== undefined) await delivery.span.ended;
+      if (delivery.span.isOutOfOrder) await this.#split(delivery);
+      else if (outcome.is === "done") this.#finish(delivery.events);
       else if (outcome.is === "failed" && delivery.events.length > 1) await this.#split(delivery);
       else if (outcome.is === "failed" || outcome.is === "refused")
         await this.#fail(delivery, outcome, subscription.on.layer.clock.monotonicMs() - beganAt);
@@ -181,7 +185,8 @@ export class PartitionWorker<T> {
   }
 
   /** After a batch has failed, its events run one at a time up to the one that may have caused it. */
-  async #split({ events }: Delivery): Promise<void> {
+  async #split({ events, span }: Delivery): Promise<void> {
+    if (span.isOutOfOrder) this.#succeeded = undefined;
     this.#finish(events.slice(0, this.#succeeded ?? 0));
     this.#singlyUntil = must(events[this.#succeeded ?? events.length - 1], "an event").position + 1;
     // The reply tells whether the handler has committed some events with `transact`.
@@ -190,6 +195,11 @@ export class PartitionWorker<T> {
 
   async #fail(delivery: Delivery, outcome: Failed, durationMs: number): Promise<void> {
     const { subscription, policy } = this.#worker;
+    if (delivery.span.from > firstOf(delivery.events).position) {
+      const { logger, standardError } = subscription.on.layer;
+      const what = `${delivery.label} is not repeated, because it failed after its transaction`;
+      warn(subscription.on, what, outcome.error, logger ?? standardError);
+    }
     await this.cursor.step(failureStep(subscription.on, policy, delivery, outcome, durationMs));
   }
 
@@ -229,7 +239,7 @@ export class PartitionWorker<T> {
     lastAttempt: number,
     isLetter: boolean,
   ): Delivery {
-    const [{ cursor }, { policy }] = [this, this.#worker];
+    const [{ cursor }, { policy, subscription }] = [this, this.#worker];
     const { partition, group } = cursor.fence;
     const { position, timeMs: addedAt } = firstOf(events);
     const id = `${partition}/${position}`;
@@ -248,7 +258,7 @@ export class PartitionWorker<T> {
       addedAt,
       cursor,
       events,
-      from: position,
+      span: new Span(subscription.on, cursor, position, isLetter),
       isLetter,
     };
   }

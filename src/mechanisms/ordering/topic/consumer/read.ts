@@ -17,6 +17,7 @@ import { type Fetched, fetchOrWait } from "../fetch.ts";
 import { settingsKey } from "../layout.ts";
 import { Cursor, followGroup } from "./cursor.ts";
 import { consume } from "./procedures.ts";
+import { Span } from "./span.ts";
 import { openPartition, tryOpen } from "./start.ts";
 import { requireOwner, requirePosition, type Subscription, subscriptionOf } from "./start.ts";
 import { fenceRefusal } from "./transaction.ts";
@@ -80,10 +81,7 @@ async function* readEvents<T>(
           cursor.refused(reply, fence);
           return fenceRefusal(reply === "stale-token" ? reply : "reset");
         };
-        const transact = cursor.transactAt(stored.position, {
-          from: stored.position,
-          isLetter: false,
-        });
+        const transact = new Span(on, cursor, stored.position).transactFor(parsed);
         yield { ...(await applySchema(on, definition, parsed)), token: fence.token, ack, transact };
       }
     }

@@ -2,7 +2,6 @@
 import { must } from "../../../../base/assert.ts";
 import type { Bytes } from "../../../../base/bytes.ts";
 import { fail } from "../../../../base/errors.ts";
-import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
 import { requireKnownOptions } from "../../../../contract/call-options.ts";
 import { OPEN_END } from "../../../../contract/requests.ts";
 import { changesOf, runAttempts } from "../../../agreement/transact/transact.ts";
@@ -14,7 +13,12 @@ import type { TopicRef } from "../layout.ts";
 import type { EventLines } from "../log.ts";
 import type { Fenced } from "./positions.ts";
 import { type Read, transact, type TransactArgs } from "./procedures.ts";
-import type { EventTransacted, EventTransaction, FenceRefusal, GroupEvent } from "./api.ts";
+import type {
+  EventTransacted,
+  EventTransaction,
+  EventTransactOptions,
+  FenceRefusal,
+} from "./api.ts";
 
 type Target = Omit<TransactArgs, "reads" | "writes" | "appends">;
 type Appends = TransactArgs["appends"];
@@ -35,10 +39,8 @@ export async function transactEvent<R>(
   on: PrimitiveObject,
   target: Target,
   work: (tx: EventTransaction) => R | Promise<R>,
-  options: Parameters<GroupEvent["transact"]>[1] = {},
+  options: Omit<EventTransactOptions, "includeEarlier">,
 ): Promise<EventTransacted<R>> {
-  requireCallOptions(on.object, options, { retry: true });
-  requireCallback(on.object, work);
   return await runAttempts(
     on.layer,
     (tx) => collect(on, tx, work),

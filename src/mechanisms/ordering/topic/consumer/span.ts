@@ -1,0 +1,101 @@
+/**
+ * The transactions of the events that a handler has received together. A group has one position for
+ * each partition, so a commit also passes all earlier events.
+ *
+ * Invariants:
+ * - I1 The transactions run one at a time, in the order of the calls.
+ * - I2 A transaction passes an event that has no committed transaction only with `includeEarlier`.
+ * - I3 A handler's transaction waits for room in a full store, so that its event loses no attempt.
+ */
+import { fail, QuorateError } from "../../../../base/errors.ts";
+import { retry } from "../../../../base/ports/backoff.ts";
+import { requireCallback, requireCallOptions } from "../../../../contract/call-options.ts";
+import { warn } from "../../../kit/error-text.ts";
+import type { PrimitiveObject } from "../../../kit/object.ts";
+import type { TopicEvent } from "../events.ts";
+import type { EventTransacted, EventTransaction, EventTransactOptions } from "./api.ts";
+import type { FenceRefusal, GroupEvent } from "./api.ts";
+import type { Cursor } from "./cursor.ts";
+import type { Fence } from "./positions.ts";
+import { transactEvent } from "./transaction.ts";
+
+export class Span {
+  /** The first position that none of the transactions has committed. */
+  from: number;
+  /** True if I2 has refused a transaction. The batch then runs again, whatever its handler returns. */
+  isOutOfOrder = false;
+  /** Resolves when all transactions so far have ended. Undefined if there was none. */
+  ended: Promise<unknown> | undefined;
+  readonly #on: PrimitiveObject;
+  readonly #cursor: Cursor;
+  readonly #fence: Fence;
+  readonly #isLetter: boolean;
+  #refusal: FenceRefusal | undefined;
+
+  constructor(on: PrimitiveObject, cursor: Cursor, from: number, isLetter = false) {
+    this.#on = on;
+    this.#cursor = cursor;
+    this.#fence = cursor.fence;
+    this.from = from;
+    this.#isLetter = isLetter;
+  }
+
+  /** Returns `transact` for an event. Only an event of a handler has a `signal`. */
+  transactFor(
+    { position: at, missed }: TopicEvent,
+    signal?: () => AbortSignal,
+  ): GroupEvent["transact"] {
+    return async <R>(
+      work: (tx: EventTransaction) => R | Promise<R>,
+      options: EventTransactOptions = {},
+    ) => {
+      const on = this.#on;
+      requireCallOptions(on.object, options, { retry: true, includeEarlier: true });
+      requireCallback(on.object, work);
+      const { includeEarlier, ...call } = options;
+      const commit = (): Promise<EventTransacted<R>> => {
+        const target = { at, from: Math.min(this.from, at), isLetter: this.#isLetter };
+        return transactEvent(on, { ...this.#fence, ...target }, work, call);
+      };
+      const run = async (): Promise<EventTransacted<R>> => {
+        if (this.#refusal !== undefined) return this.#refusal;
+        if (this.from < at - missed && includeEarlier !== true) throw this.#outOfOrder(at);
+        const waits = signal !== undefined && call.timeoutMs === undefined;
+        return this.#note(at, await (waits ? this.#withRoom(commit, signal) : commit()));
+      };
+      const result = this.ended?.then(run) ?? run();
+      this.ended = result.catch(() => {});
+      return await result;
+    };
+  }
+
+  #note<R>(at: number, result: EventTransacted<R>): EventTransacted<R> {
+    if (result.ok) this.from = Math.max(this.from, at + 1);
+    else this.#cursor.refused((this.#refusal = result).reason, this.#fence);
+    return result;
+  }
+
+  /** Repeats `commit` while the store is full, until the handler's signal aborts. */
+  async #withRoom<R>(commit: () => Promise<R>, signal: () => AbortSignal): Promise<R> {
+    try {
+      return await commit();
+    } catch (error) {
+      if (!isFull(error)) throw error;
+      warn(this.#on, `group ${this.#fence.group} is waiting for room in the store`, error);
+      return await retry(this.#on.layer, commit, { canRetry: isFull, signal: signal() });
+    }
+  }
+
+  #outOfOrder(at: number): Error {
+    this.isOutOfOrder = true;
+    return fail("CONTENTION", {
+      object: this.#on.object,
+      what: `did not run the transaction of event ${at}, because an earlier event of its batch has not committed`,
+      remedy: "The events run again one at a time. To commit several at once, give includeEarlier.",
+    });
+  }
+}
+
+function isFull(error: unknown): boolean {
+  return QuorateError.is(error, "QUOTA");
+}
