@@ -165,10 +165,6 @@ async function measureMemory({ events }: TopicOptions, report: Report): Promise<
       return heapBytes + externalBytes;
     };
     const usedWithoutHistory = async (): Promise<number> => {
-      // The server also keeps the last 16 MiB of its log. Give them the same content each time.
-      await producer.run("publish", "padding", { ...IN_BULK, events: 100_000 });
-      await producer.run("delete", "padding");
-      await q.kv.put("last", "");
       const { revision } = await keyspace.call({ kind: "status" });
       await keyspace.call({ kind: "compact", revision, physical: true });
       return await used();

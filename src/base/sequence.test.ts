@@ -1,6 +1,9 @@
 /** Tests `Sequence` with random pushes, pops and drops. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { prng } from "./prng.ts";
 import { Sequence } from "./sequence.ts";
 
@@ -33,4 +36,15 @@ test("[SEQ-1] a value keeps its position while other values are pushed and dropp
   while (start++ < end) sequence.dropFirst();
   assert.equal(sequence.pop(), undefined);
   assert.throws(() => sequence.dropFirst());
+});
+
+test("[SEQ-1] a dropped value can be collected while the rest of its chunk stays", async () => {
+  const sequence = new Sequence<object>();
+  for (const value of [{}, {}]) sequence.push(value);
+  const [dropped, kept] = [0, 1].map((at) => new WeakRef(sequence.at(at) as object));
+  sequence.dropFirst();
+  await setImmediate();
+  setFlagsFromString("--expose-gc");
+  (runInNewContext("gc") as () => void)();
+  assert.deepEqual([dropped?.deref(), kept?.deref()], [undefined, sequence.at(1)]);
 });

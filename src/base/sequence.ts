@@ -11,7 +11,7 @@ const CHUNK_BITS = 12;
 const CHUNK: number = 1 << CHUNK_BITS;
 
 export class Sequence<T> {
-  #chunks: T[][] = [];
+  #chunks: (T | undefined)[][] = [];
   /** The position at which the first chunk starts. Always a multiple of the chunk size. */
   #origin = 0;
   #start = 0;
@@ -52,10 +52,10 @@ export class Sequence<T> {
     return value;
   }
 
-  /** Drops the first value. A chunk is freed once all its values are dropped. */
+  /** Drops the first value, and releases it at once: its chunk may stay long, and values can be large. */
   dropFirst(): void {
     assert(this.#start < this.#end, "dropFirst: the sequence is empty");
-    this.#start++;
+    (this.#chunks[0] as (T | undefined)[])[this.#start++ - this.#origin] = undefined;
     if (this.#start - this.#origin < CHUNK) return;
     this.#chunks.shift();
     this.#origin += CHUNK;
