@@ -21,7 +21,7 @@ const driver = fileURLToPath(new URL("../../../test/cli/completion.zsh", import.
 type Case = readonly [typed: string, offered: readonly string[], line?: string];
 
 const WORDS: readonly Case[] = [
-  ["quorate se", ["semaphore", "serve"]],
+  ["quorate se", ["semaphore", "sequence", "serve"]],
   ["quorate exp", ["explain"], "quorate explain "],
   ["quorate xyz", []],
   ["quorate lease g", ["grant"], "quorate lease grant "],
