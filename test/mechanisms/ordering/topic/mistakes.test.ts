@@ -36,3 +36,11 @@ test("[TOP-1] publishMany refuses bare payloads, also those whose fields look li
     await assert.rejects(orders.publishMany([bare as never]), /Give a list of \{ payload \}/);
   assert.equal((await orders.explain()).published, 0);
 });
+
+test("[CON-4] a reset says when it has created its group", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic("orders");
+  await orders.publish(1);
+  assert.deepEqual(await orders.reset("biling", "end"), { ok: true, created: true });
+  assert.deepEqual(await orders.reset("biling", "beginning"), { ok: true });
+});

@@ -48,13 +48,13 @@ export interface ConsumerMethods<T> {
   ack(group: string, options: AckOptions): Promise<Accepted | FenceRefusal | Refused<"not-found">>;
   /**
    * Moves the group in all partitions at once, or in one. Running members finish their current event
-   * and continue there. Without `partition`, this also creates the group.
+   * and continue there. Without `partition`, this also creates the group, and says so in `created`.
    */
   reset(
     group: string,
     to: GroupStart | number,
     options?: operations.ResetOptions,
-  ): Promise<{ readonly ok: true } | Refused<"not-found">>;
+  ): Promise<operations.Reset | Refused<"not-found">>;
   /** Deletes the positions and dead letters of a group that has no members. */
   deleteGroup(group: string, options?: CallOptions): Promise<Deleted | Refused<"in-use">>;
   /** Gives the event at which a partition waits all its attempts again, starting now. */

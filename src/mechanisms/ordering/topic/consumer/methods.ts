@@ -99,7 +99,7 @@ export const groupMethods: Api["methods"] = {
   }),
   reset: write({
     summary: "move a group to the beginning, the end, a time or a position",
-    cost: "2 round trips, 1 flush; a time takes a search in each partition",
+    cost: "3 round trips, 1 flush; a time takes a search in each partition",
     destructive: true,
     preview: "explain",
     positional: ["group", "to"],
@@ -110,7 +110,10 @@ export const groupMethods: Api["methods"] = {
         .describe("beginning, end, an instant or a position"),
       partition: partition.optional().describe("default: all"),
     },
-    result: z.union([is.ok(), is.refused(["not-found"])]),
+    result: z.union([
+      is.ok({ created: z.literal(true).optional().describe("the group did not exist before") }),
+      is.refused(["not-found"]),
+    ]),
     call: (at, { group, to, partition }) =>
       handle(at).reset(group, to, { partition, ...at.options }),
   }),

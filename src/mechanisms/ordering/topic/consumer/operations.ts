@@ -63,12 +63,18 @@ export interface Counted {
   readonly count: number;
 }
 
+export interface Reset {
+  readonly ok: true;
+  /** Set if the group did not exist before. Unless you expect that, its name is misspelled. */
+  readonly created?: true | undefined;
+}
+
 export async function resetGroup(
   on: PrimitiveObject,
   group: string,
   to: GroupStart | number,
   options: ResetOptions = {},
-): Promise<{ readonly ok: true } | Refused<"not-found">> {
+): Promise<Reset | Refused<"not-found">> {
   requireCallOptions(on.object, options, { partition: true });
   requireId(on, "group", group);
   if (typeof to === "number") requirePosition(on, to);
@@ -94,8 +100,10 @@ export async function resetGroup(
     partition === undefined
       ? ({ do: "reset", ...at, starts } as const)
       : ({ do: "move", ...at, partition, position: must(starts[partition], "a start") } as const);
+  const { kv: before } = await on.read(groupKey(at), call);
   const outcome = await on.step(operate, step, call);
-  return outcome === "not-found" ? notFound(`group ${group} of ${on.object}`) : { ok: true };
+  if (outcome === "not-found") return notFound(`group ${group} of ${on.object}`);
+  return { ok: true, ...(before === undefined && { created: true }) };
 }
 
 export async function deleteGroup(
