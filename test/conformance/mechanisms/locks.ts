@@ -60,6 +60,18 @@ export function locksConformance(variant: Variant): void {
       await (await b.locks(names).acquire()).release();
     });
 
+    test("[LEA-6] an extension that names only some of the locks is refused", async ({ a }) => {
+      const all = a.locks(["some/x", "some/é", "some/z"]);
+      const lease = await all.lease({ ttlMs: 60_000 });
+      assert.ok(lease.ok);
+      for (const some of [a.lock("some/x"), a.locks(["some/z", "some/x"])])
+        await assert.rejects(some.extendLease(lease.id, 120_000), { code: "INVALID" });
+      for (const { holders } of await all.explain())
+        assert.deepEqual(holders[0]?.expiresAt, lease.expiresAt);
+      assert.ok((await a.locks(all.names.toReversed()).extendLease(lease.id, 120_000)).ok);
+      await all.releaseLease(lease.id);
+    });
+
     test("[LEA-6] a lease that has lost one of its locks is not extended", async ({ a }) => {
       const names = ["partial/x", "partial/y"];
       const lease = await a.locks(names).lease({ ttlMs: 60_000 });

@@ -325,19 +325,36 @@ export interface ExtendArgs {
 export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = lockProcedure(
   "selection/contention/extend@2",
   is.struct<ExtendArgs>({ key: is.key, ttlMs: is.durationMs }),
-  (tx, args) => {
-    const kv = tx.get(args.key as Bytes);
-    if (kv !== undefined && isNewer(kv)) throw newerLayoutError(`hold ${args.key}`);
-    const record = kv === undefined ? {} : decodeRecord(kv);
-    if (kv === undefined || record.expiresAt === undefined || record.layout !== 1) return {};
-    const expiresAt = Math.ceil(tx.now + args.ttlMs);
-    tx.cancelDue(record.expiresAt, args.key);
-    tx.put(kv.key, updateRecord(kv, { expiresAt }), { lease: kv.lease });
-    tx.due(expiresAt, args.key, expire, { key: args.key });
-    return { expiresAt };
-  },
+  (tx, args) => extendKey(tx, args, [args.key]),
   (args) => args.key,
 );
+
+/**
+ * Moves the deadline of one of the `keys` that a call extends. Throws INVALID if the lease has other
+ * keys too, because they would expire while the caller believes that it holds them.
+ */
+export function extendKey(
+  tx: Tx,
+  { key, ttlMs }: ExtendArgs,
+  keys: readonly string[],
+): { readonly expiresAt?: number } {
+  const kv = tx.get(key as Bytes);
+  if (kv !== undefined && isNewer(kv)) throw newerLayoutError(`hold ${key}`);
+  const record = kv === undefined ? {} : decodeRecord(kv);
+  if (kv === undefined || record.expiresAt === undefined || record.layout !== 1) return {};
+  const id = key.slice(key.lastIndexOf("/") + 1);
+  if (record.with?.some((prefix) => !keys.includes(prefix + id)) === true)
+    throw fail("INVALID", {
+      object: `hold ${key}`,
+      what: `has a lease on ${record.with.length} locks, and the call does not name them all`,
+      remedy: "Extend it with q.locks and the same names, or give the other names in `with`.",
+    });
+  const expiresAt = Math.ceil(tx.now + ttlMs);
+  tx.cancelDue(record.expiresAt, key);
+  tx.put(kv.key, updateRecord(kv, { expiresAt }), { lease: kv.lease });
+  tx.due(expiresAt, key, expire, { key });
+  return { expiresAt };
+}
 
 export interface DetachArgs extends ExtendArgs {
   readonly created: number;

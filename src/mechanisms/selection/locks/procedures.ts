@@ -29,7 +29,7 @@ import {
   grantKey,
 } from "../contention/layout.ts";
 import { writeWaits, type Within } from "../contention/wait-records.ts";
-import { detach, expire, extend, leave } from "../contention/procedures.ts";
+import { detach, expire, extendKey, leave } from "../contention/procedures.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, withinSchema } from "../contention/schemas.ts";
 import { lockProcedure } from "../../kit/procedure.ts";
@@ -236,7 +236,7 @@ export const extendAll: Procedure<LeaseAllArgs, { readonly expiresAt?: number }>
     if (keys.some((key) => tx.get(key as Bytes) === undefined)) return {};
     const results = keys.map((key) =>
       created === undefined
-        ? extend.run(tx, { key, ttlMs })
+        ? extendKey(tx, { key, ttlMs }, keys)
         : detach.run(tx, { key, created, ttlMs }),
     );
     return results.find(({ expiresAt }) => expiresAt === undefined) ?? results[0] ?? {};
