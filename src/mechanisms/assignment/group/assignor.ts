@@ -82,9 +82,9 @@ function sum<T>(items: readonly T[], valueOf: (item: T) => number): number {
 
 /** Returns the number of partitions in force: the one that the newest member states. */
 export function partitionsOf(members: readonly Member[]): number {
-  return (
-    (members.findLast(({ isLeaving }) => isLeaving !== true) ?? members.at(-1))?.partitions ?? 0
-  );
+  const ageOf = ({ firstJoin = Number.MAX_SAFE_INTEGER }: Member): number => firstJoin;
+  const byAge = members.toSorted((a, b) => ageOf(a) - ageOf(b));
+  return (byAge.findLast(({ isLeaving }) => isLeaving !== true) ?? byAge.at(-1))?.partitions ?? 0;
 }
 
 /**

@@ -32,6 +32,7 @@ export class Call<J> {
   readonly label: string;
   /** Resolves when the callback has ended, or `drainMs` after it was asked to. */
   readonly settled: Promise<void>;
+  hasBegun = false;
   hasEnded = false;
   /** What the callback threw, if it failed. */
   error: string | undefined;
@@ -71,6 +72,7 @@ export class Call<J> {
   /** Runs the callback, unless the call is already stopped. Never rejects. */
   async run(argumentOf: (ownership: Ownership) => J): Promise<void> {
     let argument: J | undefined;
+    this.hasBegun = true;
     try {
       if (!this.isStopped) await this.#context.callback((argument = argumentOf(this.ownership)));
     } catch (thrown) {

@@ -84,7 +84,7 @@ export function startMember<J, R extends Stepped>(
 
 class MemberLoop<J, R extends Stepped> {
   readonly #context: MembershipContext<J, R>;
-  readonly #profile: Profile;
+  #profile: Profile;
   /** The loop's timers do not keep the process alive. `run` does, until `done` settles. */
   readonly #clock: Clock;
   readonly #stopping = new AbortController();
@@ -180,6 +180,7 @@ class MemberLoop<J, R extends Stepped> {
     if (membership === undefined) return await this.#prepare();
     if (membership.isLost) {
       this.#membership = undefined;
+      this.#profile = { ...this.#profile, firstJoin: membership.firstJoin };
       return await membership.leave();
     }
     if (this.#stopping.signal.aborted && membership.isQuiet) return;

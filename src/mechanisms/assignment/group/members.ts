@@ -44,6 +44,11 @@ export interface Profile {
   readonly drainMs: number;
   /** The number of partitions that the member states. Absent if the units are not partitions. */
   readonly partitions?: number | undefined;
+  /**
+   * The token base plus the revision at which the member first joined. It is kept after a lost
+   * session, so that a member of an old release does not become the newest by joining again.
+   */
+  readonly firstJoin?: number | undefined;
   /** Data of the primitive that uses the group, such as the member's address. */
   readonly meta?: unknown;
 }
@@ -80,6 +85,7 @@ export const profileFields: is.FieldsOf<Profile> = {
   zone: is.optional(is.shortText),
   drainMs: is.durationMs,
   partitions: is.optional(is.integerBetween(1, UNITS_MAX)),
+  firstJoin: is.optional(is.count),
   meta: is.optional(is.json),
 };
 
@@ -163,12 +169,22 @@ export function rosterOf(prefix: string, kvs: Iterable<KeyValue>): Roster {
   let isPartial = false;
   for (const kv of [...kvs].filter(({ key }) => key.startsWith(start)).toSorted(byAge)) {
     const [id, stored] = [kv.key.slice(start.length), memberRecord.read(kv)];
-    if (stored !== undefined) members.push({ ...stored, id, holds: resolveTokens(stored, kv) });
+    if (stored !== undefined) members.push(memberOf(id, stored, kv));
     else unreadable.push(id);
     // A record with a session was written by a process that still runs, such as a newer release.
     isPartial ||= stored === undefined && kv.lease !== 0n;
   }
   return { members, unreadable, isPartial };
+}
+
+function memberOf(id: string, stored: MemberRecord, kv: KeyValue): Member {
+  const created = kv.createRevision === 0 ? undefined : stored.tokenBase + kv.createRevision;
+  return {
+    ...stored,
+    id,
+    firstJoin: stored.firstJoin ?? created,
+    holds: resolveTokens(stored, kv),
+  };
 }
 
 function resolveTokens({ holds, tokenBase }: MemberRecord, kv: KeyValue): readonly Hold[] {

@@ -7,6 +7,7 @@
  * - I2 A callback that has ended is reported in every step until the record no longer lists it.
  * - I3 Callbacks that end early are called again after a pause that grows. They share that pause,
  *   so that 1,000 failing callbacks cost the backend as much as one.
+ * - I4 Callbacks are started and revoked in slices, so that heartbeats leave in between.
  */
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -17,7 +18,9 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { Call, type CallContext } from "./call.ts";
 import { type Hold, type Profile, rosterOf } from "./members.ts";
-import { holdsOf, isBehind, type MemberStep, RECOVERED_MS, type Stepped } from "./step.ts";
+import { Pacer } from "./pacer.ts";
+import { firstJoinOf, holdsOf, isBehind, RECOVERED_MS } from "./step.ts";
+import type { MemberStep, Stepped } from "./step.ts";
 import type { UnitSource } from "./unit-source.ts";
 
 const RESTART_PAUSES = { minMs: 200, maxMs: RECOVERED_MS / 3 };
@@ -35,6 +38,8 @@ export class Membership<J, R extends Stepped> {
   /** True if there is something to tell the backend, or to learn from it. */
   needsStep = true;
   isLost = false;
+  /** See `Profile.firstJoin`. Set once a step has succeeded. */
+  firstJoin: number | undefined;
   readonly #context: MembershipContext<J, R>;
   readonly #session: Session;
   readonly #profile: Profile;
@@ -44,6 +49,7 @@ export class Membership<J, R extends Stepped> {
   /** The calls that ended early and wait for the pause to end. */
   readonly #resting = new Set<Call<J>>();
   readonly #restarts: Backoff;
+  readonly #pacer: Pacer;
   #forgetSession = (): void => {};
   #cancelRestart: Cancel | undefined;
   #restartedAt = -Infinity;
@@ -58,6 +64,8 @@ export class Membership<J, R extends Stepped> {
     this.#profile = profile;
     this.#id = `${session.lease.toString(16)}-${session.nextHold()}`;
     this.#clock = idle(clock);
+    this.#pacer = new Pacer(clock);
+    this.firstJoin = profile.firstJoin;
     this.#restarts = new Backoff({ clock, entropy }, RESTART_PAUSES);
     const { signal } = session;
     if (signal.aborted) this.isLost = true;
@@ -80,6 +88,7 @@ export class Membership<J, R extends Stepped> {
       if (QuorateError.is(error, "LEASE_NOT_FOUND")) this.#session.markExpired();
       throw error;
     });
+    this.firstJoin ??= firstJoinOf(stepped);
     if (this.#session.signal.aborted) return;
     if (this.#intent === "join") this.#intent = "stay";
     if (stepped.isMember) this.#accept(stepped);
@@ -151,7 +160,7 @@ export class Membership<J, R extends Stepped> {
     for (const hold of holds.values()) {
       const call = this.#calls.get(hold.unit) ?? this.#start(hold, stepped, lost);
       if (this.#intent === "drain") this.#stop(call, "SHUTDOWN");
-      else if (hold.revokedAt !== undefined) this.#stop(call, "REVOKED");
+      else if (hold.revokedAt !== undefined) this.#revoke(call);
     }
   }
 
@@ -163,7 +172,9 @@ export class Membership<J, R extends Stepped> {
     running.add(call);
     const run = async (): Promise<void> => {
       await Promise.all(earlier.map(({ settled }) => settled));
-      await call.run((ownership) => source.argumentOf(ownership, stepped));
+      await new Promise<void>((resolve) =>
+        this.#pacer.add(() => resolve(call.run((owned) => source.argumentOf(owned, stepped)))),
+      );
       running.delete(call);
       if (call.isStopped) this.needsStep = true;
       else this.#rest(call);
@@ -172,6 +183,14 @@ export class Membership<J, R extends Stepped> {
     };
     void run();
     return call;
+  }
+
+  #revoke(call: Call<J>): void {
+    if (!call.hasBegun || call.isStopped) return this.#stop(call, "REVOKED");
+    this.#pacer.add(() => {
+      this.#stop(call, "REVOKED");
+      if (this.needsStep) this.#context.wake();
+    });
   }
 
   #stop(call: Call<J>, code: "REVOKED" | "SHUTDOWN"): void {

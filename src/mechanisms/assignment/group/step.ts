@@ -69,6 +69,8 @@ export interface Stepped {
   /** Read these with `holdsOf`, which fills in the tokens of new claims. */
   readonly holds: readonly Hold[];
   readonly tokenBase: number;
+  /** Read this with `firstJoinOf`. */
+  readonly firstJoin?: number | undefined;
   /** Set if the step has written. */
   readonly revision?: CommitRevision | undefined;
 }
@@ -77,6 +79,11 @@ export interface Stepped {
 export function holdsOf({ holds, tokenBase, revision = 0 as CommitRevision }: Stepped): Hold[] {
   const token = tokenBase + revision;
   return holds.map((each) => (each.token === NEW_TOKEN ? { ...each, token } : each));
+}
+
+/** Returns the member's `firstJoin` after a step, or undefined if it is not a member. */
+export function firstJoinOf({ firstJoin, tokenBase, revision }: Stepped): number | undefined {
+  return firstJoin ?? (revision === undefined ? undefined : tokenBase + revision);
 }
 
 /**
@@ -94,20 +101,21 @@ export function stepMember(tx: Tx, step: MemberStep, plan: Planner, expiresAt?: 
   const stored = roster.members.find(({ id }) => id === step.id);
   const before = stored ?? newMember(tx, step, roster);
   if (before === undefined) return { isMember: false, holds: [], tokenBase };
+  const { firstJoin } = before;
   const starting = step.intent === "drain" ? { ...before, isLeaving: true } : before;
   const holds = nextHolds(roster, starting, new Map(step.ended), plan, now);
   const isSame = starting.isLeaving === before.isLeaving && isSameHolds(holds, before.holds);
   // A new token needs the commit's revision, even if an earlier step of this commit has claimed it.
   const hasNewToken = holds.some(({ token }) => token === NEW_TOKEN);
   if (stored !== undefined && isSame && !hasNewToken && expiresAt === undefined)
-    return { isMember: true, holds, tokenBase };
+    return { isMember: true, holds, tokenBase, firstJoin };
   const error = holds.some(({ restarts }) => restarts !== undefined)
     ? (step.error ?? before.error)
     : undefined;
   const { id: _, ...fields } = starting;
   const value = memberRecord.encode({ ...fields, holds, tokenBase, error, expiresAt });
   tx.put(key, value, { lease: BigInt(step.lease ?? 0) });
-  return { isMember: true, holds, tokenBase, revision: tx.commitRevision };
+  return { isMember: true, holds, tokenBase, firstJoin, revision: tx.commitRevision };
 }
 
 function newMember(tx: Tx, step: MemberStep, roster: Roster): Member | undefined {

@@ -5,7 +5,7 @@ import { must } from "../../../../src/base/assert.ts";
 import { fail } from "../../../../src/base/errors.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import { group, type OwnedPartition } from "../../../../src/sdk/assignment.ts";
-import { define, type Quorate, type QuorateError } from "../../../../src/sdk/index.ts";
+import { connect, define, type Quorate, type QuorateError } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/agreement/wrapped.ts";
 import { Ledger, untilAborted } from "../../../support/group/ledger.ts";
@@ -372,4 +372,43 @@ test("[GRP-19] invalid options are refused before anything happens", async () =>
   const released = [1] as never;
   await assert.rejects(q.group(Four).extendLease("a", 1, { released }), { code: "INVALID" });
   assert.deepEqual(await keysOf(q), []);
+});
+
+test("[GRP-10] a member of the old release that joins again does not bring its number back", async () => {
+  await using world = await virtual();
+  const [ledger, old] = [new Ledger(), await world.another("old")];
+  old.q.group(Four).work(ledger.callback("old"));
+  await world.clock.settle();
+  world.q.group("g", { partitions: 6 }).work(ledger.callback("new"));
+  await world.clock.settle();
+  for (let pauses = 0; pauses < 2; pauses++) {
+    old.pause(20_000);
+    await world.clock.advance(25_000);
+    assert.equal((await world.q.group("g").explain()).members.length, 2);
+    assert.deepEqual([ledger.counts("old", "new"), ledger.calls.length], [[0, 6], 10]);
+  }
+});
+
+test("[GRP-21] the event loop turns while many callbacks start, and while they are revoked", async () => {
+  await using q = await connect("memory:");
+  const shared = q.group("g", { partitions: 24 });
+  let [count, inTurn, most] = [0, 0, 0];
+  const block = (): void => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+    count++;
+    most = Math.max(most, ++inTurn);
+  };
+  const turnUntil = async (wanted: number): Promise<void> => {
+    for (; count < wanted; inTurn = 0) await new Promise((resolve) => setImmediate(resolve));
+  };
+  shared.work(async ({ signal }) => {
+    block();
+    await untilAborted(signal);
+    block();
+  });
+  await turnUntil(24);
+  assert.ok(most <= 12, `${most} callbacks began in one turn`);
+  shared.work(({ signal }) => untilAborted(signal), { weight: 23 });
+  await turnUntil(24 + 23);
+  assert.ok(most <= 12, `${most} callbacks ended in one turn`);
 });
