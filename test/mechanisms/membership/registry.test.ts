@@ -194,3 +194,29 @@ test("[REG-2] a follower's epoch still grows after the registry was deleted", as
   await clock.settle();
   assert.deepEqual(views.map(addresses), ["", "a", "", "b"]);
 });
+
+test("[REG-1] a slow reader continues with the latest view", async () => {
+  await using world = await virtual();
+  const shared = world.q.registry("r");
+  const [gone, views] = [await shared.join({ address: "gone" }), shared.views()];
+  await views.next();
+  await gone.update({ meta: "the watch is open" });
+  await views.next();
+  for (let meta = 0; meta < 100; meta++) await gone.update({ meta });
+  await shared.join({ address: "new" });
+  await gone.leave();
+  await world.clock.settle();
+  assert.equal(addresses((await views.next()).value ?? undefined), "new");
+  await views.return();
+});
+
+test("[REG-2] deleting a damaged mark brings the members back into the view", async () => {
+  await using world = await virtual();
+  const shared = world.q.registry("r");
+  await shared.join({ address: "a" });
+  await world.q.kv.put("registry/r/v/mark", "junk");
+  await assert.rejects(shared.view(), { code: "LAYOUT" });
+  await world.q.kv.delete("registry/r/v/mark");
+  const view = await shared.view();
+  assert.deepEqual([addresses(view), view.epoch], ["a", 0]);
+});

@@ -47,7 +47,7 @@ export interface Served extends ShardRange {
   readonly address: string;
   readonly epoch: number;
   readonly token: number;
-  /** True once that owner has released the shard. */
+  /** True once the callback of that owner has returned, and it has released the shard. */
   readonly released: boolean;
 }
 

@@ -31,7 +31,10 @@ export interface PreviousOwner extends ShardRange {
   readonly shard: number;
   readonly address: string;
   readonly token: number;
-  /** True if its callback has ended. False if its session ended first: it may still be running. */
+  /**
+   * True if its callback has returned. False if it threw, so it may not have saved its data. Also
+   * false if its session ended first, so it may still be running.
+   */
   readonly released: boolean;
 }
 
@@ -106,11 +109,20 @@ export function startOwner(
   requireId(on, "address", options?.address);
   const { address, ...memberOptions } = options;
   const tenures = new Tenures(on);
+  /** The token of each shard whose callback has thrown, until the backend knows. */
+  const failed = new Map<number, number>();
   const source: UnitSource<OwnedShard, SteppedShards> = {
     unitName: "shard",
     follows: "",
     prepare: async () => ({ meta: address }),
-    step: (args, call) => on.run(step, args.intent === "join" ? { ...args, layout } : args, call),
+    step: async (args, call) => {
+      const more = { failed: [...failed], layout: args.intent === "join" ? layout : undefined };
+      const stepped = await on.run(step, { ...args, ...more }, call);
+      const held = new Set(stepped.holds.map(({ unit, token }) => `${unit} ${token}`));
+      for (const [shard, token] of more.failed)
+        if (!held.has(`${shard} ${token}`) && failed.get(shard) === token) failed.delete(shard);
+      return stepped;
+    },
     plannerOf: (keys) => {
       const kv = keys.get(MAP);
       const map = kv && mapRecord.decode(kv);
@@ -121,6 +133,10 @@ export function startOwner(
   const run = async (owned: OwnedShard): Promise<void> => {
     try {
       await callback(owned);
+    } catch (error) {
+      // The callback of a lost session can end after that of a later ownership.
+      failed.set(owned.shard, Math.max(owned.token, failed.get(owned.shard) ?? 0));
+      throw error;
     } finally {
       await tenures.end(owned);
     }

@@ -14,6 +14,7 @@ import { byPrefix, lockProcedure, procedure } from "../../kit/procedure.ts";
 import { type Accepted, type Deleted, notFound } from "../../kit/results.ts";
 import * as is from "../../kit/schema.ts";
 import { type Hold, type Member, memberKey, readRoster, rosterOf } from "../group/members.ts";
+import { UNITS_MAX } from "../group/members.ts";
 import { type MemberStep, memberStepFields, stepMember, type Stepped } from "../group/step.ts";
 import { applyChange, type Change, type Refusal } from "./changes.ts";
 import {
@@ -75,7 +76,11 @@ export const create: Procedure<CreateArgs, Accepted> = procedure(
   byPrefix,
 );
 
-type StepArgs = MemberStep & { readonly layout?: Layout | undefined };
+interface StepArgs extends MemberStep {
+  readonly layout?: Layout | undefined;
+  /** The shard and token of each callback that has thrown. These do not count as released. */
+  readonly failed?: readonly (readonly [number, number])[] | undefined;
+}
 
 export interface SteppedShards extends Stepped {
   readonly by?: ShardedBy | undefined;
@@ -86,7 +91,11 @@ export interface SteppedShards extends Stepped {
 /** Takes one step of a member, and notes which of the shards that it served it has released. */
 export const step: Procedure<StepArgs, SteppedShards> = lockProcedure(
   "assignment/shards/step@1",
-  is.struct<StepArgs>({ ...memberStepFields, layout: is.optional(layoutSchema) }),
+  is.struct<StepArgs>({
+    ...memberStepFields,
+    layout: is.optional(layoutSchema),
+    failed: is.optional(is.list(is.tuple<[number, number]>(is.positive, is.count), UNITS_MAX)),
+  }),
   (tx, args) => {
     const { prefix, layout, intent } = args;
     if (layout !== undefined) ensureMap(tx, prefix, layout);
@@ -97,8 +106,9 @@ export const step: Procedure<StepArgs, SteppedShards> = lockProcedure(
     const stepped = stepMember(tx, args, (members) => planShards(map, members));
     if (map === undefined) return { ...stepped, claims: [] };
     const held = tokensOf(stepped.holds);
+    const failed = new Map(args.failed);
     const isReleased = ({ shard, token }: Served): boolean =>
-      heldBefore.get(shard) === token && held.get(shard) !== token;
+      heldBefore.get(shard) === token && held.get(shard) !== token && failed.get(shard) !== token;
     const served = map.served.map((each) =>
       isReleased(each) ? { ...each, released: true } : each,
     );

@@ -101,7 +101,7 @@ export interface ShardsHandle {
   list(options?: ListOptions<ShardState>): AsyncGenerator<Listed<ShardInfo>, void>;
   /** Deletes the map. It is refused while there are members. */
   delete(options?: CallOptions): Promise<Deleted | Refused<"in-use">>;
-  /** Yields the shards, and again after each change. */
+  /** Yields the shards, and again after each change. A slow reader skips to the latest. */
   watch(options?: CallOptions): AsyncGenerator<ShardsChange, void>;
   explain(options?: CallOptions): Promise<ShardsExplanation>;
 }

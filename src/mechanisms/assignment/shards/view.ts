@@ -2,6 +2,7 @@
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { followRange } from "../../kit/follow.ts";
+import { latestOf } from "../../kit/latest.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { type Roster, rosterOf } from "../group/members.ts";
@@ -100,8 +101,15 @@ export async function readView(on: PrimitiveObject, options: CallOptions): Promi
   return viewOf(on, snapshot);
 }
 
-/** Yields the object's keys, and again after each change. See `followRange`. */
-export async function* followSnapshots(
+/** Yields the object's keys, and the latest after each change. See `followRange`. */
+export function followSnapshots(
+  on: PrimitiveObject,
+  options: CallOptions,
+): AsyncGenerator<Snapshot, void> {
+  return latestOf(on.layer, options, (call) => everySnapshot(on, call));
+}
+
+async function* everySnapshot(
   on: PrimitiveObject,
   options: CallOptions,
 ): AsyncGenerator<Snapshot, void> {

@@ -15,6 +15,7 @@ import { processName } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { keepingAlive } from "../../kit/follow.ts";
+import { latestOf } from "../../kit/latest.ts";
 import { type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Refused } from "../../kit/object.ts";
@@ -69,7 +70,7 @@ export interface RegistryHandle<In = unknown, Out = In> {
   /**
    * Yields the current view and then later ones, until `signal` aborts. Throws if its first read
    * fails. During an outage it yields nothing, and afterwards it continues with the current view.
-   * Cost: as `view`, and 1 watch.
+   * A slow reader skips to the latest view. Cost: as `view`, and 1 watch.
    */
   views(options?: CallOptions): AsyncGenerator<View<Out>, void>;
   /** Lists the members by address. Unlike a view, the list is not a snapshot. */
@@ -113,7 +114,10 @@ export function registry(
   };
   async function* views(call: CallOptions = {}): AsyncGenerator<View, void> {
     requireCallOptions(object, call, {});
-    yield* keepingAlive(stored.layer, followViews(stored, call));
+    yield* keepingAlive(
+      stored.layer,
+      latestOf(stored.layer, call, (each) => followViews(stored, each)),
+    );
   }
   return {
     name: stored.name,

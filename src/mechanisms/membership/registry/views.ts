@@ -115,8 +115,9 @@ class ViewKeys<T> {
     let epoch = mark === undefined ? 0 : markRecord.decode(mark).mark;
     for (const [, { revision, info }] of [...this.#members].sort(([a], [b]) => (a < b ? -1 : 1))) {
       // A key that is newer than the mark was written by hand. Counting it would lower the epoch.
-      if (revision > (mark?.modRevision ?? 0)) continue;
-      epoch--;
+      if (revision > (mark?.modRevision ?? Infinity)) continue;
+      // An operator may have deleted a damaged mark. The members are still alive.
+      if (mark !== undefined) epoch--;
       if (info.state === "unreadable")
         unreadable.push({ address: info.address, problem: info.problem });
       else {

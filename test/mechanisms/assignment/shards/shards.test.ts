@@ -333,3 +333,38 @@ test("[SHA-9] a full list of drained addresses forgets the oldest that has no me
   assert.deepEqual((await service.shards.explain()).drained, ["a", ...drained.slice(2), "b"]);
   assert.deepEqual(await service.owners(), ["c", "c"]);
 });
+
+for (const cause of ["move", "shutdown"])
+  test(`[SHA-3] an owner whose callback throws at a ${cause} has not released its shard`, async () => {
+    await using service = await Service.open(TWO);
+    const stop = new AbortController();
+    service.shards.work(
+      async ({ shard, serve }) => {
+        await serve();
+        if (shard === 1) throw new Error("could not save");
+      },
+      { address: "a", signal: stop.signal, onError: () => {} },
+    );
+    await service.owners();
+    await service.start("b");
+    if (cause === "move") await service.shards.move(1, { to: "b" });
+    else stop.abort();
+    await service.owners();
+    const releasedAt = (key: string): unknown =>
+      service.tenuresOf(key)[0]?.owned.previous.map(({ released }) => released);
+    assert.deepEqual([releasedAt("a"), releasedAt("z")], [[false], [true]]);
+  });
+
+test("[SHA-10] a slow reader of watch continues with the latest shards", async () => {
+  await using service = await Service.open(TWO);
+  await service.start("a");
+  const changes = service.shards.watch();
+  await changes.next();
+  await service.shards.move(2, { to: "a" });
+  await changes.next();
+  await service.shards.split(1, { boundary: "f" });
+  await service.owners();
+  const states = (await changes.next()).value?.shards.map(({ state }) => state);
+  assert.deepEqual(states, ["serving", "serving", "serving"]);
+  await changes.return();
+});
