@@ -60,7 +60,17 @@ function choicesOf(schema: unknown): readonly unknown[] {
 /** Gives each required field the first value that its schema accepts. Nothing waits. */
 function inputFor({ shape }: z.ZodObject): Record<string, unknown> {
   const fields = Object.entries(shape as Record<string, z.ZodType>).map(([name, schema]) => {
-    const values = [undefined, "1/d", "ann", 2, 1_000, ["ann"], "2026-01-01T00:00:00Z"];
+    const values = [
+      undefined,
+      "1/d",
+      "ann",
+      2,
+      1_000,
+      ["ann"],
+      [{ payload: 1 }],
+      { ageMs: 1_000 },
+      "2026-01-01T00:00:00Z",
+    ];
     const parsed = (name === "waitMs" ? [0] : [...values, ...choicesOf(schema)]).map((v) =>
       schema.safeParse(v),
     );

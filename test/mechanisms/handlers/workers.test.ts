@@ -25,7 +25,10 @@ test("[WRK-1] every primitive with a worker is in the fault table", async () => 
     return made !== undefined && ("work" in made || "relay" in made);
   });
   const names = [...withWorker.map(({ name }) => name), "once"];
-  assert.deepEqual(names.toSorted(), Object.keys(SUBJECTS).toSorted());
+  // These own a unit for as long as they run, so they have no attempt and no outcome to store.
+  // GRP-7 to GRP-9 state how their shared loop handles faults. The topic's rows run on that loop.
+  const owners = ["group", "shards", "windows"];
+  assert.deepEqual(names.toSorted(), [...Object.keys(SUBJECTS), ...owners].toSorted());
 });
 
 test("[WRK-4] short synchronous jobs run once each, although together they outlast a claim", async () => {

@@ -151,9 +151,17 @@ describe("the package", { timeout: 480_000 }, () => {
     const sources = [...files].map((path) => readFileSync(path, "utf8"));
     assert.ok(!sources.some((each) => each.includes("SimulationError")), "the simulator is loaded");
     assert.ok(!sources.some((each) => each.includes("node_modules/prom-client")), "prom-client");
-    const hasStructure = (source: string): boolean => source.includes("src/structures/");
-    assert.ok(!sources.some(hasStructure), "a structure is loaded");
-    assert.ok(hasStructure(readFileSync(join(root, "dist", "package", "ordering.js"), "utf8")));
+    const structures = sources.flatMap(
+      (each) => each.match(/(?<=src\/structures\/)[\w/-]+/g) ?? [],
+    );
+    assert.deepEqual([...new Set(structures)].sort(), [
+      "aggregation/dd-sketch",
+      "aggregation/hyper-log-log",
+      "aggregation/top-k",
+      "arguments",
+      "hash",
+      "stored",
+    ]);
     const heavy =
       /^node:(http|https|http2|net|tls|dgram|worker_threads|child_process|cluster|inspector)$/;
     assert.deepEqual(

@@ -50,7 +50,7 @@ export const groupDescriptor: Descriptor = {
     "group/<name>/members/<id>",
     'value: JSON {"layout":1,"who","weight","zone","partitions","drainMs","since","tokenBase","holds","isLeaving","error","expiresAt"}',
   ],
-  examples: ["mailboxes lease --partitions 4 --ttl 30s", "mailboxes explain"],
+  examples: ["mailboxes lease --partitions 4 --ttl-ms 30000", "mailboxes explain"],
   handle: group,
   inspectOptions: {},
   metrics: METRICS,

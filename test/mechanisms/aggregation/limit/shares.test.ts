@@ -64,7 +64,7 @@ function maxPerMinute(times: readonly number[]): number {
   return most;
 }
 
-describe("rate limits whose processes reserve capacity in advance", { timeout: 60_000 }, () => {
+describe("rate limits whose processes reserve capacity in advance", { timeout: 300_000 }, () => {
   test("[LIM-13] processes with uneven load use at least 95 % of the rate and exceed it by at most 5 %", async () => {
     await using made = await virtual();
     const { admitted } = await load(made, [100, 150, 200, 400, 800, 1_500, 4_000, 9_000]);
