@@ -9,11 +9,14 @@
  * - I3 The next event comes from the partition that is furthest behind in event time, among those
  *   with unread events. So a backlog opens no more windows than live input does.
  * - I4 The outputs of a commit are bounded, however many windows are due.
+ * - I5 An event that the schema refuses stops the job for `REFUSED_MS`. Then it fails, and so do
+ *   later ones at once, until the source has had none for that long.
  */
+import { REFUSED_MS } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { Aggregate } from "./aggregates.ts";
 import { Changelog } from "./changelog.ts";
-import type { Checkpoint } from "./layout.ts";
+import type { Checkpoint, Refusal } from "./layout.ts";
 import { Operator } from "./operator.ts";
 import { Outputs } from "./outputs.ts";
 import type { Window } from "./shapes.ts";
@@ -32,7 +35,8 @@ export interface Plan {
 /** What the definition's functions have read from an event, or why they could not. */
 export type Reading =
   | { readonly key: string; readonly timeMs: number; readonly value: unknown }
-  | { readonly problem: string };
+  /** `isRefused`: the schema has refused the payload, which another release may accept. */
+  | { readonly problem: string; readonly isRefused?: boolean };
 
 export interface InputEvent {
   readonly position: number;
@@ -93,12 +97,15 @@ export class Computation {
   #counts = { events: 0, missed: 0 };
   #flush: { readonly id: number; readonly heads: readonly number[] } | undefined;
   #isDrained = false;
+  #refusal: Refusal | undefined;
+  #isRefusing = false;
 
   /** Throws if `pages` cannot be read. */
   constructor(plan: Plan, stored: Checkpoint, pages: readonly string[]) {
     this.#plan = plan;
     this.#stored = stored;
     this.#watermarkMs = stored.watermarkMs;
+    this.#refusal = stored.refusal;
     this.#changelog = new Changelog(stored.pages.first, pages);
     const slices = Array.from(this.#changelog.entries(), (e) => decodeSlice(e, plan.aggregate));
     this.#operator = new Operator(plan.window, plan.aggregate, stored.progress, slices);
@@ -110,6 +117,11 @@ export class Computation {
   /** The position of the next event to take, for each partition. */
   get positions(): readonly number[] {
     return this.#partitions.map(({ position }) => position);
+  }
+
+  /** Set if the last `run` has stopped at an event that waits for another worker. */
+  get refusal(): Refusal | undefined {
+    return this.#isRefusing ? this.#refusal : undefined;
   }
 
   /** Returns the partitions whose buffers are empty, the most urgent first. */
@@ -131,7 +143,7 @@ export class Computation {
   run(input: Input): Commit | undefined {
     this.#receive(input);
     const outputs = new Outputs();
-    this.#isDrained = false;
+    [this.#isDrained, this.#isRefusing] = [false, false];
     const flushed = this.#changelog.isWasteful ? undefined : this.#work(outputs);
     const changes = encodeChanges(this.#operator.takeChanges(), this.#plan.aggregate);
     const pages = this.#changelog.append(changes);
@@ -170,7 +182,7 @@ export class Computation {
     return flushed;
   }
 
-  /** Returns false if there is no event, or if the next one must be read first. */
+  /** Returns false if there is no event, or if the next one must be read first or must wait. */
   #takeEvent(outputs: Outputs): boolean {
     let [partition, from] = [0, undefined as Partition | undefined];
     this.#partitions.forEach((each, at) => {
@@ -178,8 +190,11 @@ export class Computation {
         [partition, from] = [at, each];
     });
     this.#isDrained = from === undefined;
-    const event = from?.buffer.pop();
+    const event = from?.buffer.at(-1);
     if (from === undefined || event === undefined) return false;
+    this.#isRefusing = this.#mustWait(partition, event);
+    if (this.#isRefusing) return false;
+    from.buffer.pop();
     const { position, payload, reading } = event;
     from.position = from.buffer.at(-1)?.position ?? from.next;
     from.activeAt = event.publishedAt;
@@ -194,6 +209,24 @@ export class Computation {
       outputs.late({ partition, position, key, ...times, payload });
     }
     return true;
+  }
+
+  /** Records the event if the schema has refused it, and applies I5. */
+  #mustWait(partition: number, { position, publishedAt, reading }: InputEvent): boolean {
+    if (!("problem" in reading) || reading.isRefused !== true) return false;
+    const last = this.#openRefusal();
+    const isSameRun = last !== undefined && publishedAt < (last.failedAt ?? Infinity) + REFUSED_MS;
+    const since = isSameRun ? last.since : this.#nowMs;
+    const failedAt = this.#nowMs - since < REFUSED_MS ? undefined : this.#nowMs;
+    this.#refusal = { partition, position, why: reading.problem, since, failedAt };
+    return failedAt === undefined;
+  }
+
+  /** Returns the last refusal, unless its event was accepted after all, or is gone. */
+  #openRefusal(): Refusal | undefined {
+    const last = this.#refusal;
+    if (last === undefined || last.failedAt !== undefined) return last;
+    return this.#positionOf(last.partition) > last.position ? undefined : last;
   }
 
   #moveWatermark(): void {
@@ -227,6 +260,7 @@ export class Computation {
         missed: totals.missed + missed,
       },
       lastFailure: loss === undefined ? lastFailure : { at: this.#nowMs, why: loss },
+      refusal: this.#openRefusal(),
     };
   }
 }

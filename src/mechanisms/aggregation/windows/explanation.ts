@@ -3,10 +3,11 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { explainGroup } from "../../assignment/group/explanation.ts";
 import { groupObject } from "../../assignment/group/partitions.ts";
 import { survey as surveyGroup } from "../../assignment/group/procedures.ts";
+import { REFUSED_MS } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, joinFacts, plural } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { firstCheckpoint, groupName, type WindowsTotals } from "./layout.ts";
+import { firstCheckpoint, groupName, type Refusal, type WindowsTotals } from "./layout.ts";
 import { survey } from "./reads.ts";
 import type { Window } from "./shapes.ts";
 import { estimateWatermark, idleAt } from "./watermark.ts";
@@ -52,7 +53,7 @@ export async function explainWindows(
   const { nowMs, job, heads, isFlushing } = await on.run(survey, { prefix: on.prefix }, options);
   const workers = await readWorkers(on, job?.form.source, options);
   const { checkpoint = firstCheckpoint([], 0), policy = NO_POLICY } = job?.run ?? {};
-  const { watermarkMs, openKeys, stateBytes, totals, lastFailure } = checkpoint;
+  const { watermarkMs, openKeys, stateBytes, totals, lastFailure, refusal } = checkpoint;
   const states = checkpoint.partitions.map((each, at) => ({ ...each, head: heads[at] ?? 0 }));
   const { heldBy } = estimateWatermark(states, policy, nowMs);
   const partitions = states.map((each, partition): WindowsPartition => {
@@ -77,6 +78,9 @@ export async function explainWindows(
   );
   const trouble = joinFacts(
     workers.error,
+    refusal !== undefined &&
+      refusal.failedAt === undefined &&
+      `${describeRefusal(refusal)} (${refusal.why})`,
     workers.count === 0 && (lag > 0 || isFlushing) && "no worker",
     lastFailure !== undefined && nowMs - lastFailure.at < TROUBLE_MS && lastFailure.why,
   );
@@ -94,6 +98,11 @@ export async function explainWindows(
     ...(lastFailure && { lastFailure: { at: dateOf(lastFailure.at), why: lastFailure.why } }),
     partitions,
   };
+}
+
+export function describeRefusal({ partition, position, since }: Refusal): string {
+  const until = dateOf(since + REFUSED_MS).toISOString();
+  return `waits until ${until} for a worker that accepts event ${position} of partition ${partition}`;
 }
 
 interface Workers {

@@ -49,10 +49,12 @@ async function readEvent(reader: Reader, stored: StoredEvent): Promise<InputEven
   try {
     payload = payloadJson === "" ? undefined : JSON.parse(payloadJson);
     const parsed = await validateWithSchema(reader.options.source.payload, payload);
-    reading =
-      "value" in parsed
-        ? readPayload(reader, parsed.value, publishedAt)
-        : { problem: errorText(`the payload does not match the schema: ${parsed.problem}`) };
+    if ("value" in parsed) reading = readPayload(reader, parsed.value, publishedAt);
+    else {
+      const problem = errorText(`the payload does not match the schema: ${parsed.problem}`);
+      // An event without a payload, such as the deletion of a key, is not of a newer schema.
+      reading = { problem, isRefused: payload !== undefined };
+    }
   } catch (error) {
     reading = { problem: errorText(error) };
   }

@@ -44,6 +44,17 @@ export interface WindowsTotals {
   readonly missed: number;
 }
 
+/** The last event that a worker's schema has refused. */
+export interface Refusal {
+  readonly partition: number;
+  readonly position: number;
+  readonly why: string;
+  /** When the job began to wait for a worker that accepts it. */
+  readonly since: number;
+  /** When the event went to `failed`. Absent while the job waits. */
+  readonly failedAt?: number | undefined;
+}
+
 export interface Checkpoint {
   readonly pages: PageRange;
   readonly progress: Progress;
@@ -53,6 +64,7 @@ export interface Checkpoint {
   readonly stateBytes: number;
   readonly totals: WindowsTotals;
   readonly lastFailure?: { readonly at: number; readonly why: string } | undefined;
+  readonly refusal?: Refusal | undefined;
 }
 
 /** The part of a job that exists once a worker has found the source. */
@@ -117,6 +129,15 @@ export const checkpointSchema: is.Schema<Checkpoint> = is.struct<Checkpoint>({
     missed: is.count,
   }),
   lastFailure: is.optional(is.shape({ at: is.instantMs, why: is.shortText })),
+  refusal: is.optional(
+    is.struct<Refusal>({
+      partition: is.count,
+      position: is.count,
+      why: is.shortText,
+      since: is.instantMs,
+      failedAt: is.optional(is.instantMs),
+    }),
+  ),
 });
 
 export const jobRecord: StoredRecord<Job> = record(

@@ -13,6 +13,8 @@ import { retry } from "../../../base/ports/backoff.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
+import { STEP_ASIDE } from "../../assignment/group/call.ts";
+import { REFUSED_RETRY_MS } from "../../kit/attempt-history.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import { follow, followRange } from "../../kit/follow.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
@@ -23,6 +25,7 @@ import { headsPrefix } from "../../ordering/topic/layout.ts";
 import { waitForTopic } from "../../ordering/topic/wait-for-topic.ts";
 import { type Commit, Computation } from "./computation.ts";
 import type { ParsedDefinition, WindowsDefinition } from "./definition.ts";
+import { describeRefusal, readWorkers } from "./explanation.ts";
 import { inputOf } from "./input.ts";
 import { flushKey, groupName, pageKey, PAGES, type Run } from "./layout.ts";
 import { OUTPUTS } from "./outputs.ts";
@@ -32,6 +35,8 @@ import { poll } from "./reads.ts";
 /** At most 8 MiB. */
 const PAGES_PER_READ = 32;
 const REST_MS_MAX = 3_600_000;
+
+type Ending = typeof STEP_ASIDE | undefined;
 
 export class Processor {
   readonly #on: PrimitiveObject;
@@ -56,8 +61,8 @@ export class Processor {
     this.#onFailure = onFailure;
   }
 
-  /** Returns when it is stopped or fenced. Throws if the job cannot continue. */
-  async run(token: number): Promise<void> {
+  /** Returns when it is stopped or fenced, or steps aside. Throws if the job cannot continue. */
+  async run(token: number): Promise<Ending> {
     const ended = new AbortController();
     const { signal, stop } = this.#on.layer.anySignal([this.#signal, ended.signal]);
     onAbort(signal, () => this.#news.abort());
@@ -66,9 +71,10 @@ export class Processor {
       this.#wakeOn(signal, () => follow(this.#on, flushKey(this.#on.prefix), { signal })),
     ];
     try {
-      await this.#process(await this.#open(token));
+      return await this.#process(await this.#open(token));
     } catch (error) {
       if (!this.#signal.aborted && !QuorateError.is(error, "STALE_TOKEN")) throw error;
+      return undefined;
     } finally {
       ended.abort();
       stop();
@@ -86,10 +92,11 @@ export class Processor {
     }
   }
 
-  async #process(run: Run): Promise<void> {
+  async #process(run: Run): Promise<Ending> {
     const { prefix, layer } = this.#on;
     const { token, epoch, sourceCreated } = run;
     const computation = await this.#load(run);
+    let knownSince = run.checkpoint.refusal?.since;
     for (let sequence = 0; !this.#signal.aborted;) {
       this.#news = new AbortController();
       const [positions, wanted] = [computation.positions, computation.wanted()];
@@ -99,11 +106,29 @@ export class Processor {
       const done = computation.run(await inputOf(this.#definition, positions, polled));
       if (done !== undefined)
         await this.#store({ prefix, token, epoch, sequence: ++sequence }, done);
+      const { refusal } = computation;
+      if (refusal !== undefined) {
+        const logger = layer.logger ?? layer.standardError;
+        if (refusal.since !== knownSince)
+          warn(this.#on, describeRefusal(refusal), refusal.why, logger);
+        knownSince = refusal.since;
+        if (await this.#waitForStandby()) return STEP_ASIDE;
+        continue;
+      }
       const restMs = computation.restMs() - (layer.clock.monotonicMs() - polledAt);
       if (restMs > 0) await sleep(layer.clock, Math.min(restMs, REST_MS_MAX), this.#news.signal);
       // An embedded backend answers without a turn of the event loop, which heartbeats need.
       await new Promise<void>((resolve) => layer.clock.soon(resolve));
     }
+    return undefined;
+  }
+
+  /** Pauses, and returns true if another worker stands by. A sole worker keeps its loaded state. */
+  async #waitForStandby(): Promise<boolean> {
+    const [on, signal] = [this.#on, this.#signal];
+    await sleep(on.layer.clock, REFUSED_RETRY_MS, signal);
+    const { source } = this.#definition.form;
+    return (await this.#retry(() => readWorkers(on, source, { signal }))).count > 1;
   }
 
   async #load({ checkpoint }: Run): Promise<Computation> {

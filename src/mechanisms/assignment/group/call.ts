@@ -17,6 +17,12 @@ import type { FencingToken } from "../../kit/token.ts";
 import type { Hold } from "./members.ts";
 import type { Ownership } from "./unit-source.ts";
 
+/**
+ * A callback returns this to give up all units of its member, which joins again as the youngest. It
+ * suits a member that cannot do work which another might.
+ */
+export const STEP_ASIDE: unique symbol = Symbol("step aside");
+
 /** What all calls of a member share. */
 export interface CallContext<J> {
   readonly on: PrimitiveObject;
@@ -34,6 +40,7 @@ export class Call<J> {
   readonly settled: Promise<void>;
   hasBegun = false;
   hasEnded = false;
+  stepsAside = false;
   /** What the callback threw, if it failed. */
   error: string | undefined;
   readonly #context: CallContext<J>;
@@ -74,7 +81,10 @@ export class Call<J> {
     let argument: J | undefined;
     this.hasBegun = true;
     try {
-      if (!this.isStopped) await this.#context.callback((argument = argumentOf(this.ownership)));
+      if (!this.isStopped) {
+        argument = argumentOf(this.ownership);
+        this.stepsAside = (await this.#context.callback(argument)) === STEP_ASIDE;
+      }
     } catch (thrown) {
       const { signal, overdue } = this.ownership;
       const isExpected = (by: AbortSignal): boolean => by.aborted && isAbortBy(by.reason, thrown);

@@ -177,6 +177,7 @@ export class Membership<J, R extends Stepped> {
       );
       running.delete(call);
       if (call.isStopped) this.needsStep = true;
+      else if (call.stepsAside) this.#rejoin("its member steps aside");
       else this.#rest(call);
       call.dispose();
       wake();
@@ -212,7 +213,10 @@ export class Membership<J, R extends Stepped> {
   }
 
   #loseRecord(): void {
-    const what = "the record of its member was deleted or overwritten";
+    this.#rejoin("the record of its member was deleted or overwritten");
+  }
+
+  #rejoin(what: string): void {
     const remedy = "Stop the work. The member joins again by itself.";
     this.#lose(fail("LOST", { object: this.#context.on.object, what, remedy }));
   }

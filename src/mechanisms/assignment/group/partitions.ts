@@ -104,11 +104,11 @@ export function workPartitions(
       return owned;
     },
   };
-  const run = async (owned: OwnedPartition): Promise<void> => {
+  const run = async (owned: OwnedPartition): Promise<unknown> => {
     const entry = { namespace, topic, owned };
     held.add(entry);
     try {
-      await callback(owned, overdueOf.get(owned) ?? owned.signal);
+      return await callback(owned, overdueOf.get(owned) ?? owned.signal);
     } finally {
       held.delete(entry);
     }

@@ -28,7 +28,7 @@ test("[WND-7] an event that cannot be used goes to failed, and changes neither a
   });
   const good = { key: "a", at: 10, n: 1 };
   const bad: readonly (readonly [unknown, RegExp])[] = [
-    ["text", /does not match the schema/],
+    [{ ...good, n: [] }, /sum cannot use/],
     [{ ...good, key: null }, /TypeError/],
     [{ ...good, key: 7 }, /its key is 7/],
     [{ ...good, key: "k".repeat(200_000) }, /200000 characters/],
@@ -51,12 +51,63 @@ test("[WND-7] an event that cannot be used goes to failed, and changes neither a
   const failed = await payloadsOf(q, job.failed);
   for (const [at, [, why]] of bad.entries()) assert.match(failed[at]?.why ?? "", why);
   const { why } = failed[0] ?? {};
-  assert.deepEqual(failed[0], { type: "event", partition: 0, position: 1, payload: "text", why });
+  assert.deepEqual(failed[0], { type: "event", partition: 0, position: 1, payload: all[1], why });
   const explained = await q.windows(job).explain();
   assert.equal(explained.failed, bad.length);
   for (const each of [explained.trouble, errors[0]]) assert.match(String(each), /event 11 .* sum/);
   await clock.advance(3_600_000);
   assert.equal((await q.windows(job).explain()).trouble, undefined);
+});
+
+/** Returns a release of one job, whose schema accepts the numbers up to `max`. */
+function releaseUpTo(max: number) {
+  return define.windows("counts", {
+    source: define.topic("versions", { payload: z.number().max(max) }),
+    window,
+    time: () => 10,
+    delayMs: 0,
+    aggregate: ({ count }) => ({ count: count() }),
+  });
+}
+
+test("[WND-7] old workers step aside at an event that their schema refuses, and a newer one counts it", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const job = q.windows(releaseUpTo(1));
+  await q.topic("versions").publishMany([1, 2, 2, 1].map((payload) => ({ payload })));
+  job.work();
+  job.work();
+  await clock.advance(60_000);
+  const waiting = await job.explain();
+  assert.deepEqual([waiting.events, waiting.failed, waiting.lag], [1, 0, 3]);
+  assert.match(waiting.trouble ?? "", /^waits until .* event 1 of partition 0 .*schema/);
+  q.windows(releaseUpTo(2)).work();
+  await clock.advance(20_000);
+  const { events, failed, trouble, workers } = await job.explain();
+  assert.deepEqual([events, failed, trouble, workers], [4, 0, undefined, 3]);
+  await clock.runUntil(job.flush());
+  assert.equal((await payloadsOf(q, releaseUpTo(2).results))[0]?.value.count, 4);
+});
+
+test("[WND-7] refused events fail after one hour for all, across a restart, and wait again after a quiet hour", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [job, stop] = [q.windows(releaseUpTo(1)), new AbortController()];
+  const after = async (minutes: number, ...payloads: number[]): Promise<number[]> => {
+    for (const payload of payloads) await q.topic("versions").publish(payload);
+    await clock.advance(minutes * 60_000);
+    const { failed, lag } = await job.explain();
+    return [failed, lag];
+  };
+  job.work({ signal: stop.signal });
+  assert.deepEqual(await after(1, 2, 1, 2), [0, 3]);
+  stop.abort();
+  await after(57);
+  job.work({ onError: () => {} });
+  assert.deepEqual(await after(1), [0, 3]);
+  assert.deepEqual(await after(2), [2, 0]);
+  assert.deepEqual(await after(61, 2), [3, 0]);
+  assert.deepEqual(await after(1, 2), [3, 1]);
 });
 
 test("[WND-7] a window whose aggregate breaks goes to failed, also after a restart, and the others go on", async () => {
