@@ -205,8 +205,8 @@ const all = [
 const services = [etcdVariant, postgresVariant, executorVariant];
 const byTier: Readonly<Record<string, readonly Variant[]>> = {
   // The short test tier starts no external service. `optimisticVariant` stands in for etcd and
-  // PostgreSQL.
-  short: [...builtIn, optimisticVariant],
+  // PostgreSQL. `file:` runs the same procedures as `memory:`, so it takes only the keyspace tests.
+  short: [strictVariant, serverVariant, optimisticVariant],
   ci: services,
   long: all,
 };
@@ -223,5 +223,9 @@ export const variants: readonly Variant[] = named ?? tierVariants;
  * CI tier includes HTTP.
  */
 export const keyspaceVariants: readonly Variant[] = named ?? [
-  ...new Set([...tierVariants, etcdApiVariant, ...(TIER === "ci" ? [httpPostgresVariant] : [])]),
+  ...new Set([
+    ...tierVariants,
+    etcdApiVariant,
+    ...(TIER === "ci" ? [httpPostgresVariant] : [fileVariant]),
+  ]),
 ];

@@ -21,11 +21,11 @@ const CLIENTS = 2;
 const WRITERS = 3;
 const PUTS = 20;
 
-/** A clock that shortens backoff delays. Timeouts of a second or more are unchanged. */
+/** A clock that shortens backoff delays. The timeouts, of 5 s or more, are unchanged. */
 const fastClock: Clock = {
   ...hostClock,
   after: (delayMs, fire, options) =>
-    hostClock.after(delayMs >= 1_000 ? delayMs : delayMs / 50, fire, options),
+    hostClock.after(delayMs >= 5_000 ? delayMs : delayMs / 50, fire, options),
 };
 
 interface Outcome {

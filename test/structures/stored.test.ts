@@ -146,9 +146,11 @@ test("[STRUCT-4] wrong types, unknown options and huge values are INVALID", () =
     ddSketch,
     policy,
     ...[hashRing, boundedLoadRing, rendezvousHash, maglevHash, anchorHash],
-    ...(Object.values(ordering).filter((each) => each !== ordering.lamportClock) as ((
+    ...([ordering.compareVectors, ordering.dottedVersions, ordering.vectorClock] as ((
       given: never,
     ) => unknown)[]),
+    ...[ordering.hybridClock, ordering.intervalClock, ordering.snowflake],
+    ...[ordering.timeOfId, ordering.ulid, ordering.uuidv7],
     ...mergeable.flatMap((each) => [
       (given: never) => each.add(given),
       (given: never) => each.merge(given),

@@ -149,18 +149,18 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     await server.kill();
     const put = (key: string, timeoutMs?: number): Promise<unknown> =>
       keyspace.call({ kind: "put", key: utf8(key), value: utf8("1") }, { timeoutMs });
-    // The first call may be sent before the client notices the broken connection, so its outcome is
-    // unknown.
-    await put("away/0", 300).catch(() => {});
-    await assert.rejects(put("away/1", 300), (error) => {
-      assert.ok(QuorateError.is(error, "TIMEOUT"));
-      assert.equal(error.outcome, "definite");
-      return true;
-    });
-    const waiting = put("away/2", 20_000);
+    // Until the client has noticed the broken connection, a call may be sent, so its outcome is unknown.
+    let refused = 0;
+    for (; ; refused++) {
+      const error = await put(`away/${refused}`, 300).catch((thrown: unknown) => thrown);
+      assert.ok(QuorateError.is(error), String(error));
+      if (error.code === "TIMEOUT" && error.outcome === "definite") break;
+      assert.ok(refused < 10, `no call is refused for certain: ${error.message}`);
+    }
+    const waiting = put("back", 20_000);
     await server.restart();
     await waiting;
-    const { count } = await keyspace.call({ kind: "range", key: utf8("away/1") });
+    const { count } = await keyspace.call({ kind: "range", key: utf8(`away/${refused}`) });
     assert.equal(count, 0);
   });
 
