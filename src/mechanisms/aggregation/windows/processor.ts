@@ -4,7 +4,8 @@
  *
  * Invariants:
  * - I1 The state in memory is at most one commit ahead of the store. That commit is sent again
- *   until the backend has answered. After any other error, the state is dropped.
+ *   until the backend has answered. After any other error, the state is dropped. A store that stays
+ *   full is such an error, so that the member reports it and `explain` shows it.
  * - I2 While there is nothing to do, the worker sends nothing. Two watches and a timer wake it.
  */
 import { text } from "../../../base/bytes.ts";
@@ -35,6 +36,7 @@ import { poll } from "./reads.ts";
 /** At most 8 MiB. */
 const PAGES_PER_READ = 32;
 const REST_MS_MAX = 3_600_000;
+const FULL_MS_MAX = 5_000;
 
 type Ending = typeof STEP_ASIDE | undefined;
 
@@ -176,14 +178,15 @@ export class Processor {
   }
 
   #retry<T>(attempt: () => Promise<T>): Promise<T> {
-    let hasWarned = false;
+    const { clock } = this.#on.layer;
+    let fullSince: number | undefined;
     const canRetry = (error: unknown): boolean => {
       // The connection logs an outage once for all of its workers.
-      if (QuorateError.is(error, "QUOTA") && !hasWarned) {
+      if (!QuorateError.is(error, "QUOTA")) return isTemporary(error);
+      if (fullSince === undefined)
         warn(this.#on, "is waiting for room in the store", error.message);
-        hasWarned = true;
-      }
-      return isTemporary(error);
+      fullSince ??= clock.monotonicMs();
+      return clock.monotonicMs() - fullSince < FULL_MS_MAX;
     };
     return retry(this.#on.layer, attempt, { canRetry, signal: this.#signal });
   }

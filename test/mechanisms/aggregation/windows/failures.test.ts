@@ -291,3 +291,27 @@ test("[WND-8] the next worker deletes the pages of a commit that was never finis
   await clock.runUntil(q.windows(job).flush());
   assert.deepEqual([(await payloadsOf(q, job.results)).length, await pages()], [40, 0]);
 });
+
+test("[WND-8] explain says that a job waits for a full store, and the job continues when there is room", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const job = defineJob("clicks", window);
+  let isFull = true;
+  const full = wrapped(q, (inner) => ({
+    run: (procedure, ...rest) =>
+      isFull && procedure.name === commit.name
+        ? Promise.reject(fail("QUOTA", { object: "store", what: "is full", remedy: "" }))
+        : inner.run(procedure, ...rest),
+  }));
+  await publishAt(q, job, 10);
+  windows(full, job.job).work({ onError: () => {} });
+  for (let minutes = 0; minutes < 5; minutes++) {
+    await clock.advance(60_000);
+    assert.match((await q.windows("clicks").explain()).trouble ?? "", /is full/);
+  }
+  isFull = false;
+  await clock.advance(60_000);
+  assert.equal((await q.windows("clicks").explain()).trouble, undefined);
+  await clock.runUntil(q.windows("clicks").flush());
+  await assertEqualsBatch(q, job);
+});
