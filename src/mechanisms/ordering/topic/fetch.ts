@@ -99,6 +99,17 @@ async function readSegments(
   return await withObjectName(on, on.layer.keyspace.call(request, { signal, timeoutMs }));
 }
 
+/** Returns when the first event from `position` on was appended, if any. Cost: one round trip. */
+export async function timeAt(
+  on: PrimitiveObject,
+  partition: number,
+  position: number,
+  options: CallOptions,
+): Promise<number | undefined> {
+  const [kv] = (await readSegments(on, partition, position, 1, options)).kvs;
+  return kv && decodeSegment(kv.value, position, layout.endOfSegment(kv))[0]?.timeMs;
+}
+
 /**
  * Returns the position of the first event that was appended at `atMs` or later, or else the next
  * position. Cost: a binary search, with one round trip per step.

@@ -81,3 +81,17 @@ test("[CON-12] an error of redrive is indefinite only after it has redriven a le
   await assert.rejects(redrive(1), { outcome: "indefinite" });
   assert.equal((await take(orders.deadLetters({ state: "redriven" }))).length, 32);
 });
+
+test("[CON-12] redrive and discard tell an unknown group from one without letters", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic<number>("orders");
+  await orders.publish(1);
+  await orders.reset("billing", "end");
+  const why = "there is no group biling of topic orders";
+  for (const method of ["redrive", "discard"] as const)
+    for (const filter of [{}, { partition: 0, position: 0 }]) {
+      assert.deepEqual(await orders[method]("billing", filter), { ok: true, count: 0 });
+      const refused = await orders[method]("biling", filter);
+      assert.deepEqual(refused, { ok: false, reason: "not-found", why });
+    }
+});

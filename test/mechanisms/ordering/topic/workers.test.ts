@@ -402,3 +402,25 @@ test("[WRK-7] a revoked partition's handler may finish until drainMs, and then l
   await clock.advance(2_000);
   assert.deepEqual(log, ["REVOKED", "attempt 1"]);
 });
+
+test("[CON-5] explain shows the age of the event at which a handler hangs", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const orders = q.topic<number>("orders", { partitions: 2 });
+  let release = (): void => {};
+  const hang = new Promise<void>((resolve) => (release = resolve));
+  orders.work(({ payload }) => (payload === 7 ? hang : undefined), { group });
+  await publishNumbers(orders, 2, { partition: 1 });
+  await clock.advance(60_000);
+  const publishedAt = clock.now();
+  await orders.publish(7, { partition: 1 });
+  await clock.advance(300_000);
+  await publishNumbers(orders, 1);
+  await clock.advance(300_000);
+  assert.deepEqual((await lagOf(orders)).oldestAt, publishedAt);
+  assert.match((await orders.explain()).summary, /the oldest event of billing waits 10 min$/);
+  release();
+  await clock.advance(5_000);
+  assert.equal((await lagOf(orders)).oldestAt, undefined);
+  assert.doesNotMatch((await orders.explain()).summary, /oldest/);
+});

@@ -6,12 +6,13 @@ import { groupObject } from "../../../assignment/group/partitions.ts";
 import { survey } from "../../../assignment/group/procedures.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
 import { dateOf } from "../../../kit/date-of.ts";
-import { joinFacts, plural } from "../../../kit/explanation.ts";
+import { formatDuration, joinFacts, plural } from "../../../kit/explanation.ts";
 import type { Metric } from "../../../kit/metric.ts";
 import { decodeKeyPart, prefixEnd } from "../../../kit/name.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { readPages } from "../../../kit/pages.ts";
 import type { LogExplanation, PartitionInfo } from "../explanation.ts";
+import { timeAt } from "../fetch.ts";
 import { letterPart, LETTERS } from "./letters.ts";
 import { groupRecord, GROUPS, positionIn, positionRecord } from "./positions.ts";
 import type { PositionRecord, Tries } from "./positions.ts";
@@ -41,6 +42,11 @@ export interface GroupLag {
   readonly group: string;
   readonly members: number;
   readonly lag: number;
+  /**
+   * When the oldest event that waits or runs was published. If more than 16 partitions lag, it is
+   * the oldest in those whose positions were stored longest ago.
+   */
+  readonly oldestAt?: Date | undefined;
   /** The number of events that retention has removed before the group read them, since its reset. */
   readonly missed: number;
   /** The number of partitions that have stopped at an event. */
@@ -53,7 +59,9 @@ export interface GroupsExplanation {
   readonly groups: readonly GroupLag[];
 }
 
-/** Adds the groups to the explanation of a log. Cost: one round trip, and two for each group. */
+const OLDEST_AMONG = 16;
+
+/** Adds the groups to the explanation of a log. Cost: one round trip, and up to three per group. */
 export async function withGroups(
   on: PrimitiveObject,
   log: LogExplanation,
@@ -77,6 +85,7 @@ export async function withGroups(
     log.summary,
     groups.length > 0 && plural(groups.length, "group"),
     behind !== undefined && behind.lag > 0 && `${behind.group} is ${behind.lag} behind`,
+    describeOldest(groups, on.layer.clock.wallMs()),
   );
   const trouble = [
     ...(log.trouble === undefined ? [] : [log.trouble]),
@@ -119,7 +128,33 @@ async function explainGroup(
   }
   const lag = partitions.reduce((sum, each) => sum + each.lag, 0);
   const stopped = partitions.filter(({ failing }) => failing?.state === "stopped").length;
-  return { group, members: members.length, lag, missed, stopped, deadLetters, partitions };
+  const oldestAt = await findOldest(on, partitions, kvs, call);
+  const counts = { members: members.length, lag, missed, stopped, deadLetters };
+  return { group, ...counts, ...(oldestAt && { oldestAt }), partitions };
+}
+
+async function findOldest(
+  on: PrimitiveObject,
+  partitions: readonly PartitionLag[],
+  kvs: ReadonlyMap<string, KeyValue>,
+  call: CallOptions,
+): Promise<Date | undefined> {
+  const storedAt = (each: PartitionLag): number => kvs.get(`${each.partition}`)?.modRevision ?? 0;
+  const reads = partitions
+    .filter(({ lag }) => lag > 0)
+    .toSorted((a, b) => storedAt(a) - storedAt(b))
+    .slice(0, OLDEST_AMONG)
+    .map(({ partition, position }) => timeAt(on, partition, position, call));
+  const times = (await Promise.all(reads)).filter((each) => each !== undefined);
+  return times.length === 0 ? undefined : dateOf(Math.min(...times));
+}
+
+/** Names the group with the oldest event, unless that is less than a second old. */
+function describeOldest(groups: readonly GroupLag[], nowMs: number): string | false {
+  const ageOf = ({ oldestAt }: GroupLag): number => nowMs - Number(oldestAt ?? nowMs);
+  const [slowest] = groups.toSorted((a, b) => ageOf(b) - ageOf(a));
+  if (slowest === undefined || ageOf(slowest) < 1_000) return false;
+  return `the oldest event of ${slowest.group} waits ${formatDuration(ageOf(slowest))}`;
 }
 
 function lagOf(

@@ -31,7 +31,7 @@ const letters = {
   position: position.optional().describe("default: all; it needs a partition"),
 };
 const changed = z.union([is.accepted, is.refused(["not-found", "not-failing"])]);
-const counted = is.ok({ count: is.count });
+const counted = z.union([is.ok({ count: is.count }), is.refused(["not-found"])]);
 
 const failing = is.object({
   position,
@@ -47,6 +47,7 @@ export const groupsSchema: z.ZodType<readonly GroupLag[]> = z.array(
     group: z.string(),
     members: is.count,
     lag: is.count.describe("how many events wait"),
+    oldestAt: is.instant.optional().describe("when the oldest of them was published"),
     missed: is.count.describe("how many events retention has removed before they were read"),
     stopped: is.count.describe("how many partitions have stopped at an event"),
     deadLetters: is.count,

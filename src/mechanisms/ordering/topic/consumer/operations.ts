@@ -58,10 +58,7 @@ export interface DeadLetter extends Omit<TopicEvent, "missed"> {
   readonly history: readonly AttemptInfo[];
 }
 
-export interface Counted {
-  readonly ok: true;
-  readonly count: number;
-}
+export type Counted = { readonly ok: true; readonly count: number } | Refused<"not-found">;
 
 export interface Reset {
   readonly ok: true;
@@ -207,7 +204,7 @@ export async function redrive(
   } catch (error) {
     throw count > 0 ? asIndefinite(error) : error;
   }
-  return { ok: true, count };
+  return await counted(on, group, count, call);
 }
 
 export async function discard(
@@ -220,7 +217,18 @@ export async function discard(
   const filter = { group, partition, position };
   requireFilter(on, filter);
   const [count = 0] = await deleteRanges(on, letterKeys(on, filter), call);
-  return { ok: true, count };
+  return await counted(on, group, count, call);
+}
+
+/** Tells a group without matching letters from one that does not exist. */
+async function counted(
+  on: PrimitiveObject,
+  group: string,
+  count: number,
+  call: CallOptions,
+): Promise<Counted> {
+  const exists = count > 0 || (await on.read(groupKey({ prefix: on.prefix, group }), call)).kv;
+  return exists === undefined ? notFound(`group ${group} of ${on.object}`) : { ok: true, count };
 }
 
 function requireFilter(on: PrimitiveObject, { group, partition, position }: LetterFilter): void {
