@@ -77,7 +77,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   A2: 1,
   A3: 1,
   C1: 7,
-  C3: 4,
+  C3: 11,
   C2: 1,
   S1: 3,
   S2: 2,
