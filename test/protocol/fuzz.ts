@@ -21,7 +21,8 @@ import type { Caller, Reply, Secured } from "./secured.ts";
 /** Only the objects that no caller may see have this in their name. */
 const SECRET = "top-secret";
 const AT_ONCE = 8;
-const QUIET_MS = 600_000;
+/** Longer than a run, and shorter than a topic keeps the record of an idle producer. */
+const QUIET_MS = 480_000;
 
 const ROUTES = [
   ...calls.map(({ kind, name, body, method }) => {
