@@ -9,7 +9,7 @@ const times = <T>(length: number, make: (at: number) => Promise<T>): Promise<T[]
 
 for (const variant of variants)
   onVariant("sequences", variant, (test) => {
-    test("[GAPLESS-1] [GAPLESS-2] concurrent calls give 100 keys the numbers 1 to 100, whoever repeats them", async ({
+    test("[GAPLESS-1] [GAPLESS-2] concurrent calls give 100 keys the numbers 1 to 100, also if calls are repeated", async ({
       a,
       b,
     }) => {

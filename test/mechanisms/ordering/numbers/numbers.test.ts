@@ -86,7 +86,7 @@ test("[FLAKE-5] a paused holder whose machine id was taken leases another", asyn
   );
 });
 
-test("[FLAKE-1] [FLAKE-3] a holder whose clocks stand still stays inside its lease, and the wall clock does not matter", async () => {
+test("[FLAKE-1] [FLAKE-3] a holder whose clocks have stopped stays inside its lease, and the wall clock does not matter", async () => {
   await using world = await virtual();
   const { commitment } = wrapped(world.q);
   const clock = { ...commitment.clock, monotonicMs: () => 0, wallMs: () => assert.fail() };
