@@ -30,9 +30,13 @@ const WARM_UP_MS = 30_000;
 const VACUUM_MS = 180_000;
 const HISTORY_S = 10;
 
-export function memoryOf(name: string, { liveBytes, residentBytes }: Usage): readonly Measure[] {
+export function memoryOf(
+  name: string,
+  { liveBytes, residentBytes }: Usage,
+  allowanceMb = 0,
+): readonly Measure[] {
   return [
-    { name: `${name}: live memory, MB`, value: liveBytes / MB, share: 0.1, slack: 1 },
+    { name: `${name}: live memory, MB`, value: liveBytes / MB, share: 0.1, slack: 1 + allowanceMb },
     resident(name, residentBytes),
   ];
 }

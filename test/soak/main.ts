@@ -74,12 +74,21 @@ function measurePace(): Measure {
   return { name: "ms for 1,000 rounds", value, share: 0.2, slack: 0 };
 }
 
+/**
+ * On PostgreSQL, a client grows once, by up to this many MB, when it first becomes the executor.
+ * That can happen at any time. The largest client gets no such allowance.
+ */
+const roleMb = values.backend === "postgres" ? 3 : 0;
 const samples: (readonly Measure[])[] = [];
 let beforeLastThird = countEvents();
 for (let at = 1; at <= SAMPLES; at++) {
   await sleep(Math.max(0, beganMs + (at * durationMs) / SAMPLES - performance.now()));
   const usages = await Promise.all(clients.map((client) => client.usage()));
-  const memory = usages.flatMap((usage, index) => memoryOf(`client ${index + 1}`, usage));
+  const largest = usages.reduce((a, b) => (b.liveBytes > a.liveBytes ? b : a));
+  const memory = [
+    ...usages.flatMap((usage, index) => memoryOf(`client ${index + 1}`, usage, roleMb)),
+    ...memoryOf("largest client", largest),
+  ];
   samples.push([
     ...memory,
     ...(await backend.measure()),
