@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
 import axe from "axe-core";
+import type { Route } from "playwright-core";
 import { connect, type Quorate } from "../../src/sdk/index.ts";
 import { Shell } from "../cli/shell.ts";
 import { isLong } from "../support/effort.ts";
@@ -112,7 +114,7 @@ export function onCall(open: OpenTab): void {
     test("[TOP-16] the events of a topic are shown page by page", async () => {
       const events = Array.from({ length: 50 }, (_, at) => ({ payload: `event ${at}.` }));
       await q.topic("paged").publishMany(events);
-      await using tab = await open();
+      await using tab = await open({ viewport: { width: 1280, height: 400 } });
       await tab.show(base, ["#/topic?name=paged", "event 49."]);
       for (const [button, text] of [
         ["Older", "event 10."],
@@ -121,6 +123,7 @@ export function onCall(open: OpenTab): void {
       ] as const) {
         await tab.button(button).click();
         await tab.sees(text);
+        assert.ok((await tab.page.evaluate<number>("scrollY")) > 0, "the page must not jump");
       }
     });
 
@@ -206,6 +209,58 @@ export function onCall(open: OpenTab): void {
       await tab.sees("It may have happened");
       assert.equal(await tab.page.getByRole("dialog").getByRole("button").innerText(), "Close");
       await tab.sees("None while it is paused");
+    });
+
+    test("[CONSOLE-12] a read or an action that the server never answers times out", async () => {
+      await q.queue("silent").add(1, { id: "one" });
+      await using tab = await open();
+      await tab.show(base, ["#/queue?name=silent&id=one", "Payload"]);
+      await tab.page.evaluate(
+        "{ const timeout = AbortSignal.timeout; AbortSignal.timeout = () => timeout.call(AbortSignal, 1_000); }",
+      );
+      await tab.page.route("**/v1/queue/{get,pause}?*", () => {});
+      await tab.sees("The server does not respond");
+      await tab.show(base, ["#/queue?name=silent", "Pause"]);
+      await tab.button("Pause").click();
+      await tab.sees("It may have happened");
+    });
+
+    test("[CONSOLE-12] a bulk action reports an unknown outcome, also in another namespace", async () => {
+      for (const id of ["a", "b"]) await q.queue("doubtful").add(1, { id });
+      await using tab = await open();
+      const held: Route[] = [];
+      await tab.page.route("**/v1/queue/cancel?*", (route) => void held.push(route));
+      await tab.show(base, ["#/queue?name=doubtful&state=ready", "Pause"]);
+      for (const at of [0, 1])
+        await tab.page.locator("tbody").getByRole("checkbox").nth(at).check();
+      await tab.button("Cancel 2").click();
+      await tab.button("Cancel 2").click();
+      await until(
+        () => held.length === 2,
+        () => "both calls",
+      );
+      await tab.show(base, ["#/?namespace=staging", "Nothing needs attention"]);
+      await held[0]?.fulfill({ status: 403, json: { outcome: "definite", detail: "denied" } });
+      await held[1]?.abort();
+      await tab.sees("It may have happened");
+    });
+
+    test("[CONSOLE-1] changes of an object do not make the page repeat a slow request sooner", async () => {
+      const slowMs = 400;
+      await using tab = await open();
+      const began: number[] = [];
+      await tab.page.route("**/v1/counter?name=busy", async (route) => {
+        began.push(performance.now());
+        await delay(slowMs);
+        await route.continue().catch(() => {});
+      });
+      await tab.page.goto(`${base}#/counter?name=busy`);
+      await until(
+        async () => (await q.counter("busy").add(1), began.length >= 3),
+        () => `${began.length} requests`,
+      );
+      const [first = 0, , third = 0] = began;
+      assert.ok(third - first >= 2 * 5 * slowMs, `${third - first} ms`);
     });
 
     test(`[CONSOLE-4] the keyboard alone finds who holds orders/42 among ${LOCKS} locks`, async () => {

@@ -57,8 +57,8 @@ function Console() {
     );
   return (
     <SessionContext value={{ client, about: live.data }}>
-      <Actions key={namespace}>
-        <Shell>
+      <Actions>
+        <Shell key={namespace}>
           <Contained key={JSON.stringify([route.page, route.name, route.id])}>
             <CurrentPage {...route} />
           </Contained>

@@ -11,7 +11,8 @@ import type { Page, Result } from "./messages.ts";
 
 export const BASE = `${location.origin}${location.pathname.replace(/\/?$/, "/")}v1`;
 const TOKEN = `quorate-token ${BASE}`;
-const READ_TIMEOUT_MS = 30_000;
+/** How long a read or a one-click action waits for its response. */
+export const TIMEOUT_MS = 30_000;
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
 
@@ -54,8 +55,12 @@ export class Client {
   }
 
   async get<T>(path: string, query: Query, signal: AbortSignal): Promise<T> {
-    const limited = AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]);
-    return (await this.#send(path, query, { signal: limited })).json();
+    return (await this.#send(path, query, { signal: withTimeout(signal) })).json();
+  }
+
+  /** Calls a method that only reads. */
+  read<T = Result>(path: string, body: object, signal: AbortSignal): Promise<T> {
+    return this.post(path, body, withTimeout(signal));
   }
 
   async post<T = Result>(path: string, body: object, signal?: AbortSignal): Promise<T> {
@@ -91,6 +96,10 @@ export class Client {
     if (response.status === 401) news.dispatchEvent(new Event("refused"));
     throw new Problem(response.status, await response.json().catch(() => ({})));
   }
+}
+
+function withTimeout(signal: AbortSignal): AbortSignal {
+  return AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
 }
 
 export interface Scan<T> {

@@ -43,12 +43,14 @@ export function useLive<T>(
     const stop = new AbortController();
     const { signal } = stop;
     let dueMs = 0;
+    let restedMs = 0;
     const changed = (): void => void (dueMs = 0);
-    news.addEventListener("changed", changed, { signal });
+    // Only the person's own action cuts the rest after a slow request short.
+    news.addEventListener("changed", () => void (dueMs = restedMs = 0), { signal });
     void repeat(GAP_MS_MIN, signal, async () => {
       const beganMs = performance.now();
-      if (beganMs < dueMs) return;
-      dueMs = Infinity;
+      if (beganMs < Math.max(dueMs, restedMs)) return;
+      dueMs = restedMs = Infinity;
       const loaded = await latest.current(signal).then(
         (data): Live<T> => ({ data }),
         (error: unknown) => ({ problem: Problem.of(error) }),
@@ -56,8 +58,9 @@ export function useLive<T>(
       if (signal.aborted) return;
       setLive((old) => ({ id, data: old.id === id ? old.data : undefined, ...loaded }));
       const pauseMs = loaded.problem ? Math.min(everyMs, EVERY_MS) : everyMs;
-      const restMs = Math.max(pauseMs, REST_FACTOR * (performance.now() - beganMs));
-      dueMs = Math.min(dueMs, performance.now() + restMs);
+      const nowMs = performance.now();
+      dueMs = Math.min(dueMs, nowMs + pauseMs);
+      restedMs = Math.min(restedMs, nowMs + REST_FACTOR * (nowMs - beganMs));
     });
     // The periodic load reports errors, and covers the time without a stream.
     if (follow) void repeat(everyMs, signal, () => follow(changed, signal).catch(() => {}));

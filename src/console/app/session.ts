@@ -37,11 +37,11 @@ export function useObject<T = AnyObject>(
   );
 }
 
-/** Returns a function that calls a method of the object. */
+/** Returns a function that calls a read method of the object. */
 export function useMethods({ primitive, name }: Subject) {
   const { client } = useSession();
   return <T>(method: string, input: object, signal: AbortSignal): Promise<T> =>
-    client.post<T>(`/${primitive.kind}/${method}`, { name, ...input }, signal);
+    client.read<T>(`/${primitive.kind}/${method}`, { name, ...input }, signal);
 }
 
 /** Follows one item of the object, such as a job. The data is null if there is no such item. */

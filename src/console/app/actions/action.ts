@@ -45,20 +45,24 @@ export async function perform(
   client: Client,
   { subject, method, given, ids }: Action,
   input: Fields,
-  onProgress?: (count: number) => void,
+  { onProgress, signal }: { onProgress?: (count: number) => void; signal?: AbortSignal },
 ): Promise<Outcome> {
   const path = `/${subject.primitive.kind}/${method.name}`;
   const body = { name: subject.name, ...given, ...input };
   const results: Result[] = [];
   const done = (): number => results.filter(({ ok }) => ok).length;
   try {
-    if (ids === undefined) return { result: await client.post(path, body) };
+    if (ids === undefined) return { result: await client.post(path, body, signal) };
     for (let at = 0; at < ids.length; at += AT_ONCE) {
       const calls = ids
         .slice(at, at + AT_ONCE)
-        .map(async (id) => results.push(await client.post(path, { ...body, id })));
-      await Promise.allSettled(calls);
-      await Promise.all(calls);
+        .map(async (id) => results.push(await client.post(path, { ...body, id }, signal)));
+      const problems = (await Promise.allSettled(calls)).flatMap((call) =>
+        call.status === "rejected" ? [Problem.of(call.reason)] : [],
+      );
+      // If any call may have happened, the report must say so.
+      const problem = problems.find(({ isDefinite }) => !isDefinite) ?? problems[0];
+      if (problem !== undefined) return { problem, done: done() };
       onProgress?.(results.length);
     }
     const refusal = results.find(({ ok }) => !ok);

@@ -1,9 +1,10 @@
 /** Asks for an action's input and for confirmation, and then shows what happened. */
 import { type ReactNode, type SyntheticEvent, useEffect, useRef, useState } from "react";
+import { TIMEOUT_MS } from "../client.ts";
 import { capitalize, countOf, formatCount } from "../format.ts";
 import { useLive } from "../live.ts";
 import type { AnyObject, Result } from "../messages.ts";
-import { useSession } from "../session.ts";
+import { type Session, SessionContext, useSession } from "../session.ts";
 import { Notice } from "../ui/layout.tsx";
 import { Loaded, ProblemNotice } from "../ui/loaded.tsx";
 import { Facts, type Fields, Json } from "../ui/value.tsx";
@@ -12,10 +13,20 @@ import { FormFields, openFields, readForm } from "./form.tsx";
 
 const TOAST_MS = 6_000;
 
+interface Open {
+  readonly action: Action;
+  /** The session in which the action began. It decides the namespace. */
+  readonly session: Session;
+  readonly outcome?: Outcome;
+}
+
 /** Gives its children `StartAction`. */
 export function Actions({ children }: { readonly children: ReactNode }) {
-  const { client } = useSession();
-  const [open, setOpen] = useState<{ readonly action: Action; readonly outcome?: Outcome }>();
+  const session = useSession();
+  const { client } = session;
+  const [open, setOpen] = useState<Open>();
+  // Another namespace closes the form. The outcome of an action that is under way still appears.
+  useEffect(() => setOpen((now) => (now?.outcome === undefined ? undefined : now)), [client]);
   const [toast, setToast] = useState<{ readonly text: string; readonly isWorking?: true }>();
   useEffect(() => {
     if (toast?.isWorking) return undefined;
@@ -23,10 +34,11 @@ export function Actions({ children }: { readonly children: ReactNode }) {
     return () => clearTimeout(timer);
   }, [toast]);
   // Anything but a plain success stays on the screen until the person has closed it.
-  const report = (action: Action, outcome: Outcome): void => {
+  const report = (begun: Open, outcome: Outcome): void => {
+    const { action } = begun;
     const { ok, duplicate, count, ...more } = "result" in outcome ? outcome.result : { ok: false };
     const isPlain = ok && action.method.access === "write" && Object.keys(more).length === 0;
-    if (!isPlain) return setOpen({ action, outcome });
+    if (!isPlain) return setOpen({ ...begun, outcome });
     setOpen((now) => (now?.action === action ? undefined : now));
     const amount = typeof count === "number" ? ` Count: ${formatCount(count)}.` : "";
     const done = duplicate === true ? "already done" : "done";
@@ -35,18 +47,27 @@ export function Actions({ children }: { readonly children: ReactNode }) {
   const start = (action: Action): void => {
     const { method, affects } = action;
     if (method.destructive || affects !== undefined || openFields(action).length > 0)
-      return setOpen({ action });
+      return setOpen({ action, session });
     // An impatient second click must not call the method again.
     if (toast?.isWorking) return;
     setToast({ text: `${titleOf(action)}…`, isWorking: true });
-    void perform(client, action, {}).then(
-      (outcome) => (setToast(undefined), report(action, outcome)),
+    void perform(client, action, {}, { signal: AbortSignal.timeout(TIMEOUT_MS) }).then(
+      (outcome) => (setToast(undefined), report({ action, session }, outcome)),
     );
   };
   return (
     <StartAction value={start}>
       {children}
-      {open && <Dialog {...open} onOutcome={report} onClose={() => setOpen(undefined)} />}
+      {open && (
+        <SessionContext value={open.session}>
+          <Dialog
+            action={open.action}
+            outcome={open.outcome}
+            onOutcome={(outcome) => report(open, outcome)}
+            onClose={() => setOpen(undefined)}
+          />
+        </SessionContext>
+      )}
       <div className="toast" role="status">
         {toast && <Notice tone={toast.isWorking ? "busy" : "good"}>{toast.text}</Notice>}
       </div>
@@ -56,8 +77,8 @@ export function Actions({ children }: { readonly children: ReactNode }) {
 
 function Dialog(props: {
   readonly action: Action;
-  readonly outcome?: Outcome;
-  readonly onOutcome: (action: Action, outcome: Outcome) => void;
+  readonly outcome: Outcome | undefined;
+  readonly onOutcome: (outcome: Outcome) => void;
   readonly onClose: () => void;
 }) {
   const { action, outcome, onOutcome, onClose } = props;
@@ -79,9 +100,9 @@ function Dialog(props: {
     const input = readForm(event.currentTarget, fields);
     if (needsPreview) return setPreviewed(input);
     setProgress(0);
-    void perform(client, action, input, setProgress).then((ended) => {
+    void perform(client, action, input, { onProgress: setProgress }).then((ended) => {
       setProgress(undefined);
-      onOutcome(action, ended);
+      onOutcome(ended);
     });
   };
   const working = ids === undefined ? "Working…" : `${progress} of ${ids.length}…`;
@@ -142,7 +163,7 @@ function Preview(props: { readonly action: Action; readonly input: Fields | unde
       items,
       next,
       ...rest
-    } = await client.post(`${path}/${preview.name}`, body, signal);
+    } = await client.read(`${path}/${preview.name}`, body, signal);
     if (!Array.isArray(items)) return rest;
     const affects = `${next === undefined ? "" : "more than "}${countOf(items.length, "item")}`;
     return { affects, first: items[0], last: next === undefined ? items.at(-1) : undefined };

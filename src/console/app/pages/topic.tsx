@@ -42,7 +42,7 @@ const EVENT_COLUMNS: readonly Column<Event>[] = [
   { label: "Payload", cell: ({ payload }) => <code>{JSON.stringify(payload)}</code> },
 ];
 
-/** The route's `view` is the partition, and its `id` the first position. Without one, it follows. */
+/** The route's `view` is the partition, and `from` the first position. Without one, it follows. */
 function Events(props: { readonly subject: Subject; readonly partitions: readonly Partition[] }) {
   const { subject, partitions } = props;
   const call = useMethods(subject);
@@ -53,7 +53,7 @@ function Events(props: { readonly subject: Subject; readonly partitions: readonl
     first = 0,
     next = 0,
   } = chosen ?? partitions.find((each) => each.bytes > 0) ?? {};
-  const given = /^\d{1,15}$/.test(route.id ?? "") ? Number(route.id) : undefined;
+  const given = /^\d{1,15}$/.test(route.from ?? "") ? Number(route.from) : undefined;
   const from = Math.max(first, given ?? next - SHOWN);
   const live = useLive(
     [partition, given],
@@ -65,7 +65,7 @@ function Events(props: { readonly subject: Subject; readonly partitions: readonl
     <button
       type="button"
       disabled={isDisabled}
-      onClick={() => go({ ...route, view: String(partition), id: position?.toString() })}
+      onClick={() => go({ ...route, view: String(partition), from: position?.toString() })}
     >
       {text}
     </button>
@@ -74,7 +74,7 @@ function Events(props: { readonly subject: Subject; readonly partitions: readonl
     <select
       aria-label="Partition"
       value={partition}
-      onChange={({ target }) => go({ ...route, view: target.value, id: undefined })}
+      onChange={({ target }) => go({ ...route, view: target.value, from: undefined })}
     >
       {partitions.map((each) => (
         <option key={each.partition} value={each.partition}>
@@ -110,7 +110,7 @@ function Partitions({ partitions }: { readonly partitions: readonly Partition[] 
     {
       label: "Partition",
       cell: ({ partition }) => (
-        <a href={linkTo({ ...route, view: String(partition), id: undefined })}>{partition}</a>
+        <a href={linkTo({ ...route, view: String(partition), from: undefined })}>{partition}</a>
       ),
     },
     { label: "First position", cell: ({ first }) => formatCount(first) },
