@@ -54,7 +54,9 @@ export function Lab() {
 }
 
 function Settings({ recording: { algorithm, options, run }, change }: Props) {
-  const counts = Array.from({ length: NODES_MAX - 1 }, (_, at) => at + 2);
+  // An algorithm promises nothing with fewer nodes than its default.
+  const least = algorithm.nodes ?? 3;
+  const counts = Array.from({ length: NODES_MAX - least + 1 }, (_, at) => least + at);
   // The field may be empty or invalid while the user types.
   const [draft, setDraft] = useState<string>();
   return (
@@ -90,7 +92,7 @@ function Settings({ recording: { algorithm, options, run }, change }: Props) {
         <label className="field">
           <span>Nodes</span>
           <select
-            value={options.nodes ?? algorithm.nodes ?? 3}
+            value={options.nodes ?? least}
             onChange={({ target }) => change({ nodes: target.value })}
           >
             {counts.map((count) => (

@@ -81,7 +81,7 @@ export class SearchCache {
   #intern(value: unknown, scope: number | string): Interned {
     const known = this.#byValue.get(value);
     if (known !== undefined) return known;
-    const text = `${scope} ${fingerprint(value)}`;
+    const text = `${scope} ${fingerprint(value, new Map())}`;
     const interned = this.#byText.get(text) ?? { number: this.#byText.size, value };
     this.#byText.set(text, interned);
     this.#byValue.set(interned.value, interned);

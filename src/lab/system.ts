@@ -80,7 +80,8 @@ export class System {
    */
   constructor(setup: Setup, parent?: System) {
     this.setup = setup;
-    this.states = parent?.states.slice() ?? setup.selves.map((self) => setup.protocol.init(self));
+    this.states =
+      parent?.states.slice() ?? setup.selves.map((self) => copy(setup.protocol.init(self)));
     this.pending = new Set(
       parent?.pending ??
         setup.commands.map((command): Pending => ({ ...command, kind: "command" })),

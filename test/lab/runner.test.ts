@@ -128,6 +128,41 @@ test("[LAB-4] a sender cannot change a message that is in flight", () => {
   assert.equal(outcomes(probe, {}), "1");
 });
 
+test("[LAB-4] nodes and runs do not share an object that `init` returns", () => {
+  const start = { got: [] };
+  const probe: Probe = {
+    ...stream(1),
+    init: () => ({ ...start }),
+    violation: ({ states: [first] }) => (first?.got.length === 0 ? undefined : "n1 has it too"),
+  };
+  assert.equal(run(probe).violation, undefined);
+  assert.deepEqual(start, { got: [] });
+});
+
+test("[LAB-8] explore tells two references to one object from two equal objects", () => {
+  type Job = { isDone: boolean };
+  const protocol = (sharesOn: number): Protocol<{ jobs: Job[]; current?: Job }, never> => ({
+    name: "aliases",
+    invariant: "No listed job is done.",
+    nodes: 2,
+    commands: () => [{ node: 1, name: "start" }],
+    init: () => ({ jobs: [] }),
+    *step(state, input) {
+      if (input.kind === "command") yield choose(2);
+      if (input.kind === "choice") {
+        const job = { isDone: false };
+        state.jobs.push(job);
+        state.current = input.value === sharesOn ? job : { ...job };
+        yield setTimer("finish", 1);
+      }
+      if (input.kind === "timer" && state.current) state.current.isDone = true;
+    },
+    violation: ({ states }) => (states[0]?.jobs[0]?.isDone === true ? "done" : undefined),
+  });
+  for (const sharesOn of [0, 1])
+    assert.equal(explore(protocol(sharesOn)).shortest?.violation, "done");
+});
+
 test("[LAB-5] a run ends even if the protocol loops forever, and an exception counts as a violation", () => {
   for (const effect of [setTimer("again", 0), setTimer("again", 10)])
     assert.deepEqual(

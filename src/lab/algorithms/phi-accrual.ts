@@ -13,7 +13,7 @@ import { note, send, setTimer } from "../protocol.ts";
 const MONITOR = 1;
 /** The pause after each heartbeat but the last. */
 const PAUSES_MS = [20, 30, 30, 40, 40, 50, 60];
-/** A node has no clock in the lab, so the monitor counts ticks. */
+/** `explore` cannot search a protocol with clocks, so the monitor counts ticks. */
 const TICK_MS = 5;
 /** Before the detector has learned anything, these give a timeout of 55 ms. */
 const OPTIONS = { threshold: 5, intervalMs: 20, acceptablePauseMs: 0, minDeviationMs: 8 };

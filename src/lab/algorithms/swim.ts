@@ -2,9 +2,9 @@
  * Adapts the SWIM state machine of `quorate/mesh` to the lab. This file only translates inputs and
  * effects. The nodes know each other from the start.
  *
- * A node has no clock in the lab, so its time advances by half a probe interval at each tick. The
- * invariant holds because the faults end before a suspicion does. After a longer partition, each
- * side would declare the other dead.
+ * `explore` cannot search a protocol with clocks, so a node's time advances by half a probe interval
+ * at each tick. The invariant holds because the faults end before a suspicion does. After a longer
+ * partition, each side would declare the other dead.
  */
 import type { Packet } from "../../mesh/swim/messages.ts";
 import { RULES } from "../../mesh/swim/rules.ts";
