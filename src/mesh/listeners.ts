@@ -19,6 +19,7 @@ export class Listeners {
     readonly call: BroadcastListener;
   }>();
   readonly #ofLeave = new Set<{ readonly call: () => Promise<void> }>();
+  readonly #ofClose = new Set<{ readonly call: () => Promise<void> }>();
   readonly #failed: (error: unknown) => void;
 
   /** `failed` gets what a listener throws, and `Malformed` for a broadcast that cannot be read. */
@@ -35,6 +36,9 @@ export class Listeners {
   beforeLeave(call: () => Promise<void>): Cancel {
     return add(this.#ofLeave, { call });
   }
+  beforeClose(call: () => Promise<void>): Cancel {
+    return add(this.#ofClose, { call });
+  }
 
   /** Reads the view anew for each listener, because an earlier one may have changed it. */
   viewChanged(view: () => MeshView): void {
@@ -48,9 +52,11 @@ export class Listeners {
         if (service === name) this.#safely(() => call(payload.slice(reader.at), from));
     });
   }
-  /** Starts the work of each service before a leave. No promise rejects. */
-  leaving(): Promise<void>[] {
-    return [...this.#ofLeave].map(({ call }) => (async () => await call())().catch(this.#failed));
+  /** Starts the work of each service for one step of a leave. No promise rejects. */
+  leaving(step: "first" | "last"): Promise<void>[] {
+    return [...(step === "first" ? this.#ofLeave : this.#ofClose)].map(({ call }) =>
+      (async () => await call())().catch(this.#failed),
+    );
   }
 
   #safely(call: () => void): void {

@@ -118,6 +118,9 @@ export class LocalMember implements Peers {
   beforeLeave(call: () => Promise<void>): Cancel {
     return this.#listeners.beforeLeave(call);
   }
+  beforeClose(call: () => Promise<void>): Cancel {
+    return this.#listeners.beforeClose(call);
+  }
   serve(service: string, answer: Service): Cancel {
     return this.services.serve(service, answer);
   }
@@ -146,6 +149,8 @@ export class LocalMember implements Peers {
       utf8(service).length + body.length,
       BROADCAST_BYTES_MAX,
     );
+    // A handler may still run after the others have heard of the leave.
+    if (this.swim.status === "left") return this.losses.add("unsent", 1);
     this.command((nowMs) => this.swim.broadcast(nowMs, payload));
   }
 
@@ -168,10 +173,11 @@ export class LocalMember implements Peers {
   }
 
   async #leave(): Promise<void> {
-    await this.atMost(LEAVE_STEP_MS, this.#listeners.leaving());
+    await this.atMost(LEAVE_STEP_MS, this.#listeners.leaving("first"));
     const announced = new Promise<void>((resolve) => (this.#onLeft = resolve));
     this.command((nowMs) => this.swim.leave(nowMs));
     await this.atMost(LEAVE_STEP_MS, [announced, this.services.drain()]);
+    await this.atMost(LEAVE_STEP_MS, this.#listeners.leaving("last"));
     this.losses.add("unsent", this.swim.unsentBroadcasts());
     const remedy = "Call mesh() to join again.";
     await this.#close(

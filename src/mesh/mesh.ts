@@ -100,7 +100,7 @@ export interface Mesh extends HasPeers, AsyncDisposable {
    * are JSON data of at most 4 MiB. `timeoutMs` is 10,000 by default. Cost: 1 round trip, and 2 more
    * for a new connection.
    *
-   * Errors: INVALID, TOO_LARGE and OVERLOADED are definite: the handler has not run. For UNAVAILABLE,
+   * Errors: INVALID and TOO_LARGE are definite: the handler has not run. For OVERLOADED, UNAVAILABLE,
    * TIMEOUT, ABORTED and CLOSED, `outcome` tells. PROTOCOL means that the schema refused the result.
    */
   request<In, Result = unknown>(

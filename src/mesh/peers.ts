@@ -40,6 +40,8 @@ export interface Peers extends Environment {
   serve(service: string, answer: Service): Cancel;
   /** Runs `finish` at a graceful leave, while requests still work. The leave waits for it briefly. */
   beforeLeave(finish: () => Promise<void>): Cancel;
+  /** Runs `finish` at the end of a graceful leave, when no more requests arrive. */
+  beforeClose(finish: () => Promise<void>): Cancel;
   /** Writes one line to the user's logger, if there is one. */
   warn(message: string): void;
 }

@@ -23,6 +23,7 @@ import type { Entry } from "./messages.ts";
 import type { Reconcilable } from "./reconcile.ts";
 import { give, reconcile, requestsToGive, serveReconcile } from "./reconcile.ts";
 
+const HAND_OVER_PAUSE_MS = 100;
 export interface ReplicatedKeys extends Reconcilable {
   /** Returns the local changes since the last call, for `merge` on the other members. */
   takeChanges(): Entry[];
@@ -230,7 +231,9 @@ export class Replicator {
     const sending = this.#send();
     const heirs = this.#shuffledOthers().slice(0, 3);
     const isHandedOver = async (name: string): Promise<void> => {
-      await reconcile(this.#peers, name, this.#service, this.#keys);
+      // An entry is skipped while a transfer of it is already under way.
+      while ((await reconcile(this.#peers, name, this.#service, this.#keys)).skipped > 0)
+        await sleep(this.#peers.clock, HAND_OVER_PAUSE_MS, this.#peers.signal);
     };
     await Promise.allSettled([sending, Promise.any(heirs.map(isHandedOver))]);
   }

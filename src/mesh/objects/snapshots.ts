@@ -56,6 +56,14 @@ export class Snapshots {
     const soon = (): number => (this.settings.everyMs * (1 + peers.random.u32() / 2 ** 32)) / 2;
     table.listen(key, () => this.#plan(soon));
     peers.beforeLeave(async () => void (await this.#saveIfChanged()));
+    // Members that leave at the same time hand their changes over after that save.
+    peers.beforeClose(async () => {
+      const stop = onAbort(peers.signal, () =>
+        this.#report("the leave could not wait for the save"),
+      );
+      await this.#saveIfChanged();
+      stop();
+    });
     onAbort(peers.signal, () => this.#cancelTimer?.());
     this.#plan(() => 0);
   }
@@ -123,7 +131,8 @@ export class Snapshots {
         this.#peers.warn(`${this.#key}: in the snapshots, ${conflictText(head.rivals)}`);
       this.rivals = head.rivals;
       if (!(await this.#mergeSnapshot(store, head, options))) continue;
-      this.#restoredFrom = store;
+      if (this.#restoredFrom !== store)
+        [this.#restoredFrom, this.#savedDigest] = [store, undefined];
       const [held, digest] = [this.#table.get(this.#key), this.#digest()];
       if (held !== undefined && digest !== head.stored?.digest) {
         const bytes = held === DESTROYED ? new Uint8Array() : held.toBytes();

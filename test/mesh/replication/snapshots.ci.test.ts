@@ -57,6 +57,30 @@ test("[REPL-12] an object is restored after all members have died, and a leave s
   assert.deepEqual(tags(e, q).value, ["saved by a", "unsaved"]);
 });
 
+test("[REPL-12] when all members leave together, the snapshot has what they handed over", async () => {
+  await using backend = await virtual();
+  const { q, clock } = backend;
+  const { a, b, c, start } = await threeMembers({ clock });
+  await clock.runUntil(tags(a, q).sync());
+  replicated.orSet(b, "tags").add("last words");
+  await clock.runUntil(Promise.all([a, b, c].map((m) => m.leave())));
+  const next = tags(await start("d"), q);
+  await clock.runUntil(next.sync());
+  assert.deepEqual(next.value, ["last words"]);
+});
+
+test("[REPL-14] a save that a leave cannot wait for is reported", async () => {
+  await using backend = await virtual();
+  const { q, clock } = backend;
+  const { a, warnings } = await threeMembers({ clock });
+  tags(
+    a,
+    intercepted(q, () => new Promise(() => {})),
+  ).add("unsaved");
+  await clock.runUntil(a.leave());
+  assert.match(warnings.join(), /could not wait for the save/);
+});
+
 test("[REPL-13] a stale member that saves between any two requests of another loses nothing", async () => {
   const large = (name: string) => [0, 1].map((at) => `${name}${at}`.padEnd(140_000));
   for (let turn = 1, requests = Infinity; turn <= requests; turn++) {
