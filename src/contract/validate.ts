@@ -18,6 +18,8 @@ import { scanEnd } from "./range.ts";
  * Nested transactions share the limit.
  */
 export const OPERATIONS_MAX = 128;
+/** The widths of nested transactions multiply, and the check for duplicate keys is quadratic. */
+const TREE_OPERATIONS_MAX = 1_024;
 /** The maximum total size of the keys and values in one request. */
 export const REQUEST_BYTES_MAX: number = 1.5 * (1 << 20);
 /** The maximum lease TTL. It equals etcd's limit of 9,000,000,000 s. */
@@ -40,7 +42,11 @@ export function validateRequest(command: Command | RangeRequest): Failure | unde
     case "range":
       return command.key === "" ? emptyKeyError() : undefined;
     case "txn":
-      return validateTxn(command, OPERATIONS_MAX) ?? checkDuplicateKeys(command);
+      return (
+        validateTxn(command, OPERATIONS_MAX) ??
+        checkTreeSize(command) ??
+        checkDuplicateKeys(command)
+      );
     case "leaseGrant":
       return validateTtl(command.id, command.ttlMs);
     case "move":
@@ -166,6 +172,22 @@ function validateTxn(txn: TxnRequest, budget: number): Failure | undefined {
   return undefined;
 }
 
+function checkTreeSize(txn: TxnRequest): Failure | undefined {
+  if (operationsIn(txn) <= TREE_OPERATIONS_MAX) return undefined;
+  return failure("TOO_MANY_OPERATIONS", {
+    object: "transaction",
+    what: `holds more than ${TREE_OPERATIONS_MAX} operations in all its branches`,
+    remedy: "Split the transaction.",
+  });
+}
+
+function operationsIn({ success, failure: otherwise }: TxnRequest): number {
+  let count = success.length + otherwise.length;
+  for (const branch of [success, otherwise])
+    for (const operation of branch) if (operation.kind === "txn") count += operationsIn(operation);
+  return count;
+}
+
 interface Touched {
   readonly puts: Set<Bytes>;
   readonly deletes: { readonly key: Bytes; readonly end: Bytes | undefined }[];
@@ -217,9 +239,10 @@ function touchBranches(txn: TxnRequest, seen: Touched): Bytes | undefined {
   const fork = (): Touched => ({ puts: new Set(seen.puts), deletes: [...seen.deletes] });
   const [onSuccess, onFailure] = [fork(), fork()];
   const found = touch(txn.success, onSuccess) ?? touch(txn.failure, onFailure);
+  const known = seen.deletes.length;
   for (const branch of [onSuccess, onFailure]) {
     for (const key of branch.puts) seen.puts.add(key);
-    for (const range of branch.deletes) if (!seen.deletes.includes(range)) seen.deletes.push(range);
+    seen.deletes.push(...branch.deletes.slice(known));
   }
   return found;
 }

@@ -73,6 +73,8 @@ export async function streamEvents(exchange: Exchange): Promise<Response> {
     "x-accel-buffering": "no",
     "cache-control": "no-store, no-transform",
   };
+  // The router answers HEAD through this function, and drops the body without cancelling it.
+  if (exchange.request.method === "HEAD") stop();
   return new Response(body, { headers });
 }
 

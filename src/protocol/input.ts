@@ -48,8 +48,8 @@ export function parseJson(body: Uint8Array): unknown {
 
 const TOKENS = /["[\]{}]|-?\d[\d.eE+-]*/g;
 
-/** `json` must be valid. */
-function requireLimits(json: string): void {
+/** Throws INVALID for an integer that parsing would round, or for deep nesting. `json` must be valid. */
+export function requireLimits(json: string): void {
   let depth = 0;
   TOKENS.lastIndex = 0;
   for (let found; (found = TOKENS.exec(json)) !== null;) {

@@ -79,6 +79,8 @@ export interface RunningServer {
 }
 
 const WATCH_PROGRESS_MS = 600_000;
+/** How long a client may take to read its last bytes at shutdown. */
+const LAST_WRITE_MS = 1_000;
 
 export type { ServerEvent } from "./operator-log.ts";
 export type { ServerOptions } from "./options.ts";
@@ -88,7 +90,8 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   requireOrigins(options.allowOrigins ?? []);
   const scheduler = new FairScheduler(hostClock);
   const tls = tlsGate(options, scheduler, options.warn ?? ((): void => {}));
-  const exposed = addressNeedingAuth(addresses, tls, options.insecureBind === true);
+  const isOpen = tls !== undefined && (options as VersionedOptions).allowsAnonymousTls === true;
+  const exposed = addressNeedingAuth(addresses, tls, isOpen || options.insecureBind === true);
   const meter = registry();
   const tokens = await tokensFor(options.authToken ?? "simple", options.authTokenTtlS);
   const bound = await bindAll(addresses);
@@ -96,13 +99,15 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   // Queue the connections that arrive while the data is loading. Without a listener, they would be
   // lost.
   const early: Socket[] = [];
-  const keep = (socket: Socket): void => void early.push(socket);
+  const keep = (socket: Socket): void =>
+    void early.push(socket.on("error", () => socket.destroy()));
   for (const listener of listeners) listener.on("connection", keep);
   const log = options.log === undefined ? undefined : new OperatorLog(options.log);
   let member: Member | undefined;
   let driver: Driver;
   try {
-    member = await Member.prepare(options, memberContext(options, bound, meter, scheduler));
+    const context = memberContext(options, bound, meter, scheduler);
+    member = await Member.prepare(options, { ...context, needsUsers: exposed !== undefined });
     driver = await openDriver(driverOptions(options, meter, member.clusterOptions, log));
     if (exposed !== undefined) driver = await enforceAuth(driver, exposed);
   } catch (error) {
@@ -129,7 +134,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
     log,
   });
   for (const listener of listeners) listener.off("connection", keep);
-  for (const socket of early) listeners[0]?.emit("connection", socket);
+  for (const socket of early) if (!socket.destroyed) listeners[0]?.emit("connection", socket);
   await driver.announce(running.url);
   return running;
 }
@@ -162,7 +167,7 @@ function memberContext(
   bound: readonly Bound[],
   meter: Registry,
   scheduler: FairScheduler,
-): MemberContext {
+): Omit<MemberContext, "needsUsers"> {
   const isSecure = options.certFile !== undefined;
   const scheme = isSecure ? "https" : "http";
   return {
@@ -263,9 +268,7 @@ class Running implements RunningServer {
       etcdVersion: this.#settings.version,
       status: () => driver.status(),
       metrics: (caller) => this.#renderMetrics(caller),
-      // A member that joins is missing from its own list until it has received its first entries.
-      isLearner: () =>
-        cluster.isClustered && cluster.recordOf(driver.memberState().id)?.learner !== false,
+      isLearner: () => cluster.isLearner,
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
     };
@@ -337,7 +340,11 @@ class Running implements RunningServer {
 
   #destroyAll(): void {
     this.#tls?.close();
-    for (const socket of this.#sockets) socket.destroySoon();
+    for (const socket of this.#sockets) {
+      socket.destroySoon();
+      // A client that has stopped reading would keep its socket open forever.
+      setTimeout(() => socket.destroy(), LAST_WRITE_MS).unref();
+    }
   }
 
   #accept(socket: Socket): void {

@@ -78,6 +78,8 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
 
 /** Lets tests run a server with the previous release's formats. Not part of the public API. */
 export interface VersionedOptions extends ServerOptions {
+  /** Lets TLS alone protect a client address, as in etcd. The peer addresses keep their rules. */
+  readonly allowsAnonymousTls?: boolean | undefined;
   readonly formats?: Formats | undefined;
 }
 

@@ -6,7 +6,14 @@ import type { Bytes } from "../base/bytes.ts";
 import { toArray } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";
 import { prng } from "../base/prng.ts";
-import { Compare, KeyValue, RangeResponse, TxnRequest, WatchResponse } from "./etcd/messages.ts";
+import {
+  Compare,
+  KeyValue,
+  METHODS,
+  RangeResponse,
+  TxnRequest,
+  WatchResponse,
+} from "./etcd/messages.ts";
 import * as pb from "./protobuf.ts";
 
 const bytes = fc
@@ -34,6 +41,16 @@ interface Reduced {
 const Reduced: pb.Message<Reduced> = pb.message<Reduced>({ key: pb.bytes(1) });
 
 describe("protobuf", () => {
+  test("[PB-1] a field of many packed chunks is decoded in linear time", () => {
+    const chunks = 400_000;
+    const filters = Buffer.alloc(3 * chunks, Buffer.from([0x2a, 1, 0]));
+    const body = Buffer.concat([Buffer.from([0x0a, 0x80, 0x9f, 0x49]), filters]);
+    const began = process.cpuUsage();
+    assert.equal(METHODS.watch.request.decode(body).create?.filters.length, chunks);
+    // Copying the list for each chunk takes minutes.
+    assert.ok(process.cpuUsage(began).user < 10e6);
+  });
+
   test("[PB-1] random messages round-trip", () => {
     const fields = {
       header: fc.option(

@@ -373,11 +373,11 @@ function many<T>(scalar: Scalar<T>, number: number): Field<readonly T[]> {
         checkWireType(wire, scalar.wire);
         return append(before, scalar.read(reader));
       }
-      const packed: T[] = [];
+      let all = before;
       reader.delimited(() => {
-        while (!reader.done) packed.push(scalar.read(reader));
+        while (!reader.done) all = append(all, scalar.read(reader));
       });
-      return before.length === 0 ? packed : [...before, ...packed];
+      return all;
     },
   };
 }

@@ -211,6 +211,11 @@ describe("starting members", { timeout: 240_000 }, () => {
       join: first.url,
     });
     assert.match(await page(joiner, "/readyz/non_learner"), /^503 .*is a learner/);
+    const status = await fetch(`${joiner.clientUrls[0]}/v3/maintenance/status`, {
+      method: "POST",
+      body: "{}",
+    });
+    assert.match(await status.text(), /"isLearner":true/);
     assert.deepEqual(joiner.driver.members(), []);
   });
 });

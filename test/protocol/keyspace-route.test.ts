@@ -289,6 +289,9 @@ test("[HTB-15] watches and event streams share a limit for each granted namespac
   assert.match(await ask("read.b", events), /event: state/);
   assert.match(await ask("read.b", events + "&namespace=n".repeat(9)), /INVALID/);
   others[0]?.abort();
+  const head = { method: "HEAD", headers: { authorization: "Bearer read.a" } };
+  const { status } = await handler.fetch(new Request(`http://localhost/v1/${events}`, head));
+  assert.equal(status, 200, "HEAD takes the free place, and must return it");
   assert.match(await ask("read.a", events), /event: state/);
   assert.match(await ask("read.a", events), /OVERLOADED/);
 });

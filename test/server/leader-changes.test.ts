@@ -26,8 +26,9 @@ import { cutNetwork, flushNetwork, memoryDriver, openClient } from "./cut-networ
  * - `refuses` returns NOT_LEADER.
  * - `loses` applies the request but returns LEADER_CHANGED.
  * - `stopped` returns SHUTDOWN.
+ * - `busy` returns OVERLOADED.
  */
-type Behaviour = "leads" | "refuses" | "loses" | "stopped";
+type Behaviour = "leads" | "refuses" | "loses" | "stopped" | "busy";
 
 const KEY = utf8("k");
 const PUT = { kind: "put", key: KEY, value: KEY } as const;
@@ -110,6 +111,7 @@ class Pair {
       if (behaviour === "refuses")
         return done({ ok: false, failure: failure("NOT_LEADER", { ...about, details }) });
       if (behaviour === "stopped") return done({ ok: false, failure: failure("SHUTDOWN", about) });
+      if (behaviour === "busy") return done({ ok: false, failure: failure("OVERLOADED", about) });
       this.driver.submit(
         request,
         caller,
@@ -459,28 +461,42 @@ test("[REM-11] a command whose reply is lost in a leader change is applied exact
   });
 });
 
-test("[REM-11] a SHUTDOWN error is indefinite only if an earlier attempt of the request may have been applied", async () => {
-  const [time, clock] = steppedClock();
-  await withPair(
-    [1, 2],
-    async (pair, keyspace) => {
-      const outcomeOf = async (call: Promise<unknown>): Promise<string> => {
-        const error: unknown = await settleBy(time, 10_000, call).catch(
-          (thrown: unknown) => thrown,
-        );
-        assert.ok(QuorateError.is(error, "SHUTDOWN"), String(error));
-        return error.outcome;
-      };
-      pair.paused[0] = true;
-      pair.behaviour[1] = "stopped";
-      assert.equal(await outcomeOf(keyspace.call(PUT)), "indefinite");
-      assert.deepEqual(pair.dialled, [1, 2]);
-      assert.equal(await outcomeOf(keyspace.call(PUT)), "definite");
-      pair.behaviour[1] = "leads";
-      assert.equal(await version(keyspace), 1);
-    },
-    clock,
-  );
+for (const [behaviour, code] of [
+  ["stopped", "SHUTDOWN"],
+  ["busy", "OVERLOADED"],
+] as const)
+  test(`[REM-11] ${code} is indefinite only if an earlier attempt of the request may have been applied`, async () => {
+    const [time, clock] = steppedClock();
+    await withPair(
+      [1, 2],
+      async (pair, keyspace) => {
+        const outcomeOf = async (call: Promise<unknown>): Promise<string> => {
+          const error: unknown = await settleBy(time, 10_000, call).catch(
+            (thrown: unknown) => thrown,
+          );
+          assert.ok(QuorateError.is(error, code), String(error));
+          return error.outcome;
+        };
+        pair.paused[0] = true;
+        pair.behaviour[1] = behaviour;
+        assert.equal(await outcomeOf(keyspace.call(PUT)), "indefinite");
+        assert.deepEqual(pair.dialled, [1, 2]);
+        assert.equal(await outcomeOf(keyspace.call(PUT)), "definite");
+        pair.behaviour[1] = "leads";
+        assert.equal(await version(keyspace), 1);
+      },
+      clock,
+    );
+  });
+
+test("[REM-2] a watch that cannot be encoded ends, and does not disturb a reconnect", async () => {
+  await withPair([1], async (pair, keyspace) => {
+    const watch = keyspace.watch({ key: KEY, startRevision: Infinity });
+    await assert.rejects(watch.ready, { code: "INVALID" });
+    for (const stream of pair.streams) stream.destroy();
+    await keyspace.call(PUT);
+    assert.equal(await version(keyspace), 1);
+  });
 });
 
 test("[REM-11] a compaction interrupted by a leader change is indefinite and is not retried", async () => {

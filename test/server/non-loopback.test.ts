@@ -22,6 +22,7 @@ import type { RunningServer, ServerOptions } from "../../src/server/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { Authority, noOpenssl } from "./authority.ts";
 import { freePort } from "../support/free-ports.ts";
+import { until } from "../support/until.ts";
 
 const EVERYWHERE = "0.0.0.0:0";
 
@@ -154,6 +155,27 @@ describe("non-loopback addresses", { skip: noOpenssl(), timeout: 240_000 }, () =
       const { url } = await start({ listen: EVERYWHERE, insecureBind: true, ...options });
       assert.match(url, /0\.0\.0\.0/);
     }
+  });
+
+  test("[SRV-1] a new member that relies on users is refused before it joins, and its remedy works", async () => {
+    const peers = { ...tls, peerListen: "127.0.0.1:0" };
+    const first = await start({ peerListen: "127.0.0.1:0", dataDir: await withUsers() });
+    const second = {
+      ...peers,
+      memberName: "m2",
+      dataDir: newData(),
+      join: first.url.replace("://", "://root:p@"),
+    };
+    const exposed = { ...second, listen: EVERYWHERE, advertise: ["https://localhost:1"] };
+    await assertRejected(exposed, [/Join with --listen 127/]);
+    assert.equal(first.driver.members().length, 1);
+    const joined = await start(second);
+    await until(
+      () => joined.driver.members().filter(({ learner }) => !learner).length === 2,
+      () => JSON.stringify(joined.driver.members()),
+    );
+    await joined.close();
+    assert.ok((await start(exposed)).driver.users.state.enabled);
   });
 
   test("[SRV-4] no API can disable authentication while a non-loopback address depends on it", async () => {

@@ -13,9 +13,11 @@ import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import { rounds } from "../support/effort.ts";
 import { connect } from "../../src/sdk/index.ts";
-import { startServer } from "../../src/server/index.ts";
+import { type RunningServer, startServer } from "../../src/server/index.ts";
 import { MAGIC, PROTOCOL, PROTOCOL_AT } from "../../src/wire/native/messages.ts";
 import { CLI } from "../support/cli.ts";
+import { freePort } from "../support/free-ports.ts";
+import { until } from "../support/until.ts";
 
 interface Running {
   readonly child: ChildProcess;
@@ -216,6 +218,56 @@ test("[SRV-2] requests in flight during shutdown either succeed or time out", as
     );
   }
   await q.close();
+});
+
+test(
+  "[SRV-2] shutdown ends although a client has stopped reading, or left pipelined requests",
+  { timeout: 60_000 },
+  async (t) => {
+    const server = await startServer({ listen: "127.0.0.1:0" });
+    await using q = await connect(server.url);
+    const body = JSON.stringify({ create_request: { key: btoa("k") } });
+    const watch = `POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
+    const open = async (requests: string): Promise<Socket> => {
+      const socket = connectSocket(Number(server.url.split(":").at(-1)), "127.0.0.1");
+      t.after(() => socket.destroy());
+      socket.on("error", () => {}).write(requests);
+      await once(socket, "data");
+      return socket.pause();
+    };
+    const untilWatchers = (count: number): Promise<unknown> =>
+      until(
+        () => server.driver.status().watchers === count,
+        () => `${server.driver.status().watchers} watches are open`,
+      );
+    const pipelined = await open(watch + watch);
+    await untilWatchers(2);
+    pipelined.destroy();
+    await untilWatchers(0);
+    await open(watch);
+    for (let puts = 0; puts < 24; puts++) await q.kv.put("k", "v".repeat(1 << 20));
+    await q.close();
+    await server.close();
+  },
+);
+
+test("[SRV-1] a connection that is reset while the data loads does not end the process", async () => {
+  const dataDir = mkdtempSync(join(tmpdir(), "quorate-reset-"));
+  const port = await freePort();
+  let resets = 0;
+  // The start is fast, so repeat until some connections have arrived during one.
+  while (resets < 3) {
+    let server: RunningServer | undefined;
+    const starting = startServer({ listen: `127.0.0.1:${port}`, dataDir });
+    void starting.then((started) => (server = started));
+    while (server === undefined) {
+      const socket = connectSocket(port, "127.0.0.1").on("error", () => {});
+      socket.on("connect", () => setImmediate(() => (resets++, socket.resetAndDestroy())));
+      await new Promise((closed) => socket.once("close", closed));
+    }
+    await (await starting).close();
+  }
+  rmSync(dataDir, { recursive: true });
 });
 
 test("[SRV-3] health, readiness, metrics and version are served on the client port", async () => {

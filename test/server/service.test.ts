@@ -172,8 +172,12 @@ test("[NAT-4] an oversized reply becomes TOO_LARGE, and an oversized batch ends 
   const inflating = wrapDriver(driver, {
     submit: (request, caller, done) =>
       driver.submit(request, caller, (reply) => {
-        if (!reply.ok || !("kvs" in reply.response)) return done(reply);
-        done({ ...reply, response: { ...reply.response, kvs: inflate(reply.response.kvs) } });
+        if (!reply.ok) return done(reply);
+        const { response } = reply;
+        if ("kvs" in response)
+          return done({ ...reply, response: { ...response, kvs: inflate(response.kvs) } });
+        if (!("prevKvs" in response)) return done(reply);
+        done({ ...reply, response: { ...response, prevKvs: inflate(response.prevKvs) } });
       }),
     watch: (request, sink) =>
       driver.watch(request, {
@@ -187,14 +191,17 @@ test("[NAT-4] an oversized reply becomes TOO_LARGE, and an oversized batch ends 
   for (const [id, request] of [
     { ...PUT, value },
     { kind: "range", key: KEY } as const,
+    { kind: "deleteRange", key: KEY, prevKv: true } as const,
     PUT,
   ].entries()) {
     service.received(frames([{ kind: "request", id, request }]));
     await until(() => peer.of("reply").length > id);
     await flushNetwork();
   }
-  const replies = peer.of("reply").map(({ reply }) => reply.ok || reply.failure.code);
-  assert.deepEqual(replies, [true, "TOO_LARGE", true]);
+  const replies = peer
+    .of("reply")
+    .map(({ reply }) => reply.ok || `${reply.failure.code} ${reply.failure.outcome}`);
+  assert.deepEqual(replies, [true, "TOO_LARGE definite", "TOO_LARGE indefinite", true]);
   const ends = peer.of("watchEnded").map(({ failure }) => failure.code);
   assert.deepEqual([ends, peer.of("watchBatch"), driver.status().watchers], [["TOO_LARGE"], [], 0]);
   service.closed();

@@ -35,6 +35,7 @@ export interface MemberContext {
   readonly clientUrls: readonly string[];
   readonly isSecure: boolean;
   readonly insecureBind: boolean;
+  readonly needsUsers: boolean;
   readonly meter: Meter;
   readonly scheduler: FairScheduler;
   readonly warn: (message: string) => void;

@@ -85,6 +85,8 @@ export interface LocalServer {
   readonly peerUrls: readonly string[];
   readonly clientUrls: readonly string[];
   readonly dial: DialPeer;
+  /** True if only users' passwords protect an address that other machines can reach. */
+  readonly needsUsers: boolean;
 }
 
 /** Returns whether the server belongs to a cluster, or is configured to create or join one. */
@@ -109,6 +111,7 @@ export async function resolveMembership(
   const { initialCluster, join: at, initialClusterState: state } = options;
   const peerUrls = ownUrls(options, server);
   if (found !== undefined) return { ...found, peerUrls };
+  if (server.needsUsers && (at !== undefined || state === "existing")) throw noUsersYetError();
   if (at !== undefined) return await joinCluster(options, server, peerUrls);
   if (initialCluster !== undefined && state === "existing")
     return await discoverMembership(initialCluster, server, peerUrls);
@@ -117,6 +120,16 @@ export async function resolveMembership(
   const id = freshMemberId(hostEntropy);
   const initial = [memberAt({ id, name: server.name, peerUrls }, server.clientUrls)];
   return { id, clusterId: id63(hostEntropy), peerUrls, initial };
+}
+
+/** Thrown before the cluster is changed, so that it does not list a member that cannot start. */
+function noUsersYetError(): Error {
+  return fail("CONFIG", {
+    object: "--listen",
+    what: "is an address that other machines can reach, but a new member has no users until it has copied the data",
+    remedy:
+      "Join with --listen 127.0.0.1:2379 and --peer-listen, and restart with this address once the member votes. Or require client certificates with --trusted-ca-file.",
+  });
 }
 
 function ownUrls(options: MemberOptions, server: LocalServer): readonly string[] {

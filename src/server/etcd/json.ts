@@ -137,7 +137,9 @@ function invalidJson(what: string): RpcStatus {
 export function parseJson<T extends object>(message: Message<T>, text: string): T {
   let value: unknown;
   try {
-    value = JSON.parse(quoteLargeIntegers(text));
+    // Parse first: on an unterminated string, quoting would take quadratic time.
+    value = JSON.parse(text);
+    if (/[[:,]\s*-?\d{16}/.test(text)) value = JSON.parse(quoteLargeIntegers(text));
   } catch (error) {
     throw invalidJson(error instanceof Error ? error.message : "cannot be read");
   }
@@ -146,7 +148,6 @@ export function parseJson<T extends object>(message: Message<T>, text: string): 
 
 /** Quotes large integers, so that `JSON.parse` does not round them. */
 function quoteLargeIntegers(text: string): string {
-  if (!/[[:,]\s*-?\d{16}/.test(text)) return text;
   return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, (token) =>
     /^-?\d{16,}$/.test(token) ? `"${token}"` : token,
   );

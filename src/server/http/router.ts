@@ -35,9 +35,9 @@ const HEAD_BYTES_MAX: number = 16 << 10;
 /** Methods keyed by gateway path. */
 type Routes = ReadonlyMap<string, UnaryMethod | StreamMethod>;
 
-/** A connection's number of requests in flight, and its idle timer. */
+/** A connection's unfinished responses, and its idle timer. */
 interface Pending {
-  requests: number;
+  readonly responses: Set<ServerResponse>;
   idleTimer: ReturnType<typeof setTimeout>;
 }
 
@@ -82,9 +82,13 @@ export class HttpRouter {
   /** Takes over `socket`. `first` holds the bytes already read from it. */
   accept(socket: Socket, first: Buffer): void {
     const idleTimer = setTimeout(() => socket.destroy(), IDLE_TIMEOUT_MS);
-    const pending: Pending = { requests: 0, idleTimer };
+    const pending: Pending = { responses: new Set(), idleTimer };
     this.#pending.set(socket, pending);
-    socket.once("close", () => clearTimeout(pending.idleTimer));
+    socket.once("close", () => {
+      clearTimeout(pending.idleTimer);
+      // Node closes only the current response, and not those of pipelined requests behind it.
+      setImmediate(() => pending.responses.forEach((each) => each.destroy().emit("close")));
+    });
     socket.pause();
     socket.unshift(first);
     this.#server.emit("connection", socket);
@@ -107,10 +111,11 @@ export class HttpRouter {
   #trackRequest(socket: Socket, response: ServerResponse): void {
     const pending = this.#pending.get(socket);
     if (pending === undefined) return;
-    pending.requests++;
+    pending.responses.add(response);
     clearTimeout(pending.idleTimer);
     response.once("close", () => {
-      if (--pending.requests > 0 || socket.destroyed) return;
+      pending.responses.delete(response);
+      if (pending.responses.size > 0 || socket.destroyed) return;
       pending.idleTimer = setTimeout(() => socket.destroy(), IDLE_TIMEOUT_MS);
     });
   }
@@ -118,10 +123,13 @@ export class HttpRouter {
   serve(request: HttpRequest, response: HttpResponse, socket: Socket): void {
     const [path = "", search = ""] = (request.url ?? "").split("?", 2);
     if (this.#refuseForeignName(request, response)) return;
-    if (PROTOCOL_PATH.test(path)) return void this.#toProtocol(request, response, socket);
+    // An unhandled rejection would end the process.
+    const drop = (): void => void response.destroy();
+    if (PROTOCOL_PATH.test(path))
+      return void this.#toProtocol(request, response, socket).catch(drop);
     if (isCrossSite(request)) return sendStatus(response, 403);
     if (isGateway(path)) return this.#gateway(path, request, response);
-    void this.#page(path, search, request, response, socket);
+    this.#page(path, search, request, response, socket).catch(drop);
   }
 
   /** Reports whether it has refused the request. */

@@ -74,7 +74,8 @@ export async function pageAt(
 ): Promise<Page | undefined> {
   const [, root = "", one, ...more] = path.split("/");
   const names = root === "livez" ? LIVE : root === "readyz" ? READY : undefined;
-  if (names === undefined) return await PAGES[path]?.(source, query, caller);
+  if (names === undefined)
+    return Object.hasOwn(PAGES, path) ? await PAGES[path]?.(source, query, caller) : undefined;
   if (one === undefined) return await runChecks(names, source, query.has("verbose"));
   return names.includes(one) && more.length === 0
     ? await runChecks([one], source, query.has("verbose"))

@@ -22,11 +22,6 @@ import { NONE } from "./stream.ts";
 const BUFFERED_BYTES: number = 128 << 10;
 /** The queue size at which a stream's `write` returns false. */
 const STREAM_BYTES: number = 64 << 10;
-/**
- * The number of processed entries that must accumulate at the front of `#ready` before they are
- * removed.
- */
-const COMPACT_AFTER = 64;
 
 /** Notified when a stream's last frame has been written. */
 export interface SenderHost {
@@ -38,8 +33,7 @@ export class Sender {
   readonly #host: SenderHost;
   #window = WINDOW_INITIAL;
   /** The queue of streams that have data to send and an open window. */
-  #ready: Http2Stream[] = [];
-  #turn = 0;
+  readonly #ready = new Set<Http2Stream>();
   /** Total data queued on all streams. */
   queuedBytes = 0;
 
@@ -78,6 +72,7 @@ export class Sender {
 
   /** Discards the stream's unsent data and trailers. */
   drop(stream: Http2Stream): void {
+    this.#ready.delete(stream);
     this.queuedBytes -= stream.queuedBytes;
     stream.queuedBytes = 0;
     stream.parts = NONE;
@@ -101,12 +96,11 @@ export class Sender {
 
   /** Returns the next bytes to write, or undefined if there are none. */
   take(): Uint8Array | undefined {
-    while (this.#turn < this.#ready.length && this.#window > 0) {
-      if (this.output.length >= BUFFERED_BYTES) break;
-      const stream = this.#ready[this.#turn++] as Http2Stream;
-      stream.ready = false;
+    // A stream that is queued again moves to the end, so the streams take turns.
+    for (const stream of this.#ready) {
+      if (this.#window <= 0 || this.output.length >= BUFFERED_BYTES) break;
+      this.#ready.delete(stream);
       if (!stream.closed) this.#advance(stream);
-      this.#compactQueue();
     }
     return this.output.take();
   }
@@ -117,7 +111,7 @@ export class Sender {
    */
   #fits(stream: Http2Stream, bytes: number): boolean {
     return (
-      this.#turn === this.#ready.length &&
+      this.#ready.size === 0 &&
       bytes <= PAYLOAD_BYTES_MAX &&
       bytes <= this.#window &&
       bytes <= stream.sendWindow &&
@@ -177,15 +171,6 @@ export class Sender {
   }
 
   #queue(stream: Http2Stream): void {
-    if (stream.ready || stream.sendWindow <= 0) return;
-    stream.ready = true;
-    this.#ready.push(stream);
-  }
-
-  #compactQueue(): void {
-    if (this.#turn === this.#ready.length) this.#ready.length = 0;
-    else if (this.#turn < COMPACT_AFTER || this.#turn * 2 < this.#ready.length) return;
-    else this.#ready = this.#ready.slice(this.#turn);
-    this.#turn = 0;
+    if (stream.sendWindow > 0) this.#ready.add(stream);
   }
 }

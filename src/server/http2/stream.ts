@@ -62,8 +62,6 @@ export class Http2Stream {
   partAt = 0;
   queuedBytes = 0;
   trailers: Uint8Array | undefined;
-  /** Whether the stream is in the sender's ready queue. */
-  ready = false;
   wantsDrain = false;
 
   constructor(id: number, host: StreamHost, sendWindow: number, receiveWindow: ReceiveWindow) {

@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { connect as dialHttp2 } from "node:http2";
 import { connect as dial } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { SEED } from "../../support/effort.ts";
@@ -87,6 +88,26 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       await answer.text();
     }
     await assertServing("random JSON");
+  });
+
+  test(
+    "[HST-2] an unterminated JSON string is refused in linear time",
+    { timeout: 30_000 },
+    async () => {
+      const body = `[1111111111111111,"${'\\"'.repeat(1_000_000)}`;
+      const answer = await fetch(`http://${endpoint}/v3/kv/range`, { method: "POST", body });
+      assert.equal(answer.status, 400);
+    },
+  );
+
+  test("[HST-3] a path that names a property of every object is not found", async () => {
+    const session = dialHttp2(`http://${endpoint}`);
+    for (const path of ["__proto__", "constructor", "toString"]) {
+      const stream = session.request({ ":path": path }).resume();
+      const [headers] = (await once(stream, "response")) as [Record<string, unknown>];
+      assert.equal(headers[":status"], 404, path);
+    }
+    session.close();
   });
 
   test(`[HST-3] the server survives connections that send garbage or close mid-request (seed ${SEED})`, async () => {

@@ -1,6 +1,8 @@
 /** Tests the limits on wasted work that an HTTP/2 client can cause. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { encodeBlock } from "../../../src/server/http2/hpack-encoder.ts";
 import { FLAG, FRAME } from "../../../src/server/http2/frames.ts";
 import * as by from "./frames.ts";
@@ -37,6 +39,26 @@ describe("HTTP/2 floods", () => {
     for (let at = 0; at < 10_000; at++) served.send(request(id(at), FLAG.endHeaders));
     for (let at = 0; at < 10_000; at++)
       assert.deepEqual(errorsOf(served.send(by.rstStream(id(at), 8))), []);
+    assert.equal(served.connection.ended, false);
+  });
+
+  test("[H2-7] a stream that is reset while the connection's window is empty is not kept", async () => {
+    setFlagsFromString("--expose-gc");
+    const served = TestConnection.established();
+    const streams: WeakRef<object>[] = [];
+    served.onOpened = ({ stream }) => {
+      streams.push(new WeakRef(stream));
+      stream.respond(encodeBlock([[":status", "200"]]), false);
+      stream.write(new Uint8Array(40_000));
+    };
+    for (let at = 0; at < 100; at++) {
+      served.send(request(id(at), ALL));
+      served.send(by.rstStream(id(at), 8));
+    }
+    served.records.clear();
+    await new Promise(setImmediate);
+    (runInNewContext("gc") as () => void)();
+    assert.ok(streams.filter((each) => each.deref() !== undefined).length < 10);
     assert.equal(served.connection.ended, false);
   });
 
