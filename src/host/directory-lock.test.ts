@@ -3,7 +3,15 @@
  * killed.
  */
 import assert from "node:assert/strict";
-import { chmodSync, lstatSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  lstatSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { tmpdir } from "node:os";
@@ -37,6 +45,13 @@ describe("directory lock", () => {
     readdirSync(at(name)).filter((each) => lstatSync(join(at(name), each)).isSocket());
   beforeEach(() => {
     root = mkdtempSync(join(tmpdir(), "quorate-lock-"));
+  });
+
+  test("[EXC-9] a lock that cannot record its holder leaves the directory free", async () => {
+    mkdirSync(at("holder.json"));
+    await assert.rejects(lockDirectory(root), { code: "EISDIR" });
+    rmSync(at("holder.json"), { recursive: true });
+    await (await mustLock(root)).release();
   });
 
   test("[EXC-11] Bun before 1.5 is refused, and later versions are not", async (t) => {

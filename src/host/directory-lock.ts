@@ -64,7 +64,11 @@ export async function lockDirectory(root: string): Promise<HeldDirectory | Direc
       return readHolder(root);
     }
     const made = await claim(root, last + 1);
-    if (made !== undefined) return createLock(root, last + 1, made);
+    if (made === undefined) continue;
+    return createLock(root, last + 1, made).catch((error: unknown) => {
+      stop(made);
+      throw error;
+    });
   }
 }
 

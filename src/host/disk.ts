@@ -14,7 +14,8 @@ import type { Disk, DiskFile, OpenOptions } from "../base/ports/disk.ts";
 import type { HeldDirectory } from "./directory-lock.ts";
 import { lockDirectory } from "./directory-lock.ts";
 
-const O_DSYNC: number | undefined = constants.O_DSYNC;
+/** On macOS, O_DSYNC leaves the data in the drive's cache. Node's `datasync` flushes that cache. */
+const O_DSYNC: number | undefined = process.platform === "darwin" ? undefined : constants.O_DSYNC;
 
 export function hostDisk(directory: string): Disk {
   const root = resolve(directory);

@@ -3,6 +3,7 @@ import { getEventListeners } from "node:events";
 import { Socket } from "node:net";
 import { test } from "node:test";
 import { awaitStream } from "./network.ts";
+import { loadTlsOptions } from "./tls-network.ts";
 
 test("[DIAL-1] a failed dial leaves no listener on its signal", async () => {
   const { signal } = new AbortController();
@@ -11,4 +12,9 @@ test("[DIAL-1] a failed dial leaves no listener on its signal", async () => {
   socket.destroy(new Error("refused"));
   await assert.rejects(dial, /UNAVAILABLE/);
   assert.deepEqual(getEventListeners(signal, "abort"), []);
+});
+
+test("[TLS-5] PEM text with a preamble is not taken for a path, which an error would print", async () => {
+  const key = "\n-----BEGIN PRIVATE KEY-----\nsecret\n-----END PRIVATE KEY-----\n";
+  assert.equal((await loadTlsOptions({ key }, "localhost"))["key"], key);
 });

@@ -97,7 +97,8 @@ export async function loadTlsOptions(
 }
 
 async function loadPem(given: string | undefined): Promise<string | undefined> {
-  if (given === undefined || given.startsWith(PEM)) return given;
+  // Text that is taken for a path would appear in the error, and it may be a private key.
+  if (given === undefined || given.includes(PEM)) return given;
   const text = await readFile(given, "utf8");
   // Check the format here, because Node silently accepts any text as a list of CA certificates.
   if (!text.includes(PEM)) throw new Error(`${given} is not PEM`);

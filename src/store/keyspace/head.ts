@@ -209,18 +209,18 @@ export class Head {
 
   /**
    * Revokes an expired lease, one page of keys per call. Returns false if the lease no longer
-   * exists.
+   * exists. An uncommitted grant of the same id is another lease, and stays.
    */
   expire(id: bigint): boolean {
     const lease = this.#overlay.lease(id);
-    if (lease === undefined) return false;
+    if (lease === undefined || this.#overlay.isGranting(id)) return false;
     this.#revoke(id, new Scratch(this.#overlay.layer, this.#overlay.revision + 1));
     return true;
   }
 
-  /** Reports whether the lease exists and is not being revoked. */
+  /** Reports whether the committed lease still exists and is not being revoked. */
   isLive(id: bigint): boolean {
-    return this.#overlay.lease(id)?.fenced === false;
+    return this.#overlay.lease(id)?.fenced === false && !this.#overlay.isGranting(id);
   }
 
   /**

@@ -117,6 +117,10 @@ export class Overlay {
     const own = this.#leases.get(id);
     return own === undefined ? this.#base.leases.get(id) : own.value;
   }
+  /** Reports whether the latest change of the lease is a grant that is not committed yet. */
+  isGranting(id: bigint): boolean {
+    return this.#leases.get(id)?.value?.fenced === false;
+  }
   /**
    * Returns the sorted keys that are attached to a lease, taking uncommitted changes into account.
    */

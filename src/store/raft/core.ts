@@ -159,9 +159,6 @@ export class Core {
     this.electionTimeout = electionTicks + (this.rules.spreadsTimeouts ? random(electionTicks) : 0);
   }
 
-  get isLearner(): boolean {
-    return this.log.config.learners.includes(this.id);
-  }
   /**
    * The position that a candidate's log must reach to get this member's vote. Entries that this
    * member lost to corruption still count.

@@ -4,8 +4,8 @@
  * Invariants:
  * - I1 A membership change succeeds once its configuration is applied and joint consensus has
  *   ended.
- * - I2 A leadership transfer succeeds when this member steps down. It fails if the target does not
- *   take over in time.
+ * - I2 A leadership transfer succeeds when this member hears from the target as the leader. It fails
+ *   if the target does not take over in time.
  */
 import { unreachable } from "../../base/assert.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -15,7 +15,7 @@ import type { Reply } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { MetaChange } from "../keyspace/effects.ts";
 import { isJoint } from "../raft/configuration.ts";
-import type { MemberId } from "../raft/messages.ts";
+import { type MemberId, NOBODY } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 import { memberContext } from "./entries.ts";
 import type { LeaderHint } from "./errors.ts";
@@ -58,10 +58,16 @@ export class MemberCommands {
     for (const { id, revision } of done) replier.reply(id, { ok: true, response: { revision } });
   }
 
-  /** Fails the leadership transfers that have timed out. */
-  failTimedOutTransfers(raft: Raft, replier: Replier): void {
+  /** Replies to the leadership transfers that have ended. */
+  settleTransfers(raft: Raft, replier: Replier): void {
     if (this.#transferring.length === 0 || raft.isTransferring) return;
-    for (const { id, to } of this.#transferring.splice(0)) {
+    // The election is still open. If it finds no leader, this member soon becomes a candidate.
+    if (raft.role === "follower" && raft.leader === NOBODY) return;
+    for (const { id, to, revision } of this.#transferring.splice(0)) {
+      if (raft.leader === to) {
+        replier.reply(id, { ok: true, response: { revision } });
+        continue;
+      }
       const reason = failure("CONTENTION", {
         object: `member ${to}`,
         what: "did not take over in time",
@@ -72,8 +78,6 @@ export class MemberCommands {
   }
 
   deposed(leader: LeaderHint, replier: Replier): void {
-    for (const { id, revision } of this.#transferring.splice(0))
-      replier.reply(id, { ok: true, response: { revision } });
     for (const { id } of this.#changing.splice(0))
       replier.reply(id, { ok: false, failure: leaderChanged(leader) });
   }

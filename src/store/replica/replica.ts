@@ -312,6 +312,7 @@ export class Replica {
       this.#isColdStart = false;
     if (before.role === "leader") this.#depose();
     this.#outputs.push({ kind: "standing", standing });
+    this.#memberCommands.settleTransfers(this.#raft, this.#sink);
   }
 
   #depose(): void {
@@ -580,7 +581,7 @@ export class Replica {
   }
 
   #maintain(): void {
-    this.#memberCommands.failTimedOutTransfers(this.#raft, this.#sink);
+    this.#memberCommands.settleTransfers(this.#raft, this.#sink);
     if (!this.#acceptsCommands()) return;
     this.#stepTime();
     this.#logTime();

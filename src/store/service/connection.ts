@@ -35,6 +35,7 @@ import type { ClusterView } from "./cluster/cluster-view.ts";
 import { withLeaderUrls } from "./cluster/cluster-view.ts";
 import type { WatchOwner } from "./open-watch.ts";
 import { OpenWatch } from "./open-watch.ts";
+import { replyTooLarge } from "./reply-too-large.ts";
 import type { Turn } from "./fair-scheduler.ts";
 import { watchCostMs, FairScheduler } from "./fair-scheduler.ts";
 import {
@@ -440,11 +441,8 @@ export class ServiceConnection implements StreamHandler {
    * is ended, because a watch must not skip events.
    */
   #tooLong(message: ServerMessage): void {
-    const reason = failure("TOO_LARGE", {
-      object: `connection from ${this.#stream.peer}`,
-      what: `the reply is longer than ${REPLY_FRAME_BYTES_MAX} bytes`,
-      remedy: "Request less data: set a limit, or allow fragments.",
-    });
+    const of = message.kind === "reply" ? message.of : "watch";
+    const reason = replyTooLarge(`connection from ${this.#stream.peer}`, of);
     if (message.kind === "reply")
       return this.#send({ ...message, reply: { ok: false, failure: reason } });
     if (message.kind !== "watchBatch") return;

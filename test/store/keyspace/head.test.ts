@@ -191,6 +191,19 @@ test("[HEAD-LEASE] a lease with many keys is revoked in batches, and accepts no 
   assert.equal(fixture.head.expire(5n), false);
 });
 
+test("[HEAD-LEASE] the expiry of a lease does not end a new lease with the same id", () => {
+  const fixture = new HeadFixture();
+  fixture.ok({ kind: "leaseGrant", id: 5n, ttlMs: 1_000 });
+  fixture.commit();
+  fixture.head.expire(5n);
+  fixture.ok({ kind: "leaseGrant", id: 5n, ttlMs: 60_000 });
+  fixture.ok(put("k", "1", 5n));
+  // Until the commit, each tick still finds the old lease.
+  fixture.head.expire(5n);
+  fixture.commit();
+  assert.equal(fixture.read("k"), "1");
+});
+
 test("[HEAD-LEASE] a lease requested with id 0 gets an unused id, and a put without a lease detaches the key", () => {
   const fixture = new HeadFixture();
   fixture.ok({ kind: "leaseGrant", id: 100n, ttlMs: 1 });

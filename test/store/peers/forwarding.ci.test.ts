@@ -20,6 +20,7 @@ import { until } from "../../support/until.ts";
 const TIMEOUT_MS = 7_000;
 const PUT: Request = { kind: "put", key: utf8("k"), value: utf8("v") };
 const GET: Request = { kind: "range", key: utf8("k") };
+const OWN = { id: 9, identity: "9", name: "m9", peerUrls: [], clientUrls: [] };
 const USER: Identity = { kind: "user", name: "ann", revision: 7 };
 
 interface ReceivedRequest {
@@ -35,7 +36,11 @@ interface ReceivedRequest {
 class World {
   readonly received: ReceivedRequest[][] = [];
   readonly forwarder: Forwarder;
+  /** The requests that the forwarding member ran as the leader. */
+  readonly local: ((reply: Reply) => void)[] = [];
   leader = 0;
+  /** Replaces the leader's recorded address. */
+  leaderUrls: readonly string[] | undefined;
   readonly #members: readonly SocketMember[];
   readonly #timeouts: (() => void)[] = [];
 
@@ -61,12 +66,12 @@ class World {
         },
       },
       entropy: hostEntropy,
-      self: {
-        ...{ id: 9, identity: "9", cluster: CLUSTER, name: "m9" },
-        ...{ peerUrls: [], clientUrls: [], formats: FORMATS },
+      self: { ...OWN, cluster: CLUSTER, formats: FORMATS },
+      leader: () => {
+        const address = this.addressOf(this.leader);
+        return address && { ...address, peerUrls: this.leaderUrls ?? address.peerUrls };
       },
-      leader: () => this.addressOf(this.leader),
-      runLocally: () => assert.fail("the forwarding member is never the leader"),
+      runLocally: (_message, done) => this.local.push(done),
     });
   }
 
@@ -75,6 +80,7 @@ class World {
   }
 
   addressOf(id: number): PeerAddress | undefined {
+    if (id === OWN.id) return { ...OWN, learner: false };
     return this.#members.find((each) => each.id === id)?.address;
   }
 
@@ -140,6 +146,28 @@ test("[FWD-1] a request reaches the leader with the client's identity, and the r
       world.forwarder.submitCommand({ kind: "list" }, resolve),
     );
     assert.deepEqual(ordered, { ok: true, answer: { members: [], leader: 2, term: 1, added: 0 } });
+  });
+});
+
+test("[CLS-16] a request reaches a leader whose recorded address changes while it leads", async () => {
+  await inWorld(async (world) => {
+    world.leaderUrls = ["http://127.0.0.1:1"];
+    world.setLeader(1);
+    const reply = world.submit(PUT);
+    world.leaderUrls = undefined;
+    world.forwarder.leaderChanged();
+    (await world.waitForRequest(0)).done(ok);
+    assert.deepEqual(await reply, ok);
+  });
+});
+
+test("[FWD-2] a write that runs on the member that became the leader gets its own reply", async () => {
+  await inWorld(async (world) => {
+    const reply = world.submit(PUT);
+    world.setLeader(OWN.id);
+    world.forwarder.leaderChanged();
+    for (const done of world.local) done(ok);
+    assert.deepEqual([await reply, world.local.length], [ok, 1]);
   });
 });
 

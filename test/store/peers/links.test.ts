@@ -206,12 +206,17 @@ test("[PEER-5] peers refuse a known member that returns without its storage", as
   const reborn = await SocketMember.open(victim.id, [1, 2, 3], { identity: "5" });
   try {
     const all = [...rest, reborn];
+    const received = ({ refusals }: SocketMember): readonly RefusalReason[] => [
+      ...new Set(refusals.flatMap(({ refusal, by }) => (by === "them" ? [refusal.reason] : []))),
+    ];
     reborn.start(all);
     for (const each of rest) each.links.members(all.map(({ address }) => address));
     await until(
-      () => all.every((member) => reasons(member).has("identity")),
+      () => all.every((member) => received(member).length > 0),
       () => JSON.stringify(all.map(({ refusals }) => refusals)),
     );
+    // A server exits when it receives the reason "identity".
+    assert.deepEqual(all.map(received), [["member"], ["member"], ["identity"]]);
     assert.ok(leader.propose("without it")?.ok);
     await waitForCommit(rest, "without it");
     assert.equal(reborn.sim.raft.log.last, 0, "the refused member must receive no entries");

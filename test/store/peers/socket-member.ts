@@ -31,7 +31,8 @@ export class SocketMember {
   readonly address: PeerAddress;
   readonly links: PeerLinks;
   readonly sim: SimMember;
-  readonly refusals: { readonly member: number; readonly refusal: Refusal }[] = [];
+  readonly refusals: { readonly member: number; readonly refusal: Refusal; readonly by: string }[] =
+    [];
   readonly lost: number[] = [];
   readonly identified = new Map<number, string>();
   readonly #listener: PeerListener;
@@ -70,7 +71,7 @@ export class SocketMember {
       clock: hostClock,
       entropy: hostEntropy,
       meter: registry(),
-      onRefused: (member, refusal) => this.refusals.push({ member, refusal }),
+      onRefused: (member, refusal, by) => this.refusals.push({ member, refusal, by }),
     });
     const random = (bound: number): number => hostEntropy.u32() % bound;
     this.sim = new SimMember({ id, random }, emptyDisk(voters));

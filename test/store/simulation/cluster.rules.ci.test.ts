@@ -387,6 +387,18 @@ test("[REP-16] a leader transfers leadership on request, and on shutdown it does
   );
 });
 
+test("[CLS-8] a transfer fails if the leader steps down and the target does not take over", async () => {
+  for (let waitMs = 0; waitMs < 2 * ELECTION_MS; waitMs += ELECTION_MS / 4) {
+    const run = new FaultFreeCluster();
+    const leader = await run.waitForLeader();
+    const [to, other] = run.others(leader) as [Node, Node];
+    for (const node of [to, other]) node.crash();
+    await run.pass(waitMs);
+    if (run.leader() === undefined) break;
+    assert.equal((await run.runCommand({ kind: "transfer", to: to.id })).ok, false, `${waitMs} ms`);
+  }
+});
+
 test("[REP-17] the median time from a leader crash to the next acknowledged write is at most 600 ms", async () => {
   const times: number[] = [];
   for (let seed = 1; seed <= 40; seed++) {

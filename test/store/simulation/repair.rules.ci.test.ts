@@ -5,7 +5,7 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { segmentName, segmentNumbers } from "../../../src/store/driver/log.ts";
 import { snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
 import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
-import type { Node } from "../../support/cluster/node.ts";
+import { type Node, recordOf } from "../../support/cluster/node.ts";
 import type { Shape } from "../../support/cluster/run.ts";
 
 const SHAPES: readonly Partial<Shape>[] = [
@@ -83,6 +83,23 @@ test("[REP-14] a member with a corrupt snapshot restores its state from its peer
   flipBit(victim, snapshot, 3_000);
   await waitForRepair(run, victim, 90);
   assert.ok(victim.disk.names().includes(`${snapshot}.damaged`));
+});
+
+test("[REP-14] the first member of a grown cluster is repaired although it lost the entries that added the others", async () => {
+  const run = new FaultFreeCluster({ members: 1, shape: SHAPES[0] ?? {} });
+  const first = await run.waitForLeader();
+  const { clusterId } = must(first.driver).status();
+  for (let at = 0; at < 20; at++) await run.ok(first, put(`key-${at}`, "v".repeat(150)));
+  for (const id of [2, 3]) {
+    run.add(id, undefined, clusterId).start();
+    await run.retryCommand({ kind: "add", member: recordOf(id) });
+    await run.retryCommand({ kind: "promote", id });
+  }
+  for (let at = 20; at < 40; at++) await run.ok(first, put(`key-${at}`, "v".repeat(150)));
+  await run.until("the members converge", () => run.hasConverged());
+  first.crash();
+  flipBit(first, segmentName(1), 600);
+  await waitForRepair(run, first, 40);
 });
 
 test("[REP-14] a repair resumes after a power cut", async () => {

@@ -7,7 +7,7 @@
  * - Every key in order, with its version at the compacted revision, if any.
  * - The changes of the compacted revision (the edge of the history).
  * - All later changes, which refer to keys by ordinal.
- * - Leases, then callers.
+ * - Leases, then callers. A caller with large replies has several records.
  * - Users and roles, if the store ever had any.
  * - The end record.
  *
@@ -24,8 +24,9 @@ import { encodeReply, requestKindCodec } from "../../../contract/request-codec.t
 import type { AuthState, Role, User } from "../auth/users.ts";
 import { INITIAL_AUTH_STATE, roleCodec, userCodec } from "../auth/users.ts";
 import type { Base } from "../base.ts";
-import type { Caller } from "../callers.ts";
+import type { Caller, StoredReply } from "../callers.ts";
 import type { Lease } from "../leases.ts";
+import { replyBytes } from "../reply-bytes.ts";
 import type { KeyEntry, Version } from "../versions.ts";
 import { Adopted } from "../versions.ts";
 import type { SnapshotMeta } from "./meta.ts";
@@ -81,7 +82,8 @@ export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
       yield record(RECORD.leases, (writer) => encodeLeases(writer, some, fenced));
     }
     for (const caller of callers)
-      yield record(RECORD.callers, (writer) => encodeCaller(writer, caller));
+      for (const replies of splitReplies(caller))
+        yield record(RECORD.callers, (writer) => encodeCaller(writer, caller, replies));
     if (state !== INITIAL_AUTH_STATE) yield* exportAuth(state, users, roles);
     yield record(RECORD.end, () => {});
   } finally {
@@ -239,12 +241,28 @@ function encodeLeases(
   }
 }
 
-function encodeCaller(writer: ByteWriter, caller: Caller): void {
+type Replies = readonly (readonly [sequence: number, kept: StoredReply])[];
+
+/** Yields at least one list. A caller's replies together can exceed the size of any record. */
+function* splitReplies({ replies }: Caller): Generator<Replies> {
+  let [some, bytes]: [Replies[number][], number] = [[], 0];
+  for (const entry of replies.entries()) {
+    if (bytes >= RECORD_BYTES) {
+      yield some;
+      [some, bytes] = [[], 0];
+    }
+    some.push(entry);
+    bytes += replyBytes(entry[1].reply);
+  }
+  yield some;
+}
+
+function encodeCaller(writer: ByteWriter, caller: Caller, replies: Replies): void {
   writer.int64(caller.id);
   writer.uint(caller.firstUnacked);
   writer.uint(Math.round(caller.lastTime * 1_000));
-  writer.uint(caller.replies.size);
-  for (const [sequence, kept] of caller.replies.entries()) {
+  writer.uint(replies.length);
+  for (const [sequence, kept] of replies) {
     writer.uint(sequence);
     requestKindCodec.encode(writer, kept.request);
     encodeReply(writer, kept.request, kept.reply);

@@ -173,7 +173,8 @@ export class Importer {
       const request = requestKindCodec.decode(reader);
       kept.push([sequence, { request, reply: decodeReply(reader) }]);
     }
-    this.base.callers.open(id, time, reader.done ? "" : textCodec.decode(reader));
+    const owner = reader.done ? "" : textCodec.decode(reader);
+    if (this.base.callers.get(id) === undefined) this.base.callers.open(id, time, owner);
     for (const [sequence, reply] of kept)
       this.base.callers.record(id, sequence, firstUnacked, reply, time);
     const caller = this.base.callers.get(id);

@@ -223,6 +223,20 @@ test("[SNAP-4] a large export uses records of bounded size and omits keys writte
   assert.deepEqual(observe(importRecords(records)), before);
 });
 
+test("[SNAP-4] the replies of one caller are spread over records of bounded size", () => {
+  const base = new Base();
+  base.callers.open(7n, 0, "ann");
+  for (let sequence = 3; sequence < 23; sequence++) {
+    const response = { revision: sequence, result: "r".repeat(100_000) as Bytes };
+    base.callers.record(7n, sequence, 3, { request: "run", reply: { ok: true, response } }, 0);
+  }
+  const records = [...exportWork(base)];
+  assert.ok(records.every((record) => record.length <= 256 << 10));
+  const stored = ({ callers }: Base) =>
+    [...callers.all()].map((each) => ({ ...each, replies: [...each.replies.entries()] }));
+  assert.deepEqual(stored(importRecords(records)), stored(base));
+});
+
 test("[SNAP-5] a snapshot is rejected if it is truncated or a record is missing, duplicated or out of order", () => {
   const records = [...exportWork(largeBase())];
   const attempt = (some: readonly Uint8Array[]): void =>

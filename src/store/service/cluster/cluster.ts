@@ -81,8 +81,8 @@ export class Cluster implements ClusterView {
     if (!this.isClustered) return false;
     if (this.#isLearner !== undefined) return this.#isLearner;
     const { driver, clock } = this.#parts;
-    const { id } = driver.memberState();
-    this.#isLearner = driver.members().some((each) => each.id === id && each.learner);
+    // A member that joins is missing from its own list until it has received its first entries.
+    this.#isLearner = this.recordOf(driver.memberState().id)?.learner !== false;
     clock.soon(() => (this.#isLearner = undefined));
     return this.#isLearner;
   }

@@ -6,7 +6,6 @@
  * - I1 Reading pauses while `IN_FLIGHT_MAX` requests are in flight or the send buffer is full.
  * - I2 Replies are discarded once the connection has closed.
  */
-import { failure } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
@@ -17,6 +16,7 @@ import type { PeerReply, PeerRequest } from "./peer-requests.ts";
 import { peerReplyCodec, peerRequestCodec } from "./peer-requests.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
 import { REPLY_FRAME_BYTES_MAX } from "../../../wire/native/messages.ts";
+import { replyTooLarge } from "../reply-too-large.ts";
 import { withKeepalive } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import type { LaneHandler } from "./incoming.ts";
@@ -93,10 +93,8 @@ export class ServedRequests implements LaneHandler {
     this.#inFlight--;
     if (this.#isClosed) return;
     if (!this.#writer.add(reply) && reply.kind === "reply") {
-      const what = `the reply is longer than ${REPLY_FRAME_BYTES_MAX} bytes`;
-      const remedy = "Set a limit to request less data.";
-      const tooLarge = failure("TOO_LARGE", { object: "leader", what, remedy });
-      this.#writer.add({ ...reply, reply: { ok: false, failure: tooLarge } });
+      const failure = replyTooLarge("leader", reply.of);
+      this.#writer.add({ ...reply, reply: { ok: false, failure } });
     }
     this.#updateBackpressure();
     if (this.#flushScheduled) return;

@@ -115,12 +115,15 @@ export class Forwarder {
     if (leader?.id !== this.#target) this.#disconnect();
     if (leader === undefined) return;
     if (leader.id === self.id) return this.#runLocally();
-    if (this.#dial === undefined) this.#dialTo(leader);
-    else this.#send();
+    if (this.#dial === undefined) return this.#dialTo(leader);
+    this.#dial.readdress(leader);
+    this.#send();
   }
 
   #disconnect(): void {
-    this.#dial?.close();
+    // Without a connection, the requests in flight run locally and get their own replies.
+    if (this.#dial === undefined) return;
+    this.#dial.close();
     this.#dial = undefined;
     this.#target = 0;
     this.#lost();

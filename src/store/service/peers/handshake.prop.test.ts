@@ -86,7 +86,7 @@ test("[PEER-5] both sides reject a member whose data directory was replaced", ()
       const isKnownHere = pair.knownDialler !== "";
       assert.equal(reasonOf(pair, { identity }), isKnownHere ? "identity" : undefined);
       assert.equal(reasonOf(pair, { identity: "" }), "identity");
-      assert.equal(reasonOf(pair, { toIdentity: identity }), "identity");
+      assert.equal(reasonOf(pair, { toIdentity: identity }), "member");
       assert.equal(checkIdentity(1, identity, pair.self)?.reason, "identity");
       assert.equal(checkIdentity(1, "", { identity: "" })?.reason, "identity");
     }),

@@ -75,8 +75,9 @@ export function checkHello(
       `the connection was meant for member ${hello.to}, but reached member ${self.id}`,
     );
   if (hello.from === self.id) return refused("member", `both sides claim to be member ${self.id}`);
+  // The fault is on this side. The reason "identity" would make the healthy dialler exit.
   if (hello.toIdentity !== "" && hello.toIdentity !== self.identity)
-    return refused("identity", directoryReplaced(self.id));
+    return refused("member", directoryReplaced(self.id));
   if (known.wasRemoved(hello.from))
     return refused("removed", `member ${hello.from} was removed from the cluster`);
   const reads = formatOf(hello.newest);

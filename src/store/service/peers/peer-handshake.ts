@@ -77,9 +77,9 @@ export type RefusalReason =
   | "version"
   /** The dialler belongs to another cluster. */
   | "cluster"
-  /** The dialler reached the wrong member, or both sides have the same id. */
+  /** The dialler reached the wrong member or data directory, or both sides have the same id. */
   | "member"
-  /** The member's data directory was lost or replaced. */
+  /** The rejected member's data directory was lost or replaced. */
   | "identity"
   /** The member was removed. */
   | "removed";
