@@ -1,6 +1,7 @@
 /** Tests what the conformance suite cannot: `quorate/backend` on a storage that fails or is old. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
 import { utf8 } from "../../src/base/bytes.ts";
 import type { QuorateError } from "../../src/base/errors.ts";
 import { Fixture, failsWith } from "../../src/conformance/keyspace/fixture.ts";
@@ -38,6 +39,25 @@ test("[OWN-2] a storage may roll back and run the work again", async () => {
   });
   await Promise.all([1, 2, 3].map((by) => q.counter("n").add(by)));
   assert.equal(await q.counter("n").get(), 6);
+});
+
+test("[OWN-2] a call that runs out of time on a synchronous storage fails, and is not retried forever", async () => {
+  const storage = memoryStorage({ isSynchronous: true });
+  let [blockMs, transactions] = [0, 0];
+  await using q = await through(storage, (work) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockMs);
+    // Without this exit, a failure would freeze the test.
+    if (++transactions > 100) blockMs = 0;
+    return transactions > 100
+      ? storage.transaction(work).then((result) => delay(1, result))
+      : storage.transaction(work);
+  });
+  await q.counter("n").add(1);
+  [blockMs, transactions] = [60, 0];
+  await assert.rejects(q.counter("n").add(1, { timeoutMs: 50 }), { code: "TIMEOUT" });
+  blockMs = 0;
+  assert.ok(transactions < 100, `${transactions} transactions`);
+  assert.equal(await q.counter("n").get(), 1);
 });
 
 test("[OWN-2] a write that timed out while it waited for the storage does not happen later", async () => {

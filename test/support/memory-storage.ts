@@ -1,7 +1,8 @@
 /** A `Storage` in memory: a sorted array, on which one transaction runs at a time. */
 import type { Storage, StorageRow } from "../../src/sdk/own-backend.ts";
 
-export function memoryStorage(): Storage {
+/** `isSynchronous` makes it behave like a driver that never waits for I/O. */
+export function memoryStorage({ isSynchronous = false } = {}): Storage {
   const rows: StorageRow[] = [];
   let last: Promise<unknown> = Promise.resolve();
   const indexOf = (key: string): number => {
@@ -25,7 +26,7 @@ export function memoryStorage(): Storage {
     transaction: (work) => {
       const undo: (() => unknown)[] = [];
       const result = last
-        .then(() => new Promise(setImmediate))
+        .then(() => (isSynchronous ? undefined : new Promise(setImmediate)))
         .then(() =>
           work({
             nowMs: Date.now(),

@@ -70,7 +70,10 @@ export function failureOf(status: GrpcStatus, object: string): Failure {
   const code = matched?.[1] ?? BY_CODE[status.code] ?? "UNAVAILABLE";
   const remedy = matched?.[2] ?? REMEDY[code] ?? "Correct the request.";
   const isLost = matched === undefined && RESET_CODES.has(status.code);
-  const outcome = status.unsent ? "definite" : isLost ? "indefinite" : undefined;
+  // etcd applies a write that meets the quota only when it is applied, and then reports the error.
+  // Source: `quotaApplierV3` in etcd.
+  const mayHaveRun = isLost || code === "QUOTA";
+  const outcome = status.unsent ? "definite" : mayHaveRun ? "indefinite" : undefined;
   return failure(code, { object, what: `failed: ${status.message}`, remedy, outcome });
 }
 

@@ -56,7 +56,7 @@ test("[ETCD-6] a put fails as indefinite if its stream is reset, and as definite
     "OVERLOADED indefinite",
   );
   assert.equal(await outcome(8, "etcdserver: too many requests"), "OVERLOADED definite");
-  assert.equal(await outcome(8, "etcdserver: mvcc: database space exceeded"), "QUOTA definite");
+  assert.equal(await outcome(8, "etcdserver: mvcc: database space exceeded"), "QUOTA indefinite");
 });
 
 test("[ETCD-8] a malformed reply fails only its own call or watch, with PROTOCOL", async () => {

@@ -50,10 +50,6 @@ export class Link {
     this.#backoff = new Backoff(options);
   }
 
-  get state(): WireState {
-    return this.#state;
-  }
-
   /** The cause of the current outage. */
   get connectionError(): QuorateError | undefined {
     return this.#error;

@@ -61,7 +61,7 @@ export type Outcome =
       /** True if a later call in the same commit changed a key that this call read or wrote. */
       overtaken: boolean;
     }
-  | { readonly kind: "thrown"; readonly failure: Failure; readonly error: unknown };
+  | { readonly kind: "thrown"; readonly failure: Failure };
 
 /** The result of evaluating a batch of calls against the cache. */
 export interface Evaluation {
@@ -144,7 +144,7 @@ function tooLarge({ procedure }: Call): Outcome {
     what: `needs more than ${OPERATIONS_MAX} conditions, reads or writes in one transaction`,
     remedy: "Split the work into several transactions, or read fewer keys.",
   });
-  return { kind: "thrown", failure: error.failure, error };
+  return { kind: "thrown", failure: error.failure };
 }
 
 /** The combined reads and writes of the calls accepted so far. */
@@ -247,7 +247,7 @@ class Attempt implements ReadSource {
       outcome = { kind: "returned", result, wrote: this.writes.size > 0, overtaken: false };
     } catch (error) {
       const failed = thrownBy(`procedure ${procedure.name}`, error);
-      outcome = { kind: "thrown", failure: { ...failed, outcome: "definite" }, error };
+      outcome = { kind: "thrown", failure: { ...failed, outcome: "definite" } };
     }
     this.usesCommitRevision = tx.usesCommitRevision;
     return tx.poisoned || this.#conflicts() ? undefined : outcome;
@@ -293,10 +293,12 @@ class Attempt implements ReadSource {
     const readResult = this.#lookUp(wanted, before);
     if (before.length === 0) return readResult.kvs;
     const byKey = new Map(readResult.kvs.map((kv) => [kv.key, kv]));
+    // A key that such a read did not return is younger than all keys that it returned.
+    const isCutByAge = wanted.order === "age" && isTruncated(readResult);
     for (const write of before) {
       const known = byKey.get(write.key);
       if (write.kind === "delete") byKey.delete(write.key);
-      else byKey.set(write.key, applyPut(write, known, 0));
+      else if (known !== undefined || !isCutByAge) byKey.set(write.key, applyPut(write, known, 0));
     }
     return sortAndLimit(wanted, [...byKey.values()]);
   }

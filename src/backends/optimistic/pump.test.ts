@@ -392,6 +392,18 @@ describe("commit pump", () => {
     assert.deepEqual((await run(readRanges, null)).result, ["bcd", "b", "dc", "cbd", "c"]);
   });
 
+  test("[OPT-13] a key that an earlier call of the commit updates keeps its age", async () => {
+    const key = resetPump();
+    for (const name of "abc") await put(`${key}/${name}` as Bytes, name);
+    const youngest = `${key}/c` as Bytes;
+    const update = testProcedure((tx) => tx.put(youngest, tx.get(youngest)?.value ?? utf8("")));
+    const first = testProcedure(
+      (tx) => tx.byAge(`${key}/` as Bytes, `${key}0` as Bytes, { limit: 1 })[0]?.value,
+    );
+    const [, oldest] = await Promise.all([run(update, null), run(first, null)]);
+    assert.equal(oldest.result, "a");
+  });
+
   test("[OPT-14] a call whose reads are cached from the last commit costs one round trip", async () => {
     const key = resetPump();
     await run(increment, { key });

@@ -1,6 +1,7 @@
 /**
  * The commit pump: runs procedures in the client and commits their writes optimistically. It is
- * used on etcd, where a transaction has one revision and at most 128 operations.
+ * used on etcd and on a user's own storage, where a transaction has one revision and at most 128
+ * operations.
  *
  * Calls with the same contention key share a queue. A process therefore does not conflict with
  * itself, and many calls share one commit.
@@ -96,10 +97,7 @@ export interface PumpOptions {
     | undefined;
 }
 
-/**
- * Runs a procedure in this process. `Keyspace.run` falls back to this if the backend cannot run the
- * procedure.
- */
+/** Runs a procedure in this process. It serves as `Keyspace.run`. */
 export type Evaluate = <A, R>(
   procedure: Procedure<A, R>,
   args: A,
@@ -349,7 +347,9 @@ class Pump {
       committed = await transact(request, this.#longestTimeout(jobs), deadline);
     } catch (error) {
       queue.cache = undefined;
-      return this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
+      this.#handleCommitError(queue, jobs, outcomes, asFailure(error, this.#keyspace.label));
+      // Only its timer removes a late call. A backend without I/O would never let that timer fire.
+      return new Promise((resolve) => this.#options.clock.soon(resolve));
     }
     if (committed.succeeded) {
       queue.cache = cacheAfterCommit(evaluation, committed.revision, freshFor);

@@ -29,8 +29,8 @@ export function isTransient(error: unknown): boolean {
 }
 
 /**
- * Returns true if PostgreSQL cancelled the statement at a time limit. The transaction had no
- * effect, and the connection still works.
+ * Returns true if PostgreSQL cancelled the statement at a time limit. The connection still
+ * works.
  */
 export function isCancelled(error: unknown): boolean {
   return isTooSlow(error) || sqlState(error) === "55P03";

@@ -41,7 +41,7 @@ import type { Address, Network } from "../../base/ports/network.ts";
 import { changesState, awaitReply, closedError } from "../../contract/await-reply.ts";
 import type { CallState } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
-import type { RequestTiming } from "../../wire/native/messages.ts";
+import type { ClientMessage, RequestTiming } from "../../wire/native/messages.ts";
 import { REQUEST_FRAME_BYTES_MAX } from "../../wire/native/messages.ts";
 import { CallerWindow, toWireStamp } from "./caller-window.ts";
 import type { Stamp } from "./caller-window.ts";
@@ -164,7 +164,7 @@ class Remote implements Keyspace {
       expecting: () => this.#waiting.size > 0 || this.#watches.count > 0,
     });
     this.#watches = new RemoteWatches(
-      (message) => this.#link.send(message) === "sent",
+      (message) => this.#sendForWatch(message),
       () => this.#link.isServerDraining,
     );
     const first = options.addresses.slice(0, 1);
@@ -336,13 +336,22 @@ class Remote implements Keyspace {
       const timing = timingOf(waiting, this.#options.clock.monotonicMs());
       sent = this.#link.send({ kind: "request", id, request, caller, forward, timing });
     } catch (error) {
-      return this.#failLocally(waiting, encodingError(request, this.label, error));
+      return this.#failLocally(waiting, encodingError(request.kind, this.label, error));
     }
     if (sent === "offline") return;
-    if (sent === "tooLarge") return this.#failLocally(waiting, tooLarge(request, this.label));
+    if (sent === "tooLarge") return this.#failLocally(waiting, tooLarge(request.kind, this.label));
     state.sent = true;
     if (waiting.sends > 0) this.#hasResent = true;
     waiting.sends++;
+  }
+
+  /** Returns an error if the message cannot be encoded in a frame. */
+  #sendForWatch(message: ClientMessage): Failure | undefined {
+    try {
+      return this.#link.send(message) === "tooLarge" ? tooLarge("watch", this.label) : undefined;
+    } catch (error) {
+      return encodingError("watch", this.label, error);
+    }
   }
 
   /** Fails a request locally, because it cannot be encoded in a frame. */
@@ -495,7 +504,8 @@ function isRepeatable({ request, stamp }: PendingRequest): boolean {
 /**
  * Makes the error of a resent write indefinite if an earlier copy might have been executed. There
  * are two such cases:
- * - The error applies only to the last copy: SHUTDOWN, UNAUTHENTICATED, or a late arrival.
+ * - The error applies only to the last copy: SHUTDOWN, UNAUTHENTICATED, OVERLOADED, or a late
+ *   arrival.
  * - The write is not deduplicated, so the success of its first copy might have caused the error.
  */
 function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
@@ -503,6 +513,7 @@ function accountForResends(waiting: PendingRequest, reason: Failure): Failure {
   const coversLastCopyOnly =
     reason.code === "SHUTDOWN" ||
     reason.code === "UNAUTHENTICATED" ||
+    reason.code === "OVERLOADED" ||
     isLate(reason) ||
     !isRepeatable(waiting);
   if (sends < 2 || !coversLastCopyOnly || !changesState(request)) return reason;
@@ -538,17 +549,17 @@ function overloaded(label: string, waiting: number): QuorateError {
   });
 }
 
-function encodingError(request: Request, label: string, error: unknown): Failure {
+function encodingError(kind: string, label: string, error: unknown): Failure {
   return failure("INVALID", {
-    object: `${request.kind} at ${label}`,
+    object: `${kind} at ${label}`,
     what: `cannot be encoded: ${error instanceof Error ? error.message : String(error)}`,
     remedy: "Check that each field has the declared type.",
   });
 }
 
-function tooLarge(request: Request, label: string): Failure {
+function tooLarge(kind: string, label: string): Failure {
   return failure("TOO_LARGE", {
-    object: `${request.kind} at ${label}`,
+    object: `${kind} at ${label}`,
     what: `is longer than ${REQUEST_FRAME_BYTES_MAX} bytes`,
     remedy: "Send less at once.",
   });

@@ -29,14 +29,17 @@ interface RemoteWatch {
   unacknowledged: number;
 }
 
+/** Returns an error if the message can never be sent. */
+type Send = (message: ClientMessage) => Failure | undefined;
+
 export class RemoteWatches {
-  readonly #send: (message: ClientMessage) => boolean;
+  readonly #send: Send;
   readonly #isServerDraining: () => boolean;
   readonly #open = new Map<number, RemoteWatch>();
   #ids = 0;
 
   /** `isServerDraining` returns true if the server has announced its shutdown. */
-  constructor(send: (message: ClientMessage) => boolean, isServerDraining: () => boolean) {
+  constructor(send: Send, isServerDraining: () => boolean) {
     this.#send = send;
     this.#isServerDraining = isServerDraining;
   }
@@ -109,7 +112,10 @@ export class RemoteWatches {
    */
   #sendOpen(watch: RemoteWatch, startRevision: number | undefined): void {
     const request = { ...watch.request, startRevision, progress: true };
-    this.#send({ kind: "watchOpen", id: watch.id, request });
+    const reason = this.#send({ kind: "watchOpen", id: watch.id, request });
+    if (reason === undefined) return;
+    this.#open.delete(watch.id);
+    watch.sink.ended(reason);
   }
 
   endAll(reason: Failure): void {

@@ -1,7 +1,6 @@
 /** Tests the etcd backend against a real etcd that runs out of space. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { QuorateError } from "../../../src/base/errors.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 import { etcdctlMissing, startEtcd } from "./etcd-process.ts";
@@ -17,16 +16,13 @@ test("[FULL-9] a full etcd is reported, loses no job, and resumes work", OPTIONS
   const logger = { warn: (line: string) => void warnings.push(line) };
   await using producer = await connect(url, { logger });
   for (let job = 0; job < 20; job++) await producer.queue("jobs").add(job);
-  await assert.rejects(
-    async () => {
-      for (let puts = 0; puts < 200; puts++) await producer.kv.put("one", "v".repeat(1 << 20));
-    },
-    { code: "QUOTA", outcome: "definite", message: /--auto-compaction-retention/ },
-  );
-  await assert.rejects(
-    producer.queue("jobs").add("refused"),
-    (error) => QuorateError.is(error, "QUOTA") && error.outcome === "definite",
-  );
+  // With concurrent writers, etcd applies some of the writes for which it reports the error.
+  const fill = async (key: string): Promise<void> => {
+    for (let puts = 0; puts < 200; puts++) await producer.kv.put(key, "v".repeat(1 << 20));
+  };
+  const full = { code: "QUOTA", outcome: "indefinite", message: /--auto-compaction-retention/ };
+  await Promise.all(["a", "b", "c", "d"].map((key) => assert.rejects(fill(key), full)));
+  await assert.rejects(producer.queue("jobs").add("refused"), { code: "QUOTA" });
   assert.equal(warnings.length, 0);
 
   await using q = await connect(url, { logger });

@@ -284,13 +284,18 @@ function pageSql(schema: string, isMovable: string): string {
  * Returns the cleanup SQL. It deletes expired idempotency keys. It also queues a rollback for each
  * keyspace change that a user's transaction prepared but never committed. The SQL cannot use
  * `pg_xact_status`, which reports "committed" even after a rollback to a savepoint.
+ *
+ * A transaction has ended unless the snapshot lists it as running. Its id is below the snapshot's
+ * `xmax`, because the commit that wrote the pending key began later. A higher id comes from the
+ * restored dump of another server, and has ended too.
  */
 function cleanupSql(schema: string): string {
   const isServing = `(select ${schema}.is_serving(move_phase) from ${schema}.meta)`;
   return `insert into ${schema}.staged (call, pending)
     select 'onRollback', encode(key, 'escape') from ${schema}.keys
     where ${isServing} and key >= '${PENDING}' and key < '${PENDING_END}'
-      and pg_visible_in_snapshot(substring(encode(value, 'escape') from '^[0-9]{1,18}')::xid8, pg_current_snapshot())
+      and substring(encode(value, 'escape') from '^[0-9]{1,18}')::xid8 <> all (array(select pg_snapshot_xip(pg_current_snapshot())))
+      and encode(value, 'escape') ~ '^[0-9]'
       and not exists (select from ${schema}.staged where pending = encode(key, 'escape'));
   delete from ${schema}.once where key = any (array(
     select key from ${schema}.once where ${isServing} and expires <= ${NOW_MS}

@@ -78,14 +78,17 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 
   async turn(request: Request): Promise<kit.TurnReply<JobTask>> {
     const [{ itemName }, worker] = [this.#on, this.#name];
-    let isFull = false;
-    const reply = await this.#send(request, isFull).catch((error: unknown) => {
+    let full: QuorateError | undefined;
+    const reply = await this.#send(request, false).catch((error: unknown) => {
       if (!QuorateError.is(error, "QUOTA")) throw error;
-      return this.#send(request, (isFull = true));
+      full = error;
+      return this.#send(request, true);
     });
     this.#isReplyLost = false;
     if (reply.is !== "claimed") {
       this.#rename();
+      // There was no room to register this worker. Without the error, it would try again at once.
+      if (full !== undefined && request.held().length === 0) throw full;
       return { is: "lost" };
     }
     if (this.#progress.size > 0) this.#events.flush();
@@ -113,7 +116,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       });
     });
     const pollInMs = idleSince === undefined ? 0 : pauseMs;
-    return { is: "ok", tasks, idleSince, pollInMs: isFull ? FULL_PAUSE_MS : pollInMs };
+    return { is: "ok", tasks, idleSince, pollInMs: full ? FULL_PAUSE_MS : pollInMs };
   }
 
   async #send(request: Request, isFull: boolean): Promise<TurnResult> {

@@ -311,6 +311,12 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal(await markOf("open"), "prepared");
     await open.query("commit");
     assert.equal(await outcome("open"), "committed");
+    // A restored dump has the pending key but not the staged row, and another server's id.
+    await using dumped = await prepare("dumped");
+    await fixture.admin.query(`update quorate.keys set value = '999999' || value
+      where key like 'quorate/pending/%'`);
+    await dumped.query("rollback");
+    assert.equal(await outcome("dumped"), "undone");
     assert.equal(await fixture.count("quorate.keys where key like 'quorate/pending/%'"), 0);
   });
 

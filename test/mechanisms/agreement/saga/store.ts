@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { evaluate, type ReadCache } from "../../../../src/backends/optimistic/batch.ts";
 import { readName, sortAndLimit } from "../../../../src/backends/optimistic/reads.ts";
+import { QuorateError } from "../../../../src/base/errors.ts";
 import { after, type Bytes, EMPTY } from "../../../../src/base/bytes.ts";
 import { DUE_PREFIX, dueTime } from "../../../../src/contract/due.ts";
 import { encodeArgs } from "../../../../src/contract/json-data.ts";
@@ -56,7 +57,7 @@ export class SagaStore extends ProcedureStore {
         cache.results.set(readName(read), { read, kvs: sortAndLimit(read, kvs) });
       }
       if (missing.length > 0) continue;
-      if (outcomes[0]?.kind === "thrown") throw outcomes[0].error;
+      if (outcomes[0]?.kind === "thrown") throw new QuorateError(outcomes[0].failure);
       const values = [...writes.values()].map((write) => (write.kind === "put" ? write.value : ""));
       const bytes = [...writes.keys(), ...values].reduce((sum, { length }) => sum + length, 0);
       assert.ok(bytes < REQUEST_BYTES_MAX, `${procedure.name} writes ${bytes} bytes`);
