@@ -171,7 +171,8 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
   // The cache key includes the credentials, so that a caller never gets another user's permissions.
   const { user, password } = options.credentials ?? {};
   const target = typeof url === "string" ? url : (backend.id ?? backend.label);
-  const name = JSON.stringify([target, user, password, options.token]);
+  const { token, tls } = options;
+  const name = JSON.stringify([target, user, password, token, tls?.cert, tls?.key]);
   const found = connections.get(name);
   if (found !== undefined && !found.commitment.closing.aborted) return found;
   // Primitives created before the backend opens are checked against `ASSUMED_GUARANTEE`. The real

@@ -12,21 +12,20 @@ import { lazyKeyspace } from "./lazy.ts";
 import { serveDirectory } from "./serve-directory.ts";
 
 /**
- * Opens `directory`, or attaches to the process that has it open. After a disk error, such as a
+ * Opens the directory, or attaches to the process that has it open. After a disk error, such as a
  * full disk, the next call reopens the directory.
  *
  * Throws DATA_DIR_IN_USE if attaching fails. Throws DISK, DAMAGED, LAYOUT or CONFIG if opening
  * fails.
  */
 export async function openFile(
-  directory: string,
+  identity: StoreIdentity,
   options: LocalOptions,
   signal: AbortSignal | undefined,
 ): Promise<Keyspace> {
-  const identity = new StoreIdentity(directory);
   const keyspace = lazyKeyspace(options.label, FILE_GUARANTEE, async () => {
     await identity.check();
-    const opened = await serveOrAttach(directory, options, signal);
+    const opened = await serveOrAttach(identity.directory, options, signal);
     await identity.remember();
     return opened;
   });
@@ -53,11 +52,11 @@ async function serveOrAttach(
  * create an empty store.
  */
 export class StoreIdentity {
-  readonly #directory: string;
+  readonly directory: string;
   #known: string | undefined;
 
   constructor(directory: string) {
-    this.#directory = directory;
+    this.directory = directory;
   }
 
   /** Records the store's identity, unless it is already known. */
@@ -69,7 +68,7 @@ export class StoreIdentity {
   async check(): Promise<void> {
     if (this.#known === undefined || (await this.#read()) === this.#known) return;
     throw fail("DISK", {
-      object: `data directory ${this.#directory}`,
+      object: `data directory ${this.directory}`,
       what: "was deleted or replaced while it was in use",
       remedy: "Put it back, or connect again to use what is there now.",
       outcome: "definite",
@@ -77,6 +76,6 @@ export class StoreIdentity {
   }
 
   async #read(): Promise<string | undefined> {
-    return await readFile(join(this.#directory, "identity.json"), "utf8").catch(() => undefined);
+    return await readFile(join(this.directory, "identity.json"), "utf8").catch(() => undefined);
   }
 }

@@ -5,8 +5,10 @@
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import { hostClock, idleClock } from "../host/clock.ts";
+import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { EtcdTls } from "../host/grpc-client.ts";
+import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
 import { describeInvalidAddress, redactUrl } from "./address.ts";
 import type { Backend } from "./backend.ts";
 
@@ -39,6 +41,7 @@ export function etcd(options: EtcdOptions = {}): Backend {
   for (const each of endpoints) checkEndpoint(label, each);
   return {
     label,
+    id: fingerprint([endpoints, options.tls?.cert ?? ""], hostSha256),
     foreign: true,
     open: async (signal, logger) => {
       const [{ grpcClient }, { openEtcd }, { warnIfNeverCompacted }] = await Promise.all([

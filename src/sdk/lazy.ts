@@ -4,8 +4,10 @@
  * example because its disk was full.
  */
 import { fail } from "../base/errors.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import type { CallOptions, Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
+import { hostClock } from "../host/clock.ts";
 
 /**
  * A keyspace that opens its backend on demand. Until then, its `guarantee` is an assumption rather
@@ -52,6 +54,18 @@ export function lazyKeyspace(
     });
     return opening;
   };
+  /** Runs `use` when the backend is open. The wait counts toward the call's limits. */
+  const whenOpen = async <O extends CallOptions, T>(
+    options: O | undefined,
+    use: (keyspace: Keyspace, options: O | undefined) => Promise<T>,
+  ): Promise<T> => {
+    if (opened !== undefined || options === undefined) return use(await get(options), options);
+    const beganMs = hostClock.monotonicMs();
+    const keyspace = await withinLimits(get(options), label, options);
+    if (options.timeoutMs === undefined) return use(keyspace, options);
+    const leftMs = Math.ceil(options.timeoutMs - (hostClock.monotonicMs() - beganMs));
+    return use(keyspace, { ...options, timeoutMs: Math.max(1, leftMs) });
+  };
   return {
     get guarantee() {
       return opened?.guarantee ?? assumed;
@@ -63,8 +77,9 @@ export function lazyKeyspace(
     spansRequests: spansRequests || undefined,
     label,
     ready: async () => void (await get()),
-    call: async (request, options) => (await get(options)).call(request, options),
-    run: async (procedure, args, options) => (await get(options)).run(procedure, args, options),
+    call: (request, options) => whenOpen(options, (each, left) => each.call(request, left)),
+    run: (procedure, args, options) =>
+      whenOpen(options, (each, left) => each.run(procedure, args, left)),
     sql: async () => (await get()).sql?.(),
     watch: (request, options) =>
       opened?.watch(request, options) ??
@@ -80,6 +95,27 @@ export function lazyKeyspace(
       await keyspace?.close();
     },
   };
+}
+
+/** Stops waiting at the call's signal or timeout. The backend goes on opening for other calls. */
+function withinLimits(
+  opening: Promise<Keyspace>,
+  object: string,
+  { signal, timeoutMs = Infinity }: CallOptions,
+): Promise<Keyspace> {
+  return new Promise((resolve, reject) => {
+    const giveUp = (code: "ABORTED" | "TIMEOUT", what: string): void => {
+      stop();
+      reject(fail(code, { object, what, remedy: "Try again.", outcome: "definite" }));
+    };
+    const onTimeout = (): void => giveUp("TIMEOUT", `did not open within ${timeoutMs} ms`);
+    const cancel = timeoutMs < Infinity ? hostClock.after(timeoutMs, onTimeout) : undefined;
+    const abort = (): void => giveUp("ABORTED", "was still opening when the call was aborted");
+    const stopListening = signal?.aborted === true ? undefined : onAbort(signal, abort);
+    const stop = (): void => (cancel?.(), stopListening?.());
+    opening.finally(stop).then(resolve, reject);
+    if (signal?.aborted === true) abort();
+  });
 }
 
 function closedError(object: string): Error {

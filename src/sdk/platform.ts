@@ -11,6 +11,7 @@ import { etcdEndpointsIn, parseServerUrl, redactUrl, URL_FORMS } from "./address
 import type { Backend } from "./backend.ts";
 import { closeOn } from "./close-on.ts";
 import type { ConnectOptions } from "./connect.ts";
+import type { StoreIdentity } from "./data-directory.ts";
 import type { LocalOptions } from "./embedded.ts";
 // Imported eagerly, although only memory: and file: need it. A dynamic import would add 15 ms to
 // their first connection, and the package still loads within its time budget. Modules that need
@@ -56,14 +57,15 @@ function backendOf(url: string, options: ConnectOptions): Backend {
   switch (/^(memory:|file:|[a-z]+:\/\/)/.exec(url)?.[1]) {
     case "memory:":
       return native(async () => openMemory(localOptions("memory:", options)));
-    case "file:":
-      return native(async (signal) =>
-        (await import("./data-directory.ts")).openFile(
-          filePath(url),
-          localOptions(url, options),
-          signal,
-        ),
-      );
+    case "file:": {
+      // A lazy connection opens its backend again, and must then find the same store.
+      let identity: StoreIdentity | undefined;
+      return native(async (signal) => {
+        const files = await import("./data-directory.ts");
+        identity ??= new files.StoreIdentity(filePath(url));
+        return files.openFile(identity, localOptions(url, options), signal);
+      });
+    }
     case "quorate://":
     case "quorates://":
       return native((signal) => openOverWire(url, options, signal));

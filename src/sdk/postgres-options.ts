@@ -57,7 +57,8 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   }
   const schema = schemaName(options.schema);
   const driver = (): Promise<SqlConnect> => Promise.resolve(fromPool(pool));
-  return { ...namesOf(urlOf(pool), schema), schema, driver };
+  const { user } = (pool.options ?? {}) as { readonly user?: unknown };
+  return { ...namesOf(urlOf(pool), schema, user), schema, driver };
 }
 
 export function isPostgresUrl(url: string): boolean {
@@ -76,9 +77,13 @@ export function schemaName(given: unknown = "quorate"): string {
   });
 }
 
-function namesOf(url: string, schema: string): Pick<PostgresTarget, "label" | "id"> {
+function namesOf(
+  url: string,
+  schema: string,
+  user: unknown = "",
+): Pick<PostgresTarget, "label" | "id"> {
   const label = redactUrl(url) + (schema === "quorate" ? "" : `?quorate_schema=${schema}`);
-  return { label, id: fingerprint([url, schema], hostSha256) };
+  return { label, id: fingerprint([url, schema, user], hostSha256) };
 }
 
 function urlOf({ options = {} }: PgPool): string {

@@ -173,6 +173,7 @@ class ResponseRecorder {
 
   #restore(): void {
     Object.assign(this.#res, this.#original);
+    Reflect.deleteProperty(this.#res, "writableEnded");
     if (this.#isDisconnected) this.#setOpenFlags(false);
   }
 
@@ -210,6 +211,8 @@ class ResponseRecorder {
   #end(args: readonly unknown[]): unknown {
     if (this.#hasEnded) return this.#res;
     this.#hasEnded = true;
+    // Frameworks read this flag to decide whether a later hook or the handler still runs.
+    Object.defineProperty(this.#res, "writableEnded", { value: true, configurable: true });
     const [part, encoding] = args.filter((each) => typeof each !== "function");
     for (const done of args)
       if (typeof done === "function") this.#res.once("finish", done as () => void);

@@ -2,6 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
+import pg from "pg";
+import { etcd } from "../../../src/sdk/etcd.ts";
 import { driverError } from "../../../src/host/driver-error.ts";
 import { redactQuoted, redactUrl } from "../../../src/sdk/address.ts";
 import { connect } from "../../../src/sdk/index.ts";
@@ -46,6 +48,16 @@ test("[API-23] lazy connections whose labels hide their difference stay apart", 
   await using one = open("a");
   await using other = open("b");
   assert.ok(one !== other && one === open("a"));
+});
+
+test("[API-5] lazy connections stay apart if only the pool's user or the certificate differs", async () => {
+  const pooled = (user: string) => connect.lazy(postgres({ pool: new pg.Pool({ user }) }));
+  const certified = (cert: string) => connect.lazy(etcd({ tls: { cert, key: cert } }));
+  for (const open of [pooled, certified]) {
+    await using ann = open("ann");
+    await using bob = open("bob");
+    assert.ok(ann !== bob && ann === open("ann"));
+  }
 });
 
 test("[API-24] a driver that fails to load is not reported as missing", () => {

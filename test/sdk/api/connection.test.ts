@@ -170,9 +170,28 @@ describe("connection", { timeout: 120_000 }, () => {
     const of = (user: string, password = "p"): Quorate =>
       connect.lazy(url, { credentials: { user, password } });
     const all = [of("ann"), of("bob"), of("ann", "q"), connect.lazy(url)];
+    for (const user of ["ann", "bob"]) {
+      const tls = { cert: `${user}.pem`, key: `${user}.key` };
+      all.push(connect.lazy("quorates://127.0.0.1:1", { tls }));
+    }
     assert.equal(new Set(all).size, all.length);
     assert.equal(of("ann"), all[0]);
     for (const each of all) await each.close();
+  });
+
+  test("[API-5] a call keeps its signal and timeout while a lazy connection opens", async () => {
+    const { keyspace } = (await connect("memory:")).commitment;
+    let finishOpening = (): void => {};
+    const opening = new Promise<Keyspace>((resolve) => (finishOpening = () => resolve(keyspace)));
+    await using z = connect.lazy({ label: "slow:", foreign: false, open: () => opening });
+    const stop = new AbortController();
+    const aborted = z.kv.put("k", "aborted", { signal: stop.signal });
+    stop.abort();
+    await assert.rejects(aborted, { code: "ABORTED", outcome: "definite" });
+    const late = z.kv.put("k", "late", { timeoutMs: 5 });
+    await assert.rejects(late, { code: "TIMEOUT", outcome: "definite" });
+    finishOpening();
+    assert.equal(await z.kv.get("k"), undefined);
   });
 
   test("[API-4] [API-5] a lazy connection throws GUARANTEE on first use if the backend is too weak", async () => {

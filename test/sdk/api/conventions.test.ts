@@ -54,7 +54,9 @@ test("[API-17] for a missing item, get returns undefined and updates return `not
       // A limit has no missing keys: each begins with the full rate.
       if (kind === "limit" && name === "get") continue;
       const place = name === "reset" ? "end" : { partition: 0, position: 0 };
-      const given = positional[0] === "group" ? ["group", place] : positional;
+      const second =
+        positional[0] === "group" ? place : kind === "once" && name === "resolve" && "rerun";
+      const given = second === false ? positional : [positional[0], second];
       const result = JSON.stringify(await made[name]?.(...given));
       if (name === "get") assert.equal(result, undefined, kind);
       else

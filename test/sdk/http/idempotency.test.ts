@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import express from "express";
+import fastify, { type FastifyReply } from "fastify";
 import { Hono } from "hono";
 import { gate } from "../../../src/conformance/mechanisms/queue-fixture.ts";
 import type {
@@ -15,6 +16,7 @@ import type {
   OnceOptions,
 } from "../../../src/mechanisms/suppression/once/once.ts";
 import { idempotent } from "../../../src/sdk/http/express.ts";
+import * as forFastify from "../../../src/sdk/http/fastify.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
@@ -503,4 +505,17 @@ describe("idempotency keys with express and multer", () => {
       await rm(folder, { recursive: true });
     }
   });
+});
+
+test("a refusal by a later Fastify hook stops the handler", async () => {
+  await using q = await connect("memory:");
+  const app = fastify();
+  let calls = 0;
+  const refuse = async (_request: unknown, reply: FastifyReply) => void reply.code(403).send();
+  const preHandler = [forFastify.idempotent(q.once("pay", rerun), { scope: () => "ann" }), refuse];
+  app.post("/", { preHandler }, () => ++calls);
+  const url = await app.listen({ host: "127.0.0.1", port: 0 });
+  const { status } = await fetch(url, { method: "POST", headers: { "idempotency-key": "k" } });
+  await app.close();
+  assert.deepEqual({ status, calls }, { status: 403, calls: 0 });
 });

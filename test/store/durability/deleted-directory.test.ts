@@ -64,6 +64,19 @@ async function waitForRejections(): Promise<void> {
   await new Promise((done) => setTimeout(done, 50));
 }
 
+test("[EXC-8] a lazy connection does not replace a deleted store with an empty one", async () => {
+  const { path, remove } = tempDirectory();
+  await using q = connect.lazy(`file:${path}`);
+  const held = await q.lock("job").acquire();
+  remove();
+  await until(
+    () => held.signal.aborted,
+    () => "the lock is still held",
+  );
+  for (const _ of [1, 2]) await assert.rejects(q.counter("n").add(1), /deleted or replaced/);
+  assert.equal(existsSync(path), false);
+});
+
 test("[EXC-8] a store whose directory is deleted loses its locks and does not disturb the next store (file:)", async () => {
   for (const isAll of [true, false]) {
     const { path, remove } = tempDirectory();
