@@ -40,7 +40,7 @@ const LOSSES: ReadonlySet<string> = new Set(["LOST", "EXPIRED"]);
 
 /** Returns the exit code for an error. */
 export function exitCodeOf(failure: Failure): ExitCode {
-  if (failure.code === "CONFIG" || failure.code === "INVALID") return EXIT.usage;
   if (LOSSES.has(failure.code)) return EXIT.lost;
-  return failure.outcome === "definite" ? EXIT.definite : EXIT.indefinite;
+  if (failure.outcome === "indefinite") return EXIT.indefinite;
+  return failure.code === "CONFIG" || failure.code === "INVALID" ? EXIT.usage : EXIT.definite;
 }

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { setTimeout as wait } from "node:timers/promises";
 import { recordingTerminal } from "../../test/support/terminal.ts";
+import { until } from "../../test/support/until.ts";
 import { fail, type QuorateError } from "../base/errors.ts";
 import { runHolding } from "./run-under-lock.ts";
 
@@ -52,6 +53,22 @@ describe("running a command while holding a lock", () => {
     assert.match(terminal.printed.at(-1) ?? "", /^LOST /);
     while (isAlive(child)) await wait(5);
   });
+
+  for (const cause of ["loss", "SIGHUP"] as const)
+    test(`[CLI-14] after a ${cause}, a child that ignores SIGTERM does not outlive its shell`, async () => {
+      const context = { terminal, environment, interrupt: never };
+      const loss = new AbortController();
+      const command = script(`sh -c 'trap "" TERM; echo $$ >${cause}; exec sleep 600' & wait`);
+      const ended = runHolding(context, "a", { token: 1, signal: loss.signal }, command, 500);
+      const child = Number(await waitForFile(cause));
+      if (cause === "loss") loss.abort(lost());
+      else process.emit(cause, cause);
+      await ended;
+      await until(
+        () => !isAlive(child),
+        () => "the child still runs",
+      );
+    });
 
   test("[CLI-14] the command is stopped immediately if the lock is already lost", async () => {
     const context = { terminal, environment, interrupt: never };

@@ -2,7 +2,8 @@
  * Runs a command as a child process while a lock or permit is held.
  *
  * Invariants:
- * - I1 If the lock is lost, the command gets SIGTERM, then SIGKILL.
+ * - I1 If the lock is lost, the command gets SIGTERM, then SIGKILL. After a loss or an interrupt, so do
+ *   the processes that it leaves in its group.
  * - I2 The call resolves only after the command has exited. If a second signal stops this process
  *   earlier, the command is killed first.
  * - I3 The result is the command's exit code, or 128 + n if signal n killed it. If the lock was
@@ -14,9 +15,12 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { constants } from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
 import { fail } from "../base/errors.ts";
 import { type Context, report } from "./context.ts";
 import { EXIT, type ExitCode } from "./exit-codes.ts";
+
+const GROUP_POLL_MS = 20;
 
 /** The parts of a held lock or permit that `runHolding` uses. */
 export interface Held {
@@ -44,7 +48,11 @@ export async function runHolding(
   };
   const [program = "", ...rest] = command;
   const child = spawn(program, rest, { stdio: "inherit", env: environment, detached: hasOwnGroup });
-  const kill = (signal: NodeJS.Signals): void => send(child, hasOwnGroup, signal);
+  let wasSignalled = false;
+  const kill = (signal: NodeJS.Signals): void => {
+    wasSignalled = true;
+    send(child, hasOwnGroup, signal);
+  };
   let killTimer: NodeJS.Timeout | undefined;
   const onLoss = (): void => {
     kill("SIGTERM");
@@ -57,16 +65,21 @@ export async function runHolding(
   held.signal.addEventListener("abort", onLoss, { once: true });
   context.interrupt.addEventListener("abort", onInterrupt, { once: true });
   process.once("exit", onExit);
+  // These would end this process without its exit hook, and would not reach another group.
+  const relayed = hasOwnGroup ? (["SIGHUP", "SIGQUIT"] as const) : [];
+  for (const signal of relayed) process.on(signal, onInterrupt);
   if (held.signal.aborted) onLoss();
   if (context.interrupt.aborted) onInterrupt();
   try {
     const code = await ended;
+    if (wasSignalled && hasOwnGroup) await emptyGroup(child, killAfterMs);
     if (!held.signal.aborted) return code;
     await report(context, held.signal.reason);
     return EXIT.lost;
   } finally {
     clearTimeout(killTimer);
     process.removeListener("exit", onExit);
+    for (const signal of relayed) process.removeListener(signal, onInterrupt);
     held.signal.removeEventListener("abort", onLoss);
     context.interrupt.removeEventListener("abort", onInterrupt);
   }
@@ -90,11 +103,19 @@ async function waitForExit(child: ChildProcess, program: string): Promise<ExitCo
   });
 }
 
-function send(child: ChildProcess, group: boolean, signal: NodeJS.Signals): void {
-  if (child.pid === undefined) return;
+/** Gives the processes that the command has left `graceMs` to end, and then kills them. */
+async function emptyGroup(child: ChildProcess, graceMs: number): Promise<void> {
+  const endMs = performance.now() + graceMs;
+  while (send(child, true, 0) && performance.now() < endMs) await delay(GROUP_POLL_MS);
+  send(child, true, "SIGKILL");
+}
+
+/** Returns false if there is no such process any more. The signal 0 only checks that. */
+function send(child: ChildProcess, group: boolean, signal: NodeJS.Signals | 0): boolean {
+  if (child.pid === undefined) return false;
   try {
-    process.kill(group ? -child.pid : child.pid, signal);
+    return process.kill(group ? -child.pid : child.pid, signal);
   } catch {
-    // The child has already exited, and its exit event will follow.
+    return false;
   }
 }

@@ -81,3 +81,10 @@ test("[CLI-25] a syntax error reports its line number", () => {
     );
   }
 });
+
+test("[CLI-25] nothing in an operation is ignored or changed in silence", () => {
+  for (const line of ["del a --prefix=false", "del a --prefix --limit 1", "put a b --prefix"])
+    assert.throws(() => parseTxn(`\n${line}\n`), { code: "INVALID" }, line);
+  const [put] = parseTxn(`\nput a "C:\\new"\n`).success;
+  assert.equal(put?.kind === "put" && put.value, "C:\\new");
+});

@@ -101,11 +101,16 @@ function parseTarget(line: Line, kind: string, wanted: string): Compare["target"
 const BOOLEAN_FLAGS = new Set(["prefix", "keys-only", "count-only", "prev-kv"]);
 const VALUE_FLAGS = new Set(["range-end", "lease", "limit", "rev"]);
 const OPERANDS = { put: 2, get: 1, del: 1 } as const;
+/** A flag that `del` ignored, such as `--limit`, would delete more than the user meant. */
+const FLAGS_OF: Readonly<Record<string, readonly string[]>> = {
+  put: ["lease", "prev-kv"],
+  del: ["prefix", "range-end", "prev-kv"],
+};
 
 function parseOperation(line: Line): TxnOperation {
   const [first = "", ...rest] = splitWords(line, line.text);
   const command = unquote(first);
-  const { operands, flags } = split(line, rest);
+  const { operands, flags } = split(line, rest, command);
   const expected = OPERANDS[command as keyof typeof OPERANDS] as number | undefined;
   if (expected === undefined) {
     throw syntaxError(
@@ -143,6 +148,7 @@ function parseOperation(line: Line): TxnOperation {
 function split(
   line: Line,
   given: readonly string[],
+  command: string,
 ): { readonly operands: readonly string[]; readonly flags: Flags } {
   const operands: string[] = [];
   const values: Record<string, unknown> = {};
@@ -150,6 +156,10 @@ function split(
     const word = unquote(given[at] ?? "");
     const [name = "", joined] = word.replace(/^--/, "").split(/=(.*)/s, 2);
     if (given[at]?.startsWith("--") !== true) operands.push(word);
+    else if (Object.hasOwn(FLAGS_OF, command) && FLAGS_OF[command]?.includes(name) !== true)
+      throw syntaxError(line, `has the flag ${word}, which ${command} does not take`, "Remove it.");
+    else if (BOOLEAN_FLAGS.has(name) && joined !== undefined)
+      throw syntaxError(line, `gives --${name} a value`, "Write the flag alone, or leave it out.");
     else if (BOOLEAN_FLAGS.has(name)) values[camelCase(name)] = true;
     else if (VALUE_FLAGS.has(name)) values[camelCase(name)] = joined ?? unquote(given[++at] ?? "");
     else throw syntaxError(line, `has the unknown flag ${word}`, "quorate help txn lists them.");
@@ -178,7 +188,7 @@ function splitWords(line: Line, text: string): readonly string[] {
 function unquote(word: string): string {
   return word.replace(
     /'([^']*)'|"((?:[^"\\]|\\.)*)"/gs,
-    (_, plain?: string, escaped?: string) => plain ?? (escaped ?? "").replace(/\\(.)/gs, "$1"),
+    (_, plain?: string, escaped?: string) => plain ?? (escaped ?? "").replace(/\\(["\\])/g, "$1"),
   );
 }
 

@@ -94,6 +94,10 @@ describe("quorate etcd", () => {
     const bare = await shell.run("quorate etcd --listen-client-urls http://0.0.0.0:0");
     assert.equal(bare.code, 2);
     assert.match(bare.stderr, /--insecure-bind/);
+    const openPeers = await shell.run(
+      `quorate etcd --listen-client-urls https://127.0.0.1:0 --cert-file ${cert} --key-file ${key} --listen-peer-urls http://0.0.0.0:0 --initial-cluster default=http://localhost:2380`,
+    );
+    assert.match(openPeers.stderr, /^CONFIG .*--peer-cert-file/s);
     const started = shell.start(
       `quorate etcd --listen-client-urls https://0.0.0.0:0 --cert-file ${cert} --key-file ${key}`,
     );

@@ -17,6 +17,9 @@ test("[TOP-16] the CLI publishes the lines of its input in order, and tails them
 
   const refused = await shell.run("quorate topic orders publish", "plain text\n\n{oops\nnever\n");
   assert.match(refused.stderr, /line 3: .* is not valid; 1 other line was done/);
+  assert.equal(refused.code, 4, "a script must not take this for an error without effect");
+  const rounded = await shell.run("quorate topic orders publish", '{"id":1234567890123456789}\n');
+  assert.deepEqual([rounded.code, /2\^53/.test(rounded.stderr)], [2, true]);
   await tail.until(/plain text/);
   tail.signal("SIGINT");
   const events = (await tail.ended).stdout.trimEnd().split("\n");

@@ -10,6 +10,7 @@ import { QuorateError } from "../../base/errors.ts";
 import { VERSION } from "../../store/driver/version.ts";
 import type { RunningServer, ServerEvent } from "../../server/index.ts";
 import { startServer } from "../../server/index.ts";
+import type { VersionedOptions } from "../../server/options.ts";
 import { ETCD_VERSION } from "../../server/options.ts";
 import type { Context } from "../context.ts";
 import { ETCD_FLAGS } from "../etcd/flags.ts";
@@ -83,10 +84,8 @@ function start(
 ): Promise<RunningServer> {
   const { listen, dataDir, quotaBytes, insecureBind, watchProgressMs } = settings;
   const { certFile, keyFile, trustedCaFile, clientCrlFile, clientCertAuth } = settings;
-  // As in etcd, a TLS server may listen on any address, even without authentication.
-  const anywhere = insecureBind || listen.secure;
   const tls = { certFile, keyFile, trustedCaFile, clientCrlFile, clientCertAuth };
-  return startServer({
+  const options: VersionedOptions = {
     listen: listen.addresses,
     ...(listen.secure ? tls : {}),
     warn,
@@ -95,7 +94,8 @@ function start(
     authTokenTtlS: settings.authTokenTtlS,
     dataDir,
     quotaBytes,
-    insecureBind: anywhere,
+    insecureBind,
+    allowsAnonymousTls: true,
     watchProgressMs,
     ...retentionOf(settings),
     minLeaseTtlS: minLeaseTtlS(settings),
@@ -103,7 +103,8 @@ function start(
     memberName: settings.name,
     advertise: settings.advertise,
     reportVersion: settings.reportVersion,
-  });
+  };
+  return startServer(options);
 }
 
 /** Logs etcd's startup messages, which tools wait for. */

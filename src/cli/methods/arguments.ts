@@ -1,5 +1,6 @@
 /** Turns the operands and flags of a command line into the input of a method. */
 import { fail, type QuorateError } from "../../base/errors.ts";
+import { requireLimits } from "../../protocol/input.ts";
 import type { Flags } from "../flags.ts";
 import { accepts, describeValues, type Field, isSwitch } from "./fields.ts";
 
@@ -48,8 +49,9 @@ export function validate(field: Field, text: string | undefined): unknown {
 /** Reads an argument as the type that its field accepts. So `42` stays text if an id is wanted. */
 function valueOf(field: Field, text: string): unknown {
   const json = tryParseJson(text);
+  const exact = (): unknown => (requireLimits(text), json);
   if (/^\s*[{[]/.test(text) && accepts(field, "unknown", "array", "object", "record")) {
-    if (json !== undefined) return json;
+    if (json !== undefined) return exact();
     const remedy = `Put JSON in single quotes, as '{"to":"ann"}'. For text, give a JSON string, as '"[draft]"'.`;
     throw invalid(
       field.label,
@@ -57,7 +59,7 @@ function valueOf(field: Field, text: string): unknown {
       remedy,
     );
   }
-  if (json !== undefined && accepts(field, "unknown")) return json;
+  if (json !== undefined && accepts(field, "unknown")) return exact();
   if (typeof json === "number" && accepts(field, "number")) return json;
   return accepts(field, "array") && !accepts(field, "string") ? text.split(",") : text;
 }

@@ -4,7 +4,7 @@
  * Invariants:
  * - I1 The calls start in the order of the lines. Those of one chunk of input overlap.
  * - I2 After an error, no further chunk is read. The error names its line, and says how many lines
- *   were done.
+ *   were done. It is definite only if none was.
  */
 import { addAbortSignal } from "node:stream";
 import { fail, QuorateError } from "../../base/errors.ts";
@@ -29,12 +29,17 @@ export async function callPerLine(
         break;
       }
     }
-    const failed = (await Promise.all(calls)).find((each) => each !== undefined);
+    const failures = (await Promise.all(calls)).filter((each) => each !== undefined);
+    const [failed] = failures;
     if (failed === undefined) continue;
     const { line, error } = failed;
     if (!QuorateError.is(error)) throw error;
     const what = `line ${line}: ${error.failure.what}; ${plural(done, "other line was", "other lines were")} done`;
-    throw new QuorateError({ ...error.failure, what }, error);
+    const isDefinite = failures.every(
+      (each) => QuorateError.is(each.error) && each.error.outcome === "definite",
+    );
+    const outcome = done === 0 && isDefinite ? "definite" : "indefinite";
+    throw new QuorateError({ ...error.failure, what, outcome }, error);
   }
   return done;
 }
