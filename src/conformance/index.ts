@@ -77,7 +77,8 @@ export interface TestStore {
  * once, and needs an empty store that nothing else uses. `name` appears in the titles.
  */
 export function conformance(name: string, open: () => TestStore | Promise<TestStore>): void {
-  for (const suite of SUITES) suite({ name, open: async () => clientsOf(await open()) });
+  for (const suite of SUITES)
+    suite({ name, isSerial: true, open: async () => clientsOf(await open()) });
 }
 
 function clientsOf(store: TestStore): OpenVariant {

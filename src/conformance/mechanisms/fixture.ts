@@ -43,7 +43,10 @@ export function onVariant(
 ): void {
   describe(
     `${title} over ${variant.name}`,
-    { timeout: 240_000, skip: variant.skip ?? false, concurrency },
+    {
+      skip: variant.skip ?? false,
+      ...(variant.isSerial === true ? { timeout: 900_000 } : { timeout: 240_000, concurrency }),
+    },
     () => {
       let sessions: Sessions | undefined;
       before(async () => {
