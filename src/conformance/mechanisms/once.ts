@@ -123,6 +123,12 @@ export function onceConformance(variant: Variant): void {
       const replayed = await pay.run("k", () => "again");
       assert.deepEqual(replayed, { ok: true, value: "was charged", duplicate: true });
 
+      await assert.rejects(pay.run("void", fails), /timeout/);
+      await assert.rejects(pay.resolve("void", { value: 1 } as never), { code: "INVALID" });
+      assert.equal((await pay.resolve("void", { result: undefined })).ok, true);
+      const empty = await pay.run("void", () => "again");
+      assert.deepEqual(empty, { ok: true, value: undefined, duplicate: true });
+
       await assert.rejects(pay.run("l", fails), /timeout/);
       assert.equal((await pay.resolve("l", "rerun")).ok, true);
       const second = await pay.run("l", ({ attempt }) => attempt);

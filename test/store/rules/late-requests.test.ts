@@ -12,7 +12,9 @@ import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import { optimistic } from "../../../src/backends/optimistic/pump.ts";
-import { barrier, lock, locks } from "../../../src/sdk/selection.ts";
+import { wrapped } from "../../../src/conformance/support/wrapped.ts";
+import { barrier, doubleBarrier, lock, locks } from "../../../src/sdk/selection.ts";
+import { virtual } from "../../../src/testing/index.ts";
 import type { HeldExclusive } from "../../../src/sdk/selection.ts";
 import { SimMachine } from "./sim-machine.ts";
 
@@ -199,4 +201,33 @@ test("[GNT-7] remainingMs() stays 0 while a handover's outcome is unknown, even 
   assert.equal(countHolders([held, other]), 1);
   await machine.pass(60_000);
   assert.ok(held.signal.aborted, "the old holder must notice that it lost the lock");
+});
+
+test("[BAR-2] a long wait ends with a refusal, although the clock advances between two reads", async () => {
+  await using world = await virtual();
+  const { commitment } = world.q;
+  let reads = 0;
+  const monotonicMs = (): number => commitment.clock.monotonicMs() + ++reads * 1e-4;
+  const on = { commitment: { ...commitment, clock: { ...commitment.clock, monotonicMs } } };
+  const meeting = barrier(on, "x", { parties: 2 });
+  const result = await world.clock.runUntil(meeting.arrive({ waitMs: 30_000 }));
+  assert.deepEqual([result.ok, (await meeting.explain()).waiters.length], [false, 0]);
+});
+
+test("[DBL-2] a party whose enter has thrown is not left inside when the others arrive", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  let isCutOff = true;
+  const flaky = wrapped((await world.another("ann")).q, (inner) => ({
+    run: (procedure, ...rest) =>
+      isCutOff && procedure.name.includes("/depart@")
+        ? Promise.reject(noReplyError())
+        : inner.run(procedure, ...rest),
+  }));
+  const entering = doubleBarrier(flaky, "x", { parties: 2 }).enter({ waitMs: 100 });
+  await assert.rejects(clock.runUntil(entering), { code: "TIMEOUT" });
+  const entry = await q.doubleBarrier("x", { parties: 2 }).enter();
+  assert.ok(entry.ok);
+  isCutOff = false;
+  assert.equal((await clock.runUntil(entry.leave({ waitMs: 60_000 }))).ok, true);
 });

@@ -1,6 +1,7 @@
 /** Chooses the jobs that a worker gets, within the limits of the queue and of their keys. */
 import { LOST_BEFORE_ALONE } from "../../kit/attempt-history.ts";
 import {
+  CALLER_SIGN,
   claimText,
   holderOf,
   type Job,
@@ -87,9 +88,10 @@ export function claimJobs(
   if (want === 0 || jobs.get("q") !== undefined) return { taken, isCutShort: false };
   let allowed = Infinity;
   if (concurrency !== undefined) {
-    // Each claim that is held by id is one more record.
-    const records = Math.min(WORKERS_MAX + concurrency, Number.MAX_SAFE_INTEGER);
-    const others = jobs.scan("w", records).filter(({ rest }) => rest !== worker);
+    // Callers hold no claims, and can be many. Each claim that is held by id has its own record.
+    const loops = jobs.scan("w", WORKERS_MAX, CALLER_SIGN).filter(({ rest }) => rest !== worker);
+    const holders = Math.min(WORKERS_MAX + concurrency, Number.MAX_SAFE_INTEGER);
+    const others = [...loops, ...jobs.scan(`w${holderOf("")}`, holders)];
     const running = others.reduce((sum, each) => sum + (workerOf(each)?.claims ?? 0), claims);
     allowed = concurrency - running;
   }

@@ -185,11 +185,11 @@ export class Jobs {
   delete(part: string): void {
     this.tx.delete((this.prefix + part) as Bytes);
   }
-  /** Returns the first `limit` entries whose keys start with `part`, in key order. */
-  scan(part: string, limit: number): readonly Entry[] {
+  /** Returns the first `limit` entries whose keys start with `part`, in key order, up to `part + before`. */
+  scan(part: string, limit: number, before?: string): readonly Entry[] {
     const from = (this.prefix + part) as Bytes;
     return this.tx
-      .range(from, prefixEnd(from), { limit })
+      .range(from, before === undefined ? prefixEnd(from) : ((from + before) as Bytes), { limit })
       .map(({ key, value, modRevision }) => ({ rest: key.slice(from.length), value, modRevision }));
   }
 

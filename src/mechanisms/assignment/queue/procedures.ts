@@ -238,7 +238,7 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   const { id } = job;
   const known = id === undefined ? undefined : jobs.ownerOf(id);
   if (id !== undefined && known !== undefined && isUnfinished(jobs, known)) {
-    if (replace !== true) return { is: "taken", name: known };
+    if (replace !== true) return duplicateOf(jobs, known);
     if (jobs.find(known)?.state === "running") {
       jobs.putJson(`v${id}`, { job, atMs, delayMs } satisfies JobToAdd);
       return { is: "added", name: known };
@@ -248,6 +248,14 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   const name = jobs.create(job, { atMs, delayMs });
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
+}
+
+/** A flow that is not complete is no duplicate yet. It fails if its producer has stopped. */
+function duplicateOf(jobs: Jobs, name: string): QueueReply {
+  if (familyOf(jobs, name)?.openUntil === undefined) return { is: "taken", name };
+  const what = "a flow with this id is still being added";
+  const remedy = "Try again. If its producer has stopped, the id is free within 30 s.";
+  throw fail("CONTENTION", { object: "queue", what, remedy });
 }
 
 /**

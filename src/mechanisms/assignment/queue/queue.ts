@@ -140,7 +140,8 @@ export interface QueueHandle<In = unknown, Out = In> extends ClaimMethods<Out> {
    */
   work(handler: Handler<Out>, options?: WorkOptions<RunningJob<Out>>): Work;
   /**
-   * Starts a worker that handles one batch of jobs at a time. If `handler` throws, the attempt
+   * Starts a worker that handles up to `size` jobs at once, in batches. Batches that are not full
+   * can overlap. If `handler` throws, the attempt
    * fails for every job in the batch.
    */
   workBatches(handler: BatchHandler<Out>, options: BatchOptions<Out>): Work;

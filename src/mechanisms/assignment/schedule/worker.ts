@@ -136,7 +136,9 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       const backfilled = next.backfill ? state.backfill?.last : undefined;
       return await this.#take({ last, at: next.at, backfilled });
     }
-    this.#seen = await this.#step({ do: "skip", last, skipped: next.skipped });
+    const reply = await this.#step({ do: "skip", last, skipped: next.skipped });
+    // Decide again at the same time. On a slow backend, each new time would bring another skip.
+    this.#seen = reply.ok ? { ...reply, now } : reply;
     return waitFor(0);
   }
 

@@ -28,6 +28,7 @@ import type { ArriveReply, DepartArgs, DepartReply, StoredArrival } from "./proc
 import {
   arrive,
   depart,
+  leaveGeneration,
   wasCounted,
   barrierState,
   PARTIES_MAX,
@@ -212,8 +213,8 @@ async function waitForParties(
   const { generation, id, session } = arrival;
   const following = layer.anySignal([signal, session.signal, layer.closing]);
   try {
-    const [waitMs, timeoutMs] = [Math.max(0, time.waitMs), time.requestTimeoutMs];
-    const waiting = { signal: following.signal, waitMs, timeoutMs };
+    // `time.waitMs` covers the call's `timeoutMs` too.
+    const waiting = { signal: following.signal, waitMs: Math.max(0, time.waitMs) };
     const isCounted = (kv: KeyValue | undefined): boolean | undefined =>
       kv === undefined ? undefined : wasCounted(barrierState.decode(kv), generation, id);
     const counted = await waitForKey(
@@ -224,7 +225,9 @@ async function waitForParties(
       first.revision,
     ).catch((error: unknown) => {
       // An abort is handled below, because the arrival must be withdrawn first.
-      if (!following.signal.aborted) throw error;
+      if (following.signal.aborted) return;
+      withdrawLater(on, arrival);
+      throw error;
     });
     if (counted === true) return arrival;
     // `arriveAndWait` withdraws this arrival and retries with a new session.
@@ -252,17 +255,27 @@ async function waitForParties(
 
 async function stopWaiting(
   on: BarrierObject,
-  { generation, id, session }: Arrival,
-  timeoutMs = session.ttlMs,
+  arrival: Arrival,
+  timeoutMs = arrival.session.ttlMs,
 ): Promise<DepartReply> {
-  const leave = (requestTimeoutMs: number): Promise<ProcedureResult<DepartReply>> =>
-    withdrawArrival(on, { prefix: on.prefix, id, generation }, requestTimeoutMs);
+  const { generation, id } = arrival;
   try {
-    return (await leave(timeoutMs)).result;
+    return (await withdrawArrival(on, { prefix: on.prefix, id, generation }, timeoutMs)).result;
   } catch (error) {
-    void retryRelease(on.layer, session, () => leave(session.ttlMs));
+    withdrawLater(on, arrival);
     throw attachObjectName(on, error);
   }
+}
+
+/** Withdraws the arrival of a call that throws. Its caller has no entry with which it could leave. */
+function withdrawLater(on: BarrierObject, { generation, id, session }: Arrival): void {
+  const { layer, prefix } = on;
+  const args = { prefix, id, generation };
+  const options = { prefix: layer.prefix, timeoutMs: session.ttlMs };
+  void retryRelease(layer, session, async () => {
+    const { result } = await withdrawArrival(on, args, session.ttlMs);
+    if (result.passed && on.stays) await layer.keyspace.run(leaveGeneration, args, options);
+  });
 }
 
 function lostArrivalError(object: string): QuorateError {

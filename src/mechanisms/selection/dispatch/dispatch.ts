@@ -11,13 +11,14 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, stateOf } from "../../kit/explanation.ts";
-import { keepingAlive, follow, pollChanges, type WaitOptions } from "../../kit/follow.ts";
+import { type Explanation, explanationOf } from "../../kit/explanation.ts";
+import { keepingAlive, follow, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import type { Accepted } from "../../kit/results.ts";
+import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { OfferOptions, OfferResult } from "./offer.ts";
 import { offer } from "./offer.ts";
 import type { DispatchState } from "./procedures.ts";
@@ -190,10 +191,7 @@ export function dispatch<T = unknown>(
     },
     explain: (call) => explain(object, call),
     follow: (job, call) => keepingAlive(layer, followJob<T>(object, job, call)),
-    watch: (call) => {
-      requireCallOptions(object.object, call, {});
-      return pollChanges(object, call?.signal, () => explain(object, call), stateOf);
-    },
+    watch: (call) => watchExplanation(object, call, () => explain(object, call)),
   };
 }
 

@@ -17,8 +17,8 @@ import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, withObjectName } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
-import { type Explanation, explanationOf, stateOf } from "../../kit/explanation.ts";
-import { pollChanges } from "../../kit/follow.ts";
+import { type Explanation, explanationOf } from "../../kit/explanation.ts";
+import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Guarded, Owner } from "./guard.ts";
 import { accepts, ownerOf, staleToken } from "./guard.ts";
 import { admit, guardRecord } from "./procedures.ts";
@@ -117,6 +117,6 @@ export function storedGuard(
       );
     },
     explain,
-    watch: (given) => pollChanges(target, given?.signal, () => explain(given), stateOf),
+    watch: (given) => watchExplanation(target, given, () => explain(given)),
   };
 }

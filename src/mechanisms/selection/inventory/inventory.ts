@@ -14,14 +14,14 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
-import { stateOf } from "../../kit/explanation.ts";
-import { keepingAlive, pollChanges } from "../../kit/follow.ts";
+import { keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { confirmInTransaction, holdOrWait, send } from "./calls.ts";
 import type { InventoryDefinition, InventoryOptions } from "./definition.ts";
 import { defineInventory, requireHoldMs } from "./definition.ts";
@@ -213,8 +213,7 @@ class Inventory implements Api.InventoryHandle {
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<Api.InventoryExplanation, void> {
-    requireCallOptions(this.#on.object, options, {});
-    return pollChanges(this.#on, options.signal, () => this.explain(options), stateOf);
+    return watchExplanation(this.#on, options, () => this.explain(options));
   }
 
   async delete(options?: CallOptions): Promise<Deleted> {

@@ -3,20 +3,20 @@
  *
  * A place belongs to a visitor's id, not to a process or connection. Any process can look it up.
  */
-import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
+import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { assert } from "../../../base/assert.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, formatDuration, stateOf } from "../../kit/explanation.ts";
-import { pollChanges } from "../../kit/follow.ts";
+import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
 import { objectOf } from "../../kit/object.ts";
 import type { Rate } from "../../kit/rate.ts";
 import { parseRate, RATE_REMEDY } from "../../kit/rate.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Policy, RoomReply, RoomStep } from "./procedures.ts";
 import { DAY_MS, etaMsOf, roomState, roomSteps } from "./procedures.ts";
 
@@ -177,10 +177,7 @@ export function waitingRoom(
       return deleteResult(`visitor ${visitor}`, is === "left");
     },
     explain,
-    watch: (call) => {
-      requireCallOptions(object.object, call, {});
-      return pollChanges(object, call?.signal, () => explain(call), stateOf);
-    },
+    watch: (call) => watchExplanation(object, call, () => explain(call)),
   };
 }
 

@@ -95,8 +95,7 @@ export async function claimKey(
         return { key, claim, claimMs, sentAt, attempt, effect, until };
       }
       case "running":
-        if (!(await waitForOther(on, key, reply.leftMs, wait)))
-          return refuseInFlight(name, reply.leftMs);
+        if (!(await waitForOther(on, key, reply, wait))) return refuseInFlight(name, reply.leftMs);
         break;
       case "applied":
       case "lost":
@@ -116,21 +115,23 @@ export interface Wait {
 export async function waitForOther(
   on: PrimitiveObject,
   key: Bytes,
-  claimLeftMs: number,
+  claim: { readonly until: number; readonly leftMs: number },
   { until, graceMs, call }: Wait,
 ): Promise<boolean> {
   const { clock, keyspace } = on.layer;
   const waitForEnd = (forMs: number): Promise<true | undefined> => {
     const waitMs = Math.max(0, Math.min(until - clock.monotonicMs(), forMs));
-    return waitForKey(on, key, { ...call(), waitMs }, (kv) =>
-      kv === undefined || onceState.decode(kv).done === true ? true : undefined,
-    );
+    return waitForKey(on, key, { ...call(), waitMs }, (kv) => {
+      const state = kv && onceState.decode(kv);
+      // Work that fails ends its claim early.
+      return state === undefined || state.done === true || state.until < claim.until || undefined;
+    });
   };
   if (until <= clock.monotonicMs()) return false;
   let wasAway = false;
   const stopObserving = keyspace.observe((state) => (wasAway ||= state !== "connected"));
   try {
-    if ((await waitForEnd(claimLeftMs)) === true) return true;
+    if ((await waitForEnd(claim.leftMs)) === true) return true;
     const readAt = clock.monotonicMs();
     await on.read(key, call());
     // The claim may have expired only because of an outage. Give its owner time to report.

@@ -16,14 +16,13 @@ import { requireCallback, requireCallOptions } from "../../../contract/call-opti
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { stateOf } from "../../kit/explanation.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
-import { pollChanges } from "../../kit/follow.ts";
 import type { Listed, ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
+import { watchExplanation } from "../../kit/watch-explanation.ts";
 import {
   type BeginOptions,
   claimKey,
@@ -147,7 +146,7 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
     list: (given) => list(object, given),
     resolve: (key, decision, given) => resolve(object, key, decision, given),
     explain: (given) => explain(object, given),
-    watch: (given) => pollChanges(object, given?.signal, () => explain(object, given), stateOf),
+    watch: (given) => watchExplanation(object, given, () => explain(object, given)),
   };
 }
 
@@ -201,7 +200,8 @@ async function afterWork<T>(
           reason: "unknown",
           why: `${name} ran, but its claim was lost meanwhile`,
         };
-      if (!(await waitForOther(on, key, leftMs, wait))) return refuseInFlight(name, leftMs);
+      const other = { until: state.until, leftMs };
+      if (!(await waitForOther(on, key, other, wait))) return refuseInFlight(name, leftMs);
     }
   } catch (error) {
     if (!QuorateError.is(error) || error.code === "INVALID") throw error;
@@ -275,6 +275,8 @@ async function resolve(
   options: CallOptions = {},
 ): Promise<Resolved> {
   const key = recordKey(on, name);
+  if (decision !== "rerun" && !Object.hasOwn(Object(decision) as object, "result"))
+    throw on.invalid("the decision has no result", 'Pass "rerun" or { result }.');
   const copy = toJsonData(decision, "decision");
   if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
   const { kv } = await on.read(key, options);
@@ -285,7 +287,8 @@ async function resolve(
       ? rerun && !done
       : done && JSON.stringify(result) === JSON.stringify(decision.result);
   if (isSame) return { ok: true, duplicate: true };
-  const step = { do: "decide", key, claim, ...(decision === "rerun" ? {} : decision) } as const;
+  const decided = decision === "rerun" ? { done: false } : { done: true, result: decision.result };
+  const step = { do: "decide", key, claim, ...decided } as const;
   const { is } = await on.step(onceSteps, step, options);
   if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };

@@ -83,8 +83,8 @@ export type OnceStep = { readonly key: string; readonly claim: string } & (
   | { readonly do: "fail"; readonly error?: string | undefined }
   /** This attempt had no effect. The key returns to its previous state, free or unknown. */
   | { readonly do: "forget" }
-  /** Resolves an unknown outcome. Without a result, the next call runs the work again. */
-  | { readonly do: "decide"; readonly result?: unknown }
+  /** Resolves an unknown outcome. Unless it is `done`, the next call runs the work again. */
+  | { readonly do: "decide"; readonly done: boolean; readonly result?: unknown }
 );
 
 const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
@@ -96,7 +96,7 @@ const onceStep = is.variants<OnceStep, "do", "key" | "claim">(
     finish: { result: is.optional(is.json), problem: is.optional(is.shortText) },
     fail: { error: is.optional(is.shortText) },
     forget: {},
-    decide: { result: is.optional(is.json) },
+    decide: { done: is.flag, result: is.optional(is.json) },
   },
 );
 
@@ -110,8 +110,8 @@ export type OnceReply =
   /** A step other than `begin` has taken effect, now or earlier. `until` is the claim's deadline. */
   | { readonly is: "applied"; readonly until: number; readonly duplicate?: true }
   | { readonly is: "done"; readonly result?: unknown; readonly problem?: string | undefined }
-  /** Another caller holds the claim, which expires in `leftMs`. */
-  | { readonly is: "running"; readonly leftMs: number }
+  /** Another caller holds the claim, which expires at `until`, in `leftMs`. */
+  | { readonly is: "running"; readonly until: number; readonly leftMs: number }
   | { readonly is: "unknown"; readonly error?: string | undefined }
   /** The key was used with another payload. */
   | { readonly is: "mismatch" }
@@ -168,7 +168,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         break;
       case "decide":
         if (found.until > tx.now) return { is: "lost" };
-        put("result" in step ? { done: true, result: step.result, claim: "" } : { rerun: true });
+        put(step.done ? { done: true, result: step.result, claim: "" } : { rerun: true });
         break;
     }
     return { is: "applied", until: found.until };
@@ -192,7 +192,8 @@ function begin(
       updateIndex(tx, key, isHeld(state), renewed);
       return { is: "yours", attempt: state.attempt, effect: state.effect, until: renewed.until };
     }
-    if (state.until > tx.now) return { is: "running", leftMs: state.until - tx.now };
+    if (state.until > tx.now)
+      return { is: "running", until: state.until, leftMs: state.until - tx.now };
     if (hold && state.rerun !== true) return { is: "unknown", error: state.error };
   }
   if (state === undefined) requireNoTxMarker(tx, prefixOf(key));

@@ -191,3 +191,20 @@ test("[QUE-57] the fields of add replace the policy of the definition for one jo
     await assert.rejects(jobs.add(5, options), { code: "INVALID" });
   await assert.rejects(jobs.add("x".repeat(5e6)), /the payload has 5 MB; the limit is 4 MiB/);
 });
+
+test("[QUE-22] the concurrency holds however many callers of claim are waiting", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const jobs = q.queue("crowded", { concurrency: 1 });
+  for (const payload of [1, 2]) await jobs.add(payload);
+  const stop = new AbortController();
+  let claimed = 0;
+  for (let at = 0; at < 950; at++)
+    void jobs.claim({ claimMs: 60_000, waitMs: 60_000, signal: stop.signal }).then(
+      (found) => (claimed += found.jobs.length),
+      () => {},
+    );
+  await clock.advance(1_000);
+  stop.abort();
+  assert.equal(claimed, 1);
+});

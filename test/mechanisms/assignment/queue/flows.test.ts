@@ -37,6 +37,8 @@ test("[QUE-44] if the producer hangs after sending part of a job tree, the paren
   jobs.work(() => void started++, { concurrency: 64 });
   await clock.advance(29_000);
   assert.equal((await jobs.get("it"))?.state, "blocked");
+  const repeated = jobs.add("parent", { id: "it", children });
+  await assert.rejects(repeated, { code: "CONTENTION", outcome: "definite" });
   await clock.advance(2_000);
   await adding;
   assert.match((await jobs.get("it"))?.error ?? "", /stopped before the last job/);

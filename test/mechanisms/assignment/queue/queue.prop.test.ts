@@ -218,6 +218,8 @@ class Comparison {
         next: undefined,
       },
     });
+    // If several claims expire in one tick, the queue decides which replacement it adds first.
+    this.model.sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   turn(worker: number, want: number, outcomes: readonly string[]): void {

@@ -1,7 +1,9 @@
 /** Tests schedules while servers and workers are killed, paused and partitioned. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { simulate } from "../../../../src/testing/index.ts";
+import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { schedule } from "../../../../src/sdk/assignment.ts";
+import { simulate, virtual } from "../../../../src/testing/index.ts";
 
 const EVERY_MS = 5_000;
 
@@ -35,4 +37,16 @@ test("[SCH-1] [SCH-2] [SCH-8] every scheduled run happens, in order, while serve
       assert.ok(written.length > 0);
     });
   });
+});
+
+test("[SCH-8] a schedule runs although each request takes longer than its interval", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const slow = wrapped(q, (inner) => ({
+    run: (...all) => clock.sleep(60).then(() => inner.run(...all)),
+  }));
+  let runs = 0;
+  schedule(slow, "tick", { everyMs: 50 }).work(() => void runs++);
+  await clock.advance(5_000);
+  assert.ok(runs >= 5, `${runs} runs`);
 });

@@ -56,7 +56,11 @@ test("[ONC-10] only the caller that currently owns a key can store its result, w
           if (known?.result !== undefined)
             assert.deepEqual(reply, { is: "done", result: known.result });
           else if (known !== undefined && known.until > store.now)
-            assert.deepEqual(reply, { is: "running", leftMs: known.until - store.now });
+            assert.deepEqual(reply, {
+              is: "running",
+              until: known.until,
+              leftMs: known.until - store.now,
+            });
           else {
             assert.equal(reply.is, "yours");
             const [until, keep] = [store.now + CLAIM_MS, store.now + CLAIM_MS + KEEP_MS];

@@ -43,6 +43,20 @@ describe("once in virtual time", () => {
     assert.ok(tookMs > 5_000 && tookMs < 12_000, `${tookMs} ms`);
   });
 
+  test("[ONC-3] a waiting call takes the key as soon as the work throws", async () => {
+    await using world = await virtual({ strict: true });
+    const { q, clock } = world;
+    const first = (await world.another("first")).q.once("pay", options).run("k", async () => {
+      await clock.sleep(100);
+      throw new Error("declined");
+    });
+    first.catch(() => {});
+    await clock.advance(10);
+    const second = await clock.runUntil(q.once("pay", options).run("k", ({ attempt }) => attempt));
+    assert.deepEqual(second, { ok: true, value: 2, duplicate: false });
+    assert.ok(clock.elapsedMs < 1_000, `${clock.elapsedMs} ms`);
+  });
+
   test("[ONC-8] a process paused until its claim expires sees its signal aborted, and its result is discarded", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
