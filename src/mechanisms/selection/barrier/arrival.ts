@@ -213,8 +213,10 @@ async function waitForParties(
   const { generation, id, session } = arrival;
   const following = layer.anySignal([signal, session.signal, layer.closing]);
   try {
-    // `time.waitMs` covers the call's `timeoutMs` too.
-    const waiting = { signal: following.signal, waitMs: Math.max(0, time.waitMs) };
+    const waitMs = Math.max(0, time.waitMs);
+    // A timeout that is any shorter than the wait would make the wait throw at its end.
+    const timeoutMs = Math.max(waitMs, time.requestTimeoutMs);
+    const waiting = { signal: following.signal, waitMs, timeoutMs };
     const isCounted = (kv: KeyValue | undefined): boolean | undefined =>
       kv === undefined ? undefined : wasCounted(barrierState.decode(kv), generation, id);
     const counted = await waitForKey(
