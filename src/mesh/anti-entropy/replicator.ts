@@ -23,7 +23,8 @@ import type { Entry } from "./messages.ts";
 import type { Reconcilable } from "./reconcile.ts";
 import { give, reconcile, requestsToGive, serveReconcile } from "./reconcile.ts";
 
-const HAND_OVER_PAUSE_MS = 100;
+const HAND_OVER_TRIES = 4;
+const HAND_OVER_PAUSE_MS = 250;
 export interface ReplicatedKeys extends Reconcilable {
   /** Returns the local changes since the last call, for `merge` on the other members. */
   takeChanges(): Entry[];
@@ -231,9 +232,11 @@ export class Replicator {
     const sending = this.#send();
     const heirs = this.#shuffledOthers().slice(0, 3);
     const isHandedOver = async (name: string): Promise<void> => {
-      // An entry is skipped while a transfer of it is already under way.
-      while ((await reconcile(this.#peers, name, this.#service, this.#keys)).skipped > 0)
+      // An entry is skipped while a transfer of it is under way, or for good if it is refused.
+      for (let tries = 0; tries < HAND_OVER_TRIES; tries++) {
+        if ((await reconcile(this.#peers, name, this.#service, this.#keys)).skipped === 0) return;
         await sleep(this.#peers.clock, HAND_OVER_PAUSE_MS, this.#peers.signal);
+      }
     };
     await Promise.allSettled([sending, Promise.any(heirs.map(isHandedOver))]);
   }

@@ -238,7 +238,8 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   const { id } = job;
   const known = id === undefined ? undefined : jobs.ownerOf(id);
   if (id !== undefined && known !== undefined && isUnfinished(jobs, known)) {
-    if (replace !== true) return duplicateOf(jobs, known);
+    if (job.isParent === true) requireComplete(jobs, known);
+    if (replace !== true) return { is: "taken", name: known };
     if (jobs.find(known)?.state === "running") {
       jobs.putJson(`v${id}`, { job, atMs, delayMs } satisfies JobToAdd);
       return { is: "added", name: known };
@@ -251,8 +252,8 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
 }
 
 /** A flow that is not complete is no duplicate yet. It fails if its producer has stopped. */
-function duplicateOf(jobs: Jobs, name: string): QueueReply {
-  if (familyOf(jobs, name)?.openUntil === undefined) return { is: "taken", name };
+function requireComplete(jobs: Jobs, name: string): void {
+  if (familyOf(jobs, name)?.openUntil === undefined) return;
   const what = "a flow with this id is still being added";
   const remedy = "Try again. If its producer has stopped, the id is free within 30 s.";
   throw fail("CONTENTION", { object: "queue", what, remedy });

@@ -39,6 +39,8 @@ test("[QUE-44] if the producer hangs after sending part of a job tree, the paren
   assert.equal((await jobs.get("it"))?.state, "blocked");
   const repeated = jobs.add("parent", { id: "it", children });
   await assert.rejects(repeated, { code: "CONTENTION", outcome: "definite" });
+  // A single job may come from a user's transaction, where nobody could try again.
+  assert.equal((await jobs.add("single", { id: "it" })).duplicate, true);
   await clock.advance(2_000);
   await adding;
   assert.match((await jobs.get("it"))?.error ?? "", /stopped before the last job/);
