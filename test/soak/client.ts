@@ -43,7 +43,7 @@ const handler =
 
 const jobs = q.queue(
   define.queue<Work>("jobs", {
-    fairBy: ({ tenant }) => tenant,
+    tenant: ({ tenant }) => tenant,
     key: ({ tenant }) => tenant,
     retry: RETRY,
     keepResultMs: KEEP_MS,

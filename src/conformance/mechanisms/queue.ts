@@ -333,7 +333,7 @@ export function reportCases(test: QueueTest): void {
 export function orderCases(test: QueueTest): void {
   test("[QUE-18] with two producers and two workers, each job runs once and in order per key", async (make) => {
     const keyOf = (payload: number): string => `${payload % 3}`;
-    const queue = make({ key: keyOf, fairBy: keyOf });
+    const queue = make({ key: keyOf, tenant: keyOf });
     const { jobs, remote } = queue;
     for (const on of [jobs, remote]) queue.work(() => setImmediate(), 8, on);
     const added = await Promise.all(upTo(18).map((at) => (at % 2 === 0 ? jobs : remote).add(at)));
@@ -375,7 +375,7 @@ export function orderCases(test: QueueTest): void {
   });
 
   test("[QUE-20] tenants are served in proportion to their weight, regardless of arrival order", async (make) => {
-    const queue = make<string>({ fairBy: String, weight: (tenant) => (tenant === "gold" ? 3 : 1) });
+    const queue = make<string>({ tenant: String, weight: (tenant) => (tenant === "gold" ? 3 : 1) });
     for (const tenant of ["early", "gold"]) await queue.add(...upTo(12).map(() => tenant));
     queue.work(() => {}, 4);
     const gold = (await queue.waitForStarts(12)).slice(0, 12).filter((each) => each === "gold");

@@ -214,7 +214,7 @@ test("[API-20] every listing can resume from a cursor, even if the cursor's item
   await q.inventory("a").stock(ids);
   await q.queue("flow").add(0, { children: ids.map((payload) => ({ payload })) });
   for (const id of ids) {
-    await q.queue<string>("a", { fairBy: (tenant) => tenant }).add(id, { id });
+    await q.queue<string>("a", { tenant: (tenant) => tenant }).add(id, { id });
     await q.outbox("a").publish(1, { id });
     await q.saga("a").start(1, { id });
     await q.topic("a", { partitions: 2 }).publish(id, { partition: Number(id !== "ä") });

@@ -37,7 +37,7 @@ export interface QueueOptions<T> {
     | { readonly concurrency?: number | undefined; readonly rate?: Rate | undefined }
     | undefined;
   /** Returns the tenant of a job. Tenants take turns, regardless of how many jobs each has. */
-  readonly fairBy?: ((payload: T) => string) | undefined;
+  readonly tenant?: ((payload: T) => string) | undefined;
   /**
    * Returns the weight of a tenant, from 0.1 to 10,000. A tenant with weight 2 starts twice as many
    * jobs as a tenant with the default weight of 1.
@@ -96,7 +96,7 @@ const NAMES: OptionNames<QueueOptions<never> & { readonly payload: unknown }> = 
   payload: true,
   key: true,
   perKey: true,
-  fairBy: true,
+  tenant: true,
   weight: true,
   concurrency: true,
   rate: true,
@@ -121,8 +121,8 @@ export function defineQueue(name: Name, options: QueueOptions<never> = {}): obje
     fail("INVALID", { object: `queue ${definition.name}`, what: `${name} is undefined`, remedy });
   if (definition.perKey !== undefined && definition.key === undefined)
     throw needsOption("key", "perKey needs a key, such as (payload) => payload.userId.");
-  if (definition.weight !== undefined && definition.fairBy === undefined)
-    throw needsOption("fairBy", "weight needs fairBy, such as (payload) => payload.tenant.");
+  if (definition.weight !== undefined && definition.tenant === undefined)
+    throw needsOption("tenant", "weight needs a tenant, such as (payload) => payload.tenant.");
   return definition;
 }
 
@@ -185,7 +185,7 @@ export function readPolicy(definition: QueueOptions<never>, label: string): Queu
   if (!(claimMs >= CLAIM_MS_MIN && isDuration(claimMs)))
     throw invalidValue(label, "claimMs", claimMs, `Give at least ${CLAIM_MS_MIN} milliseconds.`);
   requireHandlerTimeout(label, timeoutMs);
-  for (const what of ["key", "fairBy", "weight"] as const)
+  for (const what of ["key", "tenant", "weight"] as const)
     if (!["function", "undefined"].includes(typeof definition[what]))
       throw invalidValue(label, what, definition[what], "Give a function.");
   const [retry, keep] = [[attempts, minMs, maxMs] as const, [keepResultMs, keepFailedMs] as const];

@@ -43,7 +43,7 @@ export interface JobPolicy extends Pick<
    * result of `key` of the definition.
    */
   readonly key?: string | undefined;
-  /** Tenants take turns. Default: the result of `fairBy`. */
+  /** Tenants take turns. Default: the result of `tenant` of the definition. */
   readonly tenant?: string | undefined;
   /** The weight of the tenant, from 0.1 to 10,000. Default: that of the definition, or 1. */
   readonly weight?: number | undefined;
@@ -118,13 +118,13 @@ export async function prepareJob<Out>(
       `the payload does not match the schema: ${parsed.problem}`,
       "Fix the payload or the schema.",
     );
-  const { key = definition.key?.(parsed.value), tenant = definition.fairBy?.(parsed.value) } =
+  const { key = definition.key?.(parsed.value), tenant = definition.tenant?.(parsed.value) } =
     options;
   const { weight = tenant === undefined ? undefined : definition.weight?.(tenant) } = options;
   if (weight !== undefined && !(typeof weight === "number" && weight >= 0.1 && weight <= 10_000))
     throw on.invalid(`weight is ${formatValue(weight)}`, "Give a number, 0.1 to 10,000.");
   if (weight !== undefined && tenant === undefined)
-    throw on.invalid("weight needs a tenant", "Give tenant, or define the queue with fairBy.");
+    throw on.invalid("weight needs a tenant", "Give tenant, or define the queue with one.");
   if (options.perKey !== undefined && key === undefined)
     throw on.invalid("perKey needs a key", "Give key, or define the queue with one.");
   const { retry, keep, slots, keyRate, timeoutMs } = policyFor(on, definition, options);
@@ -137,7 +137,7 @@ export async function prepareJob<Out>(
     weight,
     traceparent: currentTraceparent(on.layer),
     id: partOf(on, "id", id),
-    tenant: partOf(on, options.tenant === undefined ? "the result of fairBy" : "tenant", tenant),
+    tenant: partOf(on, "tenant", tenant),
     isParent: children.length > 0 || undefined,
   };
   if (key === undefined) return { job, ...start };

@@ -89,7 +89,7 @@ describe("queues in virtual time", () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;
     const Jobs = define.queue<string>("tenants", {
-      fairBy: (payload) => payload,
+      tenant: (payload) => payload,
       weight: (tenant) => (tenant === "gold" ? 2 : 1),
     });
     const jobs = q.queue(Jobs);
@@ -122,7 +122,7 @@ describe("queues in virtual time", () => {
   test("[QUE-20] each busy tenant gets its weighted share of the jobs, within 5 % (10,000 completions, 3 workers)", async () => {
     await using q = await connect("memory:");
     const weights = [0.5, 1, 2.5, 6];
-    const jobs = q.queue(define.queue<number>("shares", { fairBy: String, weight: Number }));
+    const jobs = q.queue(define.queue<number>("shares", { tenant: String, weight: Number }));
     // Give each tenant 10 % more jobs than it should complete, so that it never runs out of jobs.
     for (const weight of weights)
       for (let page = 0; page < 10; page++)
@@ -237,7 +237,7 @@ describe("queues in virtual time", () => {
       await assert.rejects(jobs.add(1, options), isInvalid, JSON.stringify(options));
     await assert.rejects(jobs.add(1n), isInvalid);
     await assert.rejects(jobs.cancelAll(undefined as never), isInvalid);
-    const Weightless = define.queue("weightless", { fairBy: String, weight: () => Number.NaN });
+    const Weightless = define.queue("weightless", { tenant: String, weight: () => Number.NaN });
     await assert.rejects(world.q.queue(Weightless).add(1), isInvalid);
     for (const options of [{ timeoutMs: Infinity }, { perKey: {} }, { key: "to" as never }])
       assert.throws(() => define.queue("wrong", options), isInvalid, JSON.stringify(options));

@@ -198,7 +198,7 @@ describe("queue workers", () => {
     const { q, clock } = world;
     const Jobs = define.queue<number>("crowd", {
       key: (payload) => `key ${payload % 64}`,
-      fairBy: (payload) => `tenant ${payload % 64}`,
+      tenant: (payload) => `tenant ${payload % 64}`,
     });
     const jobs = q.queue(Jobs);
     const add = (from: number): Promise<unknown> =>
@@ -227,7 +227,7 @@ describe("queue workers", () => {
     const { q, clock } = world;
     const options: QueueOptions<number> = {
       ...{ claimMs: 1_000, retry: { attempts: 1 }, perKey: { concurrency: 4 } },
-      ...{ key: (payload) => `key ${payload % 30}`, fairBy: (payload) => `tenant ${payload}` },
+      ...{ key: (payload) => `key ${payload % 30}`, tenant: (payload) => `tenant ${payload}` },
     };
     const Jobs = define.queue("heavy", options);
     const jobs = q.queue(Jobs);
