@@ -2,7 +2,7 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { REFUSED_PART } from "../../assignment/queue/layout.ts";
+import { ranges } from "../../assignment/queue/layout.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { STATE_PARTS } from "./layout.ts";
@@ -29,7 +29,7 @@ export async function explainSaga(
   on: PrimitiveObject,
   call: CallOptions,
 ): Promise<SagaExplanation> {
-  const counts = await on.countEach({ ...STATE_PARTS, refused: REFUSED_PART }, call);
+  const counts = await on.countEach({ ...STATE_PARTS, refused: ranges.refused }, call);
   const { versions, refused: job } = await on.step(survey, { prefix: on.prefix }, call);
   const { "needs-attention": needsAttention, refused: steps, ...runs } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);

@@ -13,7 +13,7 @@ import { type Failure, failureFields, outageGraceMs } from "../../kit/attempt-hi
 import { keyPart } from "../../kit/name.ts";
 import * as is from "../../kit/schema.ts";
 import type { Jobs } from "./jobs.ts";
-import { CALLER_SIGN, holderOf, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
+import { CALLER_SIGN, holderOf, keys, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
 import { type ClaimedJob, claimJobs } from "./claiming.ts";
 import { applyLateReport, applyReport } from "./reports.ts";
 import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
@@ -109,7 +109,7 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
     keepRegistered(jobs, waiter, by);
     return { ...taken, pauseMs: goIdle(jobs, waiter, step, result).pauseMs ?? IDLE_TURN_MS };
   }
-  const record = workerOf(jobs.get(`w${waiter}`));
+  const record = workerOf(jobs.get(keys.worker(waiter)));
   if (record !== undefined) removeWorker(jobs, waiter, record);
   jobs.idle.remove(waiter);
   if (result.isAtLimit !== true) jobs.wakeIfReady();
@@ -118,14 +118,17 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
 
 /** Stores a worker without jobs. Most calls write nothing, so polling an empty queue is a read. */
 function keepRegistered(jobs: Jobs, worker: string, by: string): void {
-  const [before, until] = [workerOf(jobs.get(`w${worker}`)), Math.ceil(jobs.tx.now + IDLE_MS)];
+  const [before, until] = [
+    workerOf(jobs.get(keys.worker(worker))),
+    Math.ceil(jobs.tx.now + IDLE_MS),
+  ];
   if (before !== undefined && before.until > until - IDLE_TURN_MS) return;
   storeWorker(jobs, worker, { by, turn: 0, claims: 0, until, graceMs: 0 }, before?.dueAt);
 }
 
 export function renew(jobs: Jobs, step: RenewStep): Renewed {
   const [{ job: name, claimMs }, { now }] = [step, jobs.tx];
-  const [entry, record] = [entryOf(jobs, step), workerOf(jobs.get(`w${holderOf(name)}`))];
+  const [entry, record] = [entryOf(jobs, step), workerOf(jobs.get(keys.worker(holderOf(name))))];
   const job = jobs.job(name);
   if (job === undefined) return { is: "claim-ended", reason: "not-found" };
   if (entry === undefined || record === undefined) return { is: "claim-ended", reason: "lost" };
@@ -152,7 +155,7 @@ export function report(jobs: Jobs, step: ReportStep): Reported {
   jobs.isInTurn = true;
   const cancellation = entry && jobs.isCancelled(name) ? cancellationOf(jobs, name) : undefined;
   if (entry !== undefined) {
-    const record = workerOf(jobs.get(`w${holderOf(name)}`));
+    const record = workerOf(jobs.get(keys.worker(holderOf(name))));
     if (!applyReport(jobs, given, entry, record?.by ?? "", receipt))
       return { is: "claim-ended", reason: "not-found" };
     removeWorker(jobs, holderOf(name), record);
@@ -163,7 +166,7 @@ export function report(jobs: Jobs, step: ReportStep): Reported {
 
 /** Returns the state entry of a claim that still holds its job. */
 function entryOf(jobs: Jobs, { job, token }: ClaimRef): KeyValue | undefined {
-  const [kv, revision] = [jobs.get(`c${holderOf(job)}/${job}`), token - jobs.tx.tokenBase];
+  const [kv, revision] = [jobs.get(keys.claim(holderOf(job), job)), token - jobs.tx.tokenBase];
   // Revision 0 stands for this transaction, and no caller can have that token yet.
   return revision > 0 && kv?.modRevision === revision ? kv : undefined;
 }
@@ -176,7 +179,7 @@ function cancellationOf(jobs: Jobs, name: string): ClaimEnded {
 function refusalOf(jobs: Jobs, name: string, receipt: string): Reported {
   const found = jobs.find(name);
   if (found === undefined) return { is: "claim-ended", reason: "not-found" };
-  const running = jobs.get(`c${holderOf(name)}/${name}`);
+  const running = jobs.get(keys.claim(holderOf(name), name));
   const tries = running === undefined ? found.tries : triesOf(running.value);
   if (tries.receipt === receipt) return { is: "ok", duplicate: true };
   return { is: "claim-ended", reason: "lost" };

@@ -5,7 +5,9 @@ import {
   claimText,
   holderOf,
   type Job,
+  keys,
   priorityText,
+  ranges,
   readJob,
   triesOf,
   workerOf,
@@ -85,13 +87,15 @@ export function claimJobs(
 ): ClaimResult {
   const { tx } = jobs;
   const taken: ClaimedJob[] = [];
-  if (want === 0 || jobs.get("q") !== undefined) return { taken, isCutShort: false };
+  if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
   let allowed = Infinity;
   if (concurrency !== undefined) {
     // Callers hold no claims, and can be many. Each claim that is held by id has its own record.
-    const loops = jobs.scan("w", WORKERS_MAX, CALLER_SIGN).filter(({ rest }) => rest !== worker);
+    const loops = jobs
+      .scan(ranges.workers, WORKERS_MAX, CALLER_SIGN)
+      .filter(({ rest }) => rest !== worker);
     const holders = Math.min(WORKERS_MAX + concurrency, Number.MAX_SAFE_INTEGER);
-    const others = [...loops, ...jobs.scan(`w${holderOf("")}`, holders)];
+    const others = [...loops, ...jobs.scan(keys.worker(holderOf("")), holders)];
     const running = others.reduce((sum, each) => sum + (workerOf(each)?.claims ?? 0), claims);
     allowed = concurrency - running;
   }
@@ -100,24 +104,24 @@ export function claimJobs(
   // A job that must run alone is the last of its turn.
   const isTurnFull = (): boolean =>
     bytes >= PAYLOAD_BYTES || (taken.at(-1)?.lost ?? 0) >= LOST_BEFORE_ALONE;
-  let started: readonly number[] = (rate && jobs.numbers("a")) ?? [];
+  let started: readonly number[] = (rate && jobs.numbers(keys.rate)) ?? [];
   while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0) {
     const next = nextTenant(jobs);
     if (next === undefined) break;
     const { tenant } = next;
     const room = Math.min(limit - taken.length, next.turns, left);
     let served = 0;
-    for (const { rest, value } of jobs.scan(`r${tenant}/`, room)) {
+    for (const { rest, value } of jobs.scan(ranges.ready(tenant), room)) {
       if (isTurnFull() || (priority !== undefined && !rest.startsWith(priorityText(priority))))
         break;
       const name = rest.slice(2);
-      const kv = jobs.get(`j${name}`);
+      const kv = jobs.get(keys.job(name));
       const job = kv === undefined ? undefined : readJob(kv);
       const tries = triesOf(value);
       // Only a worker loop can hold back a job until the others have ended.
       if (worker === undefined && taken.length > 0 && (tries.lost ?? 0) >= LOST_BEFORE_ALONE) break;
       if (job?.isUnreadable === true) {
-        jobs.delete(`r${tenant}/${rest}`);
+        jobs.delete(ranges.ready(tenant) + rest);
         jobs.setAside(name, job, tries, true);
         bytes += kv?.value.length ?? 0;
         served++;
@@ -130,14 +134,14 @@ export function claimJobs(
       }
       const startsAt = job === undefined ? undefined : chargeKeyRate(jobs, job);
       if (startsAt === undefined) started = counted;
-      jobs.delete(`r${tenant}/${rest}`);
+      jobs.delete(ranges.ready(tenant) + rest);
       served++;
       if (kv === undefined || job === undefined) continue;
       if (startsAt !== undefined) {
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
-      jobs.put(`c${worker ?? holderOf(name)}/${name}`, claimText(job, tries, tx.now));
+      jobs.put(keys.claim(worker ?? holderOf(name), name), claimText(job, tries, tx.now));
       taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries.lost));
       bytes += kv.value.length;
     }
@@ -145,7 +149,7 @@ export function claimJobs(
     left -= served;
     if (served === 0) break;
   }
-  if (rate !== undefined && taken.length > 0) jobs.put("a", started.join(" "));
+  if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
   return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort, isAtLimit };

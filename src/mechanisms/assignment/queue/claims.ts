@@ -44,7 +44,7 @@ import type {
   Taken,
 } from "./claim-steps.ts";
 import { CLAIM_MS_MIN, policyOf, type QueueDefinition } from "./definition.ts";
-import { CALLER_SIGN, formatJobId, formatJobNumber, IDLE_PART } from "./layout.ts";
+import { CALLER_SIGN, formatJobId, formatJobNumber, keys } from "./layout.ts";
 import { queueTurns } from "./procedures.ts";
 
 /** The maximum number of jobs that one call claims. */
@@ -195,7 +195,7 @@ export class Claims<T> implements ClaimMethods<T> {
 
   /** Waits until the waiter is woken, or for `waitMs`. The next request reports an outage. */
   async #sleep(waiter: string, waitMs: number, signal: AbortSignal | undefined): Promise<void> {
-    const key = this.#on.key(`${IDLE_PART}/${CALLER_SIGN}${waiter}`);
+    const key = this.#on.key(keys.idle(CALLER_SIGN + waiter));
     const options = { waitMs: Math.max(0, waitMs), signal };
     await waitForKey(this.#on, key, options, (kv) => kv === undefined || undefined).catch(
       (error: unknown) => {

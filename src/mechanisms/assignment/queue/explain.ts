@@ -22,7 +22,8 @@ import {
   isCaller,
   jobAt,
   jobNumber,
-  REFUSED_PART,
+  keys,
+  ranges,
   SET_ASIDE,
   STATE_LETTERS,
   triesOf,
@@ -92,10 +93,10 @@ const READS = {
   blocked: [STATE_LETTERS.blocked, COUNT],
   failed: [STATE_LETTERS.failed, COUNT],
   unreadable: [SET_ASIDE, COUNT],
-  refused: [REFUSED_PART, COUNT],
-  pause: ["q", COUNT],
-  lastNumber: ["n", { limit: 1 }],
-  workers: ["w", { limit: WORKERS_MAX, skipCount: true }],
+  refused: [ranges.refused, COUNT],
+  pause: [keys.paused, COUNT],
+  lastNumber: [keys.lastNumber, { limit: 1 }],
+  workers: [ranges.workers, { limit: WORKERS_MAX, skipCount: true }],
 } as const satisfies Record<string, readonly [part: string, Range]>;
 
 interface Found {

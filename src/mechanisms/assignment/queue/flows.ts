@@ -18,7 +18,7 @@ import {
   addFields,
   CHILD_POLICIES,
   formatJobNumber,
-  jobName,
+  keys,
   queueOf,
   refFields,
   triesText,
@@ -112,14 +112,14 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
       const index = family.added++;
       const name = root.other(prefix).create({ ...job, parent: { ...parent, index } }, part);
       const entry: ChildEntry = { prefix, name, onFailure, state: "pending" };
-      jobs.putJson(entryKey(parent.name, index), entry);
-      jobs.putJson(`m${parent.name}`, { ...family, pending: family.pending + 1 });
+      jobs.putJson(keys.child(parent.name, index), entry);
+      jobs.putJson(keys.family(parent.name), { ...family, pending: family.pending + 1 });
       if (job.isParent === true) open.push({ prefix, name });
     }
   }
   if (open[0] === undefined) return;
   const [{ name }, openUntil] = [open[0], root.tx.now + OPEN_MS];
-  root.putJson(`m${name}`, { ...familyOf(root, name), openUntil });
+  root.putJson(keys.family(name), { ...familyOf(root, name), openUntil });
   root.settleAt(openUntil, name);
 }
 
@@ -129,7 +129,7 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
  */
 export function block(jobs: Jobs, name: string, runAt: number, known?: Family): void {
   const openUntil = jobs.tx.now + OPEN_MS;
-  jobs.put(`h${name}`, triesText({ count: 0 }));
+  jobs.put(keys.blocked(name), triesText({ count: 0 }));
   updateParent(
     jobs,
     name,
@@ -138,13 +138,13 @@ export function block(jobs: Jobs, name: string, runAt: number, known?: Family): 
 }
 
 export function familyOf(jobs: Jobs, name: string): Family | undefined {
-  return jobs.getJson(`m${name}`, familySchema);
+  return jobs.getJson(keys.family(name), familySchema);
 }
 
 /** Records in the parent that a child has ended or was requeued. */
 export function notifyParent(own: Jobs, name: string, { parent }: Job, outcome: Outcome): void {
   if (parent === undefined) return;
-  const [jobs, key] = [own.other(parent.prefix), entryKey(parent.name, parent.index)];
+  const [jobs, key] = [own.other(parent.prefix), keys.child(parent.name, parent.index)];
   const family = familyOf(jobs, parent.name);
   const entry = jobs.getJson(key, childSchema);
   if (family === undefined || entry?.prefix !== own.prefix || entry.name !== name) return;
@@ -166,12 +166,12 @@ export function notifyParent(own: Jobs, name: string, { parent }: Job, outcome: 
 
 /** Stores the child counts, and unblocks the parent if it no longer needs to wait. */
 function updateParent(jobs: Jobs, name: string, family: Family): void {
-  jobs.putJson(`m${name}`, family);
-  if (family.openUntil !== undefined || jobs.get(`h${name}`) === undefined) return;
+  jobs.putJson(keys.family(name), family);
+  if (family.openUntil !== undefined || jobs.get(keys.blocked(name)) === undefined) return;
   if (family.failing > 0) return jobs.settleAt(jobs.tx.now, name);
   const job = family.pending === 0 || family.starting > 0 ? jobs.job(name) : undefined;
   if (job === undefined) return;
-  jobs.delete(`h${name}`);
+  jobs.delete(keys.blocked(name));
   if (family.runAt > jobs.tx.now) jobs.delay(name, { count: 0 }, family.runAt);
   else jobs.admit(name, job, { count: 0 });
 }
@@ -181,10 +181,10 @@ function updateParent(jobs: Jobs, name: string, family: Family): void {
  * were not all added in time.
  */
 export function failIfDue(jobs: Jobs, name: string, { openUntil, failing, error }: Family): void {
-  const job = jobs.get(`h${name}`) === undefined ? undefined : jobs.job(name);
+  const job = jobs.get(keys.blocked(name)) === undefined ? undefined : jobs.job(name);
   const isOpen = openUntil !== undefined;
   if (job === undefined || (isOpen ? openUntil > jobs.tx.now : failing === 0)) return;
-  jobs.delete(`h${name}`);
+  jobs.delete(keys.blocked(name));
   if (isOpen) detachChildren(jobs, name, true);
   const why = isOpen ? "the process that added the flow stopped before the last job" : error;
   jobs.end(name, job, { count: 0, error: why }, { is: "failed" }, false);
@@ -192,11 +192,7 @@ export function failIfDue(jobs: Jobs, name: string, { openUntil, failing, error 
 
 /** Detaches the children from a parent. If `cancels` is true, also cancels unfinished children. */
 export function detachChildren(jobs: Jobs, name: string, cancels: boolean): void {
-  if (jobs.get(`m${name}`) === undefined) return;
-  jobs.delete(`m${name}`);
+  if (jobs.get(keys.family(name)) === undefined) return;
+  jobs.delete(keys.family(name));
   jobs.settleAt(jobs.tx.now, name, cancels ? "cancel" : "forget");
-}
-
-function entryKey(parent: string, index: number): string {
-  return `o${parent}/${jobName(index)}`;
 }

@@ -6,7 +6,7 @@ import { readPages, type Paging } from "../../kit/pages.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { withoutUndefined } from "../../kit/results.ts";
 import { childSchema, type Outcome } from "./flows.ts";
-import { type JobState, queueOf, formatJobId, formatJobNumber } from "./layout.ts";
+import { formatJobId, formatJobNumber, type JobState, queueOf, ranges } from "./layout.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
@@ -97,7 +97,7 @@ export async function* childrenOf(
   parent: string,
   call: CallOptions,
 ): AsyncGenerator<ChildInfo, void> {
-  for await (const { kvs } of readPages(on, `o${parent}/`, call, PAGING))
+  for await (const { kvs } of readPages(on, ranges.children(parent), call, PAGING))
     yield* kvs.flatMap((kv) => childOf(kv) ?? []);
 }
 

@@ -21,19 +21,19 @@ import { freeSlot, takeSlot } from "./key-slots.ts";
 import {
   addFields,
   encodeInstant,
-  IDLE_PART,
   instantOf,
   type Job,
   jobName,
   jobNumber,
   jobRecord,
   type JobState,
+  keys,
   type Notes,
-  priorityText,
+  ranges,
   readJob,
-  REFUSED_PART,
   SET_ASIDE,
   STATE_LETTERS,
+  type TimedKind,
   type Tries,
   triesOf,
   triesText,
@@ -145,7 +145,7 @@ export class Jobs {
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines, owner?: JobOwner) {
     [this.tx, this.prefix, this.deadlines, this.owner] = [tx, prefix, deadlines, owner];
-    this.idle = new IdleWorkers(tx, prefix + IDLE_PART);
+    this.idle = new IdleWorkers(tx, prefix + ranges.idle);
   }
 
   /** Returns the jobs of another queue in the same transaction. */
@@ -194,50 +194,50 @@ export class Jobs {
   }
 
   job(name: string): Job | undefined {
-    const kv = this.get(`j${name}`);
+    const kv = this.get(keys.job(name));
     return kv === undefined ? undefined : readJob(kv);
   }
 
   /** Reports whether the job was cancelled while it was running. */
   isCancelled(name: string): boolean {
-    this.#hasCancelled ??= this.scan("x", 1).length > 0;
-    return this.#hasCancelled && this.get(`x${name}`) !== undefined;
+    this.#hasCancelled ??= this.scan(ranges.cancelled, 1).length > 0;
+    return this.#hasCancelled && this.get(keys.cancelled(name)) !== undefined;
   }
 
   cancelReason(name: string): string | undefined {
-    const kv = this.get(`x${name}`);
+    const kv = this.get(keys.cancelled(name));
     return kv && text(kv.value);
   }
 
   markCancelled(name: string, reason: string): void {
     this.#hasCancelled = true;
-    this.put(`x${name}`, utf8(reason));
+    this.put(keys.cancelled(name), utf8(reason));
   }
 
   hasWorker(worker: string): boolean {
-    return this.get(`w${worker}`) !== undefined;
+    return this.get(keys.worker(worker)) !== undefined;
   }
 
   /** Returns the name of a job that workers refuse. */
   firstRefused(): string | undefined {
-    return this.scan(REFUSED_PART, 1)[0]?.rest;
+    return this.scan(ranges.refused, 1)[0]?.rest;
   }
 
   /** The number of the latest job. Not a valid number if its key is damaged. */
   get lastNumber(): number {
-    return Number(this.get("n")?.value ?? 0);
+    return Number(this.get(keys.lastNumber)?.value ?? 0);
   }
 
   /** Changes the priority of a claimed job. It applies when the job becomes ready again. */
   setPriority(name: string, priority: number): void {
     const job = this.job(name);
     if (job === undefined || job.isUnreadable === true) return;
-    this.put(`j${name}`, jobRecord.encode({ ...job, priority }));
+    this.put(keys.job(name), jobRecord.encode({ ...job, priority }));
   }
 
   /** Returns the name of the job that has this id. */
   ownerOf(id: string): string | undefined {
-    return this.get(`u${id}`)?.value;
+    return this.get(keys.id(id))?.value;
   }
 
   /**
@@ -253,16 +253,14 @@ export class Jobs {
       return kv && { name, state, job, tries: triesOf(kv.value), entry, runAt };
     };
     if (end !== undefined)
-      return (
-        at(end.is, STATE_LETTERS[end.is] + encodeInstant(end.until) + name) ??
-        at("failed", SET_ASIDE + name)
-      );
-    const delayed = this.get(`i${name}`)?.value;
-    if (delayed !== undefined) return at("delayed", `d${delayed}${name}`, instantOf(delayed));
+      return at(end.is, keys.timed(end.is, end.until, name)) ?? at("failed", SET_ASIDE + name);
+    const delayed = this.get(keys.delay(name))?.value;
+    if (delayed !== undefined)
+      return at("delayed", STATE_LETTERS.delayed + delayed + name, instantOf(delayed));
     const waits =
-      at("ready", `r${tenant}/${priorityText(priority)}${name}`) ??
-      (key === undefined ? undefined : at("parked", `p${key}/${name}`)) ??
-      (job.isParent === true ? at("blocked", `h${name}`) : undefined) ??
+      at("ready", keys.ready(tenant, priority, name)) ??
+      (key === undefined ? undefined : at("parked", keys.parked(key, name))) ??
+      (job.isParent === true ? at("blocked", keys.blocked(name)) : undefined) ??
       at("failed", SET_ASIDE + name);
     return waits ?? { name, state: "running", job, tries: { count: 0 } };
   }
@@ -271,7 +269,7 @@ export class Jobs {
   removeEntry({ name, state, job, entry = "" }: FoundJob): void {
     this.delete(entry);
     if (state === "ready") requeueTenant(this, job.tenant ?? "", 0);
-    if (state === "delayed") this.delete(`i${name}`);
+    if (state === "delayed") this.delete(keys.delay(name));
   }
 
   /** Creates a job and returns its name. */
@@ -280,14 +278,14 @@ export class Jobs {
     const number = this.lastNumber + 1;
     if (count.read(number) === undefined)
       throw fail("LAYOUT", {
-        object: `queue ${text(this.prefix as Bytes)}n`,
+        object: `queue ${text(this.prefix as Bytes)}${keys.lastNumber}`,
         what: "is not a job number",
         remedy: "Set the key to the highest job number in use.",
       });
     const [name, job] = [jobName(number), { ...given, addedAt: this.tx.now }];
-    this.put("n", String(number));
-    this.put(`j${name}`, jobRecord.encode(job));
-    if (job.id !== undefined) this.put(`u${job.id}`, name);
+    this.put(keys.lastNumber, String(number));
+    this.put(keys.job(name), jobRecord.encode(job));
+    if (job.id !== undefined) this.put(keys.id(job.id), name);
     if (job.isParent === true) block(this, name, runAt);
     else if (runAt > this.tx.now) this.delay(name, { count: 0 }, runAt);
     else this.admit(name, job, { count: 0 });
@@ -302,13 +300,13 @@ export class Jobs {
     const [{ key }, { slot }] = [job, before];
     const tries = slot === true ? { ...before, slot: undefined } : before;
     if (key !== undefined && slot !== true && !takeSlot(this, name, key, job.slots))
-      return this.put(`p${key}/${name}`, triesText(tries));
+      return this.put(keys.parked(key, name), triesText(tries));
     this.ready(name, job, tries);
   }
 
   /** Marks a job as ready to be claimed, and wakes a worker if one is needed. */
   ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries): void {
-    this.put(`r${tenant}/${priorityText(priority)}${name}`, triesText(tries));
+    this.put(keys.ready(tenant, priority, name), triesText(tries));
     const isFirst = addTenant(this, tenant, weight);
     if (this.isInTurn) return;
     if (isFirst) this.idle.wake();
@@ -322,13 +320,13 @@ export class Jobs {
 
   /** Reports whether a job is ready, and the queue is not paused. */
   hasReady(): boolean {
-    return this.scan("t", 1).length > 0 && this.get("q") === undefined;
+    return this.scan(ranges.tenants, 1).length > 0 && this.get(keys.paused) === undefined;
   }
 
   delay(name: string, tries: Tries, atMs: number): void {
-    this.put(`d${encodeInstant(atMs)}${name}`, triesText(tries));
-    this.put(`i${name}`, encodeInstant(atMs));
-    this.scheduleRipen("d", atMs);
+    this.put(keys.timed("delayed", atMs, name), triesText(tries));
+    this.put(keys.delay(name), encodeInstant(atMs));
+    this.scheduleRipen("delayed", atMs);
   }
 
   /**
@@ -342,13 +340,13 @@ export class Jobs {
       return this.setAside(name, job, tries, hasSlot);
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
-    if (this.isCancelled(name)) this.delete(`x${name}`);
-    if (tries.refusedAt !== undefined) this.delete(`y${name}`);
+    if (this.isCancelled(name)) this.delete(keys.cancelled(name));
+    if (tries.refusedAt !== undefined) this.delete(keys.refused(name));
     if (is !== "cancelled" && keepMs > 0) {
       const until = this.tx.now + keepMs;
-      this.put(`j${name}`, jobRecord.encode({ ...job, end: { is, result, until } }));
-      this.put(STATE_LETTERS[is] + encodeInstant(until) + name, triesText(tries));
-      this.scheduleRipen(STATE_LETTERS[is], until);
+      this.put(keys.job(name), jobRecord.encode({ ...job, end: { is, result, until } }));
+      this.put(keys.timed(is, until, name), triesText(tries));
+      this.scheduleRipen(is, until);
     } else this.forget(name, job, is === "cancelled");
     if (job.key !== undefined && hasSlot) freeSlot(this, job.key);
     notifyParent(this, name, job, {
@@ -360,7 +358,7 @@ export class Jobs {
     if (job.id === undefined) return;
     const next = this.replacement(job.id);
     if (next === undefined) return;
-    this.delete(`v${job.id}`);
+    this.delete(keys.replacement(job.id));
     this.create(next.job, next);
   }
 
@@ -369,16 +367,16 @@ export class Jobs {
    * The caller must already have deleted the job's state entry.
    */
   setAside(name: string, job: Job, { count, lost, refusedAt }: Tries, hasSlot: boolean): void {
-    if (refusedAt !== undefined) this.delete(`y${name}`);
+    if (refusedAt !== undefined) this.delete(keys.refused(name));
     if (this.isCancelled(name)) return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
-    const error = `this version cannot read the record ${text(`${this.prefix}j${name}` as Bytes)}`;
+    const error = `this version cannot read the record ${text((this.prefix + keys.job(name)) as Bytes)}`;
     this.put(SET_ASIDE + name, triesText({ count, lost, error }));
     if (job.key !== undefined && hasSlot) freeSlot(this, job.key);
   }
 
   /** Returns the job that replaces the running job with this id. */
   replacement(id: string): JobToAdd | undefined {
-    return this.getJson(`v${id}`, replacementSchema);
+    return this.getJson(keys.replacement(id), replacementSchema);
   }
 
   /**
@@ -387,23 +385,27 @@ export class Jobs {
    */
   forget(name: string, { id, isParent, hasNotes }: Job, isCancelled = false): void {
     if (isParent === true) detachChildren(this, name, isCancelled);
-    if (hasNotes === true) this.delete(`l${name}`);
-    this.delete(`j${name}`);
-    if (id !== undefined && this.ownerOf(id) === name) this.delete(`u${id}`);
+    if (hasNotes === true) this.delete(keys.notes(name));
+    this.delete(keys.job(name));
+    if (id !== undefined && this.ownerOf(id) === name) this.delete(keys.id(id));
   }
 
   settleAt(atMs: number, name: string, children?: SettleArgs["children"]): void {
     const { prefix } = this;
-    this.tx.due(atMs, `${prefix}m${name}`, this.deadlines.settle, { prefix, name, children });
+    this.tx.due(atMs, prefix + keys.family(name), this.deadlines.settle, {
+      prefix,
+      name,
+      children,
+    });
   }
 
   /**
    * Sets a timer for `atMs` or slightly later. The timer releases delayed jobs and deletes expired
    * entries.
    */
-  scheduleRipen(letter: string, atMs: number): void {
+  scheduleRipen(kind: TimedKind, atMs: number): void {
     const delayedAt = Math.ceil(atMs / DELAYED_STEP_MS) * DELAYED_STEP_MS;
-    const dueAt = letter === "d" ? delayedAt : retentionTimerAt(this.tx.now, atMs);
+    const dueAt = kind === "delayed" ? delayedAt : retentionTimerAt(this.tx.now, atMs);
     this.tx.due(dueAt, this.prefix, this.deadlines.ripen, { prefix: this.prefix });
   }
 }

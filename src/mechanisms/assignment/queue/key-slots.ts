@@ -9,7 +9,7 @@
  */
 import { type Policy, RULES, type State } from "../../aggregation/limit/algorithms.ts";
 import type { Jobs } from "./jobs.ts";
-import { encodeInstant, type Job, jobName, jobNumber, triesOf } from "./layout.ts";
+import { type Job, jobName, jobNumber, keys, ranges, triesOf } from "./layout.ts";
 
 /**
  * The maximum number of waiting jobs that become ready when a job with the same ordering key ends.
@@ -27,14 +27,14 @@ interface KeyUsage {
 }
 
 function keyUsage(jobs: Jobs, key: string): KeyUsage {
-  const [slots = 0, holder = 0, ...rate] = jobs.numbers(`k${key}`);
+  const [slots = 0, holder = 0, ...rate] = jobs.numbers(keys.keyUsage(key));
   return { slots, holder, rate };
 }
 
 /** Takes a slot of `key` for a job. Returns false if all are taken, or other jobs wait for one. */
 export function takeSlot(jobs: Jobs, name: string, key: string, slots = 1): boolean {
   const usage = keyUsage(jobs, key);
-  if (usage.slots >= slots || jobs.scan(`p${key}/`, 1).length > 0) return false;
+  if (usage.slots >= slots || jobs.scan(ranges.parked(key), 1).length > 0) return false;
   setKeyUsage(jobs, key, { ...usage, slots: usage.slots + 1, holder: jobNumber(name) });
   return true;
 }
@@ -48,13 +48,14 @@ export function slotHolder(jobs: Jobs, key: string): string | undefined {
 
 function setKeyUsage(jobs: Jobs, key: string, { slots, holder, rate }: KeyUsage): void {
   const [until = 0] = rate;
-  if (slots > 0 || until > jobs.tx.now) jobs.put(`k${key}`, [slots, holder, ...rate].join(" "));
-  else jobs.delete(`k${key}`);
+  if (slots > 0 || until > jobs.tx.now)
+    jobs.put(keys.keyUsage(key), [slots, holder, ...rate].join(" "));
+  else jobs.delete(keys.keyUsage(key));
   // If no job uses the ordering key, schedule its usage record to be deleted when the rate-limit
   // state expires.
   if (slots > 0 || until <= jobs.tx.now) return;
-  jobs.put(`z${encodeInstant(until)}${key}`, "");
-  jobs.scheduleRipen("z", until);
+  jobs.put(keys.timed("idleKey", until, key), "");
+  jobs.scheduleRipen("idleKey", until);
 }
 
 /** Deletes the usage of an idle ordering key if its rate-limit state has expired. */
@@ -67,10 +68,10 @@ export function expireKeyUsage(jobs: Jobs, key: string): void {
 export function freeSlot(jobs: Jobs, key: string): void {
   const usage = keyUsage(jobs, key);
   let [slots, { holder }] = [Math.max(0, usage.slots - 1), usage];
-  for (const { rest: name, value } of jobs.scan(`p${key}/`, UNPARK_MAX)) {
+  for (const { rest: name, value } of jobs.scan(ranges.parked(key), UNPARK_MAX)) {
     const job = jobs.job(name);
     if (job !== undefined && slots >= (job.slots ?? 1)) break;
-    jobs.delete(`p${key}/${name}`);
+    jobs.delete(keys.parked(key, name));
     if (job === undefined) continue;
     [slots, holder] = [slots + 1, jobNumber(name)];
     jobs.ready(name, job, triesOf(value));

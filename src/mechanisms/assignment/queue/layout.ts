@@ -52,8 +52,52 @@ export const STATE_LETTERS = {
 } as const;
 export type JobState = keyof typeof STATE_LETTERS;
 
-export const IDLE_PART = "b";
-export const REFUSED_PART = "y";
+/** The entries whose keys begin with an instant, in the order in which `ripen` visits them. */
+export const TIMED_KINDS = ["delayed", "done", "failed", "idleKey"] as const;
+export type TimedKind = (typeof TIMED_KINDS)[number];
+
+/** What the keys of each range begin with. */
+export const ranges = {
+  jobs: "j",
+  tenants: "t",
+  workers: "w",
+  idle: "b",
+  cancelled: "x",
+  refused: "y",
+  ready: (tenant: string): string => `${STATE_LETTERS.ready}${tenant}/`,
+  parked: (key: string): string => `${STATE_LETTERS.parked}${key}/`,
+  claims: (worker: string): string => `${STATE_LETTERS.running}${worker}/`,
+  timed: (kind: TimedKind): string => (kind === "idleKey" ? "z" : STATE_LETTERS[kind]),
+  children: (job: string): string => `o${job}/`,
+} as const;
+
+/** The keys that the header describes. `job` is a job's name, and `key` is an ordering key. */
+export const keys = {
+  job: (job: string): string => ranges.jobs + job,
+  ready: (tenant: string, priority: number | undefined, job: string): string =>
+    ranges.ready(tenant) + priorityText(priority) + job,
+  timed: (kind: TimedKind, atMs: number, jobOrKey: string): string =>
+    ranges.timed(kind) + encodeInstant(atMs) + jobOrKey,
+  delay: (job: string): string => `i${job}`,
+  parked: (key: string, job: string): string => ranges.parked(key) + job,
+  blocked: (job: string): string => STATE_LETTERS.blocked + job,
+  claim: (worker: string, job: string): string => ranges.claims(worker) + job,
+  lastNumber: "n",
+  id: (id: string): string => `u${id}`,
+  replacement: (id: string): string => `v${id}`,
+  keyUsage: (key: string): string => `k${key}`,
+  tenant: (ticket: string, tenant: string): string => `${ranges.tenants}${ticket}/${tenant}`,
+  ticket: (tenant: string): string => `g${tenant}`,
+  worker: (worker: string): string => ranges.workers + worker,
+  idle: (worker: string): string => `${ranges.idle}/${worker}`,
+  cancelled: (job: string): string => ranges.cancelled + job,
+  refused: (job: string): string => ranges.refused + job,
+  notes: (job: string): string => `l${job}`,
+  family: (job: string): string => `m${job}`,
+  child: (job: string, index: number): string => ranges.children(job) + jobName(index),
+  paused: "q",
+  rate: "a",
+} as const;
 
 export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"] as const;
 export type ChildPolicy = (typeof CHILD_POLICIES)[number];
@@ -338,8 +382,9 @@ export function queueOf({ prefix }: JobRef): string {
 
 /** Returns the job name in an entry's key. `rest` is the key after its first letter. */
 export function jobAt(letter: string, rest: string): string {
-  if ("def".includes(letter)) return afterInstant(rest);
-  return rest.slice(rest.lastIndexOf("/") + 1 + (letter === "r" ? priorityText().length : 0));
+  if (TIMED_KINDS.some((kind) => ranges.timed(kind) === letter)) return afterInstant(rest);
+  const priority = letter === STATE_LETTERS.ready ? priorityText() : "";
+  return rest.slice(rest.lastIndexOf("/") + 1 + priority.length);
 }
 
 const INSTANT_DIGITS = 9;

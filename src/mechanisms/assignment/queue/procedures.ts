@@ -24,15 +24,17 @@ import { expireKeyUsage, slotHolder } from "./key-slots.ts";
 import {
   addFields,
   afterInstant,
-  encodeInstant,
   holderOf,
   instantOf,
   isCaller,
   jobRecord,
   type JobRef,
+  keys,
   notesSchema,
+  ranges,
   refFields,
   SET_ASIDE,
+  TIMED_KINDS,
   triesOf,
   workerOf,
   WORKERS_MAX,
@@ -118,19 +120,19 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
   (tx, { prefix }) => {
     const jobs = jobsOf(tx, prefix);
     let left = PAGE;
-    for (const letter of ["d", "e", "f", "z"]) {
-      const front = left === 0 ? [] : jobs.scan(letter, left);
+    for (const kind of TIMED_KINDS) {
+      const front = left === 0 ? [] : jobs.scan(ranges.timed(kind), left);
       const due = front.filter(({ rest }) => instantOf(rest) <= tx.now);
       left -= due.length;
       for (const { rest, value } of due) {
         if (jobs.isPageFull) return tx.due(tx.now, prefix, ripen, { prefix });
-        jobs.delete(letter + rest);
+        jobs.delete(ranges.timed(kind) + rest);
         const name = afterInstant(rest);
-        if (letter === "z") expireKeyUsage(jobs, name);
-        if (letter === "d") jobs.delete(`i${name}`);
-        const job = letter === "z" ? undefined : jobs.job(name);
+        if (kind === "idleKey") expireKeyUsage(jobs, name);
+        if (kind === "delayed") jobs.delete(keys.delay(name));
+        const job = kind === "idleKey" ? undefined : jobs.job(name);
         if (job === undefined) continue;
-        if (letter === "d") jobs.admit(name, job, triesOf(value));
+        if (kind === "delayed") jobs.admit(name, job, triesOf(value));
         else if (job.isUnreadable === true) jobs.setAside(name, job, triesOf(value), false);
         else jobs.forget(name, job);
       }
@@ -160,7 +162,7 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
     const family = familyOf(jobs, name);
     if (family !== undefined) return failIfDue(jobs, name, family);
     if (children === undefined) return;
-    const from = `${prefix}o${name}/` as Bytes;
+    const from = (prefix + ranges.children(name)) as Bytes;
     // An entry holds its child's result, so it can be large.
     const { kvs, more } = rangeByBytes(
       tx,
@@ -216,12 +218,12 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "look":
         return inspect(jobs, nameOf(jobs, step.name));
       case "pause":
-        if (jobs.get("q") !== undefined) return { is: "ok", duplicate: true };
-        jobs.put("q", "");
+        if (jobs.get(keys.paused) !== undefined) return { is: "ok", duplicate: true };
+        jobs.put(keys.paused, "");
         return { is: "ok" };
       case "resume":
-        if (jobs.get("q") === undefined) return { is: "ok", duplicate: true };
-        jobs.delete("q");
+        if (jobs.get(keys.paused) === undefined) return { is: "ok", duplicate: true };
+        jobs.delete(keys.paused);
         jobs.wakeIfReady();
         return { is: "ok" };
     }
@@ -241,7 +243,7 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
     if (job.isParent === true) requireComplete(jobs, known);
     if (replace !== true) return { is: "taken", name: known };
     if (jobs.find(known)?.state === "running") {
-      jobs.putJson(`v${id}`, { job, atMs, delayMs } satisfies JobToAdd);
+      jobs.putJson(keys.replacement(id), { job, atMs, delayMs } satisfies JobToAdd);
       return { is: "added", name: known };
     }
     cancel(jobs, known, "replaced");
@@ -264,7 +266,7 @@ function requireComplete(jobs: Jobs, name: string): void {
  * it. The job may also be gone, because cancelling an unreadable job can leave its id behind.
  */
 function isUnfinished(jobs: Jobs, name: string): boolean {
-  const kv = jobs.get(`j${name}`);
+  const kv = jobs.get(keys.job(name));
   return kv !== undefined && jobRecord.decode(kv).end === undefined;
 }
 
@@ -287,7 +289,7 @@ export function inspect(jobs: Jobs, name: string): QueueReply {
   const found = jobs.find(name);
   if (found === undefined) return { is: "none" };
   const { job, state } = found;
-  const notes = job.hasNotes === true ? jobs.getJson(`l${name}`, notesSchema) : undefined;
+  const notes = job.hasNotes === true ? jobs.getJson(keys.notes(name), notesSchema) : undefined;
   const ahead = state === "parked" ? slotHolder(jobs, job.key ?? "") : undefined;
   const running = state === "running" ? runningAttempt(jobs, name) : undefined;
   return { is: "found", found: { ...found, notes, ahead, ...running } };
@@ -296,11 +298,13 @@ export function inspect(jobs: Jobs, name: string): QueueReply {
 /** Finds the worker that has claimed a job. */
 function runningAttempt(jobs: Jobs, name: string): Pick<FoundJob, "by" | "tries"> | undefined {
   const attemptOf = (worker: string): Pick<FoundJob, "by" | "tries"> | undefined => {
-    const entry = jobs.get(`c${worker}/${name}`);
-    return entry && { by: workerOf(jobs.get(`w${worker}`))?.by, tries: triesOf(entry.value) };
+    const entry = jobs.get(keys.claim(worker, name));
+    return (
+      entry && { by: workerOf(jobs.get(keys.worker(worker)))?.by, tries: triesOf(entry.value) }
+    );
   };
   let attempt = attemptOf(holderOf(name));
-  for (const { rest } of attempt === undefined ? jobs.scan("w", WORKERS_MAX) : [])
+  for (const { rest } of attempt === undefined ? jobs.scan(ranges.workers, WORKERS_MAX) : [])
     if (!isCaller(rest)) attempt ??= attemptOf(rest);
   return attempt;
 }
@@ -313,7 +317,7 @@ export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   if (state === "running") {
     const duplicate = jobs.isCancelled(name);
     jobs.markCancelled(name, reason);
-    if (job.id !== undefined) jobs.delete(`v${job.id}`);
+    if (job.id !== undefined) jobs.delete(keys.replacement(job.id));
     return { is: "ok", duplicate, started: true };
   }
   jobs.removeEntry(found);
@@ -327,7 +331,7 @@ export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
  * LAYOUT if the job is unreadable.
  */
 function retry(jobs: Jobs, name: string): QueueReply {
-  const kv = jobs.get(`j${name}`);
+  const kv = jobs.get(keys.job(name));
   if (kv === undefined) return { is: "none", exists: false };
   const job = jobRecord.decode(kv);
   const { end, ...fresh } = job;
@@ -352,11 +356,11 @@ function retry(jobs: Jobs, name: string): QueueReply {
     return { is: "children", why };
   }
   const entry =
-    isSetAside || end === undefined ? SET_ASIDE + name : `f${encodeInstant(end.until)}${name}`;
+    isSetAside || end === undefined ? SET_ASIDE + name : keys.timed("failed", end.until, name);
   const { history } = triesOf(jobs.get(entry)?.value ?? EMPTY);
   jobs.delete(entry);
-  jobs.put(`j${name}`, jobRecord.encode(fresh));
-  if (id !== undefined) jobs.put(`u${id}`, name);
+  jobs.put(keys.job(name), jobRecord.encode(fresh));
+  if (id !== undefined) jobs.put(keys.id(id), name);
   notifyParent(jobs, name, job, { state: "pending" });
   if (family === undefined) jobs.admit(name, fresh, { count: 0, history });
   else block(jobs, name, jobs.tx.now, family);

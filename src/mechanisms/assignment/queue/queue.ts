@@ -55,6 +55,8 @@ import {
   jobName,
   jobRecord,
   type JobState,
+  keys,
+  ranges,
   STATE_LETTERS,
 } from "./layout.ts";
 import type { ClaimMethods } from "./claim-types.ts";
@@ -309,7 +311,7 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
     if (keepMs === 0)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
     if (found === undefined) return gone;
-    const end = await waitForKey(this.#on, this.#on.key(`j${found.name}`), options, (kv) =>
+    const end = await waitForKey(this.#on, this.#on.key(keys.job(found.name)), options, (kv) =>
       kv === undefined ? "gone" : jobRecord.decode(kv).end,
     );
     if (end === "gone") return gone;
@@ -377,7 +379,7 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
   }
 
   async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
-    const part = options?.state === undefined ? "j" : this.#letterOf(options.state);
+    const part = options?.state === undefined ? ranges.jobs : this.#letterOf(options.state);
     requireListOptions(this.#on, options, Object.keys(STATE_LETTERS));
     await waitForStaged(this.#on, { signal: options.signal, timeoutMs: options.timeoutMs });
     yield* listItems(this.#on, options, {
@@ -396,7 +398,7 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
     if (found === undefined) return;
     yield* listItems(this.#on, options, {
       states: CHILD_STATES,
-      part: `o${found.name}/`,
+      part: ranges.children(found.name),
       paging: PAGING,
       mayBeLarge: true,
       read: (kvs) => kvs.map(childOf),

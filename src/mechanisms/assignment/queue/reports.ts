@@ -22,6 +22,7 @@ import {
   type Job,
   jobNumber,
   jobRecord,
+  keys,
   linesSchema,
   LOG_LINES_MAX,
   notesSchema,
@@ -93,7 +94,7 @@ export function applyReport(
 ): boolean {
   if (jobs.owner === undefined && isPlainSuccess(jobs, report, claim)) {
     jobs.tx.delete(claim.key);
-    jobs.delete(`j${report.job}`);
+    jobs.delete(keys.job(report.job));
     return true;
   }
   const job = jobs.job(report.job);
@@ -112,7 +113,7 @@ function isPlainSuccess(jobs: Jobs, report: Report, claim: KeyValue): boolean {
   if (report.is !== "done" || report.changes !== undefined || !claim.value.startsWith(PLAIN))
     return false;
   // The record must not have changed since the claim. Revision 0 stands for this transaction.
-  const { modRevision = 0 } = jobs.get(`j${report.job}`) ?? {};
+  const { modRevision = 0 } = jobs.get(keys.job(report.job)) ?? {};
   return modRevision > 0 && modRevision < claim.modRevision && !jobs.isCancelled(report.job);
 }
 
@@ -161,14 +162,14 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   }
   if (outcome === "refused") {
     const { refusedAt = now } = tries;
-    jobs.put(`y${name}`, "");
+    jobs.put(keys.refused(name), "");
     const isFinal = now - refusedAt >= REFUSED_MS;
     const refused = { ...uncounted, error, refusedAt };
     // Idle workers take turns. After a fixed delay, a job could meet the same one every time.
     const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + now - refusedAt);
     return endAttempt(jobs, name, job, refused, isFinal, now + Math.ceil(delayMs));
   }
-  if (tries.refusedAt !== undefined) jobs.delete(`y${name}`);
+  if (tries.refusedAt !== undefined) jobs.delete(keys.refused(name));
   const ended = { ...withEnded(jobs, tries, by, error, stack), refusedAt: undefined };
   if (outcome === "done") return succeed(jobs, job, ended, report, true);
   const failures = tries.count - (tries.lost ?? 0);
@@ -226,11 +227,11 @@ export function isCulprit({ retry: [attempts = 1] }: Job, { lost = 0 }: Tries): 
 }
 
 function storeNotes(jobs: Jobs, job: Job, { job: name, claim, value, lines = [] }: Report): void {
-  const old = jobs.getJson(`l${name}`, notesSchema);
+  const old = jobs.getJson(keys.notes(name), notesSchema);
   const all = old?.earlier.concat(old.claim === claim ? [] : old.lines) ?? [];
   const earlier = all.slice(Math.max(0, all.length + lines.length - LOG_LINES_MAX));
   const progress = value === undefined ? old?.progress : value;
-  jobs.putJson(`l${name}`, { claim, progress, earlier, lines });
+  jobs.putJson(keys.notes(name), { claim, progress, earlier, lines });
   if (old === undefined && job.isUnreadable !== true)
-    jobs.put(`j${name}`, jobRecord.encode({ ...job, hasNotes: true }));
+    jobs.put(keys.job(name), jobRecord.encode({ ...job, hasNotes: true }));
 }

@@ -12,7 +12,7 @@ import { outageGraceMs } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
 import { type ClaimedJob, claimedJob, claimJobs, type ClaimResult } from "./claiming.ts";
-import { PRIORITY_MAX, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
+import { keys, PRIORITY_MAX, ranges, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
 import type { Jobs } from "./jobs.ts";
 import { applyLateReport, applyReport, type Report, reportSchema } from "./reports.ts";
 import { removeWorker, storeWorker } from "./worker-records.ts";
@@ -95,7 +95,7 @@ export interface QueueRules {
 
 export const RULES: QueueRules = {
   claimOf: (jobs, worker, { job, claim }) => {
-    const kv = jobs.get(`c${worker}/${job}`);
+    const kv = jobs.get(keys.claim(worker, job));
     return kv?.modRevision === claim ? kv : undefined;
   },
 };
@@ -105,7 +105,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const { tx } = jobs;
   // Claims take little room, and without them a store that is full of jobs could not drain.
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
-  const before = workerOf(jobs.get(`w${worker}`));
+  const before = workerOf(jobs.get(keys.worker(worker)));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
   jobs.isInTurn = true;
   jobs.idle.arrive(worker);
@@ -154,7 +154,7 @@ export function goIdle(
 /** Lists the jobs that a worker has claimed, except those in `knows`. Writes nothing. */
 export function claimsOf(jobs: Jobs, worker: string, knows: Record<string, number>): TurnResult {
   const unknown = jobs
-    .scan(`c${worker}/`, CLAIMS_MAX)
+    .scan(ranges.claims(worker), CLAIMS_MAX)
     .flatMap(({ rest: name, value, modRevision: claim }) => {
       const job = knows[name] === claim ? undefined : jobs.job(name);
       if (job === undefined || job.isUnreadable === true) return [];

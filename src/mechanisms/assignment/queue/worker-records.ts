@@ -5,7 +5,15 @@
  */
 import { LOST_BEFORE_ALONE, OUTAGE_MS } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
-import { triesOf, workerId, workerOf, type WorkerRecord, WORKERS_MAX } from "./layout.ts";
+import {
+  keys,
+  ranges,
+  triesOf,
+  workerId,
+  workerOf,
+  type WorkerRecord,
+  WORKERS_MAX,
+} from "./layout.ts";
 import type { ExpireArgs, Jobs } from "./jobs.ts";
 import { asLost, endAttempt, isCulprit } from "./reports.ts";
 
@@ -30,22 +38,22 @@ export function storeWorker(
 ): void {
   const { tx, prefix } = jobs;
   if (dueAt !== undefined && dueAt <= record.until)
-    return jobs.putJson(`w${worker}`, { ...record, dueAt });
-  if (dueAt !== undefined) tx.cancelDue(dueAt, `${prefix}w${worker}`);
-  tx.due(record.until, `${prefix}w${worker}`, jobs.deadlines.expire, { prefix, worker });
-  jobs.putJson(`w${worker}`, { ...record, dueAt: record.until });
+    return jobs.putJson(keys.worker(worker), { ...record, dueAt });
+  if (dueAt !== undefined) tx.cancelDue(dueAt, prefix + keys.worker(worker));
+  tx.due(record.until, prefix + keys.worker(worker), jobs.deadlines.expire, { prefix, worker });
+  jobs.putJson(keys.worker(worker), { ...record, dueAt: record.until });
 }
 
 export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
-  if (record !== undefined) jobs.tx.cancelDue(record.dueAt, `${jobs.prefix}w${worker}`);
-  jobs.delete(`w${worker}`);
+  if (record !== undefined) jobs.tx.cancelDue(record.dueAt, jobs.prefix + keys.worker(worker));
+  jobs.delete(keys.worker(worker));
 }
 
 /** Ends one page of the claims of a worker that has stopped reporting. */
 export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_PAGE): void {
   const { tx, prefix } = jobs;
   const { worker } = args;
-  const record = workerOf(jobs.get(`w${worker}`));
+  const record = workerOf(jobs.get(keys.worker(worker)));
   if (record !== undefined) {
     const { until, claims, graceMs } = record;
     if (until > tx.now) return storeWorker(jobs, worker, record, undefined);
@@ -54,18 +62,18 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
       return storeWorker(jobs, worker, extended, undefined);
     }
   }
-  jobs.delete(`w${worker}`);
+  jobs.delete(keys.worker(worker));
   jobs.idle.remove(worker);
   // The ended claims may have kept other workers at the queue's concurrency limit.
   if ((record?.claims ?? 0) > 0) jobs.wakeIfReady();
   const by = record?.by ?? args.by ?? "";
   const again = (): void =>
-    tx.due(tx.now, `${prefix}w${worker}`, jobs.deadlines.expire, { prefix, worker, by });
-  const claims = jobs.scan(`c${worker}/`, page);
+    tx.due(tx.now, prefix + keys.worker(worker), jobs.deadlines.expire, { prefix, worker, by });
+  const claims = jobs.scan(ranges.claims(worker), page);
   for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
     const job = jobs.job(name);
     if (at > 0 && jobs.isPageFull) return again();
-    jobs.delete(`c${worker}/${name}`);
+    jobs.delete(keys.claim(worker, name));
     if (job === undefined) continue;
     const held = { ...triesOf(value), lostClaim: modRevision };
     if ((held.lost ?? 0) >= LOST_BEFORE_ALONE && record?.claims !== 1) {
@@ -87,5 +95,5 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
 
 /** Returns the readable records of the workers. */
 export function workersOf(jobs: Jobs): readonly WorkerRecord[] {
-  return jobs.scan("w", WORKERS_MAX).flatMap((each) => workerOf(each) ?? []);
+  return jobs.scan(ranges.workers, WORKERS_MAX).flatMap((each) => workerOf(each) ?? []);
 }

@@ -19,7 +19,7 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { policyOf, type QueueDefinition } from "./definition.ts";
-import { formatJobId, IDLE_PART } from "./layout.ts";
+import { formatJobId, keys, ranges } from "./layout.ts";
 import { queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
 import type { Report } from "./reports.ts";
@@ -54,7 +54,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   constructor(on: PrimitiveObject, claimMs: number, events: kit.WorkerEvents<JobTask>) {
     [this.#on, this.claimMs, this.#events] = [on, claimMs, events];
     this.#id = `${id63(on.layer.entropy).toString(36)}.`;
-    this.idleKey = on.key(`${IDLE_PART}/${this.#id}`);
+    this.idleKey = on.key(keys.idle(this.#id));
     this.#rename();
   }
 
@@ -167,8 +167,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   }
 
   async #watchCancellations(signal: AbortSignal): Promise<void> {
-    const { length } = this.#on.withNamespace(this.#on.key("x"));
-    for await (const update of followRange(this.#on, "x", { signal })) {
+    const { length } = this.#on.withNamespace(this.#on.key(ranges.cancelled));
+    for await (const update of followRange(this.#on, ranges.cancelled, { signal })) {
       if (update.kind === "current") this.#cancelled.clear();
       const events =
         update.kind === "changes" ? update.events : update.kvs.map((kv) => ({ kind: "put", kv }));

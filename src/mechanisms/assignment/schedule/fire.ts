@@ -14,7 +14,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { utf8 } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { unwrapStep } from "../../kit/batch.ts";
-import { jobRecord } from "../queue/layout.ts";
+import { jobRecord, keys } from "../queue/layout.ts";
 import { queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
 import type { FireArgs } from "./procedures.ts";
@@ -98,7 +98,7 @@ function addJob(tx: Tx, target: Target, at: number): string {
 }
 
 function hasEnded(tx: Tx, { queue, job }: NonNullable<ScheduleState["added"]>): boolean {
-  const kv = tx.get(`${queuePrefix(queue)}j${job}` as Bytes);
+  const kv = tx.get((queuePrefix(queue) + keys.job(job)) as Bytes);
   // An unreadable job will not run, so the schedule must not wait for it.
   const found = kv && jobRecord.read(kv);
   return found === undefined || found.end !== undefined;
