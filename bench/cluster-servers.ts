@@ -9,7 +9,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { freePorts } from "../test/support/free-ports.ts";
-import { Links } from "../test/cluster/fault-proxy/links.ts";
+import { Links } from "../test/system/cluster/fault-proxy/links.ts";
 import type { BenchServer } from "./servers.ts";
 import { CLI, flushesOf, fetchText, scratchDirectory } from "./servers.ts";
 

@@ -6,7 +6,7 @@
  *   or on further backends. Such a file imports `test/support/effort.ts`, directly or not.
  */
 import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, relative } from "node:path";
 
 export const TIERS = ["short", "ci", "long"] as const;
 export type Tier = (typeof TIERS)[number];
@@ -31,7 +31,7 @@ export function isInTier(path: string, tier: Tier): boolean {
   const named = TIERS.find((each) => path.endsWith(`.${each}.test.js`)) ?? "short";
   if (named === tier) return true;
   if (tier === "long") return importsEffort(path);
-  return named === "short" && path.startsWith(join(DIST, "test", "conformance"));
+  return named === "short" && relative(DIST, path).includes("conformance");
 }
 
 function importsEffort(path: string): boolean {

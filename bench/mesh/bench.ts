@@ -8,7 +8,7 @@
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { must } from "../../src/base/assert.ts";
-import { measureRepair } from "../../src/mesh/anti-entropy/measure.ts";
+import { measureRepair } from "../../test/support/measure-repair.ts";
 import { exitWithError } from "../../tools/command-line.ts";
 import { formatNumber } from "../../tools/figures/rows.ts";
 import type { BenchOptions } from "../options.ts";

@@ -14,7 +14,5 @@ export interface Variant {
   readonly name: string;
   /** The reason why this variant cannot run on this machine, if any. */
   readonly skip?: string | false | undefined;
-  /** Runs one test at a time, so that on a slow store no call times out behind another test's. */
-  readonly isSerial?: boolean | undefined;
   open(): Promise<OpenVariant>;
 }

@@ -2,7 +2,7 @@
  * The procedures of all primitives. Servers and embedded backends register this list, and refuse
  * every other procedure.
  *
- * A released version stays in this list beside its successor. `test/releases` checks both rules:
+ * A released version stays in this list beside its successor. `test/system/releases` checks both rules:
  * - A version that clients call stays for one more release, so that older clients keep working.
  * - A version that a deadline runs stays for good, because a stored deadline can be years old.
  */

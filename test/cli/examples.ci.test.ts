@@ -34,7 +34,7 @@ test("[CLI-8] the help of each command has two to four examples", () => {
 
 function chosen({ path, examples }: typeof ROOT): readonly string[] {
   if (isLong) return examples;
-  // test/cluster/up.ci.test.ts runs `up`. Two at once could choose the same ports.
+  // test/system/cluster/up.ci.test.ts runs `up`. Two at once could choose the same ports.
   return examples.slice(0, 1).filter((each) => path !== "up" && each.includes(`quorate ${path}`));
 }
 

@@ -12,7 +12,7 @@ import { getHeapSpaceStatistics } from "node:v8";
 import { openFilesMax, prepareProcess } from "../../src/cli/process-tuning.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { Authority, noOpenssl } from "../server/authority.ts";
-import { Process, ProcessCluster } from "../cluster/processes.ts";
+import { Process, ProcessCluster } from "../system/cluster/processes.ts";
 import { until } from "../support/until.ts";
 
 /** With a lower open file limit, the server does not grow its descriptor table. */

@@ -1,7 +1,7 @@
 /** Tests `quorate topic` from a shell. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { upTo } from "../../src/conformance/support/shorthands.ts";
+import { upTo } from "../support/shorthands.ts";
 import { Shell } from "./shell.ts";
 
 test("[TOP-16] the CLI publishes the lines of its input in order, and tails them", async () => {

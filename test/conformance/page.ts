@@ -40,7 +40,7 @@ for (const name of positionals.length > 0 ? positionals : Object.keys(BACKENDS))
   const { guarantee } = (await open.client("page")).commitment.keyspace;
   await open.close();
   const env = { ...process.env, QUORATE_BACKEND: variant.name };
-  const args = [RUNNER, "--match", "test/conformance/", "--at-once", "5"];
+  const args = [RUNNER, "--match", "conformance", "--except", "protocol/", "--at-once", "5"];
   const { status, stdout } = spawnSync(process.execPath, args, { env, encoding: "utf8" });
   const totals = stdout.trimEnd().split("\n").at(-1);
   console.log(`${name} ${status === 0 ? totals : stdout}`);

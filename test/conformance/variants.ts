@@ -287,6 +287,7 @@ const byTier: Readonly<Record<string, readonly Variant[]>> = {
   // The variants that neither of those has run.
   long: [
     fileVariant,
+    storageVariant,
     etcdApiVariant,
     postgresVariant,
     redisExecutorVariant,

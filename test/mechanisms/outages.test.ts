@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { apis } from "../../src/mechanisms/apis.ts";
 import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
-import { MemoryParticipant } from "../../src/conformance/support/participant.ts";
-import { createJob } from "../../src/conformance/support/window-job.ts";
+import { MemoryParticipant } from "./agreement/two-phase/participant.ts";
+import { createJob } from "./aggregation/windows/job.ts";
 import { faultyConnection } from "./faulty-connection.ts";
 
 type Act = (q: Quorate) => unknown;

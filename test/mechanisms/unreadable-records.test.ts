@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../src/base/assert.ts";
 import { utf8 } from "../../src/base/bytes.ts";
-import { take } from "../../src/conformance/support/shorthands.ts";
+import { take } from "../support/shorthands.ts";
 import { define, type Quorate, steps } from "../../src/sdk/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 

@@ -10,7 +10,7 @@ import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
 import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
 import { redisMissing, startRedis } from "../backends/redis/redis-process.ts";
 import { Shell } from "../cli/shell.ts";
-import { ProcessCluster } from "../cluster/processes.ts";
+import { ProcessCluster } from "../system/cluster/processes.ts";
 
 function openShell(t: TestContext): Shell {
   const shell = new Shell();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { utf8 } from "../../base/bytes.ts";
 import type { WatchBatch } from "../../contract/keyspace.ts";
-import { until } from "../support/until.ts";
+import { until } from "../until.ts";
 import type { Case } from "./fixture.ts";
 import { collectEvents, failsWith, formatEvent } from "./fixture.ts";
 

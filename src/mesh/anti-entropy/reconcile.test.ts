@@ -5,7 +5,7 @@ import { Malformed } from "../../base/codec.ts";
 import { prng } from "../../base/prng.ts";
 import type { Peers, Service } from "../peers.ts";
 import { REQUEST_BYTES_MAX } from "../peers.ts";
-import { measureRepair } from "./measure.ts";
+import { measureRepair } from "../../../test/support/measure-repair.ts";
 import { DIGITS, MerkleTree } from "./merkle-tree.ts";
 import { encode } from "../codec.ts";
 import { replyCodec } from "./messages.ts";

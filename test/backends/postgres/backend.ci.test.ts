@@ -11,7 +11,7 @@ import { isLong, SEED } from "../../support/effort.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { postgres } from "../../../src/sdk/postgres.ts";
 import { lock } from "../../../src/sdk/selection.ts";
-import { observed } from "../../../src/conformance/support/observed.ts";
+import { observed } from "../../support/observed.ts";
 import { until } from "../../support/until.ts";
 import { checkAgainstModel, checkContention, checkOrderOfEvents } from "./checks.ts";
 import { onPostgres, quorate } from "./fixture.ts";

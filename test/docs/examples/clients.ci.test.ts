@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, before, describe, test, type TestContext } from "node:test";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
-import { type Process, ProcessCluster } from "../../cluster/processes.ts";
+import { type Process, ProcessCluster } from "../../system/cluster/processes.ts";
 import { freePort } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
 

@@ -1,8 +1,8 @@
 /** Simulates `transact` and two-phase commit under faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { simulateTransact } from "../../support/agreement/transact-simulation.ts";
-import { simulateTwoPhase } from "../../support/agreement/two-phase-simulation.ts";
+import { simulateTransact } from "./transact/simulation.ts";
+import { simulateTwoPhase } from "./two-phase/simulation.ts";
 import { sumOverSeeds } from "../sum-over-seeds.ts";
 
 for (const [title, simulateSeed] of [

@@ -1,8 +1,8 @@
 /** How the fault table drives each primitive whose members own a unit. Each run has one unit. */
 import assert from "node:assert/strict";
 import { define, type Quorate, type Work } from "../../../src/sdk/index.ts";
-import { untilAborted } from "../../../src/conformance/support/ledger.ts";
-import { payloadsOf } from "../../../src/conformance/support/topics.ts";
+import { untilAborted } from "../assignment/group/ledger.ts";
+import { payloadsOf } from "../ordering/topic/topics.ts";
 import type { RowKind } from "./rows.ts";
 
 /** The user's code. Only a callback gets an ownership. The functions of a windows job get none. */

@@ -11,7 +11,7 @@ import { connect, define, type QuorateError } from "../../../src/sdk/index.ts";
 import { once } from "../../../src/sdk/suppression.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { until } from "../../support/until.ts";
-import { checkQueue } from "../../../src/conformance/support/queue-invariants.ts";
+import { checkQueue } from "../assignment/queue/invariants.ts";
 import { observed, withMethods } from "./observed.ts";
 import { OWNERS } from "./owners.ts";
 import { SUBJECTS } from "./subjects.ts";

@@ -5,7 +5,7 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import { waitGraph } from "../../../src/mechanisms/selection/contention/wait-graph.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
-import { observed } from "../../../src/conformance/support/observed.ts";
+import { observed } from "../../support/observed.ts";
 
 async function processes() {
   const world = await virtual();

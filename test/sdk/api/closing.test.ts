@@ -4,7 +4,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { waitForAbort } from "../../../src/conformance/support/shorthands.ts";
+import { waitForAbort } from "../../support/shorthands.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 

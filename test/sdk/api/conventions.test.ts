@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
-import { take } from "../../../src/conformance/support/shorthands.ts";
+import { take } from "../../support/shorthands.ts";
 import { apis } from "../../../src/mechanisms/apis.ts";
 import { idempotentFetch } from "../../../src/sdk/http/idempotent-fetch.ts";
 import { define, JobError, type Listed, type ListOptions } from "../../../src/sdk/index.ts";

@@ -7,7 +7,7 @@ import { document } from "../../../src/sdk/document.ts";
 import { Compactor } from "../../../src/sdk/hocuspocus/compactor.ts";
 import { documentObject } from "../../../src/sdk/hocuspocus/yjs-document.ts";
 import { virtual } from "../../../src/testing/index.ts";
-import { wrapped } from "../../../src/conformance/support/wrapped.ts";
+import { wrapped } from "../../support/wrapped.ts";
 
 test("[HOC-10] a compaction that keeps failing takes at most a tenth of the time", async () => {
   await using world = await virtual();

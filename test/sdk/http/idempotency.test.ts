@@ -9,7 +9,7 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import express from "express";
 import fastify, { type FastifyReply } from "fastify";
 import { Hono } from "hono";
-import { gate } from "../../../src/conformance/mechanisms/queue-fixture.ts";
+import { gate } from "../../mechanisms/assignment/queue/fixture.ts";
 import type {
   OnceAttempt,
   OnceHandle,

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { fail } from "../../../src/base/errors.ts";
 import { define, type Quorate, steps } from "../../../src/sdk/index.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-time.ts";
-import { failing, MemoryParticipant } from "../../../src/conformance/support/participant.ts";
-import { createJob } from "../../../src/conformance/support/window-job.ts";
+import { failing, MemoryParticipant } from "../../mechanisms/agreement/two-phase/participant.ts";
+import { createJob } from "../../mechanisms/aggregation/windows/job.ts";
 import { fill, forEach } from "./small-store.ts";
 
 /** Every retention time below is at most this long. */

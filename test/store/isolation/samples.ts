@@ -1,12 +1,12 @@
 /** Collects real procedure calls by running the primitives' conformance suites in memory. */
 import { execFile } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { deserialize } from "node:v8";
 import type { KeyValue } from "../../../src/contract/requests.ts";
+import { listTestFiles } from "../../../tools/tiers.ts";
 
 export type StoredRecord = Pick<KeyValue, "key" | "value" | "lease">;
 
@@ -21,28 +21,28 @@ export interface Sample {
   readonly timers: readonly (readonly [atMs: number, object: string])[];
 }
 
-const SUITES = fileURLToPath(new URL("../../conformance/mechanisms/", import.meta.url));
 /** The suites spend most of their time waiting. */
 const AT_ONCE = 4;
 
 export async function recordSamples(): Promise<readonly Sample[]> {
   const directory = mkdtempSync(join(tmpdir(), "quorate-samples-"));
-  const names = readdirSync(SUITES).filter((name) => name.endsWith(".test.js"));
-  const pending = names.values();
+  const suites = listTestFiles().filter((path) => path.endsWith("conformance.test.js"));
+  const fileOf = (index: number): string => join(directory, String(index));
+  const pending = suites.entries();
   const runSuites = async (): Promise<void> => {
-    for (const name of pending) {
+    for (const [index, suite] of pending) {
       const env = {
         QUORATE_BACKEND: "memory: strict",
-        QUORATE_SAMPLES_FILE: join(directory, name),
+        QUORATE_SAMPLES_FILE: fileOf(index),
       };
-      const args = ["--import", import.meta.resolve("./recorder.js"), join(SUITES, name)];
+      const args = ["--import", import.meta.resolve("./recorder.js"), suite];
       // A suite that fails still leaves samples, and its own run reports the failure.
       await promisify(execFile)(process.execPath, args, { env }).catch(() => {});
     }
   };
   try {
     await Promise.all(Array.from({ length: AT_ONCE }, runSuites));
-    return names.flatMap((name) => deserialize(readFileSync(join(directory, name))) as Sample[]);
+    return suites.flatMap((_, index) => deserialize(readFileSync(fileOf(index))) as Sample[]);
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

@@ -12,7 +12,7 @@ import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import { optimistic } from "../../../src/backends/optimistic/pump.ts";
-import { wrapped } from "../../../src/conformance/support/wrapped.ts";
+import { wrapped } from "../../support/wrapped.ts";
 import { barrier, doubleBarrier, lock, locks } from "../../../src/sdk/selection.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import type { HeldExclusive } from "../../../src/sdk/selection.ts";

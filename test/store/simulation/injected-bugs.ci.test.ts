@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { isLong } from "../../support/effort.ts";
-import { SEEDS } from "../../support/injected-bugs/seeds.ts";
-import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
+import { SEEDS } from "../../system/injected-bugs/seeds.ts";
+import { INJECTED_BUGS } from "../../system/injected-bugs/table.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import type * as swarms from "./swarms.ts";
 

@@ -3,10 +3,10 @@ import { DamagedRun } from "../../support/cluster/corruption-run.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import type { RunReport } from "../../support/cluster/run.ts";
 import { runCluster } from "../../support/cluster/run.ts";
-import type { Finding } from "../../support/injected-bugs/search.ts";
-import { searchForBug } from "../../support/injected-bugs/search.ts";
-import { SEEDS } from "../../support/injected-bugs/seeds.ts";
-import { INJECTED_BUGS } from "../../support/injected-bugs/table.ts";
+import type { Finding } from "../../system/injected-bugs/search.ts";
+import { searchForBug } from "../../system/injected-bugs/search.ts";
+import { SEEDS } from "../../system/injected-bugs/seeds.ts";
+import { INJECTED_BUGS } from "../../system/injected-bugs/table.ts";
 
 export async function simulateCluster(seed: number): Promise<RunReport> {
   return await withSeedInError(seed, () => runCluster({ seed }));

@@ -1,8 +1,8 @@
 /** Tests confirming an inventory hold in a user's transaction, on a real PostgreSQL server. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { reasonOf } from "../../../../src/conformance/support/shorthands.ts";
-import { audit, ok } from "../../../../src/conformance/support/inventory-audit.ts";
+import { reasonOf } from "../../../support/shorthands.ts";
+import { audit, ok } from "../../../mechanisms/selection/inventory/audit.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { until } from "../../../support/until.ts";
 import { openFixture, type Fixture } from "./fixture.ts";

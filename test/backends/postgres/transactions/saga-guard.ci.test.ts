@@ -1,9 +1,9 @@
 /** Tests the saga guard inside users' transactions, and its guide, on a real PostgreSQL server. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { reasonOf } from "../../../../src/conformance/support/shorthands.ts";
+import { reasonOf } from "../../../support/shorthands.ts";
 import type { SagaGuardHandle } from "../../../../src/sdk/agreement.ts";
-import { fails } from "../../../../src/conformance/mechanisms/saga-fixture.ts";
+import { fails } from "../../../mechanisms/agreement/saga/fixture.ts";
 import { Recipe } from "../../../docs/guide/recipe.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { type Fixture, openFixture } from "./fixture.ts";

@@ -1,9 +1,9 @@
 /** Tests publishing to a topic in a user's transaction, on a real PostgreSQL server. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { upTo } from "../../../../src/conformance/support/shorthands.ts";
+import { upTo } from "../../../support/shorthands.ts";
 import { connect, define } from "../../../../src/sdk/index.ts";
-import { eventsOf } from "../../../../src/conformance/support/topics.ts";
+import { eventsOf } from "../../../mechanisms/ordering/topic/topics.ts";
 import { until } from "../../../support/until.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { openFixture } from "./fixture.ts";

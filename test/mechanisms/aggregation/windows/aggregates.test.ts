@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { countMinSketch } from "../../../../src/sdk/aggregation.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { payloadsOf } from "../../../../src/conformance/support/window-job.ts";
+import { payloadsOf } from "./job.ts";
 
 const source = define.topic<{ at: number; user: string; ms: number }>("requests");
 

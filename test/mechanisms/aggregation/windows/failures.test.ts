@@ -7,14 +7,10 @@ import { commit } from "../../../../src/mechanisms/aggregation/windows/procedure
 import { type Window, windows } from "../../../../src/sdk/aggregation.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
-import type { ModelEvent } from "../../../../src/conformance/support/window-model.ts";
-import {
-  assertEqualsBatch,
-  defineJob,
-  payloadsOf,
-} from "../../../../src/conformance/support/window-job.ts";
-import { publishAt, resultsOf } from "../../../../src/conformance/support/window-job.ts";
+import { wrapped } from "../../../support/wrapped.ts";
+import type { ModelEvent } from "./model.ts";
+import { assertEqualsBatch, defineJob, payloadsOf } from "./job.ts";
+import { publishAt, resultsOf } from "./job.ts";
 
 const window: Window = { type: "tumbling", sizeMs: 100 };
 

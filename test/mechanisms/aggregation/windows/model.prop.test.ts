@@ -8,12 +8,8 @@ import {
 import { Changelog } from "../../../../src/mechanisms/aggregation/windows/changelog.ts";
 import type { Window } from "../../../../src/mechanisms/aggregation/windows/shapes.ts";
 import { fc } from "../../../support/properties.ts";
-import {
-  batchWindows,
-  isLate,
-  type ModelEvent,
-} from "../../../../src/conformance/support/window-model.ts";
-import { PureJob } from "../../../support/windows/pure-job.ts";
+import { batchWindows, isLate, type ModelEvent } from "./model.ts";
+import { PureJob } from "./pure-job.ts";
 
 const ms = fc.integer({ min: 1, max: 12 });
 const WINDOWS: Readonly<Record<Window["type"], fc.Arbitrary<Window>>> = {

@@ -6,14 +6,9 @@ import { commit, stage } from "../../../../src/mechanisms/aggregation/windows/pr
 import { windows } from "../../../../src/sdk/aggregation.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
-import type { ModelEvent } from "../../../../src/conformance/support/window-model.ts";
-import {
-  assertEqualsBatch,
-  defineJob,
-  publishAt,
-  WINDOWS,
-} from "../../../../src/conformance/support/window-job.ts";
+import { wrapped } from "../../../support/wrapped.ts";
+import type { ModelEvent } from "./model.ts";
+import { assertEqualsBatch, defineJob, publishAt, WINDOWS } from "./job.ts";
 
 const KEYS = 100_000;
 

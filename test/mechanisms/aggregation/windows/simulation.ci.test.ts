@@ -1,7 +1,7 @@
 /** Simulates windows under faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { simulateWindows } from "../../../support/windows/simulation.ts";
+import { simulateWindows } from "./simulation.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";
 
 test("[WND-5] each result is published once and equals a batch model, despite kills, pauses and partitions", async (t) => {

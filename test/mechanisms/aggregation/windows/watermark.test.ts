@@ -4,14 +4,9 @@ import { test } from "node:test";
 import type { Window } from "../../../../src/sdk/aggregation.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual, type Virtual } from "../../../../src/testing/index.ts";
-import type { ModelEvent } from "../../../../src/conformance/support/window-model.ts";
-import {
-  defineJob,
-  type Job,
-  payloadsOf,
-  publishAt,
-} from "../../../../src/conformance/support/window-job.ts";
-import { resultsOf } from "../../../../src/conformance/support/window-job.ts";
+import type { ModelEvent } from "./model.ts";
+import { defineJob, type Job, payloadsOf, publishAt } from "./job.ts";
+import { resultsOf } from "./job.ts";
 
 const MINUTE: Window = { type: "tumbling", sizeMs: 60_000 };
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
-import { upTo } from "../../../../src/conformance/support/shorthands.ts";
+import { upTo } from "../../../support/shorthands.ts";
 import type { PlannedStep } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import { DATA_BYTES_MAX, LOCKS_MAX } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import { PARALLEL_MAX, STEPS_MAX } from "../../../../src/mechanisms/agreement/saga/layout.ts";

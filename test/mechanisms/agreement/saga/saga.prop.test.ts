@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { entryOf, type PlannedStep } from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import { RULES } from "../../../../src/mechanisms/agreement/saga/machine.ts";
 import { fc } from "../../../support/properties.ts";
-import { checkInvariants } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkInvariants } from "../../assignment/queue/invariants.ts";
 import { type Ending, Model, type ModelRun, type ModelStep } from "./model.ts";
 import { type Held, KEEP_MS, LONG_MS, type Outcome, PREFIX, SagaStore } from "./store.ts";
 

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EFFORT_FACTOR } from "../../../support/effort.ts";
-import { searchForBug } from "../../../support/injected-bugs/search.ts";
-import { SEEDS } from "../../../support/injected-bugs/seeds.ts";
-import { INJECTED_BUGS } from "../../../support/injected-bugs/table.ts";
-import { runSagas } from "../../../support/agreement/saga-simulation.ts";
+import { searchForBug } from "../../../system/injected-bugs/search.ts";
+import { SEEDS } from "../../../system/injected-bugs/seeds.ts";
+import { INJECTED_BUGS } from "../../../system/injected-bugs/table.ts";
+import { runSagas } from "./simulation.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";
 
 test("[SAG-23] every run ends whole or compensated despite kills, pauses and partitions", async (t) => {

@@ -6,7 +6,7 @@ import type { Request } from "../../../../src/contract/requests.ts";
 import { transact, type Transaction } from "../../../../src/sdk/agreement.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { wrapped } from "../../../support/wrapped.ts";
 import { assertAsync, fc } from "../../../support/properties.ts";
 
 const lost = fail("UNAVAILABLE", { object: "test", what: "lost the reply", remedy: "" });

@@ -9,12 +9,8 @@ import { twoPhaseSteps } from "../../../../src/mechanisms/agreement/two-phase/pr
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { twoPhase } from "../../../../src/sdk/agreement.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
-import {
-  failing,
-  gate,
-  MemoryParticipant,
-} from "../../../../src/conformance/support/participant.ts";
-import { type Wrap, wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { failing, gate, MemoryParticipant } from "./participant.ts";
+import { type Wrap, wrapped } from "../../../support/wrapped.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 

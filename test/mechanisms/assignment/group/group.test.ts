@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
 import { fail } from "../../../../src/base/errors.ts";
-import { keysOf } from "../../../../src/conformance/support/shorthands.ts";
+import { keysOf } from "../../../support/shorthands.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import { group, type OwnedPartition } from "../../../../src/sdk/assignment.ts";
 import { connect, define, type Quorate, type QuorateError } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
-import { Ledger, untilAborted } from "../../../../src/conformance/support/ledger.ts";
+import { wrapped } from "../../../support/wrapped.ts";
+import { Ledger, untilAborted } from "./ledger.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 
 const Four = define.group("g", { partitions: 4 });

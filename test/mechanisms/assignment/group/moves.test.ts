@@ -5,9 +5,9 @@ import { must } from "../../../../src/base/assert.ts";
 import { group } from "../../../../src/sdk/assignment.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { type Wrap, wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { type Wrap, wrapped } from "../../../support/wrapped.ts";
 import { TIER } from "../../../support/effort.ts";
-import { Ledger, untilAborted } from "../../../../src/conformance/support/ledger.ts";
+import { Ledger, untilAborted } from "./ledger.ts";
 import { Receiver } from "./receiver.ts";
 
 const TTL_MS = 2_000;

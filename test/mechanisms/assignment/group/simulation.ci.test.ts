@@ -1,9 +1,9 @@
 /** Simulates a group under faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { simulateGroup } from "../../../support/group/simulation.ts";
-import { SEEDS } from "../../../support/injected-bugs/seeds.ts";
-import { INJECTED_BUGS } from "../../../support/injected-bugs/table.ts";
+import { simulateGroup } from "./simulation.ts";
+import { SEEDS } from "../../../system/injected-bugs/seeds.ts";
+import { INJECTED_BUGS } from "../../../system/injected-bugs/table.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";
 
 test("[GRP-17] owners never overlap, tokens grow and the group converges, despite kills, pauses and partitions", async (t) => {

@@ -9,7 +9,7 @@ import {
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { fc } from "../../../support/properties.ts";
-import { checkInvariants } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkInvariants } from "./invariants.ts";
 
 const prefix = "q/p/";
 const CLAIM_MS = 500;

@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
-import { keysOf, reasonOf } from "../../../../src/conformance/support/shorthands.ts";
-import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { keysOf, reasonOf } from "../../../support/shorthands.ts";
+import { wrapped } from "../../../support/wrapped.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
 import type { ClaimOptions, JobClaim, QueueHandle } from "../../../../src/sdk/assignment.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { checkQueue } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkQueue } from "./invariants.ts";
 
 async function claimNow(jobs: QueueHandle, options?: ClaimOptions): Promise<JobClaim<unknown>[]> {
   return [...(await jobs.claim({ limit: 10, waitMs: 0, ...options })).jobs];

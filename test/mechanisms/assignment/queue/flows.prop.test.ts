@@ -14,7 +14,7 @@ import type {
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
-import { checkInvariants } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkInvariants } from "./invariants.ts";
 
 const QUEUES = ["q/a/", "q/b/"] as const;
 const KEEP_MS = 1e9;

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
-import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { wrapped } from "../../../support/wrapped.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { type ChildJob, queue, type QueueHandle } from "../../../../src/sdk/assignment.ts";
 import type { Quorate } from "../../../../src/sdk/index.ts";

@@ -14,7 +14,7 @@ import { IDLE_MS, RULES } from "../../../../src/mechanisms/assignment/queue/turn
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { anyClaim } from "./injected-bugs.ts";
-import { checkInvariants } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkInvariants } from "./invariants.ts";
 
 const prefix = "q/p/";
 const CLAIM_MS = 1_000;

@@ -4,12 +4,12 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { QuorateError } from "../../../../src/base/errors.ts";
-import { keysOf } from "../../../../src/conformance/support/shorthands.ts";
+import { keysOf } from "../../../support/shorthands.ts";
 import { retryDelay } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import { define } from "../../../../src/sdk/define.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { checkQueue } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkQueue } from "./invariants.ts";
 
 describe("queues in virtual time", () => {
   test("[QUE-1] jobs run in the order they were added, and an idle queue stores only its job counter", async () => {

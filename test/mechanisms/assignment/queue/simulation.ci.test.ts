@@ -13,7 +13,7 @@ import { define } from "../../../../src/sdk/define.ts";
 import type { Incarnation, Scenario } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
 import { anyClaim } from "./injected-bugs.ts";
-import { checkQueue } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkQueue } from "./invariants.ts";
 
 const RUNS = 3 * EFFORT_FACTOR;
 

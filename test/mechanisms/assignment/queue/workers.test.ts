@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
-import { losingReplies, wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { losingReplies, wrapped } from "../../../support/wrapped.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
 import type { Handler } from "../../../../src/mechanisms/assignment/queue/running-job.ts";
 import type { QueueOptions } from "../../../../src/mechanisms/assignment/queue/definition.ts";
 import { define } from "../../../../src/sdk/define.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { checkQueue } from "../../../../src/conformance/support/queue-invariants.ts";
+import { checkQueue } from "./invariants.ts";
 
 const never = new Promise<never>(() => {});
 

@@ -1,7 +1,7 @@
 /** Tests schedules while servers and workers are killed, paused and partitioned. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { wrapped } from "../../../support/wrapped.ts";
 import { schedule } from "../../../../src/sdk/assignment.ts";
 import { simulate, virtual } from "../../../../src/testing/index.ts";
 

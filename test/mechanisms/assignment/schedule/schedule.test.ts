@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail, QuorateError } from "../../../../src/base/errors.ts";
-import { losingReplies, wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { losingReplies, wrapped } from "../../../support/wrapped.ts";
 import type { ScheduledRun } from "../../../../src/sdk/assignment.ts";
 import { schedule } from "../../../../src/sdk/assignment.ts";
 import { virtual } from "../../../../src/testing/index.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
-import { reasonOf } from "../../../../src/conformance/support/shorthands.ts";
+import { reasonOf } from "../../../support/shorthands.ts";
 import type { ShardOwner } from "../../../../src/sdk/assignment.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { faultyConnection } from "../../faulty-connection.ts";

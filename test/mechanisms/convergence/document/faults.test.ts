@@ -7,14 +7,8 @@ import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import { UPLOAD_MS } from "../../../../src/mechanisms/convergence/document/procedures.ts";
 import { document } from "../../../../src/sdk/document.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { type Wrap, wrapped } from "../../../../src/conformance/support/wrapped.ts";
-import {
-  assertNoLeak,
-  bytesOf,
-  join,
-  storedKeys,
-  textOf,
-} from "../../../../src/conformance/support/documents.ts";
+import { type Wrap, wrapped } from "../../../support/wrapped.ts";
+import { assertNoLeak, bytesOf, join, storedKeys, textOf } from "./documents.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 
 const A = bytesOf("a");

@@ -1,19 +1,14 @@
 /** Compares a document with a reference model that keeps every update in an array. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { reasonOf } from "../../../../src/conformance/support/shorthands.ts";
+import { reasonOf } from "../../../support/shorthands.ts";
 import {
   packUpdates,
   unpackUpdates,
 } from "../../../../src/mechanisms/convergence/document/layout.ts";
 import type { Build, DocumentHandle } from "../../../../src/sdk/document.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import {
-  assertNoLeak,
-  bytesOf,
-  join,
-  textOf,
-} from "../../../../src/conformance/support/documents.ts";
+import { assertNoLeak, bytesOf, join, textOf } from "./documents.ts";
 import { rounds } from "../../../support/effort.ts";
 import { fc } from "../../../support/properties.ts";
 

@@ -1,7 +1,7 @@
 /** Simulates the appenders, followers and compactors of a document under faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { emptyTally, simulateDocument } from "../../../support/document/simulation.ts";
+import { emptyTally, simulateDocument } from "./simulation.ts";
 import { seeds } from "../../../support/effort.ts";
 
 test("[DCM-13] nothing confirmed is lost and no page leaks, despite lost replies, kills, pauses and partitions", async (t) => {

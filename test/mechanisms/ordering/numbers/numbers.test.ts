@@ -5,7 +5,7 @@ import { fail } from "../../../../src/base/errors.ts";
 import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import { blockSequence, leasedSnowflake, sequence } from "../../../../src/sdk/ordering.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { losingReplies, wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { losingReplies, wrapped } from "../../../support/wrapped.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 
 function losingFirstReply(on: OnCommitment): OnCommitment {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import { simulate, type World } from "../../../../src/testing/index.ts";
-import { disturb } from "../../../support/agreement/disturb.ts";
+import { disturb } from "../../disturb.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";
 import { FLAKES, Ledger } from "./ledger.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
 import { fail } from "../../../../src/base/errors.ts";
-import { take } from "../../../../src/conformance/support/shorthands.ts";
+import { take } from "../../../support/shorthands.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import { TOPIC } from "../../../../src/mechanisms/ordering/topic/definition.ts";
@@ -12,7 +12,7 @@ import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
 import { JobError, type Quorate } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { publishNumbers } from "../../../../src/conformance/support/consumers.ts";
+import { publishNumbers } from "./consumers.ts";
 import { withMethods } from "../../handlers/observed.ts";
 
 const group = "billing";

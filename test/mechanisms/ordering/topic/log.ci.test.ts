@@ -1,13 +1,13 @@
 /** Tests publishing and replay in virtual time: faults, starting points and damaged records. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keysOf, upTo } from "../../../../src/conformance/support/shorthands.ts";
+import { keysOf, upTo } from "../../../support/shorthands.ts";
 import type { StandardSchema } from "../../../../src/mechanisms/kit/standard-schema.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { losingReplies, lostReply, wrapped } from "../../../../src/conformance/support/wrapped.ts";
-import { eventsOf, payloadsOf } from "../../../../src/conformance/support/topics.ts";
+import { losingReplies, lostReply, wrapped } from "../../../support/wrapped.ts";
+import { eventsOf, payloadsOf } from "./topics.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 
 const DAY_MS = 86_400_000;

@@ -1,11 +1,11 @@
 /** Tests that lost workers fail only an event that may have caused their loss. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { upTo } from "../../../../src/conformance/support/shorthands.ts";
+import { upTo } from "../../../support/shorthands.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { type Virtual, virtual, type VirtualProcess } from "../../../../src/testing/index.ts";
-import { lagOf, publishNumbers } from "../../../../src/conformance/support/consumers.ts";
+import { lagOf, publishNumbers } from "./consumers.ts";
 import { observed } from "../../handlers/observed.ts";
 
 const group = "billing";

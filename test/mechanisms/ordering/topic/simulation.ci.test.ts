@@ -1,7 +1,7 @@
 /** Simulates the producers and readers of a topic under faults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { simulateTopic } from "../../../support/ordering/topic-simulation.ts";
+import { simulateTopic } from "./simulation.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";
 
 test("[TOP-15] each event is stored once and in order, despite lost replies, kills, pauses and partitions", async (t) => {

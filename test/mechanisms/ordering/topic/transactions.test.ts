@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
-import { take } from "../../../../src/conformance/support/shorthands.ts";
+import { take } from "../../../support/shorthands.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import type { RunningEvent } from "../../../../src/sdk/ordering.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { lagOf, publishNumbers } from "../../../../src/conformance/support/consumers.ts";
+import { lagOf, publishNumbers } from "./consumers.ts";
 import { observed } from "../../handlers/observed.ts";
 
 const group = "billing";

@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
-import { take, upTo } from "../../../../src/conformance/support/shorthands.ts";
+import { take, upTo } from "../../../support/shorthands.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define, JobError, QuorateError } from "../../../../src/sdk/index.ts";
 import type { RunningEvent } from "../../../../src/sdk/ordering.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { isLong } from "../../../support/effort.ts";
-import { lagOf, publishNumbers } from "../../../../src/conformance/support/consumers.ts";
+import { lagOf, publishNumbers } from "./consumers.ts";
 import { observed } from "../../handlers/observed.ts";
 
 const group = "billing";

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import { fail } from "../../../../src/base/errors.ts";
-import { reasonOf, take } from "../../../../src/conformance/support/shorthands.ts";
+import { reasonOf, take } from "../../../support/shorthands.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { audit, ok, seats } from "../../../../src/conformance/support/inventory-audit.ts";
+import { audit, ok, seats } from "./audit.ts";
 
 test("[INV-4] a hold can be confirmed 1 ms before its deadline, but not at the deadline", async () => {
   await using world = await virtual();

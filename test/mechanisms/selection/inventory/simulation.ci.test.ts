@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
-import { reasonOf, take } from "../../../../src/conformance/support/shorthands.ts";
+import { reasonOf, take } from "../../../support/shorthands.ts";
 import type { Tx } from "../../../../src/contract/procedure.ts";
 import { isLong, seeds } from "../../../support/effort.ts";
 import { holdRecord } from "../../../../src/mechanisms/selection/inventory/layout.ts";
@@ -14,7 +14,7 @@ import { inventorySteps } from "../../../../src/mechanisms/selection/inventory/p
 import type { Hold, InventoryHandle } from "../../../../src/sdk/selection.ts";
 import type { World } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
-import { audit, ok, seats } from "../../../../src/conformance/support/inventory-audit.ts";
+import { audit, ok, seats } from "./audit.ts";
 
 type Call = (concert: InventoryHandle) => Promise<unknown>;
 

@@ -5,7 +5,7 @@ import { utf8 } from "../../../../src/base/bytes.ts";
 import { AHEAD_MAX } from "../../../../src/mechanisms/selection/contention/contenders.ts";
 import { election, lock, rwlock } from "../../../../src/sdk/selection.ts";
 import { virtual } from "../../../../src/testing/index.ts";
-import { observed } from "../../../../src/conformance/support/observed.ts";
+import { observed } from "../../../support/observed.ts";
 
 /** The lock `x` with a holder. Waiters that join through `view` are observed. */
 async function heldLock() {

@@ -1,7 +1,7 @@
 /** Tests `once` in virtual time, with killed processes, paused processes and expiring records. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { losingReplies, wrapped } from "../../../../src/conformance/support/wrapped.ts";
+import { losingReplies, wrapped } from "../../../support/wrapped.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import { once } from "../../../../src/mechanisms/suppression/once/once.ts";
 import type {

@@ -2,7 +2,7 @@
 import pg from "pg";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
-import { waitForAbort } from "../../../../src/conformance/support/shorthands.ts";
+import { waitForAbort } from "../../../support/shorthands.ts";
 import type { Guarantee } from "../../../../src/contract/guarantee.ts";
 import type { Backend, Quorate } from "../../../../src/sdk/index.ts";
 import type { ErrorCase, Fixture } from "./fixture.ts";

@@ -1,5 +1,0 @@
-/** Runs the counter tests on every backend. */
-import { variants } from "../variants.ts";
-import { counterConformance } from "../../../src/conformance/mechanisms/counter.ts";
-
-for (const variant of variants) counterConformance(variant);

@@ -1,0 +1,87 @@
+/** Checks the invariants of a queue by reading its stored keys. */
+import assert from "node:assert/strict";
+import type { Bytes } from "../../../../src/base/bytes.ts";
+import { utf8 } from "../../../../src/base/bytes.ts";
+import {
+  jobRecord,
+  triesOf,
+  workerOf,
+} from "../../../../src/mechanisms/assignment/queue/layout.ts";
+import type { Quorate } from "../../../../src/sdk/quorate.ts";
+
+interface Entry {
+  readonly key: string;
+  readonly value: Bytes;
+}
+
+/**
+ * Asserts that each job has a record and exactly one state entry, and that all counts are correct.
+ */
+export function checkInvariants(entries: Iterable<Entry>, prefix: string): void {
+  const states = new Map<string, string[]>();
+  const [slots, slotsTaken] = [new Map<string, number>(), new Map<string, number>()];
+  const [ready, tickets] = [new Set<string>(), new Map<string, string>()];
+  const [held, holds] = [new Map<string, number>(), new Map<string, number>()];
+  const parked = new Set<string>();
+  const all = [...entries].filter(({ key }) => key.startsWith(prefix));
+  const jobs = new Map(
+    all.flatMap(({ key, value }) => {
+      const part = key.slice(prefix.length);
+      return part.startsWith("j")
+        ? [[part.slice(1), jobRecord.decode({ key: key as Bytes, value })] as const]
+        : [];
+    }),
+  );
+  const ids = new Set([...jobs.values()].map(({ id }) => id));
+  const add = (map: Map<string, number>, name: string, by: number): void =>
+    void map.set(name, (map.get(name) ?? 0) + by);
+  for (const { key, value } of all) {
+    const [letter = "", rest] = [key.at(prefix.length), key.slice(prefix.length + 1)];
+    const before = rest.slice(0, Math.max(0, rest.lastIndexOf("/")));
+    const after = rest.slice(rest.lastIndexOf("/") + 1);
+    const name = { r: after.slice(2), p: after, c: after, h: rest }[letter] ?? rest.slice(9);
+    if ("rpcdefh".includes(letter)) {
+      states.set(name, [...(states.get(name) ?? []), letter]);
+      const job = jobs.get(name);
+      assert.ok(job, `${letter}${rest} has no record`);
+      const { slot } = triesOf(value);
+      if (job.key !== undefined && ("rc".includes(letter) || slot === true)) add(slots, job.key, 1);
+      if (letter === "r") ready.add(before);
+      if (letter === "c") add(held, before, 1);
+      if (letter === "p") parked.add(before);
+    }
+    if (letter === "k" && !value.startsWith("0"))
+      add(slotsTaken, rest, Number(value.split(" ")[0]));
+    if (letter === "t") tickets.set(after, before);
+    if (letter === "w") add(holds, rest, workerOf({ value })?.claims ?? NaN);
+    if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
+    if (letter === "m") {
+      const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));
+      const pending = outcomes.filter((each) => each.value.includes('"state":"pending"'));
+      assert.equal((JSON.parse(value) as { pending: number }).pending, pending.length, key);
+    }
+    if (letter === "b" && rest !== "")
+      assert.ok(
+        all.some((each) => each.key === `${prefix}w${after}`),
+        `${key} has no worker`,
+      );
+    if (letter === "v") assert.ok(ids.has(rest), `the id ${rest} has a replacement but no job`);
+    if (letter === "u") assert.ok(jobs.has(value), `the id ${rest} has no job`);
+  }
+  for (const name of jobs.keys())
+    assert.equal(states.get(name)?.length, 1, `${name} is in ${String(states.get(name))}`);
+  assert.deepEqual(slotsTaken, slots, "slots of ordering keys");
+  assert.deepEqual(new Set(tickets.keys()), ready, "tenants in the tenant queue");
+  for (const [worker, count] of holds)
+    assert.equal(held.get(worker) ?? 0, count, "claims of a worker");
+  for (const key of parked)
+    assert.ok(slots.has(key), `${key} has parked jobs, but no slot is taken`);
+}
+
+/** Reads the keys of the queue `name` and checks its invariants. */
+export async function checkQueue(q: Quorate, name: string): Promise<void> {
+  const prefix = utf8(`q/${name}/`);
+  const end = `${prefix.slice(0, -1)}0` as Bytes;
+  const { kvs } = await q.commitment.keyspace.call({ kind: "range", key: prefix, end });
+  checkInvariants(kvs, prefix);
+}

@@ -1,0 +1,91 @@
+/**
+ * Writes and restores the dumps of a release: the samples on PostgreSQL and on Redis. A restored
+ * store's time is two hours after the dump's, on whichever day the test runs.
+ */
+import { execFileSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { schemaSql } from "../../../src/backends/postgres/schema.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { connect } from "../../../src/sdk/index.ts";
+import { quorate } from "../../backends/postgres/fixture.ts";
+import {
+  postgresMissing,
+  programPath,
+  startPostgres,
+} from "../../backends/postgres/postgres-process.ts";
+import type { RedisProcess } from "../../backends/redis/redis-process.ts";
+import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts";
+import { WRITTEN_AT_MS } from "./fixture.ts";
+import { HOUR_MS } from "./samples.ts";
+
+interface Store {
+  readonly url: string;
+  dump(): Promise<Buffer>;
+  stop(): Promise<void>;
+}
+
+interface Dumped {
+  /** The name of the dump in a release's folder. */
+  readonly file: string;
+  readonly skip: string | false;
+  /** Starts a server with `dump`, or with an empty store. */
+  start(dump?: Buffer): Promise<Store>;
+}
+
+const onPostgres: Dumped = {
+  file: "postgres.sql",
+  skip: postgresMissing,
+  async start(dump) {
+    const server = await startPostgres();
+    const { url } = server;
+    const psql = (input: string | Buffer): unknown =>
+      execFileSync(programPath("psql"), ["-Xq", "-v", "ON_ERROR_STOP=1", url], { input });
+    psql(dump ?? schemaSql("quorate"));
+    const { code, stderr } = await quorate("postgres", "init", "--url", url);
+    if (code !== undefined) throw new Error(stderr);
+    const offsetMs = WRITTEN_AT_MS + (dump === undefined ? 0 : 2 * HOUR_MS) - Date.now();
+    psql(`create or replace function quorate.wall_ms() returns bigint language sql as
+      $$ select floor(date_part('epoch', clock_timestamp()) * 1000)::bigint + ${offsetMs} $$;
+      ${dump === undefined ? "update quorate.history set at = 0" : ""}`);
+    const save = (): Promise<Buffer> => {
+      const sql = execFileSync(programPath("pg_dump"), ["--no-owner", url], { encoding: "utf8" });
+      // Only the newest versions of psql know these lines.
+      return Promise.resolve(Buffer.from(sql.replaceAll(/^\\(un)?restrict .*\n/gm, "")));
+    };
+    return { url, dump: save, stop: () => server.stop() };
+  },
+};
+
+/** A script cannot replace Redis's clock, but a store's time never goes back from a later one. */
+const REDIS_WRITTEN_AT_MS = Date.UTC(2080, 0, 1);
+
+const onRedis: Dumped = {
+  file: "redis.rdb",
+  skip: redisMissing,
+  async start(dump) {
+    const server = await startRedis({ config: ['save ""'] });
+    const path = join(server.directory, "dump.rdb");
+    const url = `${server.url}?accept=best-effort`;
+    if (dump === undefined) await (await connect(url)).close();
+    else {
+      writeFileSync(path, dump);
+      await server.restart();
+    }
+    await setTime(server, REDIS_WRITTEN_AT_MS + (dump === undefined ? 0 : 2 * HOUR_MS));
+    const save = (): Promise<Buffer> => server.command("SAVE").then(() => readFileSync(path));
+    return { url, dump: save, stop: () => server.stop() };
+  },
+};
+
+async function setTime(server: RedisProcess, timeMs: number): Promise<void> {
+  const [meta] = (await server.command("KEYS", "*meta")) as readonly [string];
+  await server.command("HSET", meta, "time", `${timeMs}`);
+}
+
+export const DUMPED: readonly Dumped[] = [onPostgres, onRedis];
+
+/** The writer's session outlasts the two hours. */
+export function connectTo({ url }: Store, warn: (message: string) => void): Promise<Quorate> {
+  return connect(url, { service: "fixture", sessionTtlMs: 24 * HOUR_MS, logger: { warn } });
+}
