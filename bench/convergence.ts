@@ -6,8 +6,8 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import type { Trace } from "../examples/document/trace.ts";
-import type { Crdt, OtSubmission } from "../src/sdk/convergence.ts";
-import { fugueSequence, orMap, orSet, otClient } from "../src/sdk/convergence.ts";
+import type { Crdt, OtSubmission } from "../src/sdk/structures/index.ts";
+import { fugueSequence, orMap, orSet, otClient } from "../src/sdk/structures/index.ts";
 import { exitWithError } from "../tools/command-line.ts";
 import { type BenchOptions, chosenRows } from "./options.ts";
 import { alternate, beside, pick, type Report } from "./rounds.ts";

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { createRequire } from "node:module";
 import { promisify } from "node:util";
-import { reedSolomon } from "../src/sdk/assignment.ts";
+import { reedSolomon } from "../src/sdk/structures/index.ts";
 import { transform } from "../src/structures/assignment/galois.ts";
 import type { BenchOptions } from "./options.ts";
 import { alternate, beside, type Report } from "./rounds.ts";

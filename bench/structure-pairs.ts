@@ -2,23 +2,23 @@
  * The pairs of implementations that `npm run bench -- structures` compares. The competing npm
  * packages are imported on demand.
  */
-import { countMinSketch, ddSketch, hyperLogLog, topK } from "../src/sdk/aggregation.ts";
-import type { Placement } from "../src/sdk/assignment.ts";
+import { countMinSketch, ddSketch, hyperLogLog, topK } from "../src/sdk/structures/index.ts";
+import type { Placement } from "../src/sdk/structures/index.ts";
 import {
   anchorHash,
   hashRing,
   jumpHash,
   maglevHash,
   rendezvousHash,
-} from "../src/sdk/assignment.ts";
-import { hybridClock, snowflake, ulid, uuidv7 } from "../src/sdk/ordering.ts";
-import { policy } from "../src/sdk/resilience.ts";
+} from "../src/sdk/structures/index.ts";
+import { hybridClock, snowflake, ulid, uuidv7 } from "../src/sdk/structures/index.ts";
+import { policy } from "../src/sdk/structures/index.ts";
 import {
   blockedBloomFilter,
   bloomFilter,
   cuckooFilter,
   scalableBloomFilter,
-} from "../src/sdk/suppression.ts";
+} from "../src/sdk/structures/index.ts";
 
 export type Operation = (key: string, index: number) => unknown;
 

@@ -37,17 +37,8 @@ const PEERS = [
 /** Maps each subpath of the package to its compiled module. `index` is the main entry point. */
 const entryPoints = {
   index: join(compiled, "sdk", "index.js"),
-  selection: join(compiled, "sdk", "selection.js"),
-  aggregation: join(compiled, "sdk", "aggregation.js"),
-  assignment: join(compiled, "sdk", "assignment.js"),
-  document: join(compiled, "sdk", "document.js"),
-  ordering: join(compiled, "sdk", "ordering.js"),
-  resilience: join(compiled, "sdk", "resilience.js"),
-  agreement: join(compiled, "sdk", "agreement.js"),
-  membership: join(compiled, "sdk", "membership.js"),
+  structures: join(compiled, "sdk", "structures", "index.js"),
   mesh: join(compiled, "sdk", "mesh.js"),
-  convergence: join(compiled, "sdk", "convergence.js"),
-  suppression: join(compiled, "sdk", "suppression.js"),
   postgres: join(compiled, "sdk", "postgres.js"),
   redis: join(compiled, "sdk", "redis", "index.js"),
   etcd: join(compiled, "sdk", "etcd.js"),
@@ -75,8 +66,7 @@ const separateEntryPoints = {
 const COMMAND_LINE = join(compiled, "cli", "main.js");
 /** These modules must load quickly, and need no connection. */
 const WITHOUT_CORE = [
-  entryPoints.resilience,
-  entryPoints.convergence,
+  entryPoints.structures,
   COMMAND_LINE,
   join(compiled, "cli", "catalogue", "commands.js"),
 ];
@@ -218,7 +208,7 @@ async function writeEdge(): Promise<void> {
     entryPoints: {
       index: entryPoints.index,
       fetch: separateEntryPoints.fetch,
-      convergence: entryPoints.convergence,
+      structures: entryPoints.structures,
     },
     outdir: join(target, "edge"),
     bundle: true,

@@ -10,7 +10,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Quorate } from "quorate";
-import { rendezvousHash } from "quorate/assignment";
+import { rendezvousHash } from "quorate/structures";
 import type { Chunk, Located, MasterApi, OutsideApi, Piece } from "./protocol.ts";
 import { CODES, keyOf, nodeAt, RACKS, storeAt } from "./protocol.ts";
 

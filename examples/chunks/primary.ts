@@ -9,8 +9,7 @@
  *   older than the next recorded version.
  * - Therefore a piece with the recorded version, or a higher one, has every acknowledged write.
  */
-import type { Quorate } from "quorate";
-import type { Held } from "quorate/selection";
+import type { Quorate, Held } from "quorate";
 import type { Layout, MasterApi, Piece, PrimaryApi } from "./protocol.ts";
 import { CODES, keyOf, storeAt } from "./protocol.ts";
 

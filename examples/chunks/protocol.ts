@@ -2,7 +2,7 @@
  * What clients, the master and the chunk servers send each other. A file is a list of chunks, and a
  * chunk is stored as pieces: three replicas, or nine fragments. Each piece has a numbered slot.
  */
-import { reedSolomon } from "quorate/assignment";
+import { reedSolomon } from "quorate/structures";
 import { remote } from "../rpc.ts";
 
 export const CHUNK_BYTES = 256 * 1_024;

@@ -2,8 +2,7 @@
  * The unprotected version: a consumer that counts in a Map. Its position is stored and its counts are
  * not, so a kill loses the clicks of all open windows. Without faults, its results are correct.
  */
-import type { Quorate } from "quorate";
-import type { TopicDefinition } from "quorate/ordering";
+import type { Quorate, TopicDefinition } from "quorate";
 import { type Click, WINDOW_MS, windowStart } from "./protocol.ts";
 
 export function countInMemory(

@@ -1,8 +1,7 @@
 /** Publishes the clicks of the web servers, counts them per page and second, and reports the counts. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define } from "quorate";
-import type { OwnedPartition } from "quorate/assignment";
-import type { TopicDefinition } from "quorate/ordering";
+import type { OwnedPartition, TopicDefinition } from "quorate";
 import { countInMemory } from "./in-memory.ts";
 import type { Click, Feed, LateReport, WindowReport } from "./protocol.ts";
 import { WINDOW_MS } from "./protocol.ts";

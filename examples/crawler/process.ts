@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define } from "quorate";
-import { bloomFilter } from "quorate/suppression";
+import { bloomFilter } from "quorate/structures";
 import { CRAWL_DELAY_MS, domainOf, SEEDS } from "./sites.ts";
 
 const { WEB = "", ARCHIVE = "", UNSAFE } = process.env;

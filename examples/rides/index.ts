@@ -1,7 +1,7 @@
 /** Simulates a city with riders and drivers, and checks that each ride gets exactly one driver. */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Offer, OfferResult, TakerResult } from "quorate/selection";
+import type { Offer, OfferResult, TakerResult } from "quorate";
 import type { Example, Outside } from "../runner.ts";
 
 const DRIVERS = 30;

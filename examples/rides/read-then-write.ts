@@ -3,8 +3,7 @@
  * can run between a check and the write that follows.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Kv } from "quorate";
-import type { DispatchHandle, Offer, TakerOptions, TakerResult } from "quorate/selection";
+import type { Kv, DispatchHandle, Offer, TakerOptions, TakerResult } from "quorate";
 
 /** The part of the dispatch API that the service uses. */
 export interface Rides extends Pick<DispatchHandle, "offer" | "decline" | "complete"> {

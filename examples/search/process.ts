@@ -1,7 +1,7 @@
 /** One search node. It stores eight shards, and searches all twenty for its own clients. */
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
-import { policy, scatter } from "quorate/resilience";
+import { policy, scatter } from "quorate/structures";
 import { joinMesh } from "../member.ts";
 import { DOCUMENTS, type Found, processesOf, SHARDS } from "./corpus.ts";
 

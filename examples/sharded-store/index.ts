@@ -1,6 +1,6 @@
 /** Simulates clients, analysts and an operator, and checks what the clients and analysts saw. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Route } from "quorate/assignment";
+import type { Route } from "quorate";
 import { checkHistory, type HistoryEvent } from "quorate/testing";
 import type { Example, Outside } from "../runner.ts";
 import type { Query, Range, Row, Totals } from "./protocol.ts";

@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, define } from "quorate";
-import type { ShardRequest } from "quorate/assignment";
+import type { ShardRequest } from "quorate";
 import type { Query, Reply, Row, Totals } from "./protocol.ts";
 import { keysIn, pick, post, REFUSED, regionOf, UNKNOWN } from "./protocol.ts";
 

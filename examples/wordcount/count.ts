@@ -1,5 +1,5 @@
 /** The user's part: a map and a reduce function. Each output has one `COUNT WORD` line per word. */
-import { jumpHash } from "quorate/assignment";
+import { jumpHash } from "quorate/structures";
 
 type Counts = Map<string, number>;
 

@@ -88,7 +88,7 @@ export async function gather<Part extends number | string, T>(
   const { timeoutMs, signal, policy = defaultPolicy(), quorum = parts.length } = options ?? {};
   if (options?.quorum !== undefined) requireInteger(object, "quorum", quorum, 1);
   if (typeof policy?.run !== "function")
-    throw invalid(object, "policy", policy, "the result of policy() from quorate/resilience");
+    throw invalid(object, "policy", policy, "the result of policy() from quorate/structures");
   const checked = parts.map(([part, given]) => [part, replicasOf(object, part, given)] as const);
   throwIfAborted(object, signal, "definite");
 

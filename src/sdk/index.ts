@@ -10,24 +10,50 @@ export type { ErrorCode, Failure, Outcome, Retry } from "../base/errors.ts";
 export type { Guarantee } from "../contract/guarantee.ts";
 export type { SqlTransaction } from "../contract/sql.ts";
 export { JobError } from "../mechanisms/kit/outcome.ts";
-export type { Work, WorkOptions } from "../mechanisms/kit/worker.ts";
 export type { JsonOf } from "../contract/json-data.ts";
 export { define } from "./define.ts";
 export { steps } from "../mechanisms/agreement/saga/steps.ts";
 export type { Explained, ExplainOptions, Primitive } from "../mechanisms/explain.ts";
 export type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
-export type {
-  KvEntry,
-  KvKeys,
-  KvWriteOptions,
-  KvRefused,
-  KvRangeOptions,
-  KvReadOptions,
-  KvPage,
-  KvChange,
-  Kv,
-} from "../mechanisms/kv/kv.ts";
 export type { RetryOptions } from "../contract/retry-options.ts";
-export type { Listed, ListOptions } from "../mechanisms/kit/list.ts";
-export type { Accepted, Deleted } from "../mechanisms/kit/results.ts";
-export type { When } from "../mechanisms/kit/when.ts";
+export { guard } from "../mechanisms/selection/guard/guard.ts";
+export { httpOf } from "../mechanisms/aggregation/limit/result.ts";
+export { otServer } from "../mechanisms/convergence/ot/server.ts";
+
+export type * from "../mechanisms/aggregation/counter/public.ts";
+export type * from "../mechanisms/aggregation/limit/public.ts";
+export type * from "../mechanisms/aggregation/windows/public.ts";
+export type * from "../mechanisms/agreement/config/public.ts";
+export type * from "../mechanisms/agreement/saga/public.ts";
+export type * from "../mechanisms/agreement/saga-guard/public.ts";
+export type * from "../mechanisms/agreement/transact/public.ts";
+export type * from "../mechanisms/agreement/two-phase/public.ts";
+export type * from "../mechanisms/assignment/group/public.ts";
+export type * from "../mechanisms/assignment/queue/public.ts";
+export type * from "../mechanisms/assignment/schedule/public.ts";
+export type * from "../mechanisms/assignment/shards/public.ts";
+export type * from "../mechanisms/convergence/document/public.ts";
+export type * from "../mechanisms/convergence/ot/public.ts";
+export type * from "../mechanisms/kit/public.ts";
+export type * from "../mechanisms/kv/public.ts";
+export type * from "../mechanisms/membership/registry/public.ts";
+export type * from "../mechanisms/ordering/block-sequence/public.ts";
+export type * from "../mechanisms/ordering/sequence/public.ts";
+export type * from "../mechanisms/ordering/snowflake/public.ts";
+export type * from "../mechanisms/ordering/topic/public.ts";
+export type * from "../mechanisms/selection/barrier/public.ts";
+export type * from "../mechanisms/selection/contention/public.ts";
+export type * from "../mechanisms/selection/dispatch/public.ts";
+export type * from "../mechanisms/selection/double-barrier/public.ts";
+export type * from "../mechanisms/selection/election/public.ts";
+export type * from "../mechanisms/selection/guard/public.ts";
+export type * from "../mechanisms/selection/inventory/public.ts";
+export type * from "../mechanisms/selection/latch/public.ts";
+export type * from "../mechanisms/selection/lock/public.ts";
+export type * from "../mechanisms/selection/locks/public.ts";
+export type * from "../mechanisms/selection/rwlock/public.ts";
+export type * from "../mechanisms/selection/semaphore/public.ts";
+export type * from "../mechanisms/selection/waiting-room/public.ts";
+export type * from "../mechanisms/suppression/inbox/public.ts";
+export type * from "../mechanisms/suppression/once/public.ts";
+export type * from "../mechanisms/suppression/outbox/public.ts";

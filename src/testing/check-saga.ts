@@ -2,7 +2,7 @@
 import { fail } from "../base/errors.ts";
 import { requireCallback, requireKnownOptions } from "../contract/call-options.ts";
 import type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
-import type { RunResult } from "../mechanisms/agreement/saga/run-info.ts";
+import type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
 import type { StepList, Steps } from "../mechanisms/agreement/saga/steps.ts";
 import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 import type { Quorate } from "../sdk/quorate.ts";
@@ -17,7 +17,7 @@ export interface SagaSetup<Out = unknown, R = object, S extends SignalSchemas = 
    * Checks the fakes after the run has ended. `result.ok` is true if the run is done, and false if
    * it is compensated. The check fails if this throws or returns false.
    */
-  readonly invariant: (result: RunResult) => unknown;
+  readonly invariant: (result: SagaRunResult) => unknown;
   /** The value of each signal. They are sent when the run starts. */
   readonly signals?:
     | { readonly [N in keyof S]?: S[N] extends StandardSchema<infer In, unknown> ? In : never }

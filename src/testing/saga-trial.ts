@@ -7,7 +7,7 @@
  * - I2 Each fault strikes once. A run that needs attention is retried after that.
  */
 import { QuorateError } from "../base/errors.ts";
-import type { RunResult } from "../mechanisms/agreement/saga/run-info.ts";
+import type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
 import type { SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
 import { type StepCode, StepList, type Steps } from "../mechanisms/agreement/saga/steps.ts";
 import { errorText } from "../mechanisms/kit/error-text.ts";
@@ -46,7 +46,7 @@ export class SagaTrial {
   }
 
   /** Returns how the run has ended, or why it has not. */
-  async run(input: unknown, signals: object): Promise<RunResult> {
+  async run(input: unknown, signals: object): Promise<SagaRunResult> {
     await this.#runs.start(input, { id: ID });
     for (const [name, value] of Object.entries(signals))
       if (![...this.#faults].some(({ is, step }) => is === "silence" && step === name))
@@ -63,7 +63,7 @@ export class SagaTrial {
     return result;
   }
 
-  async #waitForResult(): Promise<RunResult> {
+  async #waitForResult(): Promise<SagaRunResult> {
     const result = this.#runs.result(ID);
     // Closing the connection rejects the wait for a run that is stuck.
     result.catch(() => {});

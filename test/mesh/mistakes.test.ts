@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
-import * as crdts from "../../src/sdk/convergence.ts";
+import * as crdts from "../../src/sdk/structures/convergence.ts";
 import { inspectMesh, presence, quorumStore, requestAll } from "../../src/sdk/mesh.ts";
-import { scatter } from "../../src/sdk/resilience.ts";
+import { scatter } from "../../src/sdk/structures/index.ts";
 import { virtual, virtualNetwork } from "../../src/testing/index.ts";
 import { collect, group, names, within } from "./member/fixture.ts";
 

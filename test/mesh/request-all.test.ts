@@ -3,7 +3,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { QuorateError } from "../../src/base/errors.ts";
 import { type Mesh, requestAll } from "../../src/sdk/mesh.ts";
-import { policy, scatter } from "../../src/sdk/resilience.ts";
+import { policy, scatter } from "../../src/sdk/structures/index.ts";
 import { virtualNetwork } from "../../src/testing/index.ts";
 
 /** Starts the members a to e. Each responds with its name after `ms[name]`, and records aborts. */

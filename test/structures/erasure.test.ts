@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32cOf } from "../../src/base/crc32c.ts";
 import { prng } from "../../src/base/prng.ts";
-import { reedSolomon } from "../../src/sdk/assignment.ts";
+import { reedSolomon } from "../../src/sdk/structures/index.ts";
 import { murmur3 } from "../../src/structures/hash.ts";
 import { fc } from "../support/properties.ts";
 import { check } from "./samples.ts";

@@ -16,9 +16,9 @@ import {
   ulid,
   uuidv7,
   vectorClock,
-} from "../../src/sdk/ordering.ts";
-import type { DottedState, Vector } from "../../src/sdk/ordering.ts";
-import { policy } from "../../src/sdk/resilience.ts";
+} from "../../src/sdk/structures/index.ts";
+import type { DottedState, Vector } from "../../src/sdk/structures/index.ts";
+import { policy } from "../../src/sdk/structures/index.ts";
 import { createHybridClock } from "../../src/structures/ordering/hybrid.ts";
 import { nextUlid, nextUuidV7 } from "../../src/structures/ordering/ids.ts";
 import { createIntervalClock } from "../../src/structures/ordering/interval.ts";

@@ -1,7 +1,7 @@
 /** The phi accrual failure detector. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PhiAccrual, type PhiAccrualOptions } from "quorate/membership";
+import { PhiAccrual, type PhiAccrualOptions } from "quorate/structures";
 
 /** Returns a detector after 300 heartbeats with these intervals in turn, and the time of the last. */
 function trained(intervals: readonly number[], options?: PhiAccrualOptions) {

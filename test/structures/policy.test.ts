@@ -5,8 +5,8 @@ import { after, test } from "node:test";
 import { fail, QuorateError } from "../../src/base/errors.ts";
 import type { ErrorCode } from "../../src/base/errors.ts";
 import { fc } from "../support/properties.ts";
-import { policy } from "../../src/sdk/resilience.ts";
-import type { Policy, PolicyOptions } from "../../src/sdk/resilience.ts";
+import { policy } from "../../src/sdk/structures/index.ts";
+import type { Policy, PolicyOptions } from "../../src/sdk/structures/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { assertNear, check, distributions } from "./samples.ts";
 

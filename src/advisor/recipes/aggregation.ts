@@ -91,7 +91,7 @@ export const AGGREGATION: Record<Name, Recipe> = {
     run: "clicks",
     guide: "guide/structures.md",
     code: program(`
-      import { hyperLogLog } from "quorate/aggregation";
+      import { hyperLogLog } from "quorate/structures";
 
       const [east, west] = [hyperLogLog(), hyperLogLog()];
       for (const user of ["ann", "bob"]) east.add(user);
@@ -140,7 +140,7 @@ export const AGGREGATION: Record<Name, Recipe> = {
     run: "search",
     guide: "guide/scatter-gather.md",
     code: program(`
-      import { scatter } from "quorate/resilience";
+      import { scatter } from "quorate/structures";
 
       const sales = await scatter(
         { europe: async () => 120, asia: () => Promise.reject(new Error("down")) },

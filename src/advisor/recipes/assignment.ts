@@ -153,7 +153,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     run: "chord",
     guide: "guide/structures.md",
     code: program(`
-      import { rendezvousHash } from "quorate/assignment";
+      import { rendezvousHash } from "quorate/structures";
 
       const before = rendezvousHash(["cache-a", "cache-b", "cache-c"]);
       const after = rendezvousHash(["cache-a", "cache-b", "cache-c", "cache-d"]);
@@ -173,7 +173,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     run: "chunks",
     guide: "guide/structures.md",
     code: program(`
-      import { reedSolomon } from "quorate/assignment";
+      import { reedSolomon } from "quorate/structures";
 
       const code = reedSolomon({ data: 6, parity: 3 });
       const fragments = code.encode(Buffer.from("one fragment for each disk"));

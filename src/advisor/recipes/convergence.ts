@@ -43,8 +43,7 @@ export const CONVERGENCE: Record<Name, Recipe> = {
     run: "ot",
     guide: "guide/operational-transformation.md",
     code: withQuorate(`
-      import { otClient } from "quorate/convergence";
-      import { otServer } from "quorate/document";
+      import { otClient } from "quorate/structures";
 
       // In a real program, send and the loop cross a WebSocket.
       const server = otServer(q, "draft");
@@ -75,7 +74,7 @@ export const CONVERGENCE: Record<Name, Recipe> = {
     guide: "guide/quorum-store.md",
     code: program(`
       import { connect } from "quorate";
-      import { orSet } from "quorate/convergence";
+      import { orSet } from "quorate/structures";
       import { mesh, quorumStore } from "quorate/mesh";
 
       // In production, list three or more replicas, and give each a file: storage of its own.
@@ -125,7 +124,7 @@ export const CONVERGENCE: Record<Name, Recipe> = {
     run: "or-set",
     guide: "guide/crdts.md",
     code: program(`
-      import { orSet } from "quorate/convergence";
+      import { orSet } from "quorate/structures";
 
       const [phone, laptop] = [orSet(), orSet()];
       const fromPhone = phone.add("milk").toBytes();

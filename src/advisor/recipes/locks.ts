@@ -33,7 +33,7 @@ export const LOCKS: Record<Name, Recipe> = {
     run: "ttl-lock",
     guide: "guide/guards.md",
     code: withQuorate(`
-      import type { Held } from "quorate/selection";
+      import type { Held } from "quorate";
 
       async function write(held: Held, text: string) {
         await q.guard("report").admit(held); // throws if a later holder has been admitted

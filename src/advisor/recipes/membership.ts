@@ -84,7 +84,7 @@ export const MEMBERSHIP: Record<Name, Recipe> = {
     run: "idempotent-producer",
     guide: "guide/resilience.md",
     code: program(`
-      import { policy } from "quorate/resilience";
+      import { policy } from "quorate/structures";
 
       const prices = policy({
         idempotent: true,

@@ -72,7 +72,7 @@ export const ORDERING: Record<Name, Recipe> = {
     run: "truetime",
     guide: "guide/structures.md",
     code: program(`
-      import { uuidv7 } from "quorate/ordering";
+      import { uuidv7 } from "quorate/structures";
 
       console.log(uuidv7() < uuidv7()); // true`),
   },
@@ -102,7 +102,7 @@ export const ORDERING: Record<Name, Recipe> = {
     run: "truetime",
     guide: "guide/structures.md",
     code: program(`
-      import { hybridClock } from "quorate/ordering";
+      import { hybridClock } from "quorate/structures";
 
       const [sender, receiver] = [hybridClock(), hybridClock()];
       const sent = sender.tick();

@@ -49,7 +49,7 @@ const db = new pg.Client(process.env.DATABASE_URL);
 await db.connect();`;
 
 function importQuorate(body: string): string {
-  const used = ["define", "JobError", "steps"].filter((name) =>
+  const used = ["define", "JobError", "otServer", "steps"].filter((name) =>
     new RegExp(`\\b${name}[.(]`).test(body),
   );
   return `import { ${["connect", ...used].join(", ")} } from "quorate";`;

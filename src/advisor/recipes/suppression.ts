@@ -92,7 +92,7 @@ export const SUPPRESSION: Record<Name, Recipe> = {
     run: "crawler",
     guide: "guide/structures.md",
     code: program(`
-      import { bloomFilter } from "quorate/suppression";
+      import { bloomFilter } from "quorate/structures";
 
       const seen = bloomFilter({ capacity: 1_000_000, falsePositiveRate: 0.01 });
       seen.add("https://example.com/a");

@@ -5,7 +5,7 @@
  * only those. So updates commute, and an addition wins over a concurrent removal. Updates are sent
  * until they are acknowledged. The whole state is on disk.
  *
- * This version remembers each tag. `orSet` in `quorate/convergence` stores ranges of tags instead.
+ * This version remembers each tag. `orSet` in `quorate/structures` stores ranges of tags instead.
  */
 import type { Algorithm } from "../algorithm.ts";
 import type { Effects, Self } from "../protocol.ts";

@@ -2,7 +2,7 @@
  * A shared text as a CRDT. Each character has an id, and an edit names ids instead of positions. So
  * edits commute, and need neither a server nor a transformation. Compare `ot`.
  *
- * The nodes run `fugueSequence` of `quorate/convergence`. An edit is sent until it is acknowledged.
+ * The nodes run `fugueSequence` of `quorate/structures`. An edit is sent until it is acknowledged.
  * The whole state is on disk.
  */
 import type { Replica } from "../../structures/convergence/crdt.ts";

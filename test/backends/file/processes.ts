@@ -8,7 +8,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { guard } from "../../../src/sdk/selection.ts";
+import { guard } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 import type { FromMember, ToMember } from "./messages.ts";
 

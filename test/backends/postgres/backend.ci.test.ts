@@ -10,7 +10,7 @@ import { procedure } from "../../../src/contract/procedure.ts";
 import { isLong, SEED } from "../../support/effort.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { postgres } from "../../../src/sdk/postgres.ts";
-import { lock } from "../../../src/sdk/selection.ts";
+import { lock } from "../../../src/mechanisms/selection/lock/lock.ts";
 import { observed } from "../../support/observed.ts";
 import { until } from "../../support/until.ts";
 import { checkAgainstModel, checkContention, checkOrderOfEvents } from "./checks.ts";

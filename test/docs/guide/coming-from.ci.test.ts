@@ -13,10 +13,7 @@ const pages = readdirSync(guides).flatMap((file) => /^(from-.*)\.md$/.exec(file)
 /** What the tables call by name. Values that only stand for an argument have the type `any`. */
 const SCOPE = `
   import { connect, define, JobError, steps, type Quorate, type Work } from "quorate";
-  import type { Steps } from "quorate/agreement";
-  import type { NotAdmitted, Reservation } from "quorate/aggregation";
-  import type { RunningJob, ScheduledRun } from "quorate/assignment";
-  import type { Held } from "quorate/selection";
+  import type { Steps, NotAdmitted, Reservation, RunningJob, ScheduledRun, Held } from "quorate";
   import { checkSaga, virtual } from "quorate/testing";
   declare const q: Quorate, worker: Work, held: Held, job: RunningJob<unknown>, list: Steps<unknown>,
     refusal: NotAdmitted, reservation: Reservation, name: string;

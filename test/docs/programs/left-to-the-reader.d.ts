@@ -110,23 +110,23 @@ declare module "page:console" {
   function userOf(cookie: string | null): Promise<User | undefined>;
 }
 declare module "page:consumers" {
-  const Orders: import("quorate/ordering").TopicDefinition<Order>;
-  const orders: import("quorate/ordering").TopicHandle<Order>;
+  const Orders: import("quorate").TopicDefinition<Order>;
+  const orders: import("quorate").TopicHandle<Order>;
   const shutdown: AbortSignal;
   const warehouse: { insert(rows: readonly { payload: Order }[]): Promise<void> };
   function handle(order: Order): Promise<void>;
 }
 declare module "page:dispatch" {
   const job: string;
-  const offer: import("quorate/selection").Offer<unknown>;
+  const offer: import("quorate").Offer<unknown>;
   const offerId: string;
-  const rides: import("quorate/selection").DispatchHandle<unknown>;
+  const rides: import("quorate").DispatchHandle<unknown>;
   const session: { driverId: string };
   function stopDriving(why: string): void;
 }
 declare module "page:from-node-cron" {
   const cron: NodeCron;
-  const schedule: import("quorate/assignment").ScheduleHandle;
+  const schedule: import("quorate").ScheduleHandle;
   function build(plannedAt: Date): Promise<void>;
 }
 declare module "page:from-redlock" {
@@ -137,17 +137,17 @@ declare module "page:from-redlock" {
   function charge(id: string, signal: AbortSignal): Promise<void>;
 }
 declare module "page:groups" {
-  const Pollers: import("quorate/assignment").GroupDefinition;
+  const Pollers: import("quorate").GroupDefinition;
   function poll(owned: Cancellable & { partition: number }): Promise<void>;
 }
 declare module "page:guards" {
-  const held: import("quorate/selection").Held;
+  const held: import("quorate").Held;
   const signedFetch: typeof fetch;
   const tx: import("pg").PoolClient;
   const url: string;
 }
 declare module "page:sell-tickets" {
-  const concert: import("quorate/selection").InventoryHandle;
+  const concert: import("quorate").InventoryHandle;
   const db: Drizzle;
   const holdId: string;
   const orders: Table;
@@ -174,7 +174,7 @@ declare module "page:presence" {
 declare module "page:registry" {
   const address: string;
   const pool: import("pg").Pool;
-  const Search: import("quorate/membership").RegistryDefinition<{ zone: string }>;
+  const Search: import("quorate").RegistryDefinition<{ zone: string }>;
 }
 declare module "page:replicated-objects" {
   const blocked: import("quorate/mesh").ReplicatedSet<string>;
@@ -183,7 +183,7 @@ declare module "page:replicated-objects" {
 declare module "page:saga" {
   const bank: { balance(account: string): Promise<number> };
   const steps: typeof import("quorate").steps;
-  const Transfer: import("quorate/agreement").SagaDefinition<{ from: string; to: string }>;
+  const Transfer: import("quorate").SagaDefinition<{ from: string; to: string }>;
   function credit(step: { key: string }): Promise<void>;
   function debit(step: { key: string }): Promise<void>;
 }
@@ -194,7 +194,7 @@ declare module "page:sequences" {
   const invoices: Table & { id: import("drizzle-orm/pg-core").PgColumn };
 }
 declare module "page:windows" {
-  const Clicks: import("quorate/ordering").TopicDefinition<{
+  const Clicks: import("quorate").TopicDefinition<{
     page: string;
     user: string;
     at: number;

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
 import { WAKE_TIMEOUT_MS } from "../../../src/mechanisms/kit/idle-workers.ts";
-import { queue, type QueueOptions } from "../../../src/sdk/assignment.ts";
+import { queue } from "../../../src/mechanisms/assignment/queue/queue.ts";
+import type { QueueOptions } from "../../../src/sdk/index.ts";
 import { type Virtual, virtual, type VirtualProcess } from "../../../src/testing/index.ts";
 import { observed, withMethods } from "./observed.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { PEERS } from "../../../src/mesh/peers.ts";
-import { hashRing } from "../../../src/sdk/assignment.ts";
+import { hashRing } from "../../../src/sdk/structures/index.ts";
 import { mesh, type MeshOptions } from "../../../src/sdk/mesh.ts";
 import { virtual, virtualNetwork } from "../../../src/testing/index.ts";
 import { collect, ending, group, key, names, Tap, within } from "./fixture.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fugueSequence } from "quorate/convergence";
+import { fugueSequence } from "quorate/structures";
 import type { Mesh } from "quorate/mesh";
 import { replicated } from "quorate/mesh";
 import { encode } from "../../../src/mesh/codec.ts";

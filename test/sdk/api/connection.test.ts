@@ -8,7 +8,9 @@ import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { connect, QuorateError } from "../../../src/sdk/index.ts";
 import { Primitives } from "../../../src/sdk/quorate.ts";
 import { Quorate } from "../../../src/sdk/quorate.ts";
-import { lock, locks, storedGuard } from "../../../src/sdk/selection.ts";
+import { lock } from "../../../src/mechanisms/selection/lock/lock.ts";
+import { locks } from "../../../src/mechanisms/selection/locks/locks.ts";
+import { storedGuard } from "../../../src/mechanisms/selection/guard/stored-guard.ts";
 import { startServer } from "../../../src/server/index.ts";
 
 const identity = { service: "test", host: "here", pid: 1 };

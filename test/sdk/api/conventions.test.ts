@@ -6,7 +6,7 @@ import { take } from "../../support/shorthands.ts";
 import { apis } from "../../../src/mechanisms/apis.ts";
 import { idempotentFetch } from "../../../src/sdk/http/idempotent-fetch.ts";
 import { define, JobError, type Listed, type ListOptions } from "../../../src/sdk/index.ts";
-import { policy } from "../../../src/sdk/resilience.ts";
+import { policy } from "../../../src/sdk/structures/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 
 type Methods = Readonly<Record<string, (...given: readonly unknown[]) => unknown>>;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fail } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/ports/clock.ts";
-import { document } from "../../../src/sdk/document.ts";
+import { document } from "../../../src/mechanisms/convergence/document/document.ts";
 import { Compactor } from "../../../src/sdk/hocuspocus/compactor.ts";
 import { documentObject } from "../../../src/sdk/hocuspocus/yjs-document.ts";
 import { virtual } from "../../../src/testing/index.ts";

@@ -7,7 +7,7 @@ import { OutgoingMessage } from "@hocuspocus/server";
 import fc from "fast-check";
 import { WebSocket } from "ws";
 import * as Y from "yjs";
-import { otServer } from "../../../src/sdk/document.ts";
+import { otServer } from "../../../src/sdk/index.ts";
 import { yjsDocument } from "../../../src/sdk/hocuspocus/index.ts";
 import { docWith, eventually, NAME, Site, updateMessage } from "./editors.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as Y from "yjs";
-import { otServer } from "../../../src/sdk/document.ts";
+import { otServer } from "../../../src/sdk/index.ts";
 import { quorateExtension, yjsDocument } from "../../../src/sdk/hocuspocus/index.ts";
 import { docWith, eventually, NAME, Site } from "./editors.ts";
 

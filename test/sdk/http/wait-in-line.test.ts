@@ -12,7 +12,7 @@ import * as forFastify from "../../../src/sdk/http/fastify.ts";
 import * as forFetch from "../../../src/sdk/http/fetch.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
-import type { WaitingRoomHandle } from "../../../src/sdk/selection.ts";
+import type { WaitingRoomHandle } from "../../../src/sdk/index.ts";
 import { simulate } from "../../../src/testing/index.ts";
 import { listen } from "./servers.ts";
 

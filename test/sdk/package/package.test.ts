@@ -14,13 +14,12 @@ const UNPACKED_BYTES_MAX = 15 << 20;
 
 /** A typical user program. It must compile with the strictest settings. */
 const CONSUMER = `import { createServer } from "node:http";
-import { connect, QuorateError } from "quorate";
+import { connect, QuorateError, guard } from "quorate";
 import type { Guarantee } from "quorate";
 import { etcd } from "quorate/etcd";
 import { protocolHandler } from "quorate/protocol";
 import { collectMetrics } from "quorate/metrics";
 import { openTelemetry } from "quorate/otel";
-import { guard, lock } from "quorate/selection";
 import { startServer } from "quorate/server";
 import { simulate, virtual } from "quorate/testing";
 import type { World } from "quorate/testing";
@@ -34,7 +33,7 @@ const server = await startServer({ listen: "127.0.0.1:0" });
 const q = await connect(server.url, { service: "consumer", tracer: openTelemetry() });
 using metrics = collectMetrics({ objects: q });
 const given: Guarantee["consistency"] = q.commitment.keyspace.guarantee.consistency;
-const held = await lock(q, "a").acquire();
+const held = await q.lock("a").acquire();
 const token: number = held.token;
 await held.release();
 const handler = protocolHandler(q, {
@@ -231,13 +230,13 @@ describe("the package", { timeout: 480_000 }, () => {
       import * as hono from "quorate/hono";
       import { protocolHandler } from "quorate/protocol";
       import { redis } from "quorate/redis";
-      import { lock } from "quorate/selection";
       import { startServer } from "quorate/server";
       import { virtual } from "quorate/testing";
       export const used = [QuorateError, etcd, redis, protocolHandler, startServer, virtual];
       export const http = [express, fastify, fetched, hono].map(({ idempotent }) => idempotent);
       export async function isLost(): Promise<boolean> {
-        const held = await lock(await connect("memory:", { closeOn: ["SIGTERM"] }), "a").acquire();
+        const q = await connect("memory:", { closeOn: ["SIGTERM"] });
+        const held = await q.lock("a").acquire();
         return held.signal.aborted;
       }
     `;

@@ -27,7 +27,7 @@ const WRONG: readonly (readonly [name: string, program: string, message: RegExp]
   ],
   [
     "number-as-token",
-    `import type { FencingToken } from "quorate/selection"; const t: FencingToken = 5; void t;`,
+    `import type { FencingToken } from "quorate"; const t: FencingToken = 5; void t;`,
     /Type 'number' is not assignable to type 'FencingToken'/,
   ],
   [

@@ -29,7 +29,6 @@ import type {
   Held,
   HeldExclusive,
   LeaseOptions,
-  lock,
   LockClaim,
   LockHandle,
   LockLease,
@@ -38,7 +37,7 @@ import type {
   LocksOptions,
   Name,
   NotHeld,
-  RunResult,
+  LockRunResult,
   RevokeOptions,
   RwLockHandle,
   SemaphoreHandle,
@@ -46,7 +45,7 @@ import type {
   LockEvent,
   WaitOptions,
   Weighted,
-} from "quorate/selection";
+} from "quorate";
 
 type Equal<A, B> =
   (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
@@ -88,19 +87,16 @@ test("[API-10] connect returns a promise, and handles are created synchronously"
     proof<Equal<Awaited<ReturnType<typeof connect>>, Quorate>>(),
     proof<Equal<ReturnType<typeof connect.lazy>, LazyQuorate>>(),
     proof<Equal<ReturnType<Quorate["lock"]>, LockHandle>>(),
-    proof<Equal<ReturnType<typeof lock>, LockHandle>>(),
     proof<Equal<ReturnType<Quorate["rwlock"]>, RwLockHandle>>(),
     proof<Equal<ReturnType<Quorate["semaphore"]>, SemaphoreHandle>>(),
     proof<Equal<ReturnType<Quorate["election"]>, ElectionHandle>>(),
     proof<Equal<ReturnType<Quorate["locks"]>, LocksHandle>>(),
     proof<Equal<ReturnType<Quorate["guard"]>, GuardHandle>>(),
-    proof<Extends<Quorate, Parameters<typeof lock>[0]>>(),
-    proof<Extends<ReturnType<Quorate["namespace"]>, Parameters<typeof lock>[0]>>(),
     proof<Extends<readonly ["orders", 42], Name>>(),
     proof<Equal<Extends<42, Name>, false>>(),
     proof<Equal<Parameters<typeof connect>[0], string | Backend | undefined>>(),
   );
-  assert.equal(count, 14);
+  assert.equal(count, 11);
 });
 
 test("[API-10] results are disposable unions, discriminated by `ok`, with a fixed set of reasons", () => {
@@ -115,7 +111,7 @@ test("[API-10] results are disposable unions, discriminated by `ok`, with a fixe
     proof<
       Equal<Extract<TryRunResult, { readonly ok: false }>["reason"], "held" | "timeout" | "lost">
     >(),
-    proof<Equal<Extract<RunResult<7>, { readonly ok: true }>["value"], 7>>(),
+    proof<Equal<Extract<LockRunResult<7>, { readonly ok: true }>["value"], 7>>(),
     proof<Extends<Held, AsyncDisposable>>(),
     proof<Extends<NotHeld, AsyncDisposable>>(),
     proof<Extends<LockLease, AsyncDisposable>>(),

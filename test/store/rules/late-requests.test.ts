@@ -13,9 +13,12 @@ import type { OnCommitment } from "../../../src/contract/layer.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import { optimistic } from "../../../src/backends/optimistic/pump.ts";
 import { wrapped } from "../../support/wrapped.ts";
-import { barrier, doubleBarrier, lock, locks } from "../../../src/sdk/selection.ts";
+import { barrier } from "../../../src/mechanisms/selection/barrier/barrier.ts";
+import { doubleBarrier } from "../../../src/mechanisms/selection/double-barrier/double-barrier.ts";
+import { lock } from "../../../src/mechanisms/selection/lock/lock.ts";
+import { locks } from "../../../src/mechanisms/selection/locks/locks.ts";
 import { virtual } from "../../../src/testing/index.ts";
-import type { HeldExclusive } from "../../../src/sdk/selection.ts";
+import type { HeldExclusive } from "../../../src/sdk/index.ts";
 import { SimMachine } from "./sim-machine.ts";
 
 /** The delay before the backend applies a late request. This is etcd's default maximum. */

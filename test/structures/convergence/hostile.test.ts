@@ -7,7 +7,7 @@ import { crc32cOf } from "../../../src/base/crc32c.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import { prng } from "../../../src/base/prng.ts";
-import { fugueSequence, lwwRegister, opSet, orSet } from "../../../src/sdk/convergence.ts";
+import { fugueSequence, lwwRegister, opSet, orSet } from "../../../src/sdk/structures/index.ts";
 import type { Kind } from "../../../src/structures/stored.ts";
 import { store } from "../../../src/structures/stored.ts";
 import { seeds } from "../../support/effort.ts";

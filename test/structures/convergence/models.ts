@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import type { Prng } from "../../../src/base/prng.ts";
-import type { MapFieldType, OrMap } from "../../../src/sdk/convergence.ts";
+import type { MapFieldType, OrMap } from "../../../src/sdk/structures/index.ts";
 
 export interface Update {
   readonly replica: string;

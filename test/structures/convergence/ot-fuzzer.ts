@@ -1,6 +1,6 @@
 /** Runs `ot-fuzzer` on the text type. The argument is the number of rounds. */
 import { createRequire } from "node:module";
-import { otText } from "../../../src/sdk/convergence.ts";
+import { otText } from "../../../src/sdk/structures/index.ts";
 import { randomEdit } from "./random-edit.ts";
 
 const fuzzer = createRequire(import.meta.url)("ot-fuzzer") as {

@@ -1,5 +1,5 @@
 /** Random operations on a text, each with its result as an array of code points gives it. */
-import type { TextOperation } from "../../../src/sdk/convergence.ts";
+import type { TextOperation } from "../../../src/sdk/structures/index.ts";
 
 const WORDS = ["", "a", "bc", "é", "😀", "🚀x", "😀🚀"];
 

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { must } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import { prng } from "../../../src/base/prng.ts";
-import type { Crdt } from "../../../src/sdk/convergence.ts";
+import type { Crdt } from "../../../src/sdk/structures/index.ts";
 import { seeds } from "../../support/effort.ts";
 import type { Update } from "./models.ts";
 import type { OperationCrdt, Parcel, Subject } from "./subjects.ts";

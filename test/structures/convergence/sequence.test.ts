@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../src/base/prng.ts";
-import { fugueSequence, opSequence } from "../../../src/sdk/convergence.ts";
+import { fugueSequence, opSequence } from "../../../src/sdk/structures/index.ts";
 import { isLong, seeds } from "../../support/effort.ts";
 
 interface Editor {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { build } from "esbuild";
-import * as crdts from "../../../src/sdk/convergence.ts";
+import * as crdts from "../../../src/sdk/structures/convergence.ts";
 import { LwwRegister } from "../../../src/structures/convergence/registers.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { isLong } from "../../support/effort.ts";
@@ -213,7 +213,7 @@ test("[CRDT-8] a browser bundle runs without Node's globals, and writes the same
     const copy = lwwRegister.fromBytes(lwwRegister().set("random id, real clock").toBytes());
     return [text.toBytes(), orMap.fromBytes(map.toBytes()).toBytes(), copy.value].join();
   };
-  const contents = `import * as all from "quorate/convergence"; document.title = (${String(use)})(all);`;
+  const contents = `import * as all from "quorate/structures"; document.title = (${String(use)})(all);`;
   const { outputFiles } = await build({
     stdin: { contents, resolveDir: import.meta.dirname },
     bundle: true,

@@ -48,7 +48,7 @@ export interface CustomAggregate<T, S, R> {
   readonly result?: ((state: S) => R) | undefined;
 }
 
-/** A sketch of `quorate/aggregation` that takes values of type `V`. */
+/** A sketch of `quorate/structures` that takes values of type `V`. */
 export interface Sketch<V> {
   add(value: V): unknown;
   merge(other: never): unknown;

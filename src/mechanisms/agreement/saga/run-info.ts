@@ -70,7 +70,7 @@ export interface StepAttemptInfo extends AttemptInfo {
 }
 
 /** How a run ended, or why it cannot go on. */
-export type RunResult =
+export type SagaRunResult =
   /** `results` has the result of each step, by name. */
   | { readonly ok: true; readonly results: Readonly<Record<string, unknown>> }
   /** `step` is absent if the run was cancelled before a worker began it. */
@@ -107,7 +107,7 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
 }
 
 /** Returns undefined while the run goes on by itself. */
-export function resultOf(run: Run): RunResult | undefined {
+export function resultOf(run: Run): SagaRunResult | undefined {
   const { state, steps, cause } = run;
   if (state === "done") {
     const results = steps.filter(({ result }) => result !== undefined);

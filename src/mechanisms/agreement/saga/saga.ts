@@ -38,7 +38,7 @@ import { explainSaga, type SagaExplanation } from "./explanation.ts";
 import { jsonBytes, requireFits, RUN_STATES, runRecord, type RunState } from "./layout.ts";
 import { runPart, sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
 import { type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
-import { infoOf, resultOf, type RunInfo, type RunResult } from "./run-info.ts";
+import { infoOf, resultOf, type RunInfo, type SagaRunResult } from "./run-info.ts";
 import type { StepContext, StepList, Steps } from "./steps.ts";
 import { startSagaWorker } from "./worker.ts";
 
@@ -55,7 +55,7 @@ export interface StartOptions extends TxOptions {
 export interface StartedRun extends Accepted {
   readonly id: string;
   /** The same as `result(id)` on the saga. */
-  result(options?: WaitOptions): Promise<RunResult>;
+  result(options?: WaitOptions): Promise<SagaRunResult>;
 }
 
 /**
@@ -87,7 +87,7 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
    */
   work<R>(steps: Steps<Out, R, S>, options?: WorkOptions<StepContext<Out>>): Work;
   /** Waits until a run has finished or needs attention. Cost: one round trip and one watch. */
-  result(id: string, options?: WaitOptions): Promise<RunResult>;
+  result(id: string, options?: WaitOptions): Promise<SagaRunResult>;
   /**
    * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
    * TOO_LARGE (both definite) for a value that cannot be stored. While workers refuse the next step, a
@@ -192,8 +192,8 @@ class Saga implements SagaHandle {
     return startSagaWorker(this.#on, steps, options);
   }
 
-  async result(id: string, options: WaitOptions = {}): Promise<RunResult> {
-    const wait = async (): Promise<RunResult> =>
+  async result(id: string, options: WaitOptions = {}): Promise<SagaRunResult> {
+    const wait = async (): Promise<SagaRunResult> =>
       (await waitForKey(this.#on, this.#keyOf(id), options, (kv) =>
         kv === undefined ? notFound(`run ${id}`) : resultOf(runRecord.decode(kv)),
       )) ?? { ok: false, reason: "timeout", why: `run ${id} has not ended` };

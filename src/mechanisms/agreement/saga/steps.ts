@@ -76,7 +76,7 @@ export interface SignalOptions<I, R> extends Conditional<I, R> {
   readonly timeoutMs?: number | undefined;
 }
 
-export interface LockOptions<I, R> extends Conditional<I, R> {
+export interface SagaLockOptions<I, R> extends Conditional<I, R> {
   /** Returns the names of up to 4 locks, such as `[["accounts", input.from]]`. */
   readonly names: Given<I, R, readonly Name[]>;
   /** After this many ms without all locks, the step fails. Default: no limit. */
@@ -144,7 +144,7 @@ export interface Steps<I, R = object, S extends SignalSchemas = SignalSchemas> {
    * share them, and get them in the order of asking. A saga has one such step, so runs cannot
    * deadlock.
    */
-  lock(name: string, options: LockOptions<I, R>): Steps<I, R, S>;
+  lock(name: string, options: SagaLockOptions<I, R>): Steps<I, R, S>;
 }
 
 /** Returns an empty list of steps for a saga. Does no I/O. */
@@ -224,7 +224,7 @@ export class StepList {
     return this.#add({ name, kind: "signal" }, options, () => wait);
   }
 
-  lock(name: string, options: LockOptions<unknown, object>): StepList {
+  lock(name: string, options: SagaLockOptions<unknown, object>): StepList {
     const object = this.#check(name, options, { names: 0, timeoutMs: 0 }, "names");
     const { names, timeoutMs } = options;
     requireDurations(object, { timeoutMs });

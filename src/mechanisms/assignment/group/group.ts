@@ -21,7 +21,7 @@ import type { Work } from "../../kit/worker.ts";
 import { defineGroup, type GroupDefinition, type GroupOptions, topicNameOf } from "./definition.ts";
 import { explainGroup, type GroupExplanation } from "./explanation.ts";
 import { groupLeases, type GroupLeases } from "./lease.ts";
-import type { MemberOptions } from "./member.ts";
+import type { GroupMemberOptions } from "./member.ts";
 import { groupObject, type OwnedPartition, workPartitions } from "./partitions.ts";
 import { survey } from "./procedures.ts";
 import { topicPartitions } from "./topic-partitions.ts";
@@ -37,7 +37,10 @@ export interface GroupHandle extends GroupLeases {
    *
    * Throws INVALID. Cost: one watch; a move takes two flushes of the old owner and one of the new.
    */
-  work(callback: (owned: OwnedPartition) => unknown, options?: MemberOptions<OwnedPartition>): Work;
+  work(
+    callback: (owned: OwnedPartition) => unknown,
+    options?: GroupMemberOptions<OwnedPartition>,
+  ): Work;
   /** Returns the members, and each partition's owner and token. Cost: one round trip. */
   explain(options?: CallOptions): Promise<GroupExplanation>;
   /** Yields the explanation, and then a new one at most once a second if it has changed. */

@@ -34,7 +34,7 @@ export interface Placement {
 }
 
 /** `J` is the callback's argument. */
-export interface MemberOptions<J = unknown> extends Placement {
+export interface GroupMemberOptions<J = unknown> extends Placement {
   /** Stops the member. The signals of its callbacks abort with SHUTDOWN. */
   readonly signal?: AbortSignal | undefined;
   /**
@@ -46,7 +46,7 @@ export interface MemberOptions<J = unknown> extends Placement {
   readonly onError?: WorkOptions<J>["onError"];
 }
 
-export const MEMBER_OPTIONS: OptionNames<MemberOptions> = {
+export const MEMBER_OPTIONS: OptionNames<GroupMemberOptions> = {
   weight: true,
   zone: true,
   signal: true,
@@ -69,7 +69,7 @@ export function startMember<J, R extends Stepped>(
   on: PrimitiveObject,
   source: UnitSource<J, R>,
   callback: (argument: J) => unknown,
-  options: MemberOptions<J>,
+  options: GroupMemberOptions<J>,
 ): Work {
   requireKnownOptions(on.object, options, MEMBER_OPTIONS);
   const drainMs = readDrainMs(on, callback, options);

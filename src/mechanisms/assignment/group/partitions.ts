@@ -9,7 +9,7 @@ import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import type { Work } from "../../kit/worker.ts";
 import { assignPartitions } from "./assignor.ts";
-import { type MemberOptions, startMember } from "./member.ts";
+import { type GroupMemberOptions, startMember } from "./member.ts";
 import { MEMBERS } from "./members.ts";
 import { step } from "./procedures.ts";
 import type { Ownership, UnitSource } from "./unit-source.ts";
@@ -85,7 +85,7 @@ export function workPartitions(
   on: OnCommitment,
   { group, topic, count, explainDelay }: Partitioning,
   callback: (owned: OwnedPartition, overdue: Ownership["overdue"]) => unknown,
-  options: MemberOptions<OwnedPartition>,
+  options: GroupMemberOptions<OwnedPartition>,
 ): Work {
   const object = groupObject(on, group, topic);
   const { keyspace, prefix: namespace } = object.layer;

@@ -6,12 +6,12 @@ import type { Accepted } from "../../kit/results.ts";
 import type { When } from "../../kit/when.ts";
 import type { RunningJob } from "./running-job.ts";
 
-export interface ExtendOptions extends CallOptions {
+export interface QueueExtendOptions extends CallOptions {
   /** How long the claim lasts from now, in ms. At least 100. Default: that of the definition. */
   readonly claimMs?: number | undefined;
 }
 
-export interface ClaimOptions extends ExtendOptions, WaitOptions {
+export interface ClaimOptions extends QueueExtendOptions, WaitOptions {
   /** The maximum number of jobs, from 1 to 100. Default: 1. */
   readonly limit?: number | undefined;
 }
@@ -68,7 +68,7 @@ export type Settled = Accepted | Refused<"lost" | "cancelled" | "not-found">;
  * - "cancelled": stop the work and call `fail`. The claim was not extended.
  * - "timeout": the attempt has exceeded its time limit, and has failed.
  */
-export type Extended =
+export type QueueExtended =
   | { readonly ok: true; readonly expiresAt: Date }
   | Refused<"lost" | "cancelled" | "timeout" | "not-found">;
 
@@ -89,7 +89,7 @@ export interface ClaimMethods<T> {
    */
   claim(options?: ClaimOptions): Promise<Claimed<T>>;
   /** Moves the deadline of a claim to `claimMs` from now. It never shortens the claim. */
-  extend(claimId: string, options?: ExtendOptions): Promise<Extended>;
+  extend(claimId: string, options?: QueueExtendOptions): Promise<QueueExtended>;
   /**
    * Ends the job successfully. This counts after the deadline too, unless the job was claimed again
    * or cancelled. The same holds for `fail` and `release`.

@@ -28,8 +28,8 @@ import type {
   ClaimMethods,
   ClaimOptions,
   CompleteOptions,
-  Extended,
-  ExtendOptions,
+  QueueExtended,
+  QueueExtendOptions,
   FailOptions,
   JobClaim,
   Settled,
@@ -92,7 +92,7 @@ export class Claims<T> implements ClaimMethods<T> {
     }
   }
 
-  async extend(claimId: string, options: ExtendOptions = {}): Promise<Extended> {
+  async extend(claimId: string, options: QueueExtendOptions = {}): Promise<QueueExtended> {
     requireCallOptions(this.#on.object, options, { claimMs: true });
     const [{ signal, timeoutMs }, ref] = [options, this.#parse(claimId)];
     const step = { do: "renew", ...ref, claimMs: this.#claimMsOf(options) } as const;
@@ -137,7 +137,7 @@ export class Claims<T> implements ClaimMethods<T> {
     return { do: "claim", ...caller, claimMs, want, concurrency, rate, waits: false };
   }
 
-  #claimMsOf({ claimMs = policyOf(this.#definition).claimMs }: ExtendOptions): number {
+  #claimMsOf({ claimMs = policyOf(this.#definition).claimMs }: QueueExtendOptions): number {
     if (isDuration(claimMs) && claimMs >= CLAIM_MS_MIN) return claimMs;
     const remedy = `Give at least ${CLAIM_MS_MIN} milliseconds.`;
     throw this.#on.invalidValue("claimMs", claimMs, remedy);

@@ -17,7 +17,7 @@ import { requireId } from "../../kit/arguments.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import type { Work } from "../../kit/worker.ts";
-import { MEMBER_OPTIONS, type MemberOptions, startMember } from "../group/member.ts";
+import { MEMBER_OPTIONS, type GroupMemberOptions, startMember } from "../group/member.ts";
 import type { Ownership, UnitSource } from "../group/unit-source.ts";
 import { Announcer } from "./announcer.ts";
 import { type Layout, MAP, mapRecord } from "./map.ts";
@@ -62,7 +62,7 @@ export interface OwnedShard extends ShardRange {
   readonly assertHeld: () => void;
 }
 
-export interface ShardWorkOptions extends MemberOptions<OwnedShard> {
+export interface ShardWorkOptions extends GroupMemberOptions<OwnedShard> {
   /** Where routers reach this process, such as `10.0.0.4:8080`. It also names the member. */
   readonly address: string;
 }

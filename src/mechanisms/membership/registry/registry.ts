@@ -33,7 +33,7 @@ const CHECK_EVERY_MS = 5_000;
 export const MEMBER_STATES = ["healthy", "unhealthy", "unreadable"] as const;
 
 /** `meta` is required unless its type allows undefined. It has at most 4 KiB of JSON. */
-export type MemberOptions<In> = CallOptions & {
+export type RegistryMemberOptions<In> = CallOptions & {
   /** Identifies the member, such as `10.0.0.4:8080`. It replaces a member with the same address. */
   readonly address: string;
   /** Whether the member can take requests. Default: true. */
@@ -48,7 +48,7 @@ export type MemberOptions<In> = CallOptions & {
         readonly meta: In;
       });
 
-export type JoinOptions<In> = MemberOptions<In> & {
+export type JoinOptions<In> = RegistryMemberOptions<In> & {
   /** Runs in this process, first before it joins. The member is unhealthy while the check fails. */
   readonly check?: HealthCheck | undefined;
   /** The pause between two checks, and the time limit of each, in ms. Default: 5,000. */
@@ -69,7 +69,7 @@ export interface RegistryHandle<In = unknown, Out = In> {
    * adds it again if it has expired. Cost: 1 round trip and 1 flush.
    */
   lease(
-    options: MemberOptions<In> & {
+    options: RegistryMemberOptions<In> & {
       /** How long the member lasts, in ms. */
       readonly ttlMs: number;
     },
@@ -179,7 +179,7 @@ const MEMBER = { address: true, meta: true, healthy: true } as const;
 
 async function readMember(
   stored: StoredRegistry<unknown>,
-  given: MemberOptions<unknown> | undefined,
+  given: RegistryMemberOptions<unknown> | undefined,
 ): Promise<Omit<Joining, "checking">> {
   const { address, meta, healthy = true } = given ?? {};
   requireId(stored, "address", address);

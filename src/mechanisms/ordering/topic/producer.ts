@@ -15,7 +15,7 @@ import { type EventLines, refusalOf } from "./log.ts";
 import { openProducer, publish } from "./procedures.ts";
 import { type Published, Publisher } from "./publisher.ts";
 
-export interface PublishOptions extends CallOptions, Routing {}
+export interface TopicPublishOptions extends CallOptions, Routing {}
 
 export interface EventToPublish<In> extends Routing {
   readonly payload: In;
@@ -30,7 +30,7 @@ export interface Publishing<In> {
    * Throws INVALID for a payload that the schema refuses, and TOO_LARGE above 256 KiB.
    * Cost: one round trip and one flush, which concurrent calls share.
    */
-  publish(payload: In, options?: PublishOptions): Promise<Published>;
+  publish(payload: In, options?: TopicPublishOptions): Promise<Published>;
   /**
    * Appends events in order, and returns a result for each. It checks all before it sends any. The
    * call is not atomic: after an indefinite error, only the first events may be stored.
@@ -76,7 +76,7 @@ export class Producer {
     this.#options = named === undefined ? OPTIONS : NAMED_OPTIONS;
   }
 
-  async publish(payload: unknown, options: PublishOptions & TxOptions = {}): Promise<unknown> {
+  async publish(payload: unknown, options: TopicPublishOptions & TxOptions = {}): Promise<unknown> {
     requireCallOptions(this.#on.object, options, this.#options.one);
     const event = prepareEvent(this.#on, this.#definition, payload, options);
     const events = event instanceof Promise ? event.then((each) => [each]) : [event];

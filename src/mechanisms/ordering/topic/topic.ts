@@ -30,7 +30,7 @@ import { explainLog, type LogExplanation } from "./explanation.ts";
 import { readState } from "./fetch.ts";
 import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
 import { cancelUpkeep, DEADLINES_PER_CANCEL, setRetention } from "./procedures.ts";
-import type { EventToPublish, PublishOptions, Staged, TopicProducer } from "./producer.ts";
+import type { EventToPublish, TopicPublishOptions, Staged, TopicProducer } from "./producer.ts";
 import { Producer, type Publishing } from "./producer.ts";
 import { replay, type ReplayOptions } from "./replay.ts";
 
@@ -45,7 +45,7 @@ interface InTransaction {
 }
 
 interface PublishingInTransaction<In> {
-  publish(payload: In, options: PublishOptions & InTransaction): Promise<Staged>;
+  publish(payload: In, options: TopicPublishOptions & InTransaction): Promise<Staged>;
   publishMany(
     events: readonly EventToPublish<In>[],
     options: CallOptions & InTransaction,

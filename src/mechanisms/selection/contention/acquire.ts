@@ -35,7 +35,7 @@ import {
   type AcquireOptions,
   type NotHeld,
   notHeld,
-  type RunResult,
+  type LockRunResult,
   type WaitOptions,
 } from "./api.ts";
 import type { Acquired, Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
@@ -99,12 +99,12 @@ async function tryRun<H extends Held, C, T>(
   recipe: Recipe<H, C>,
   work: (held: H) => T | Promise<T>,
   options?: AcquireOptions & C,
-): Promise<RunResult<T>> {
+): Promise<LockRunResult<T>> {
   requireCallback(recipe.on.object, work);
   const held = await tryAcquire(recipe, options);
   if (!held.ok) return held;
   const done = recipe.on.layer.trackCallback(recipe.on.object);
-  const lost = (reason: unknown): RunResult<T> =>
+  const lost = (reason: unknown): LockRunResult<T> =>
     notHeld("lost", reason instanceof Error ? reason.message : String(reason));
   try {
     if (Held.isAborted(held)) return lost(held.signal.reason);

@@ -26,7 +26,10 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
    * Acquires like `tryAcquire`, calls `work`, and releases. Returns `ok: false` if the lock is
    * taken, or if `work` failed because `held.signal` aborted. Rethrows any other error of `work`.
    */
-  tryRun<T>(work: (held: H) => T | Promise<T>, options?: AcquireOptions & C): Promise<RunResult<T>>;
+  tryRun<T>(
+    work: (held: H) => T | Promise<T>,
+    options?: AcquireOptions & C,
+  ): Promise<LockRunResult<T>>;
   /**
    * Acquires like `acquire`, calls `work`, and releases. Returns the result of `work` or rethrows
    * its error. If `work` failed because `held.signal` aborted, throws the signal's reason as an
@@ -65,7 +68,7 @@ export interface NotHeld {
  * The result of `tryRun`. The reason `lost` means that the work stopped because the lock was lost
  * or revoked. A part of the work may have happened.
  */
-export type RunResult<T> =
+export type LockRunResult<T> =
   | { readonly ok: true; readonly value: T; readonly token: FencingToken }
   | NotHeld
   | (Omit<NotHeld, "reason"> & { readonly reason: "lost" });

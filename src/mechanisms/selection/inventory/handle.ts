@@ -44,7 +44,7 @@ export interface InventoryHandle {
    * Moves the deadline to `holdMs` from now. The hold's total duration is capped at `maxHoldMs`.
    * Never shortens a hold.
    */
-  extend(id: string, options?: ExtendOptions): Promise<Extended>;
+  extend(id: string, options?: InventoryExtendOptions): Promise<InventoryExtended>;
   /**
    * Turns a hold into a sale. A retry with the same `key` returns the same sale.
    *
@@ -94,12 +94,12 @@ export interface StockOptions extends CallOptions {
   readonly overwrite?: boolean | undefined;
 }
 
-export interface ExtendOptions extends CallOptions {
+export interface InventoryExtendOptions extends CallOptions {
   /** How long the hold lasts from now, in ms. Default: the inventory's `holdMs`. */
   readonly holdMs?: number | undefined;
 }
 
-export interface HoldOptions extends ExtendOptions {
+export interface HoldOptions extends InventoryExtendOptions {
   /**
    * The customer. Calls for the same customer share holds, so give each anonymous visitor a unique
    * id.
@@ -184,7 +184,7 @@ export type HoldResult = (IdempotentSuccess & { readonly note?: string | undefin
 /**
  * The result of `extend`. `capped` is true if `maxHoldMs` made the deadline earlier than requested.
  */
-export type Extended = (Success & { readonly capped: boolean }) | NotOpen;
+export type InventoryExtended = (Success & { readonly capped: boolean }) | NotOpen;
 /**
  * The result of `confirm`. The reason "sold" means that the hold was already confirmed with a
  * different idempotency key, so the customer has paid twice.

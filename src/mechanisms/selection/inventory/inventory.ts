@@ -123,7 +123,10 @@ class Inventory implements Api.InventoryHandle {
     return { ok: false, reason, why, taken, free, own: own.map(holdOf) };
   }
 
-  async extend(id: string, options: Api.ExtendOptions = {}): Promise<Api.Extended> {
+  async extend(
+    id: string,
+    options: Api.InventoryExtendOptions = {},
+  ): Promise<Api.InventoryExtended> {
     requireCallOptions(this.#on.object, options, { holdMs: true });
     const { maxHoldMs } = this.#definition;
     const holdMs = this.#parseHoldMs(options);
@@ -224,7 +227,7 @@ class Inventory implements Api.InventoryHandle {
     }
   }
 
-  #parseHoldMs({ holdMs = this.#definition.holdMs }: Api.ExtendOptions): number {
+  #parseHoldMs({ holdMs = this.#definition.holdMs }: Api.InventoryExtendOptions): number {
     requireHoldMs(this.#on.object, holdMs, this.#definition.maxHoldMs);
     return holdMs;
   }

@@ -39,7 +39,7 @@ import { defineOutbox, OUTBOX, type OutboxDefinition, type OutboxOptions } from 
 /** `id` is identical for all attempts. Send it with the message so the receiver can deduplicate. */
 export type Message<T> = Pick<RunningJob<T>, "id" | "payload" | "attempt" | "token" | "signal">;
 
-export interface PublishOptions extends TxOptions, Pick<JobPolicy, "attemptTimeoutMs"> {
+export interface OutboxPublishOptions extends TxOptions, Pick<JobPolicy, "attemptTimeoutMs"> {
   /** The ordering key of this message. Default: that of the definition. */
   readonly key?: string | undefined;
   /** The retry policy of this message. Default: that of the definition. */
@@ -76,7 +76,7 @@ export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, 
    *
    * Cost: one statement in `tx`, or one round trip and flush.
    */
-  publish(payload: In, options?: PublishOptions): Promise<Added>;
+  publish(payload: In, options?: OutboxPublishOptions): Promise<Added>;
   /**
    * Calls `send` at least once for each message. Any number of processes may relay. A message is
    * sent again if `send` throws, or returns an HTTP response whose status is not 2xx.

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { reasonOf } from "../../../support/shorthands.ts";
-import type { SagaGuardHandle } from "../../../../src/sdk/agreement.ts";
+import type { SagaGuardHandle } from "../../../../src/sdk/index.ts";
 import { fails } from "../../../mechanisms/agreement/saga/fixture.ts";
 import { Recipe } from "../../../docs/guide/recipe.ts";
 import { postgresMissing } from "../postgres-process.ts";

@@ -1,7 +1,7 @@
 /** Tests `blockMs` under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { LimitHandle, LimitOptions } from "../../../../src/sdk/aggregation.ts";
+import type { LimitHandle, LimitOptions } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const LOGINS: LimitOptions = { rate: "2/min", blockMs: 600_000, onOutage: "closed" };

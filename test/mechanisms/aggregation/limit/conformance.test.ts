@@ -10,7 +10,7 @@ import type {
   LimitHandle,
   LimitOptions,
   NotAdmitted,
-} from "../../../../src/sdk/aggregation.ts";
+} from "../../../../src/sdk/index.ts";
 import type { Quorate } from "../../../../src/sdk/index.ts";
 import { keysOf } from "../../../support/shorthands.ts";
 import { until } from "../../../support/until.ts";

@@ -1,8 +1,8 @@
 /** Tests rate limits while the backend is unavailable. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { httpOf } from "../../../../src/sdk/aggregation.ts";
-import type { LimitOptions } from "../../../../src/sdk/aggregation.ts";
+import { httpOf } from "../../../../src/sdk/index.ts";
+import type { LimitOptions } from "../../../../src/sdk/index.ts";
 import { connect } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { until } from "../../../support/until.ts";

@@ -1,7 +1,7 @@
 /** Tests the `share` option, with which each process takes some capacity in advance. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { LimitOptions } from "../../../../src/sdk/aggregation.ts";
+import type { LimitOptions } from "../../../../src/sdk/index.ts";
 import type { Quorate } from "../../../../src/sdk/index.ts";
 import type { Virtual } from "../../../../src/testing/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";

@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 import { sleep } from "../../../../src/base/ports/clock.ts";
 import type { CommitmentLayer } from "../../../../src/contract/layer.ts";
 import { Refusals } from "../../../../src/mechanisms/aggregation/limit/refusals.ts";
-import { limit } from "../../../../src/sdk/aggregation.ts";
+import { limit } from "../../../../src/mechanisms/aggregation/limit/limit.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const REFUSED = "limit login: a call was refused: this process or another one delayed it by 10 s";

@@ -1,7 +1,7 @@
 /** The ready-made aggregates, and the checks of a definition. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { countMinSketch } from "../../../../src/sdk/aggregation.ts";
+import { countMinSketch } from "../../../../src/sdk/structures/index.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { payloadsOf } from "./job.ts";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { prng } from "../../../../src/base/prng.ts";
 import { commit, stage } from "../../../../src/mechanisms/aggregation/windows/procedures.ts";
-import { windows } from "../../../../src/sdk/aggregation.ts";
+import { windows } from "../../../../src/mechanisms/aggregation/windows/windows.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";

@@ -4,7 +4,7 @@
  */
 import { must } from "../../../../src/base/assert.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
-import { windows } from "../../../../src/sdk/aggregation.ts";
+import { windows } from "../../../../src/mechanisms/aggregation/windows/windows.ts";
 import { simulate, type World } from "../../../../src/testing/index.ts";
 import { disturb } from "../../disturb.ts";
 import { type Wrap, wrapped } from "../../../support/wrapped.ts";

@@ -1,7 +1,7 @@
 /** The watermark of a windows job under virtual time: idle partitions, late events and quiet input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Window } from "../../../../src/sdk/aggregation.ts";
+import type { Window } from "../../../../src/sdk/index.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual, type Virtual } from "../../../../src/testing/index.ts";
 import type { ModelEvent } from "./model.ts";

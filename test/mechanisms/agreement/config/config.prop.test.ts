@@ -1,7 +1,7 @@
 /** Compares the config, and a follower of it, with a reference model that keeps every version. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ConfigValue } from "../../../../src/sdk/agreement.ts";
+import type { ConfigValue } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { assertAsync, fc } from "../../../support/properties.ts";
 

@@ -1,6 +1,6 @@
 /** Conformance tests for the config. Tests with faults are in test/mechanisms/agreement/config. */
 import assert from "node:assert/strict";
-import type { ConfigValue } from "../../../../src/sdk/agreement.ts";
+import type { ConfigValue } from "../../../../src/sdk/index.ts";
 import { take } from "../../../support/shorthands.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant } from "../../fixture.ts";

@@ -1,6 +1,6 @@
 /** Records what the handlers and the client of a simulated saga see, and checks it at the end. */
 import assert from "node:assert/strict";
-import type { RunInfo, StepContext } from "../../../../src/sdk/agreement.ts";
+import type { RunInfo, StepContext } from "../../../../src/sdk/index.ts";
 
 export interface Order {
   /** The names of the run's locks. */

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import type { RunResult, StepContext, Steps } from "../../../../src/sdk/agreement.ts";
+import type { SagaRunResult, StepContext, Steps } from "../../../../src/sdk/index.ts";
 import { define, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { isLong } from "../../../support/effort.ts";
@@ -39,7 +39,7 @@ async function open(t: TestContext) {
       compensate: ({ id, step }: StepContext<unknown, object>) => note(id, `undo ${step}`),
     }),
     startAll: (ids: readonly string[]) => Promise.all(ids.map((id) => runs.start(null, { id }))),
-    results: (ids: readonly string[], withinMs: number): Promise<RunResult[]> =>
+    results: (ids: readonly string[], withinMs: number): Promise<SagaRunResult[]> =>
       clock.runUntil(Promise.all(ids.map((id) => runs.result(id))), { withinMs }),
     /** Starts a worker in a process of its own. */
     deploy: async <R>(list: Steps<unknown, R>, concurrency = 16) => {

@@ -3,7 +3,7 @@
  * run again, until nothing changes.
  */
 import type { PlannedStep, Preparation } from "../../../../src/mechanisms/agreement/saga/layout.ts";
-import type { RunState, StepAction, StepState } from "../../../../src/sdk/agreement.ts";
+import type { RunState, StepAction, StepState } from "../../../../src/sdk/index.ts";
 
 export interface ModelStep extends PlannedStep {
   readonly stage: number;

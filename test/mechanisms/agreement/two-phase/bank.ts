@@ -1,6 +1,6 @@
 /** A bank whose accounts are in two PostgreSQL databases. */
 import pg from "pg";
-import type { TwoPhaseHandle } from "../../../../src/sdk/agreement.ts";
+import type { TwoPhaseHandle } from "../../../../src/sdk/index.ts";
 import type { Quorate } from "../../../../src/sdk/index.ts";
 import { postgresParticipant } from "../../../../src/sdk/postgres.ts";
 

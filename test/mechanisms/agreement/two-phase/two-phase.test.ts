@@ -7,7 +7,7 @@ import { idle } from "../../../../src/base/ports/clock.ts";
 import type { Step } from "../../../../src/mechanisms/agreement/two-phase/procedures.ts";
 import { twoPhaseSteps } from "../../../../src/mechanisms/agreement/two-phase/procedures.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
-import { twoPhase } from "../../../../src/sdk/agreement.ts";
+import { twoPhase } from "../../../../src/mechanisms/agreement/two-phase/two-phase.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
 import { failing, gate, MemoryParticipant } from "./participant.ts";
 import { type Wrap, wrapped } from "../../../support/wrapped.ts";

@@ -2,7 +2,7 @@
  * What the outside world sees of a group: the calls of its callbacks. It checks that owners never
  * overlap and that tokens grow, without reading the group's own records.
  */
-import type { OwnedPartition } from "../../../../src/sdk/assignment.ts";
+import type { OwnedPartition } from "../../../../src/sdk/index.ts";
 
 export interface Entry {
   readonly who: string;

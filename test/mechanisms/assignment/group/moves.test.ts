@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
-import { group } from "../../../../src/sdk/assignment.ts";
+import { group } from "../../../../src/mechanisms/assignment/group/group.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { type Wrap, wrapped } from "../../../support/wrapped.ts";

@@ -3,7 +3,7 @@
  * also stop and start, and their callbacks fail, return early and are slow to end.
  */
 import { group } from "../../../../src/mechanisms/assignment/group/group.ts";
-import type { OwnedPartition } from "../../../../src/sdk/assignment.ts";
+import type { OwnedPartition } from "../../../../src/sdk/index.ts";
 import { simulate, type World } from "../../../../src/testing/index.ts";
 import { disturb } from "../../disturb.ts";
 import { type Wrap, wrapped } from "../../../support/wrapped.ts";

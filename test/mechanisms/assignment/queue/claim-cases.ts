@@ -1,6 +1,6 @@
 /** Conformance tests for claims that are held by id. Those with exact timing are in test/mechanisms. */
 import assert from "node:assert/strict";
-import type { JobClaim, QueueHandle } from "../../../../src/sdk/assignment.ts";
+import type { JobClaim, QueueHandle } from "../../../../src/sdk/index.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import { eventually, type QueueTest } from "./fixture.ts";
 

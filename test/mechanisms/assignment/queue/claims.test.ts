@@ -5,7 +5,7 @@ import * as z from "zod";
 import { keysOf, reasonOf } from "../../../support/shorthands.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
-import type { ClaimOptions, JobClaim, QueueHandle } from "../../../../src/sdk/assignment.ts";
+import type { ClaimOptions, JobClaim, QueueHandle } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { checkQueue } from "./invariants.ts";
 

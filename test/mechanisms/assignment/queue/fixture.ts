@@ -14,7 +14,7 @@ import type {
   QueueDefinition,
   QueueHandle,
   QueueOptions,
-} from "../../../../src/sdk/assignment.ts";
+} from "../../../../src/sdk/index.ts";
 import { define } from "../../../../src/sdk/define.ts";
 import { checkQueue } from "./invariants.ts";
 import { until } from "../../../support/until.ts";

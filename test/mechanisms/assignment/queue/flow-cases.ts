@@ -1,7 +1,7 @@
 /** Conformance tests for flows, in which a parent job waits for its child jobs. */
 import assert from "node:assert/strict";
 import { CHILD_POLICIES } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import type { ChildJob, Handler } from "../../../../src/sdk/assignment.ts";
+import type { ChildJob, Handler } from "../../../../src/sdk/index.ts";
 import { upTo, take, waitForAbort } from "../../../support/shorthands.ts";
 import { HOUR_MS, type QueueTest } from "./fixture.ts";
 

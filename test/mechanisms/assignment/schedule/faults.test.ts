@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { wrapped } from "../../../support/wrapped.ts";
-import { schedule } from "../../../../src/sdk/assignment.ts";
+import { schedule } from "../../../../src/mechanisms/assignment/schedule/schedule.ts";
 import { simulate, virtual } from "../../../../src/testing/index.ts";
 
 const EVERY_MS = 5_000;

@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fail, QuorateError } from "../../../../src/base/errors.ts";
 import { losingReplies, wrapped } from "../../../support/wrapped.ts";
-import type { ScheduledRun } from "../../../../src/sdk/assignment.ts";
-import { schedule } from "../../../../src/sdk/assignment.ts";
+import type { ScheduledRun } from "../../../../src/sdk/index.ts";
+import { schedule } from "../../../../src/mechanisms/assignment/schedule/schedule.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const MINUTE_MS = 60_000;

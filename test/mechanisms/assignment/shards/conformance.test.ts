@@ -1,6 +1,6 @@
 /** Conformance tests for shards. Tests that need exact timing are in test/mechanisms/assignment. */
 import assert from "node:assert/strict";
-import type { OwnedShard, ShardOwner } from "../../../../src/sdk/assignment.ts";
+import type { OwnedShard, ShardOwner } from "../../../../src/sdk/index.ts";
 import { until } from "../../../support/until.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant } from "../../fixture.ts";

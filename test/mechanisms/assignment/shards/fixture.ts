@@ -7,7 +7,7 @@ import type {
   ShardsHandle,
   ShardsOptions,
   ShardWorkOptions,
-} from "../../../../src/sdk/assignment.ts";
+} from "../../../../src/sdk/index.ts";
 import { type Virtual, virtual, type VirtualProcess } from "../../../../src/testing/index.ts";
 
 export const TTL_MS = 2_000;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
-import type { ShardsHandle } from "../../../../src/sdk/assignment.ts";
+import type { ShardsHandle } from "../../../../src/sdk/index.ts";
 import { type Node, Service, TTL_MS } from "./fixture.ts";
 
 /** The old owner is paused for 50 ms and the others for 250 ms. Releasing and loading take 100 ms. */

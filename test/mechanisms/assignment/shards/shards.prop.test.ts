@@ -10,7 +10,7 @@ import { holdsOf } from "../../../../src/mechanisms/assignment/group/step.ts";
 import type { Change } from "../../../../src/mechanisms/assignment/shards/changes.ts";
 import { mapKey, mapRecord, shardsOf } from "../../../../src/mechanisms/assignment/shards/map.ts";
 import * as procedures from "../../../../src/mechanisms/assignment/shards/procedures.ts";
-import type { ShardRange } from "../../../../src/sdk/assignment.ts";
+import type { ShardRange } from "../../../../src/sdk/index.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { fc } from "../../../support/properties.ts";
 

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { OwnedShard, ShardRouter, ShardsHandle } from "../../../../src/sdk/assignment.ts";
+import type { OwnedShard, ShardRouter, ShardsHandle } from "../../../../src/sdk/index.ts";
 import { QuorateError } from "../../../../src/sdk/index.ts";
 import { type Incarnation, simulate, type World } from "../../../../src/testing/index.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";

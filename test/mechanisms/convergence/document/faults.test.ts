@@ -5,7 +5,7 @@ import { fail } from "../../../../src/base/errors.ts";
 import { sleep } from "../../../../src/base/ports/clock.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import { UPLOAD_MS } from "../../../../src/mechanisms/convergence/document/procedures.ts";
-import { document } from "../../../../src/sdk/document.ts";
+import { document } from "../../../../src/mechanisms/convergence/document/document.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { type Wrap, wrapped } from "../../../support/wrapped.ts";
 import { assertNoLeak, bytesOf, join, storedKeys, textOf } from "./documents.ts";

@@ -6,7 +6,7 @@ import {
   packUpdates,
   unpackUpdates,
 } from "../../../../src/mechanisms/convergence/document/layout.ts";
-import type { Build, DocumentHandle } from "../../../../src/sdk/document.ts";
+import type { Build, DocumentHandle } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { assertNoLeak, bytesOf, join, textOf } from "./documents.ts";
 import { rounds } from "../../../support/effort.ts";

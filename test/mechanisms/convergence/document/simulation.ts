@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { fail, QuorateError } from "../../../../src/base/errors.ts";
 import { append, UPLOAD_MS } from "../../../../src/mechanisms/convergence/document/procedures.ts";
-import { document, type DocumentHandle } from "../../../../src/sdk/document.ts";
+import { document } from "../../../../src/mechanisms/convergence/document/document.ts";
+import type { DocumentHandle } from "../../../../src/sdk/index.ts";
 import { simulate, type World } from "../../../../src/testing/index.ts";
 import { disturb } from "../../disturb.ts";
 import { type Wrap, wrapped } from "../../../support/wrapped.ts";

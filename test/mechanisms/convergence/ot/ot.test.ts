@@ -4,8 +4,12 @@ import { test } from "node:test";
 import type { QuorateError } from "../../../../src/base/errors.ts";
 import { sleep } from "../../../../src/base/ports/clock.ts";
 import { prng } from "../../../../src/base/prng.ts";
-import { type OtClient, otClient, type OtSubmission } from "../../../../src/sdk/convergence.ts";
-import { type OtServer, otServer } from "../../../../src/sdk/document.ts";
+import {
+  type OtClient,
+  otClient,
+  type OtSubmission,
+} from "../../../../src/sdk/structures/index.ts";
+import { type OtServer, otServer } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";

@@ -1,7 +1,7 @@
 /** Simulates members and followers while processes and servers are killed, paused and cut off. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { View } from "../../../../src/sdk/membership.ts";
+import type { View } from "../../../../src/sdk/index.ts";
 import { simulate, type World } from "../../../../src/testing/index.ts";
 import { disturb } from "../../disturb.ts";
 import { seeds } from "../../../support/effort.ts";

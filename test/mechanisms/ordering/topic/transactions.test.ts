@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
 import { take } from "../../../support/shorthands.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
-import type { RunningEvent } from "../../../../src/sdk/ordering.ts";
+import type { RunningEvent } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { lagOf, publishNumbers } from "./consumers.ts";
 import { observed } from "../../handlers/observed.ts";

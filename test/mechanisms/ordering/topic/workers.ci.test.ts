@@ -5,7 +5,7 @@ import * as z from "zod";
 import { take, upTo } from "../../../support/shorthands.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define, JobError, QuorateError } from "../../../../src/sdk/index.ts";
-import type { RunningEvent } from "../../../../src/sdk/ordering.ts";
+import type { RunningEvent } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { isLong } from "../../../support/effort.ts";
 import { lagOf, publishNumbers } from "./consumers.ts";

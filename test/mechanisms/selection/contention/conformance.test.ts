@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { cancelHandOver } from "../../../../src/mechanisms/selection/contention/grant-procedures.ts";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
-import { lock } from "../../../../src/sdk/selection.ts";
+import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
 import { keysOf, waitForAbort } from "../../../support/shorthands.ts";
 import { observed } from "../../../support/observed.ts";
 import { variants } from "../../../conformance/variants.ts";

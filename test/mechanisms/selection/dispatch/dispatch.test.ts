@@ -1,7 +1,7 @@
 /** Tests the dispatch under virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ExtendJobResult, OfferResult, TakerResult } from "../../../../src/sdk/selection.ts";
+import type { ExtendJobResult, OfferResult, TakerResult } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const BOTH = { to: ["ann", "bob"], respondMs: 1_000 };

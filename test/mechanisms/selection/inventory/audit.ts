@@ -1,6 +1,6 @@
 /** Helpers for inventory tests, including a consistency check. */
 import assert from "node:assert/strict";
-import type { InventoryHandle } from "../../../../src/sdk/selection.ts";
+import type { InventoryHandle } from "../../../../src/sdk/index.ts";
 import { take } from "../../../support/shorthands.ts";
 
 type Result =

@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { define } from "../../../../src/sdk/define.ts";
-import type { InventoryOptions } from "../../../../src/sdk/selection.ts";
+import type { InventoryOptions } from "../../../../src/sdk/index.ts";
 import { reasonOf } from "../../../support/shorthands.ts";
 import { audit, ok, seats } from "./audit.ts";
 import { until } from "../../../support/until.ts";

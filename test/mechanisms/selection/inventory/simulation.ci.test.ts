@@ -11,7 +11,7 @@ import { isLong, seeds } from "../../../support/effort.ts";
 import { holdRecord } from "../../../../src/mechanisms/selection/inventory/layout.ts";
 import type { Step } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
 import { inventorySteps } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
-import type { Hold, InventoryHandle } from "../../../../src/sdk/selection.ts";
+import type { Hold, InventoryHandle } from "../../../../src/sdk/index.ts";
 import type { World } from "../../../../src/testing/index.ts";
 import { simulate } from "../../../../src/testing/index.ts";
 import { audit, ok, seats } from "./audit.ts";

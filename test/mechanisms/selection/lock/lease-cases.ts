@@ -1,7 +1,8 @@
 /** Conformance cases for leases: holds with an id and a deadline. */
 import assert from "node:assert/strict";
 import { fail } from "../../../../src/base/errors.ts";
-import { lock, type LockLease, type NotHeld } from "../../../../src/sdk/selection.ts";
+import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
+import type { LockLease, NotHeld } from "../../../../src/sdk/index.ts";
 import { keysOf, reasonOf } from "../../../support/shorthands.ts";
 import {
   intercept,

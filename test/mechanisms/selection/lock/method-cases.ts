@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import type { Held } from "../../../../src/mechanisms/kit/session-hold.ts";
 import { fail } from "../../../../src/base/errors.ts";
-import { election } from "../../../../src/sdk/selection.ts";
+import { election } from "../../../../src/mechanisms/selection/election/election.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import type { Variant } from "../../../../src/conformance/variant.ts";
 import {

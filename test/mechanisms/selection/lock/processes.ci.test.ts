@@ -8,7 +8,7 @@ import { afterEach, describe, test } from "node:test";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import { isLong } from "../../../support/effort.ts";
 import { connect } from "../../../../src/sdk/index.ts";
-import { guard } from "../../../../src/sdk/selection.ts";
+import { guard } from "../../../../src/sdk/index.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { until } from "../../../support/until.ts";
 import type { FromContender } from "./messages.ts";

@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { AHEAD_MAX } from "../../../../src/mechanisms/selection/contention/contenders.ts";
-import { election, lock, rwlock } from "../../../../src/sdk/selection.ts";
+import { election } from "../../../../src/mechanisms/selection/election/election.ts";
+import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
+import { rwlock } from "../../../../src/mechanisms/selection/rwlock/rwlock.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { observed } from "../../../support/observed.ts";
 

@@ -1,8 +1,8 @@
 /** Conformance tests for multi-name locks and deadlock detection. */
 import assert from "node:assert/strict";
 import { QuorateError } from "../../../../src/base/errors.ts";
-import type { Held } from "../../../../src/sdk/selection.ts";
-import { locks } from "../../../../src/sdk/selection.ts";
+import type { Held } from "../../../../src/sdk/index.ts";
+import { locks } from "../../../../src/mechanisms/selection/locks/locks.ts";
 import { keysOf } from "../../../support/shorthands.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import { variants } from "../../../conformance/variants.ts";

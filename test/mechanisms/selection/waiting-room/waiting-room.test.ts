@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { summarize } from "../../../../src/cli/explain-format.ts";
 import { isLong } from "../../../support/effort.ts";
-import type { WaitingRoomHandle } from "../../../../src/sdk/selection.ts";
+import type { WaitingRoomHandle } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 /**

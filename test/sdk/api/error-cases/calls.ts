@@ -5,7 +5,7 @@ import { EMPTY, utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
 import { procedure } from "../../../../src/contract/procedure.ts";
 import type { Request, RunRequest } from "../../../../src/contract/requests.ts";
-import { guard } from "../../../../src/sdk/selection.ts";
+import { guard } from "../../../../src/sdk/index.ts";
 import type { ErrorCase } from "./fixture.ts";
 import {
   inClient,

@@ -20,7 +20,7 @@ export interface Introduction {
   /** What can happen after a backend has lost acknowledged writes. */
   readonly afterLoss?: string;
   /** The entry point, if the primitive is not a method of the connection. */
-  readonly entry?: "mesh" | "resilience";
+  readonly entry?: "mesh" | "structures";
   /** More exported functions that belong on the page. */
   readonly functions?: readonly string[];
   readonly facts?: Facts;
@@ -362,7 +362,7 @@ await carts.put("ann", ["kettle"], { context });`,
   },
   policy: {
     guide: "resilience",
-    entry: "resilience",
+    entry: "structures",
     example: `const prices = policy({ timeoutMs: 2_000, idempotent: true, retry: { attempts: 3 } });
 await prices.run(({ signal }) => fetch("https://example.com/prices", { signal }));`,
     facts: {
@@ -374,7 +374,7 @@ await prices.run(({ signal }) => fetch("https://example.com/prices", { signal })
   },
   scatter: {
     guide: "scatter-gather",
-    entry: "resilience",
+    entry: "structures",
     example: `const { results, missing } = await scatter({ eu: () => 3, us: () => 4 }, { timeoutMs: 200 });`,
     facts: {
       mechanism: "aggregation",

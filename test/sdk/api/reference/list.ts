@@ -16,7 +16,7 @@ const QUESTIONS: Readonly<Record<Facts["mechanism"], string>> = {
 };
 
 function row({ name, factory, entry, facts, afterLoss }: Subject): string[] {
-  const needs = { mesh: "a mesh", resilience: "nothing", backend: "any backend" }[
+  const needs = { mesh: "a mesh", structures: "nothing", backend: "any backend" }[
     entry ?? "backend"
   ];
   const isSqlOnly = entry === undefined && afterLoss === undefined;
@@ -50,7 +50,7 @@ ${blocks(...sections)}
 - **Options.** \`{ a, b? }\` in a signature is an object of options. Those with \`?\` are optional. If all are, you can omit the object.
 - **\`signal\` and \`timeoutMs\`** mean the same everywhere, unless a method says otherwise. \`signal\` aborts the call, or ends the loop. \`timeoutMs\` is how long to wait for the backend, by default 10,000 ms.
 - **Results.** An expected outcome is a result with \`ok\`. A refusal has a \`reason\` for your code, and a \`why\` for people. \`duplicate\` is true if an earlier call had the effect.
-- **Types.** The entry point of a mechanism exports its main types, such as \`quorate/selection\`. \`JsonOf<T>\` is \`T\` as it comes back from JSON. \`Listed<T>\` is \`T\` with a \`cursor\`. \`Refused<R>\` is \`{ ok: false, reason: R, why }\`, and \`Accepted\` is \`{ ok: true, duplicate }\`. A \`StandardSchema\` is a schema of Zod, Valibot or a similar library.
+- **Types.** Import a type from the entry point of its call. \`JsonOf<T>\` is \`T\` as it comes back from JSON. \`Listed<T>\` is \`T\` with a \`cursor\`. \`Refused<R>\` is \`{ ok: false, reason: R, why }\`, and \`Accepted\` is \`{ ok: true, duplicate }\`. A \`StandardSchema\` is a schema of Zod, Valibot or a similar library.
 - **Costs.** A *round trip* is one request to the backend. A *flush* is one durable write, which concurrent calls share. A *watch* is a subscription to changes. The counts are for a Quorate server. On PostgreSQL, Redis and etcd, a call may [need more](backends.md#where-they-differ).
 - **Sessions.** What a session holds is released when its process ends. All other state stays until it is deleted or expires.
 - **"Also in"** says whether [the CLI](cli.md) and [the HTTP protocol](protocol.md) have a method too. The others need a session, a stream or your code.

@@ -36,7 +36,7 @@ const COST = /\s*\bCost( (?:per|for|of) [^:.]+)?:\s([^]*?)(?=\n\n|\s+(?:Errors:|
 const DOES_IO = {
   backend: /\): (Promise|Async)/,
   mesh: /\): Promise<(?!void)/,
-  resilience: undefined,
+  structures: undefined,
 };
 /** A comment on a whole type is worth showing if it names a member, and no type parameter. */
 const isNote = (doc: string): boolean => /`[a-z]/.test(doc) && !/`(In|Out|[A-Z])`/.test(doc);

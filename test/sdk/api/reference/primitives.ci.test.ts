@@ -64,7 +64,7 @@ test("[API-7] each primitive of a connection has a page", () => {
 });
 
 test("[API-7] the pages of the primitives have no gaps, and match the package", () => {
-  using declarations = new Declarations(root, ["index", "mesh", "resilience"]);
+  using declarations = new Declarations(root, ["index", "mesh", "structures"]);
   const subjects = subjectsOf(declarations);
   const pages = subjects.map(
     (each) => [`${each.name}.md`, new Page(each, read("backends.md"))] as const,

@@ -1,30 +1,31 @@
-/** The entry point `quorate/convergence`: CRDTs and operational transformation. It also runs in a browser. */
-import { id63, randomId } from "../base/ports/entropy.ts";
-import { requireKnownOptions } from "../contract/call-options.ts";
-import { requireInteger } from "../structures/arguments.ts";
-import { GCounter, PNCounter } from "../structures/convergence/counters.ts";
-import type { Replica } from "../structures/convergence/crdt.ts";
-import { requireReplicaId } from "../structures/convergence/crdt.ts";
-import type { MapFieldType } from "../structures/convergence/map-fields.ts";
-import { OpCounter, OpSequence, OpSet } from "../structures/convergence/operations.ts";
-import { OrMap } from "../structures/convergence/or-map.ts";
-import { OrSet } from "../structures/convergence/or-set.ts";
-import { LwwRegister, MvRegister } from "../structures/convergence/registers.ts";
-import type { OtState, OtSubmission } from "../structures/convergence/ot/client.ts";
-import { OtClient } from "../structures/convergence/ot/client.ts";
-import { apply, compose, transform } from "../structures/convergence/ot/text.ts";
-import { Sequence } from "../structures/convergence/sequence.ts";
-import type { ClockOptions } from "../structures/process-state.ts";
-import { environmentOf } from "./environment.ts";
+/** CRDTs and operational transformation, on the time and randomness of the process. */
+import { id63, randomId } from "../../base/ports/entropy.ts";
+import { requireKnownOptions } from "../../contract/call-options.ts";
+import { requireInteger } from "../../structures/arguments.ts";
+import { GCounter, PNCounter } from "../../structures/convergence/counters.ts";
+import type { Replica } from "../../structures/convergence/crdt.ts";
+import { requireReplicaId } from "../../structures/convergence/crdt.ts";
+import type { MapFieldType } from "../../structures/convergence/map-fields.ts";
+import { OpCounter, OpSequence, OpSet } from "../../structures/convergence/operations.ts";
+import { OrMap } from "../../structures/convergence/or-map.ts";
+import { OrSet } from "../../structures/convergence/or-set.ts";
+import { LwwRegister, MvRegister } from "../../structures/convergence/registers.ts";
+import type { OtState, OtSubmission } from "../../structures/convergence/ot/client.ts";
+import { OtClient } from "../../structures/convergence/ot/client.ts";
+import { apply, compose, transform } from "../../structures/convergence/ot/text.ts";
+import { Sequence } from "../../structures/convergence/sequence.ts";
+import type { ClockOptions } from "../../structures/process-state.ts";
+import { environmentOf } from "../environment.ts";
 
-// The function `document` is in `quorate/document`, because it needs a connection.
-export type * from "../mechanisms/convergence/document/handle.ts";
-export type { Crdt } from "../structures/convergence/crdt.ts";
-export type { MapFields, MapFieldType } from "../structures/convergence/map-fields.ts";
-export type { DeliveryExplanation, Received } from "../structures/convergence/operation-based.ts";
-export type { MapValue } from "../structures/convergence/or-map.ts";
-export type { OtChange, OtVersion } from "../structures/convergence/ot/client.ts";
-export type { TextOperation } from "../structures/convergence/ot/text.ts";
+export type { Crdt } from "../../structures/convergence/crdt.ts";
+export type { MapFields, MapFieldType } from "../../structures/convergence/map-fields.ts";
+export type {
+  DeliveryExplanation,
+  Received,
+} from "../../structures/convergence/operation-based.ts";
+export type { MapValue } from "../../structures/convergence/or-map.ts";
+export type { OtChange, OtVersion } from "../../structures/convergence/ot/client.ts";
+export type { TextOperation } from "../../structures/convergence/ot/text.ts";
 export type { OtClient, OtState, OtSubmission };
 export type { GCounter, LwwRegister, MvRegister, OrMap, OrSet, PNCounter, Sequence };
 export type { OpCounter, OpSequence, OpSet };

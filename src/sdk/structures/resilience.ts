@@ -1,14 +1,14 @@
-/** The entry point `quorate/resilience`. */
-import type { Gathered, GatheredByKey, ScatterOptions, ScatterPart } from "../mesh/scatter.ts";
-import { gather, partsOf } from "../mesh/scatter.ts";
-import type { PolicyOptions } from "../structures/resilience/options.ts";
-import type { Policy } from "../structures/resilience/policy.ts";
-import { createPolicy } from "../structures/resilience/policy.ts";
-import { environmentOf } from "./environment.ts";
+/** `policy` and `scatter`, on the time and randomness of the process. */
+import type { Gathered, GatheredByKey, ScatterOptions, ScatterPart } from "../../mesh/scatter.ts";
+import { gather, partsOf } from "../../mesh/scatter.ts";
+import type { PolicyOptions } from "../../structures/resilience/options.ts";
+import type { Policy } from "../../structures/resilience/policy.ts";
+import { createPolicy } from "../../structures/resilience/policy.ts";
+import { environmentOf } from "../environment.ts";
 
-export type { PolicyAttempt } from "../structures/resilience/call.ts";
-export type { PolicyExplanation } from "../structures/resilience/policy.ts";
-export type { GatheredParts, ScatterReplica } from "../mesh/scatter.ts";
+export type { PolicyAttempt } from "../../structures/resilience/call.ts";
+export type { PolicyExplanation } from "../../structures/resilience/policy.ts";
+export type { GatheredParts, ScatterReplica } from "../../mesh/scatter.ts";
 export type { Gathered, GatheredByKey, Policy, PolicyOptions, ScatterOptions, ScatterPart };
 
 /**

@@ -1,0 +1,2 @@
+/** The public types of `q.sagaGuard`. */
+export type { GuardedCall, GuardedStep, SagaGuardHandle, SagaGuardOptions } from "./saga-guard.ts";

@@ -1,0 +1,28 @@
+/** The public types of `q.queue`. */
+export type { BatchHandler, BatchOptions } from "./batches.ts";
+export type {
+  ClaimOptions,
+  Claimed,
+  CompleteOptions,
+  FailOptions,
+  JobClaim,
+  QueueExtendOptions,
+  QueueExtended,
+  Settled,
+} from "./claim-types.ts";
+export type { QueueDefinition, QueueOptions } from "./definition.ts";
+export type { JobHolder, QueueExplanation } from "./explain.ts";
+export type { ChildInfo, JobInfo } from "./job-info.ts";
+export type { ChildPolicy, JobState } from "./layout.ts";
+export type { OnSuccess } from "./on-success.ts";
+export type { ChildJob, JobPolicy } from "./producer.ts";
+export type {
+  AddOptions,
+  Added,
+  BulkOptions,
+  Cancelled,
+  JobResult,
+  QueueHandle,
+  Retried,
+} from "./queue.ts";
+export type { Handler, RunningJob } from "./running-job.ts";

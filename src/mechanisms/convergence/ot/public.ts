@@ -1,0 +1,9 @@
+/** The public types of `otServer`. */
+export type {
+  OtEnd,
+  OtFollowOptions,
+  OtOpenOptions,
+  OtServer,
+  OtServerOptions,
+  OtSubmitted,
+} from "./server.ts";

@@ -1,0 +1,7 @@
+/** The public types of `q.blockSequence`. */
+export type {
+  BlockSequenceExplanation,
+  BlockSequenceHandle,
+  BlockSequenceOptions,
+  NumberBlock,
+} from "./block-sequence.ts";

@@ -1,0 +1,10 @@
+/** The public types of `q.sequence`. */
+export type { Issued } from "./procedures.ts";
+export type {
+  SequenceEntry,
+  SequenceExplanation,
+  SequenceHandle,
+  SequenceListOptions,
+  SequenceOptions,
+  TrimOptions,
+} from "./sequence.ts";

@@ -1,0 +1,8 @@
+/** The public types of `q.barrier`. */
+export type {
+  BarrierChange,
+  BarrierExplanation,
+  BarrierOptions,
+  BarrierRefused,
+} from "./arrival.ts";
+export type { AllArrived, BarrierHandle } from "./barrier.ts";

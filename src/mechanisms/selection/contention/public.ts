@@ -1,0 +1,12 @@
+/** The public types that locks, semaphores and elections share. */
+export type { Acquirable, AcquireOptions, LockRunResult, NotHeld, WaitOptions } from "./api.ts";
+export type { ContenderInfo, LockExplanation, LockKind, Party, Waiter } from "./explain.ts";
+export type { HandOverOptions, HandedOver, HeldExclusive } from "./held-exclusive.ts";
+export type {
+  ExtendLeaseResult,
+  Leasable,
+  LeaseOptions,
+  LockLease,
+  ReleaseLeaseResult,
+} from "./lease.ts";
+export type { LockEvent, QueueEntry } from "./watch.ts";

@@ -1,0 +1,2 @@
+/** The public types of `q.doubleBarrier`. */
+export type { AllLeft, BarrierEntry, DoubleBarrierHandle } from "./double-barrier.ts";

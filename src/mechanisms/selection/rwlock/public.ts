@@ -1,0 +1,2 @@
+/** The public types of `q.rwlock`. */
+export type { RwLockClaim, RwLockHandle, RwLockOptions } from "./rwlock.ts";

@@ -1,0 +1,2 @@
+/** The public types of `q.inbox`. */
+export type { InboxHandle, InboxOptions } from "./inbox.ts";
