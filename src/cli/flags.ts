@@ -104,6 +104,6 @@ function invalidValue(object: string, value: string, expected: string): QuorateE
 }
 
 /** Returns the key under which `Flags` finds a flag: `dataDir` for `data-dir`. */
-export function camelCase(name: string): string {
+function camelCase(name: string): string {
   return name.replace(/-([a-z])/g, (_, letter: string) => letter.toUpperCase());
 }

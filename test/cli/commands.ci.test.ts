@@ -183,24 +183,6 @@ describe("commands against a server", () => {
       );
   });
 
-  test("[CLI-25] txn runs a transaction, and exits with 1 if a condition is false", async () => {
-    const txn = 'ver("txn/a") = "0"\n\nput txn/a 1\nput txn/b 2\n\nget txn/ --prefix\n';
-    const first = await shell.run("quorate txn", txn);
-    assert.equal(first.code, 0, first.stderr);
-    assert.match(first.stdout, /^success at revision \d+\nput\nput\n$/);
-    const second = await shell.run("quorate txn - --output json", txn);
-    assert.equal(second.code, 1);
-    const { succeeded, responses } = JSON.parse(second.stdout) as {
-      readonly succeeded: boolean;
-      readonly responses: readonly { readonly get: { readonly count: number } }[];
-    };
-    assert.equal(succeeded, false);
-    assert.equal(responses[0]?.get.count, 2);
-    const wrong = await shell.run("quorate txn", "\nput a\n");
-    assert.equal(wrong.code, 2);
-    assert.match(wrong.stderr, /line 2 of the transaction/);
-  });
-
   test("[CLI-6] range reads and sorts the keys between two bounds, or all keys without bounds", async () => {
     for (const put of ["c 3", "a 1", "b 2"]) await shell.run(`quorate put order/${put}`);
     const keys = async (line: string): Promise<string> =>

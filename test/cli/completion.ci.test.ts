@@ -95,7 +95,7 @@ describe("completion", () => {
       ["quorate status --output=j", ["json"], "quorate status --output=json "],
       ["quorate serve --config a-f", ["a-file.json"], "quorate serve --config a-file.json "],
       ["quorate serve --config=a-f", ["a-file.json"], "quorate serve --config=a-file.json "],
-      ["quorate txn a-f", ["a-file.json"], "quorate txn a-file.json "],
+      ["quorate check a-f", ["a-file.json"], "quorate check a-file.json "],
       // Files are offered only where a path is expected.
       ["quorate get a-f", []],
       ["quorate lock x --wait-ms ", []],

@@ -98,7 +98,6 @@ const SHAPES: readonly (readonly [string, number, unknown])[] = [
   ["elect e --observe --events 1", 0, { election: s, leader: "null" }],
   ["compact", 2, failed],
   ["compact --all", 0, { compactRevision: n }],
-  ["defrag", 0, { bytes: n, quotaBytes: n, freed: n }],
   ["alarm list", 0, { alarms: [] }],
   ["snapshot save a.snap", 0, snapshotInfo],
   ["snapshot inspect a.snap", 0, snapshotInfo],

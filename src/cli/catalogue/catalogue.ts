@@ -153,21 +153,6 @@ FROM it is all keys. Exit code 1 if there are none.`,
     load: async () => (await import("../commands/get.ts")).range,
   },
   {
-    path: "txn",
-    operands: "[file]",
-    summary: "Run an atomic transaction, in the syntax of etcdctl txn",
-    details: `The transaction is read from FILE or standard input. It has three parts, separated by an empty line: conditions,
-commands that run if all conditions are true, and commands that run otherwise. A condition compares value, version, create, mod
-or lease of a key, with =, !=, < or >: mod("k") = "3". A command is put KEY VALUE, get KEY or del KEY, with the flags --prefix,
---range-end, --limit, --rev, --keys-only, --count-only, --lease and --prev-kv. Exit code 1 if a condition was false.`,
-    flags: [],
-    examples: [
-      "quorate put config/limit 10",
-      `printf 'value("config/limit") = "10"\\n\\nput config/limit 20\\n\\nget config/limit\\n' | quorate txn`,
-    ],
-    load: async () => (await import("../commands/txn.ts")).run,
-  },
-  {
     path: "watch",
     operands: "<key>",
     summary: "Print each change of a key until ^C",

@@ -8,9 +8,9 @@ const SECTIONS: Readonly<Record<string, string>> = {
   "Take turns": "lock semaphore elect selection",
   "Limit, count and share": "aggregation inventory waiting-room agreement convergence",
   "Find services, make ids": "mesh membership ordering",
-  "Read and write keys": "put get range txn watch del lease",
+  "Read and write keys": "put get range watch del lease",
   "Run a server": "serve up etcd cluster auth postgres redis",
-  "Maintain a store": "snapshot migrate export import compact defrag alarm log doctor",
+  "Maintain a store": "snapshot migrate export import compact alarm log doctor",
   "Test and learn": "advise conformance check sim lab",
   "About this program": "help completion version",
 };

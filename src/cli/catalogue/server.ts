@@ -156,16 +156,6 @@ itself (quorate serve --history-keep). Use this command only to free space at on
       load: async () => (await import("../commands/maintenance.ts")).compact,
     },
     {
-      path: "defrag",
-      operands: "",
-      summary: "Do nothing; for scripts that were written for etcd",
-      details:
-        "Quorate reuses freed space without defragmentation. The command prints how much space is in use.",
-      flags: [],
-      examples: ["quorate defrag", "quorate defrag --output json"],
-      load: async () => (await import("../commands/maintenance.ts")).defrag,
-    },
-    {
       path: "alarm list",
       operands: "",
       summary: "List the alarms that are raised",

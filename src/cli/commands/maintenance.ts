@@ -1,6 +1,6 @@
 /**
- * `quorate compact`, `quorate defrag` and `quorate alarm list|clear`: the commands for recovering a
- * running server whose store is full.
+ * `quorate compact` and `quorate alarm list|clear`: the commands for recovering a running server
+ * whose store is full.
  */
 import type { AlarmKind } from "../../contract/requests.ts";
 import { ALARM_KINDS } from "../../contract/requests.ts";
@@ -32,19 +32,6 @@ export async function compact(
     }
     if (context.terminal.format === "json") context.terminal.json({ compactRevision: revision });
     else context.terminal.line(`compacted to revision ${revision}`);
-    return EXIT.ok;
-  });
-}
-
-/**
- * Prints the space in use and changes nothing. Unlike etcd, this store needs no defragmentation
- * after a compaction.
- */
-export async function defrag(context: Context): Promise<ExitCode> {
-  return await withKeyspace(context, async (keyspace) => {
-    const { bytes, quotaBytes } = await keyspace.call({ kind: "status" }, callOptions(context));
-    if (context.terminal.format === "json") context.terminal.json({ bytes, quotaBytes, freed: 0 });
-    else context.terminal.line(`nothing to do: ${bytes} bytes are in use`);
     return EXIT.ok;
   });
 }
