@@ -4,21 +4,10 @@
  */
 import { countMinSketch, ddSketch, hyperLogLog, topK } from "../src/sdk/structures/index.ts";
 import type { Placement } from "../src/sdk/structures/index.ts";
-import {
-  anchorHash,
-  hashRing,
-  jumpHash,
-  maglevHash,
-  rendezvousHash,
-} from "../src/sdk/structures/index.ts";
-import { hybridClock, snowflake, ulid, uuidv7 } from "../src/sdk/structures/index.ts";
+import { hashRing, jumpHash, rendezvousHash } from "../src/sdk/structures/index.ts";
+import { hybridClock, ulid, uuidv7 } from "../src/sdk/structures/index.ts";
 import { policy } from "../src/sdk/structures/index.ts";
-import {
-  blockedBloomFilter,
-  bloomFilter,
-  cuckooFilter,
-  scalableBloomFilter,
-} from "../src/sdk/structures/index.ts";
+import { bloomFilter } from "../src/sdk/structures/index.ts";
 
 export type Operation = (key: string, index: number) => unknown;
 
@@ -50,17 +39,6 @@ function placement(name: string, create: (nodes: string[]) => Pick<Placement, "g
   return pair(`${name}, 100 nodes`, "hashring", async () => {
     const [ours, peer] = [create(NODES), new (await import("hashring")).default(NODES)];
     return [(key) => ours.get(key), (key) => peer.get(key)];
-  });
-}
-
-function bloom(name: string, create: typeof bloomFilter): Pair {
-  return pair(`${name}, add or has`, "bloomfilter", async () => {
-    const ours = create({ capacity: KEYS / 2 });
-    const peer = (await import("bloomfilter")).BloomFilter.withTargetError(KEYS / 2, 0.01);
-    return [
-      (key, at) => (at % 2 === 0 ? ours.add(key) : ours.has(key)),
-      (key, at) => (at % 2 === 0 ? peer.add(key) : peer.test(key)),
-    ];
   });
 }
 
@@ -96,26 +74,16 @@ function policies(
 export const PAIRS: readonly Pair[] = [
   placement("hashRing", hashRing),
   placement("rendezvousHash", rendezvousHash),
-  placement("anchorHash", anchorHash),
-  placement("maglevHash", maglevHash),
   placement("jumpHash", (nodes) => ({
     get: (key) => nodes[jumpHash(key, nodes.length)] as string,
   })),
-  bloom("bloomFilter", bloomFilter),
-  bloom("blockedBloomFilter", blockedBloomFilter),
-  pair("scalableBloomFilter, add", "bloom-filters", async () => {
-    const [ours, peer] = [
-      scalableBloomFilter(),
-      new (await bloomFilters()).ScalableBloomFilter(4_096, 0.01),
+  pair("bloomFilter, add or has", "bloomfilter", async () => {
+    const ours = bloomFilter({ capacity: KEYS / 2 });
+    const peer = (await import("bloomfilter")).BloomFilter.withTargetError(KEYS / 2, 0.01);
+    return [
+      (key, at) => (at % 2 === 0 ? ours.add(key) : ours.has(key)),
+      (key, at) => (at % 2 === 0 ? peer.add(key) : peer.test(key)),
     ];
-    return [(key) => ours.add(key), (key) => peer.add(key)];
-  }),
-  pair("cuckooFilter, delete and add", "bloom-filters", async () => {
-    const [ours, peer] = [
-      cuckooFilter({ capacity: KEYS }),
-      (await bloomFilters()).CuckooFilter.create(KEYS, 0.01),
-    ];
-    return [(key) => [ours.delete(key), ours.add(key)], (key) => [peer.remove(key), peer.add(key)]];
   }),
   pair("hyperLogLog, add", "bloom-filters", async () => {
     const [ours, peer] = [hyperLogLog(), new (await bloomFilters()).HyperLogLog(2 ** 14)];
@@ -143,11 +111,6 @@ export const PAIRS: readonly Pair[] = [
   pair("uuidv7", "uuidv7", async () =>
     [uuidv7, (await import("uuidv7")).uuidv7].map(withFlattening),
   ),
-  pair("snowflake", "", async () => {
-    // One machine id is limited to 4,096 ids per ms.
-    const generators = [0, 1, 2, 3].map((machineId) => snowflake({ machineId }));
-    return [(_, at) => generators[at % 4]?.next()];
-  }),
   pair("hybridClock, tick", "", async () => {
     const clock = hybridClock();
     return [withFlattening(() => clock.tick())];

@@ -158,7 +158,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   QUOTA: {
     cause:
-      "The store is full: new data is refused at 85 % of --quota-bytes. Or etcd or the disk of PostgreSQL is full. Or a cuckoo filter or an anchor hash is full. Or a mesh has too many objects or presence entries.",
+      "The store is full: new data is refused at 85 % of --quota-bytes. Or etcd or the disk of PostgreSQL is full. Or a mesh has too many objects or presence entries.",
     effect:
       "The write was refused. Only etcd may still have applied it, and the error is then indefinite. Reads and deletes still work. On a Quorate store, so do workers, expiry, locks and elections.",
     remedy:

@@ -89,7 +89,7 @@ import {
 } from "../mechanisms/ordering/sequence/sequence.ts";
 import {
   leasedSnowflake,
-  type LeasedSnowflakeOptions,
+  type SnowflakeOptions,
   type SnowflakeHandle,
 } from "../mechanisms/ordering/snowflake/snowflake.ts";
 import { barrier } from "../mechanisms/selection/barrier/barrier.ts";
@@ -334,7 +334,7 @@ export class Primitives implements OnCommitment {
     return blockSequence(this, name, options);
   }
   /** Returns a source of unique 64-bit ids that sort by time. It leases its machine id. */
-  snowflake(name: Name, options?: LeasedSnowflakeOptions): SnowflakeHandle {
+  snowflake(name: Name, options?: SnowflakeOptions): SnowflakeHandle {
     return leasedSnowflake(this, name, options);
   }
   /** Returns a rate limit that all processes share. */

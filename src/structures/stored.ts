@@ -11,32 +11,25 @@ import { crc32cOf } from "../base/crc32c.ts";
 import { fail } from "../base/errors.ts";
 import { invalid, isByteArray } from "./arguments.ts";
 
-/**
- * The kinds of structure. Add new kinds only at the end, because serialised data refers to a kind
- * by its index.
- */
-const KINDS = [
-  "bloomFilter",
-  "blockedBloomFilter",
-  "scalableBloomFilter",
-  "cuckooFilter",
-  "hyperLogLog",
-  "countMinSketch",
-  "topK",
-  "ddSketch",
-  "anchorHash",
-  "gCounter",
-  "pnCounter",
-  "lwwRegister",
-  "mvRegister",
-  "orSet",
-  "orMap",
-  "fugueSequence",
-  "opCounter",
-  "opSet",
-  "opSequence",
-] as const;
-export type Kind = (typeof KINDS)[number];
+/** The byte that stands for each kind of structure in serialised data. Never change one. */
+const KINDS = {
+  bloomFilter: 0,
+  hyperLogLog: 4,
+  countMinSketch: 5,
+  topK: 6,
+  ddSketch: 7,
+  gCounter: 9,
+  pnCounter: 10,
+  lwwRegister: 11,
+  mvRegister: 12,
+  orSet: 13,
+  orMap: 14,
+  fugueSequence: 15,
+  opCounter: 16,
+  opSet: 17,
+  opSequence: 18,
+} as const;
+export type Kind = keyof typeof KINDS;
 
 const MAGIC = 0x51;
 const VERSION = 1;
@@ -67,7 +60,7 @@ export function restorable<A extends unknown[], S>(
 
 export function store(kind: Kind, write: (body: ByteWriter) => void): Uint8Array {
   const writer = new ByteWriter();
-  writer.array(Uint8Array.of(MAGIC, KINDS.indexOf(kind), VERSION));
+  writer.array(Uint8Array.of(MAGIC, KINDS[kind], VERSION));
   write(writer);
   writer.u32(crc32cOf(writer.view(), 0, writer.length));
   return writer.take();
@@ -102,7 +95,8 @@ export function restore<S>(object: Kind, given: Uint8Array, read: (body: ByteRea
     if (end < HEADER_BYTES || bytes[0] !== MAGIC) throw new Malformed("the header is missing");
     if (crc32cOf(bytes, 0, end) !== u32At(bytes, end)) throw new Malformed("the checksum is wrong");
     const body = new ByteReader(bytes, 1, end);
-    const kind = KINDS[body.u8()];
+    const byte = body.u8();
+    const kind = Object.entries(KINDS).find(([, each]) => each === byte)?.[0];
     if (kind === undefined || body.u8() !== VERSION)
       throw fail("INVALID", {
         object,

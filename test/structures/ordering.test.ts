@@ -11,7 +11,6 @@ import {
   hybridClock,
   intervalClock,
   lamportClock,
-  snowflake,
   timeOfId,
   ulid,
   uuidv7,
@@ -22,7 +21,6 @@ import { policy } from "../../src/sdk/structures/index.ts";
 import { createHybridClock } from "../../src/structures/ordering/hybrid.ts";
 import { nextUlid, nextUuidV7 } from "../../src/structures/ordering/ids.ts";
 import { createIntervalClock } from "../../src/structures/ordering/interval.ts";
-import { createSnowflake } from "../../src/structures/ordering/snowflake.ts";
 import { simulate, virtual } from "../../src/testing/index.ts";
 import { check } from "./samples.ts";
 
@@ -179,29 +177,21 @@ test("[ORDER-4] commit wait lasts longer when the clock steps back, and can be a
   assert.equal(clock.elapsedMs, 109);
 });
 
-test("[ORDER-5] [ORDER-6] ids increase and contain the highest time seen, even if the clock steps back", async () => {
+test("[ORDER-5] ids increase and contain the highest time seen, even if the clock steps back", async () => {
   await check(
-    fc.property(
-      fc.array(skew, { minLength: 20 }),
-      fc.nat(1_023),
-      fc.nat(),
-      (skews, machineId, seconds) => {
-        let [wallMs, highestMs] = [0, 0];
-        const current = machine(() => wallMs);
-        const made = skews.map((skewMs) => {
-          wallMs = Date.UTC(2020, 1) + seconds * 1_000 + skewMs;
-          highestMs = Math.max(highestMs, wallMs);
-          const generator = createSnowflake({ machineId }, current);
-          const ids = [nextUlid(current()), nextUuidV7(current()), generator.next()] as const;
-          const parts = generator.parse(String(ids[2]));
-          assert.equal(parts.machineId, machineId);
-          for (const time of [timeOfId(ids[0]), timeOfId(ids[1]), parts.time])
-            assert.equal(time.getTime(), highestMs);
-          return ids;
-        });
-        for (const kind of [0, 1, 2]) assertIncreasing(made.map((ids) => ids[kind]));
-      },
-    ),
+    fc.property(fc.array(skew, { minLength: 20 }), fc.nat(), (skews, seconds) => {
+      let [wallMs, highestMs] = [0, 0];
+      const current = machine(() => wallMs);
+      const made = skews.map((skewMs) => {
+        wallMs = Date.UTC(2020, 1) + seconds * 1_000 + skewMs;
+        highestMs = Math.max(highestMs, wallMs);
+        const ids = [nextUlid(current()), nextUuidV7(current())] as const;
+        for (const time of [timeOfId(ids[0]), timeOfId(ids[1])])
+          assert.equal(time.getTime(), highestMs);
+        return ids;
+      });
+      for (const kind of [0, 1]) assertIncreasing(made.map((ids) => ids[kind]));
+    }),
   );
 });
 
@@ -218,28 +208,8 @@ test("[ORDER-5] ids match the RFC 9562 and ULID examples, and a counter overflow
   );
 });
 
-test("[ORDER-6] Snowflake generates 4,096 ids per ms, and throws while the clock is far behind the last id", async () => {
-  await using world = await virtual();
-  const { clock } = world;
-  const generator = snowflake({ machineId: 5, epoch: clock.now(), clock });
-  const ids = Array.from({ length: 4_097 }, () => generator.next());
-  assert.deepEqual([ids[0], ids[4_095], ids[4_096]], [0x5000n, 0x5fffn, 0x405000n]);
-  await clock.advance(9_000);
-  const last = generator.next();
-  clock.jump(-3_000);
-  assert.throws(() => generator.next(), {
-    code: "UNAVAILABLE",
-    outcome: "definite",
-    details: { retryAfterMs: 2_000 },
-  });
-  await clock.advance(2_000);
-  assert.equal(generator.next(), last + 1n);
-  clock.jump(2 ** 41);
-  assert.throws(() => generator.next(), /INVALID.*69 years/);
-});
-
 test("[STRUCT-5] a simulation seed reproduces ids, timestamps and jitter, even for module-level objects", async () => {
-  const [hybrid, flakes] = [hybridClock(), snowflake({ machineId: 1 })];
+  const hybrid = hybridClock();
   const shared = policy({ idempotent: true, retry: {}, breaker: { failures: 3 } });
   const runSimulation = async (): Promise<string[]> => {
     const lines: string[] = [];
@@ -248,7 +218,7 @@ test("[STRUCT-5] a simulation seed reproduces ids, timestamps and jitter, even f
         world.process(name, () =>
           assert.rejects(
             shared.run(() => {
-              lines.push([hybrid.tick(), ulid(), uuidv7(), flakes.next()].join(" "));
+              lines.push([hybrid.tick(), ulid(), uuidv7()].join(" "));
               throw new Error("down");
             }),
             /down/,

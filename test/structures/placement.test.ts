@@ -1,15 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { must } from "../../src/base/assert.ts";
 import { fc } from "../support/properties.ts";
-import { anchorHash } from "../../src/structures/assignment/anchor.ts";
 import { jump, jumpHash } from "../../src/structures/assignment/jump.ts";
-import { maglevHash } from "../../src/structures/assignment/maglev.ts";
 import type { Placement } from "../../src/structures/assignment/nodes.ts";
 import { rendezvousHash } from "../../src/structures/assignment/rendezvous.ts";
 import { boundedLoadRing, hashRing } from "../../src/structures/assignment/ring.ts";
 import type { NodeLoad } from "../../src/structures/assignment/ring.ts";
-import { hashKey, indexBelow, mix } from "../../src/structures/hash.ts";
+import { hashKey, mix } from "../../src/structures/hash.ts";
 import { assertNear, check, mean, names, tally } from "./samples.ts";
 
 const nodeNames = fc.uniqueArray(fc.string({ minLength: 1 }), { minLength: 2, maxLength: 8 });
@@ -91,12 +88,10 @@ for (const [virtualNodes, nodes, published] of [
     assertNear(measured, published, 0.004);
   });
 
-test("[PLACE-2] rendezvous, jump, anchor and Maglev hashing all spread keys evenly", () => {
+test("[PLACE-2] rendezvous and jump hashing spread keys evenly", () => {
   const nodes = names("node", 10);
-  const anchor = anchorHash([...names("gone", 30), ...nodes]);
-  for (const node of names("gone", 30)) anchor.remove(node);
   const jumping = { get: (key: string) => `node-${jumpHash(key, 10)}` };
-  for (const placement of [rendezvousHash(nodes), jumping, anchor, maglevHash(nodes)]) {
+  for (const placement of [rendezvousHash(nodes), jumping]) {
     const loads = tally(owners(placement, many));
     for (const node of nodes) assertNear(loads.get(node) ?? 0, 10_000, 380);
   }
@@ -154,90 +149,5 @@ test("[PLACE-1] jump hashing matches a bigint version of the published algorithm
         assert.ok([jumpHash(key, buckets), buckets].includes(jumpHash(key, buckets + 1)));
       },
     ),
-  );
-});
-
-test("[PLACE-1] anchor hashing matches a reference model, and moves keys only to or from the changed node", async () => {
-  await check(
-    fc.property(fc.array(fc.nat(11), { minLength: 20 }), (steps) => {
-      const nameOf = names("node", 8);
-      const anchor = anchorHash(nameOf, { capacity: 8 });
-      let working = [...nameOf.keys()];
-      const removals: { bucket: number; before: number[]; after: number[] }[] = [];
-      const get = (key: string): string | undefined => {
-        const hash = hashKey("test", key);
-        let at: number | undefined = indexBelow(hash[0], 8);
-        for (const { bucket, after } of removals)
-          if (at === bucket) at = after[indexBelow(mix(hash[1] ^ mix(bucket)), after.length)];
-        return nameOf[must(at, "the key has a working bucket")];
-      };
-      for (const step of steps) {
-        const node = `node-${step}`;
-        const previous = owners(anchor, few);
-        const bucket = working.find((each) => nameOf[each] === node);
-        if (bucket === undefined && working.length === 8)
-          assert.throws(() => anchor.add(node), { code: "QUOTA" });
-        else if (bucket === undefined) {
-          assert.ok(anchor.add(node) && !anchor.add(node));
-          const undone = must(removals.pop(), "there is space");
-          nameOf[undone.bucket] = node;
-          working = undone.before;
-        } else if (working.length === 1)
-          assert.throws(() => anchor.remove(node), { code: "INVALID" });
-        else {
-          assert.ok(anchor.remove(node) && !anchor.remove(node));
-          const after = working
-            .with(working.indexOf(bucket), must(working.at(-1), "a working bucket exists"))
-            .slice(0, -1);
-          removals.push({ bucket, before: working, after });
-          working = after;
-        }
-        const now = owners(anchor, few);
-        assert.deepEqual(now, few.map(get));
-        assert.deepEqual(owners(anchorHash.fromBytes(anchor.toBytes()), few), now);
-        assert.ok(
-          now.every(
-            (owner, at) => owner === previous[at] || owner === node || previous[at] === node,
-          ),
-        );
-      }
-    }),
-  );
-});
-
-test("[PLACE-4] Maglev matches a reference model that builds each node's full preference list", async () => {
-  await check(
-    fc.property(nodeNames, fc.constantFrom(11, 53), (nodes, tableSize) => {
-      const table = new Map<number | undefined, string>();
-      while (table.size < tableSize) {
-        const node = must(nodes.toSorted()[table.size % nodes.length], "in range");
-        const hash = hashKey("test", node);
-        const [offset, skip] = [
-          indexBelow(hash[0], tableSize),
-          1 + indexBelow(hash[1], tableSize - 1),
-        ];
-        const preferences = Array.from(
-          { length: tableSize },
-          (_, at) => (offset + at * skip) % tableSize,
-        );
-        table.set(
-          preferences.find((slot) => !table.has(slot)),
-          node,
-        );
-      }
-      assert.deepEqual(
-        owners(maglevHash(nodes, { tableSize }), few),
-        few.map((key) => table.get(indexBelow(hashKey("test", key)[0], tableSize))),
-      );
-    }),
-  );
-});
-
-test("[PLACE-4] when one of 100 nodes leaves, Maglev moves about 1.6 % of the keys", () => {
-  const [before, after] = [maglevHash(names("node", 100)), maglevHash(names("node", 99))];
-  assertNear(
-    many.filter((key) => before.get(key) !== after.get(key)).length / many.length,
-    0.016,
-    0.002,
   );
 });

@@ -6,22 +6,15 @@ import { QuorateError } from "../../src/base/errors.ts";
 import { fc } from "../support/properties.ts";
 import { countMinSketch, ddSketch, hyperLogLog, topK } from "../../src/sdk/structures/index.ts";
 import {
-  anchorHash,
   boundedLoadRing,
   hashRing,
   jumpHash,
-  maglevHash,
   rendezvousHash,
 } from "../../src/sdk/structures/index.ts";
 import * as crdts from "../../src/sdk/structures/convergence.ts";
 import * as ordering from "../../src/sdk/structures/ordering.ts";
 import { policy } from "../../src/sdk/structures/index.ts";
-import {
-  blockedBloomFilter,
-  bloomFilter,
-  cuckooFilter,
-  scalableBloomFilter,
-} from "../../src/sdk/structures/index.ts";
+import { bloomFilter } from "../../src/sdk/structures/index.ts";
 import { LwwRegister } from "../../src/structures/convergence/registers.ts";
 import { store } from "../../src/structures/stored.ts";
 import { check, names } from "./samples.ts";
@@ -82,26 +75,10 @@ function testStoredForm<T, S extends { add(item: T): unknown; toBytes(): Uint8Ar
 }
 
 testStoredForm("bloomFilter", bloomFilter, bloomFilter({ capacity: 100 }), keys, 0x9bc9d865);
-testStoredForm(
-  "blockedBloomFilter",
-  blockedBloomFilter,
-  blockedBloomFilter({ capacity: 100 }),
-  keys,
-  0x9d16fc62,
-);
-testStoredForm("scalableBloomFilter", scalableBloomFilter, scalableBloomFilter(), keys, 0x8ac7aa2e);
-testStoredForm(
-  "cuckooFilter",
-  cuckooFilter,
-  cuckooFilter({ capacity: 100 }),
-  [...keys, "x", "x", "x", "x"],
-  0xf449691e,
-);
 testStoredForm("hyperLogLog", hyperLogLog, hyperLogLog({ precision: 6 }), keys, 0x4f864ebb);
 testStoredForm("countMinSketch", countMinSketch, countMinSketch({ error: 0.1 }), keys, 0x6f97c0c0);
 testStoredForm("topK", topK, topK(), [...keys, "\ud83d"], 0x37e401db);
 testStoredForm("ddSketch", ddSketch, ddSketch(), [7, -2.5, 0, 0.001, 3, 3, 1e9], 0xcde3dbc0);
-testStoredForm("anchorHash", anchorHash, anchorHash(["a"], { capacity: 40 }), keys, 0xa52816bb);
 
 /** Tests a CRDT whose copies all write as `writer`, with `change` in the place of `add`. */
 function testCrdt<C extends { toBytes(): Uint8Array }>(
@@ -171,8 +148,6 @@ test("[STRUCT-1] keys stay on the nodes where the first release put them", () =>
     hashRing(nodes),
     rendezvousHash(nodes),
     rendezvousHash({ a: 1, b: 2, c: 3 }),
-    anchorHash(nodes),
-    maglevHash(nodes),
     { get: (key: string) => jumpHash(key, 10) },
   ];
   assert.deepEqual(
@@ -181,39 +156,26 @@ test("[STRUCT-1] keys stay on the nodes where the first release put them", () =>
       "aacdeedcabcadecbeacbbaddbaeebcee",
       "aacaaaabaaaabbbcecaecebbbabedcdc",
       "baccaaabaaaabbbcccaccacbbbbcbccc",
-      "dbccabbcadaeceaaabacceaedacbdaca",
-      "bbdaabecadccbbbecaabcdddeeaeccde",
       "91078765156090132972116308607365",
     ],
   );
 });
 
 test("[STRUCT-4] wrong types, unknown options and huge values are INVALID", () => {
-  const [filter, cuckoo] = [bloomFilter({ capacity: 9 }), cuckooFilter({ capacity: 9 })];
-  const mergeable = [
-    filter,
-    cuckoo,
-    blockedBloomFilter({ capacity: 9 }),
-    hyperLogLog(),
-    countMinSketch(),
-    topK(),
-    ddSketch(),
-  ];
+  const filter = bloomFilter({ capacity: 9 });
+  const mergeable = [filter, hyperLogLog(), countMinSketch(), topK(), ddSketch()];
   const takers: ((given: never) => unknown)[] = [
     bloomFilter,
-    blockedBloomFilter,
-    scalableBloomFilter,
-    cuckooFilter,
     hyperLogLog,
     countMinSketch,
     topK,
     ddSketch,
     policy,
-    ...[hashRing, boundedLoadRing, rendezvousHash, maglevHash, anchorHash],
+    ...[hashRing, boundedLoadRing, rendezvousHash],
     ...([ordering.compareVectors, ordering.dottedVersions, ordering.vectorClock] as ((
       given: never,
     ) => unknown)[]),
-    ...[ordering.hybridClock, ordering.intervalClock, ordering.snowflake],
+    ...[ordering.hybridClock, ordering.intervalClock],
     ...[ordering.timeOfId, ordering.ulid, ordering.uuidv7],
     ...mergeable.flatMap((each) => [
       (given: never) => each.add(given),
@@ -237,9 +199,7 @@ test("[STRUCT-4] wrong types, unknown options and huge values are INVALID", () =
     () => hashRing(["a"], { virtualNodes: 1e12 }),
     () => hashRing([]),
     () => hashRing(["a", "a"]),
-    () => maglevHash(["a"], { tableSize: 49 }),
     () => filter.merge(bloomFilter({ capacity: 99 })),
-    () => cuckoo.merge(cuckooFilter({ capacity: 99 })),
     () => hyperLogLog().merge(hyperLogLog({ precision: 8 })),
     () => countMinSketch().merge(countMinSketch({ error: 0.1 })),
     () => topK().merge(topK({ counters: 5 })),

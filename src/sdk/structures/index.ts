@@ -14,11 +14,7 @@ export type {
 export { topK } from "../../structures/aggregation/top-k.ts";
 export type { TopK, TopKEntry, TopKOptions } from "../../structures/aggregation/top-k.ts";
 export type { Key } from "../../structures/hash.ts";
-export { anchorHash } from "../../structures/assignment/anchor.ts";
-export type { AnchorHash, AnchorOptions } from "../../structures/assignment/anchor.ts";
 export { jumpHash } from "../../structures/assignment/jump.ts";
-export { maglevHash } from "../../structures/assignment/maglev.ts";
-export type { MaglevOptions } from "../../structures/assignment/maglev.ts";
 export type { Nodes, Placement, ReplicaPlacement } from "../../structures/assignment/nodes.ts";
 export { reedSolomon } from "../../structures/assignment/reed-solomon.ts";
 export type { ReedSolomon, ReedSolomonOptions } from "../../structures/assignment/reed-solomon.ts";
@@ -31,15 +27,8 @@ export type {
   NodeLoad,
 } from "../../structures/assignment/ring.ts";
 export { PhiAccrual, type PhiAccrualOptions } from "../../structures/membership/phi-accrual.ts";
-export { blockedBloomFilter, bloomFilter } from "../../structures/suppression/bloom.ts";
+export { bloomFilter } from "../../structures/suppression/bloom.ts";
 export type { BloomFilter, FilterOptions } from "../../structures/suppression/bloom.ts";
-export { cuckooFilter } from "../../structures/suppression/cuckoo.ts";
-export type { CuckooFilter } from "../../structures/suppression/cuckoo.ts";
-export { scalableBloomFilter } from "../../structures/suppression/scalable-bloom.ts";
-export type {
-  ScalableBloomFilter,
-  ScalableBloomOptions,
-} from "../../structures/suppression/scalable-bloom.ts";
 export * from "./convergence.ts";
 export * from "./ordering.ts";
 export * from "./resilience.ts";

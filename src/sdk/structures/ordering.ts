@@ -6,8 +6,6 @@ import { nextUlid, nextUuidV7 } from "../../structures/ordering/ids.ts";
 import type { IntervalClock, IntervalClockOptions } from "../../structures/ordering/interval.ts";
 import { createIntervalClock } from "../../structures/ordering/interval.ts";
 import type { LogicalClock } from "../../structures/ordering/logical.ts";
-import type { Snowflake, SnowflakeOptions } from "../../structures/ordering/snowflake.ts";
-import { createSnowflake } from "../../structures/ordering/snowflake.ts";
 import type { ClockOptions } from "../../structures/process-state.ts";
 import { environmentOf } from "../environment.ts";
 
@@ -16,15 +14,7 @@ export type { DottedState, DottedVersions } from "../../structures/ordering/dott
 export { timeOfId } from "../../structures/ordering/ids.ts";
 export { compareVectors, lamportClock, vectorClock } from "../../structures/ordering/logical.ts";
 export type { Vector } from "../../structures/ordering/logical.ts";
-export type {
-  ClockOptions,
-  HybridClockOptions,
-  IntervalClock,
-  IntervalClockOptions,
-  LogicalClock,
-  Snowflake,
-  SnowflakeOptions,
-};
+export type { ClockOptions, HybridClockOptions, IntervalClock, IntervalClockOptions, LogicalClock };
 
 /**
  * Creates a hybrid logical clock. Its timestamps respect causality, stay close to the wall clock,
@@ -59,9 +49,4 @@ export function ulid(options?: ClockOptions): string {
 export function uuidv7(options?: ClockOptions): string {
   if (options !== undefined) requireKnownOptions("uuidv7", options, { clock: true });
   return nextUuidV7(environmentOf("uuidv7", options)());
-}
-
-/** Creates a generator of ids that sort by time and fit a `bigint` column. */
-export function snowflake(options: SnowflakeOptions): Snowflake {
-  return createSnowflake(options, environmentOf("snowflake", options));
 }

@@ -8,7 +8,7 @@
  *   never read.
  * - I4 Only the use of a lease renews it. An idle generator has no timer and sends nothing.
  */
-import { IDS_PER_MS, snowflakeId } from "../../../base/snowflake-id.ts";
+import { IDS_PER_MS, snowflakeId } from "./id.ts";
 import { Refill } from "../refill.ts";
 import type { Granted } from "./procedures.ts";
 

@@ -1,6 +1,6 @@
 /** The methods of leased Snowflake ids in the protocol and the CLI. */
 import * as z from "zod";
-import { MACHINE_IDS } from "../../../base/snowflake-id.ts";
+import { MACHINE_IDS } from "./id.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, explains, stream, write } from "../../kit/method.ts";
 import { snowflakeDescriptor } from "./descriptor.ts";

@@ -10,7 +10,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { LIFETIME_MS, MACHINE_IDS } from "../../../base/snowflake-id.ts";
+import { LIFETIME_MS, MACHINE_IDS } from "./id.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/date-of.ts";

@@ -1,3 +1,3 @@
 /** The public types of `q.snowflake`. */
 export type { SnowflakeExplanation } from "./machines.ts";
-export type { LeasedSnowflakeOptions, MachineLease, SnowflakeHandle } from "./snowflake.ts";
+export type { SnowflakeOptions, MachineLease, SnowflakeHandle } from "./snowflake.ts";

@@ -8,7 +8,7 @@
  */
 import { fail } from "../../../base/errors.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { DEFAULT_EPOCH_MS, MACHINE_IDS, splitSnowflakeId } from "../../../base/snowflake-id.ts";
+import { DEFAULT_EPOCH_MS, MACHINE_IDS, splitSnowflakeId } from "./id.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import { classOf } from "../../../contract/json-data.ts";
@@ -27,7 +27,7 @@ import { lease, type LeaseArgs, TTL_MS_MAX } from "./procedures.ts";
 
 export const SNOWFLAKE: Kind = { name: "snowflake", requires: { consistency: "linearizable" } };
 
-export interface LeasedSnowflakeOptions {
+export interface SnowflakeOptions {
   /** The time from which ids count, for 69 years. It is stored. Default: 2020-01-01T00:00:00Z. */
   readonly epoch?: Date | undefined;
   /** Leases only machine ids below this, and leaves the rest to other generators. Default: 1,024. */
@@ -86,7 +86,7 @@ export interface SnowflakeHandle {
 export function leasedSnowflake(
   on: OnCommitment,
   name: Name,
-  options: LeasedSnowflakeOptions = {},
+  options: SnowflakeOptions = {},
 ): SnowflakeHandle {
   const object = objectOf(on, SNOWFLAKE, name);
   const settings = readSettings(object, options);
@@ -168,7 +168,7 @@ async function renew(
   });
 }
 
-function readSettings(object: PrimitiveObject, options: LeasedSnowflakeOptions): Settings {
+function readSettings(object: PrimitiveObject, options: SnowflakeOptions): Settings {
   requireKnownOptions(object.object, options, { epoch: true, machines: true, ttlMs: true });
   const { epoch = dateOf(DEFAULT_EPOCH_MS), machines = MACHINE_IDS, ttlMs = 30_000 } = options;
   if (classOf(epoch) !== "Date" || Number.isNaN(Number(epoch)))
