@@ -13,10 +13,6 @@ import { closeOn } from "./close-on.ts";
 import type { ConnectOptions } from "./connect.ts";
 import type { StoreIdentity } from "./data-directory.ts";
 import type { LocalOptions } from "./embedded.ts";
-// Imported eagerly, although only memory: and file: need it. A dynamic import would add 15 ms to
-// their first connection, and the package still loads within its time budget. Modules that need
-// sockets load on demand.
-import { openMemory } from "./embedded.ts";
 import { safeLogger } from "./user-code.ts";
 
 export interface Platform {
@@ -56,7 +52,9 @@ function backendOf(url: string, options: ConnectOptions): Backend {
   });
   switch (/^(memory:|file:|[a-z]+:\/\/)/.exec(url)?.[1]) {
     case "memory:":
-      return native(async () => openMemory(localOptions("memory:", options)));
+      return native(async () =>
+        (await import("./embedded.ts")).openMemory(localOptions("memory:", options)),
+      );
     case "file:": {
       // A lazy connection opens its backend again, and must then find the same store.
       let identity: StoreIdentity | undefined;

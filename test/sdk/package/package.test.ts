@@ -137,14 +137,14 @@ describe("the package", { timeout: 480_000 }, () => {
     );
   });
 
-  test("[PKG-2] importing the package loads at most 20 files and no network or third-party modules", () => {
+  test("[PKG-2] importing the package loads at most 20 files and no store, network or third-party modules", () => {
     const entry = join(root, "dist", "package", "index.js");
     const { files, modules } = staticGraph(entry);
     const names = [...files].map((path) => relative(root, path));
     assert.ok(files.size <= 20, `${files.size} files: ${names.join(" ")}`);
     const sources = [...files].map((path) => readFileSync(path, "utf8"));
     assert.ok(!sources.some((each) => each.includes("SimulationError")), "the simulator is loaded");
-    assert.ok(!sources.some((each) => each.includes("node_modules/prom-client")), "prom-client");
+    assert.ok(!sources.some((each) => each.includes("// dist/src/store/")), "the store is loaded");
     const structures = sources.flatMap(
       (each) => each.match(/(?<=src\/structures\/)[\w/-]+/g) ?? [],
     );
@@ -153,6 +153,9 @@ describe("the package", { timeout: 480_000 }, () => {
       "aggregation/hyper-log-log",
       "aggregation/top-k",
       "arguments",
+      "convergence/crdt",
+      "convergence/ot/client",
+      "convergence/ot/text",
       "hash",
       "stored",
     ]);
