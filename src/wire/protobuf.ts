@@ -56,6 +56,9 @@ export interface Message<T extends object> {
   read(reader: ProtoReader): T;
 }
 
+/** The type of the messages that a codec decodes. */
+export type Decoded<M extends { decode(bytes: Uint8Array): object }> = ReturnType<M["decode"]>;
+
 /** The maximum buffer size that a writer keeps between messages. */
 const KEPT_BYTES: number = 64 << 10;
 
@@ -245,11 +248,11 @@ export class ProtoReader {
 const sharedWriter = new ProtoWriter();
 
 /** Returns the codec for a message with these fields. */
-export function message<T extends object>(fields: Fields<T>): Message<T> {
+export function message<T extends object>(fields: Fields<T>): Message<Readonly<T>> {
   const named = Object.entries(fields) as [string, Field<unknown>][];
   const byNumber = new Map(named.map(([name, field]) => [field.number, { name, field }]));
   const zeros = Object.fromEntries(named.map(([name, field]) => [name, field.zero]));
-  const write = (writer: ProtoWriter, value: Init<T>): void => {
+  const write = (writer: ProtoWriter, value: Init<Readonly<T>>): void => {
     const given = value as Record<string, unknown>;
     for (const [name, field] of named) {
       const each = given[name];

@@ -21,16 +21,7 @@ export const OUTAGE_MS = 1_000;
 const OUTAGE_GRACE_MS_MAX = 5_000;
 
 /** An attempt that has ended. Times are in ms on the backend's clock. */
-export interface AttemptRecord {
-  readonly attempt: number;
-  readonly by: string;
-  readonly startedAt: number;
-  readonly endedAt: number;
-  readonly error?: string | undefined;
-  readonly stack?: string | undefined;
-}
-
-export const attemptFields: is.FieldsOf<AttemptRecord> = {
+export const attemptFields = {
   attempt: is.count,
   by: is.shortText,
   startedAt: is.instantMs,
@@ -38,32 +29,25 @@ export const attemptFields: is.FieldsOf<AttemptRecord> = {
   error: is.optional(is.shortText),
   stack: is.optional(is.shortText),
 };
+export type AttemptRecord = is.Shape<typeof attemptFields>;
 
 export const historySchema: is.Schema<readonly AttemptRecord[]> = is.list(
-  is.struct<AttemptRecord>(attemptFields),
+  is.shape(attemptFields),
   HISTORY_MAX,
 );
 
 /** How a handler failed. */
-export interface Failure {
-  readonly error?: string | undefined;
-  readonly stack?: string | undefined;
-  /** Fails the work for good, even if it has attempts left. */
-  readonly final?: boolean | undefined;
-  /** Set if the handler succeeded, and only its result could not be stored. */
-  readonly hasSucceeded?: boolean | undefined;
-  readonly retryAfterMs?: number | undefined;
-  readonly retryAtMs?: number | undefined;
-}
-
-export const failureFields: is.FieldsOf<Failure> = {
+export const failureFields = {
   error: is.optional(is.shortText),
   stack: is.optional(is.shortText),
+  /** Fails the work for good, even if it has attempts left. */
   final: is.optional(is.flag),
+  /** Set if the handler succeeded, and only its result could not be stored. */
   hasSucceeded: is.optional(is.flag),
   retryAfterMs: is.optional(is.durationMs),
   retryAtMs: is.optional(is.number),
 };
+export type Failure = is.Shape<typeof failureFields>;
 
 export function withAttempt(
   history: readonly AttemptRecord[] = [],

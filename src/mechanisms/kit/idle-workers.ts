@@ -14,7 +14,7 @@
  * Source: the spinning threads of Go's scheduler (runtime/proc.go, "Worker thread parking").
  */
 import { type Bytes, EMPTY, utf8 } from "../../base/bytes.ts";
-import type { Procedure, Tx } from "../../contract/procedure.ts";
+import type { Tx } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { prefixEnd } from "./name.ts";
 import { byPrefix, deadlineProcedure } from "./procedure.ts";
@@ -25,20 +25,15 @@ export const WAKE_TIMEOUT_MS = 1_000;
 /** The number of workers that one check wakes. */
 const PAGE = 32;
 
-interface Awaited {
+const awaitedSchema = is.shape({
   /** Absent once the worker has come. The record stays until its check, which later waits reuse. */
-  readonly worker?: string | undefined;
-  /** When the worker counts as late. */
-  readonly lateAt: number;
-  /** When `checkAwaited` runs next. */
-  readonly checkAt: number;
-}
-
-const awaitedSchema = is.struct<Awaited>({
   worker: is.optional(is.bytes),
+  /** When the worker counts as late. */
   lateAt: is.number,
+  /** When `checkAwaited` runs next. */
   checkAt: is.number,
 });
+type Awaited = is.Read<typeof awaitedSchema>;
 
 export class IdleWorkers {
   readonly #tx: Tx;
@@ -153,9 +148,9 @@ export class IdleWorkers {
 }
 
 /** Wakes all idle workers if the awaited one is late. It may be dead, paused, busy or cut off. */
-export const checkAwaited: Procedure<{ readonly prefix: string }, void> = deadlineProcedure(
+export const checkAwaited = deadlineProcedure(
   "assignment/idle-workers/wake@1",
   is.shape({ prefix: is.key }),
-  (tx, { prefix }) => new IdleWorkers(tx, prefix).check(),
+  (tx, { prefix }): void => new IdleWorkers(tx, prefix).check(),
   byPrefix,
 );

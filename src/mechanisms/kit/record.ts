@@ -21,6 +21,9 @@ export interface StoredRecord<T extends object> {
   read(kv: Pick<KeyValue, "value">): T | undefined;
 }
 
+/** The type of the records that a codec stores. */
+export type RecordOf<C> = C extends StoredRecord<infer T> ? T : never;
+
 /** Returns a codec for records that match `schema`. `kind` names the primitive in errors. */
 export function record<T extends object>(kind: string, schema: Schema<T>): StoredRecord<T> {
   const read: StoredRecord<T>["read"] = ({ value }) => {

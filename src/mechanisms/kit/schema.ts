@@ -18,6 +18,7 @@ export interface Schema<T> {
 
 type Part = readonly [name: string | number, schema: Schema<unknown>, value: unknown];
 
+/** The type of the values that a schema accepts. */
 export type Read<S> = S extends Schema<infer T> ? T : never;
 
 type Fields = Readonly<Record<string, Schema<unknown>>>;
@@ -25,10 +26,10 @@ type OptionalNames<F extends Fields> = {
   [N in keyof F]: F[N] extends { readonly optional: true } ? N : never;
 }[keyof F];
 
-/** The type of an object with these fields. */
+/** The type of an object with these fields. Mapping over `keyof F` keeps their comments. */
 export type Shape<F extends Fields> = {
-  readonly [N in Exclude<keyof F, OptionalNames<F>>]: Read<F[N]>;
-} & { readonly [N in OptionalNames<F>]?: Read<F[N]> | undefined };
+  readonly [N in keyof F as Exclude<N, OptionalNames<F>>]: Read<F[N]>;
+} & { readonly [N in keyof F as Extract<N, OptionalNames<F>>]?: Read<F[N]> | undefined };
 
 function schema<T>(accepts: string, fits: (value: unknown) => value is T): Schema<T> {
   return { accepts, read: (value) => (fits(value) ? value : undefined) };
@@ -145,7 +146,7 @@ export function optional<T>(of: Schema<T>): Schema<T> & { readonly optional: tru
 /** Returns a schema for an object with these fields. Unknown fields are dropped. */
 export function shape<const F extends Fields>(
   fields: F,
-): Schema<Shape<F>> & { readonly fields: F } {
+): Schema<Shape<F>> {
   const all = Object.entries(fields);
   // Schemas differ in their hidden classes. Copies with one class are faster to read in the loop.
   const readers = all.map(([name, each]) => ({
@@ -154,7 +155,6 @@ export function shape<const F extends Fields>(
     read: each.read,
   }));
   return {
-    fields,
     accepts: `{ ${all.map(([name, each]) => `${name}: ${each.accepts}`).join(", ")} }`,
     parts: (value) => (isObject(value) ? all.map(([name, each]) => [name, each, value[name]]) : []),
     read: (value) => {
@@ -180,8 +180,8 @@ export type FieldsOf<T> = {
 };
 
 /**
- * Like `shape`, for a type that is written out. `isolatedDeclarations` cannot derive an exported
- * type from a schema, so the compiler instead checks that the two have the same fields.
+ * Like `shape`, for a type that is written out because it is public, recursive or changed in place.
+ * The compiler checks that the two have the same fields.
  */
 export function struct<T>(fields: NoInfer<FieldsOf<T>>): Schema<T> {
   return shape(fields as Fields) as Schema<unknown> as Schema<T>;

@@ -20,20 +20,19 @@ import { parseNumbers } from "./numbers.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "./procedure.ts";
 import * as is from "./schema.ts";
 
-interface SweepState {
-  readonly prefix: string;
-  /** The last key that the sweep has visited. */
-  readonly from: string;
-  /** The number of entries kept so far. `leftMs` is the sum of their remaining lifetimes. */
-  readonly kept: number;
-  readonly leftMs: number;
-}
-
 const sweepState = is.where(
-  is.struct<SweepState>({ prefix: is.prefix, from: is.key, kept: is.count, leftMs: is.number }),
+  is.shape({
+    prefix: is.prefix,
+    /** The last key that the sweep has visited. */
+    from: is.key,
+    /** The number of entries kept so far. `leftMs` is the sum of their remaining lifetimes. */
+    kept: is.count,
+    leftMs: is.number,
+  }),
   "a sweep whose position is under its prefix",
   ({ prefix, from }) => from.startsWith(prefix),
 );
+type SweepState = is.Read<typeof sweepState>;
 
 const PAGE = 64;
 /** A full page of entries up to this size is half of what a transaction may read. */

@@ -21,7 +21,7 @@ import type { Compare, TxnOperation } from "../../contract/requests.ts";
 import { prefixEnd } from "../../mechanisms/kit/name.ts";
 import type { PrimitiveObject } from "../../mechanisms/kit/object.ts";
 import { objectOf, withObjectName } from "../../mechanisms/kit/object.ts";
-import { record } from "../../mechanisms/kit/record.ts";
+import { record, type RecordOf } from "../../mechanisms/kit/record.ts";
 import * as is from "../../mechanisms/kit/schema.ts";
 import type { TypeName } from "./object-key.ts";
 
@@ -30,19 +30,15 @@ const CHUNK_BYTES = 256 * 1024;
 const CHUNKS_MAX = 1_024;
 
 /** A head without chunks marks a destroyed object. */
-interface HeadRecord {
-  readonly digest: number;
-  readonly id: string;
-  readonly chunks: number;
-}
-const headRecord = record<HeadRecord>(
+const headRecord = record(
   KIND,
-  is.struct<HeadRecord>({
+  is.shape({
     digest: is.count,
     id: is.where(is.shortText, "letters and digits", (id) => /^[\da-z]+$/.test(id)),
     chunks: is.integerBetween(0, CHUNKS_MAX),
   }),
 );
+type HeadRecord = RecordOf<typeof headRecord>;
 
 export interface Head {
   /** 0 if there is no snapshot. */

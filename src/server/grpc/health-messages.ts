@@ -2,20 +2,16 @@
 import type { Message } from "../../wire/protobuf.ts";
 import * as pb from "../../wire/protobuf.ts";
 
-export interface HealthCheckRequest {
-  readonly service: string;
-}
-const HealthCheckRequest: Message<HealthCheckRequest> = pb.message<HealthCheckRequest>({
+const HealthCheckRequest = pb.message({
   service: pb.string(1),
 });
+export type HealthCheckRequest = pb.Decoded<typeof HealthCheckRequest>;
 
 /** `status` is 0 (unknown), 1 (serving), 2 (not serving) or 3 (service unknown). */
-export interface HealthCheckResponse {
-  readonly status: number;
-}
-const HealthCheckResponse: Message<HealthCheckResponse> = pb.message<HealthCheckResponse>({
+const HealthCheckResponse = pb.message({
   status: pb.int32(1),
 });
+export type HealthCheckResponse = pb.Decoded<typeof HealthCheckResponse>;
 
 interface HealthMethod {
   readonly path: string;

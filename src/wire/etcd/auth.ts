@@ -4,141 +4,71 @@
  *
  * Password hashes sent by a client are ignored. Clients send plaintext passwords over TLS.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import type { Message } from "../protobuf.ts";
 import * as pb from "../protobuf.ts";
-import type { WithHeader, Method } from "./messages.ts";
 import { Empty, header, HeaderOnly, method } from "./messages.ts";
 
 /** `permType`: 0 read, 1 write, 2 both. */
-export interface PermissionMessage {
-  readonly permType: number;
-  readonly key: Bytes;
-  readonly rangeEnd: Bytes;
-}
-export const Permission: Message<PermissionMessage> = pb.message<PermissionMessage>({
+export const Permission = pb.message({
   permType: pb.int32(1),
   key: pb.bytes(2),
   rangeEnd: pb.bytes(3),
 });
+export type PermissionMessage = pb.Decoded<typeof Permission>;
 
-interface Login {
-  readonly name: string;
-  readonly password: string;
-}
-const Login: Message<Login> = pb.message<Login>({ name: pb.string(1), password: pb.string(2) });
-interface LoginResponse extends WithHeader {
-  readonly token: string;
-}
-const LoginResponse: Message<LoginResponse> = pb.message<LoginResponse>({
+const Login = pb.message({ name: pb.string(1), password: pb.string(2) });
+const LoginResponse = pb.message({
   header,
   token: pb.string(2),
 });
 
-interface UserAddRequest extends Login {
-  readonly options: { readonly noPassword: boolean } | undefined;
-}
 const UserAddOptions = pb.message<{ readonly noPassword: boolean }>({ noPassword: pb.bool(1) });
-const UserAddRequest: Message<UserAddRequest> = pb.message<UserAddRequest>({
+const UserAddRequest = pb.message({
   name: pb.string(1),
   password: pb.string(2),
   options: pb.nested(3, () => UserAddOptions),
 });
 
-export interface AuthStatusResponse extends WithHeader {
-  readonly enabled: boolean;
-  readonly authRevision: number;
-}
-export const AuthStatusResponse: Message<AuthStatusResponse> = pb.message<AuthStatusResponse>({
+export const AuthStatusResponse = pb.message({
   header,
   enabled: pb.bool(2),
   authRevision: pb.int64(3),
 });
+export type AuthStatusResponse = pb.Decoded<typeof AuthStatusResponse>;
 
-interface Name {
-  readonly name: string;
-}
-const Name: Message<Name> = pb.message<Name>({ name: pb.string(1) });
-interface RoleName {
-  readonly role: string;
-}
-const RoleName: Message<RoleName> = pb.message<RoleName>({ role: pb.string(1) });
-interface GrantRoleRequest {
-  readonly user: string;
-  readonly role: string;
-}
-const GrantRoleRequest: Message<GrantRoleRequest> = pb.message<GrantRoleRequest>({
+const Name = pb.message({ name: pb.string(1) });
+const RoleName = pb.message({ role: pb.string(1) });
+const GrantRoleRequest = pb.message({
   user: pb.string(1),
   role: pb.string(2),
 });
-interface RevokeRoleRequest {
-  readonly name: string;
-  readonly role: string;
-}
-const RevokeRoleRequest: Message<RevokeRoleRequest> = pb.message<RevokeRoleRequest>({
+const RevokeRoleRequest = pb.message({
   name: pb.string(1),
   role: pb.string(2),
 });
-interface RolesResponse extends WithHeader {
-  readonly roles: readonly string[];
-}
-const RolesResponse: Message<RolesResponse> = pb.message<RolesResponse>({
+const RolesResponse = pb.message({
   header,
   roles: pb.strings(2),
 });
-interface UsersResponse extends WithHeader {
-  readonly users: readonly string[];
-}
-const UsersResponse: Message<UsersResponse> = pb.message<UsersResponse>({
+const UsersResponse = pb.message({
   header,
   users: pb.strings(2),
 });
 
-interface RoleGetResponse extends WithHeader {
-  readonly perm: readonly PermissionMessage[];
-}
-const RoleGetResponse: Message<RoleGetResponse> = pb.message<RoleGetResponse>({
+const RoleGetResponse = pb.message({
   header,
   perm: pb.list(2, () => Permission),
 });
-interface GrantRequest {
-  readonly name: string;
-  readonly perm: PermissionMessage | undefined;
-}
-const GrantRequest: Message<GrantRequest> = pb.message<GrantRequest>({
+const GrantRequest = pb.message({
   name: pb.string(1),
   perm: pb.nested(2, () => Permission),
 });
-interface RevokeRequest {
-  readonly role: string;
-  readonly key: Bytes;
-  readonly rangeEnd: Bytes;
-}
-const RevokeRequest: Message<RevokeRequest> = pb.message<RevokeRequest>({
+const RevokeRequest = pb.message({
   role: pb.string(1),
   key: pb.bytes(2),
   rangeEnd: pb.bytes(3),
 });
 
-export const AUTH: {
-  readonly enable: Method<Empty, WithHeader>;
-  readonly disable: Method<Empty, WithHeader>;
-  readonly status: Method<Empty, AuthStatusResponse>;
-  readonly authenticate: Method<Login, LoginResponse>;
-  readonly userAdd: Method<UserAddRequest, WithHeader>;
-  readonly userGet: Method<Name, RolesResponse>;
-  readonly userList: Method<Empty, UsersResponse>;
-  readonly userDelete: Method<Name, WithHeader>;
-  readonly userChangePassword: Method<Login, WithHeader>;
-  readonly userGrantRole: Method<GrantRoleRequest, WithHeader>;
-  readonly userRevokeRole: Method<RevokeRoleRequest, WithHeader>;
-  readonly roleAdd: Method<Name, WithHeader>;
-  readonly roleGet: Method<RoleName, RoleGetResponse>;
-  readonly roleList: Method<Empty, RolesResponse>;
-  readonly roleDelete: Method<RoleName, WithHeader>;
-  readonly roleGrantPermission: Method<GrantRequest, WithHeader>;
-  readonly roleRevokePermission: Method<RevokeRequest, WithHeader>;
-} = {
+export const AUTH = {
   enable: method("Auth/AuthEnable", Empty, HeaderOnly),
   disable: method("Auth/AuthDisable", Empty, HeaderOnly),
   status: method("Auth/AuthStatus", Empty, AuthStatusResponse),
@@ -156,4 +86,4 @@ export const AUTH: {
   roleDelete: method("Auth/RoleDelete", RoleName, HeaderOnly),
   roleGrantPermission: method("Auth/RoleGrantPermission", GrantRequest, HeaderOnly),
   roleRevokePermission: method("Auth/RoleRevokePermission", RevokeRequest, HeaderOnly),
-};
+} as const;

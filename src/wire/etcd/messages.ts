@@ -5,40 +5,24 @@
  * Revisions, counts and TTLs are numbers, and decoding throws `Malformed` beyond 2^53. Lease,
  * member and cluster ids are bigints.
  */
-import type { Bytes } from "../../base/bytes.ts";
 import type { Message } from "../protobuf.ts";
 import * as pb from "../protobuf.ts";
 
-export interface Header {
-  readonly clusterId: bigint;
-  readonly memberId: bigint;
-  readonly revision: number;
-  readonly raftTerm: number;
-}
-export const Header: Message<Header> = pb.message<Header>({
+export const Header = pb.message({
   // These ids are the same in every response, so their encoding is cached.
   clusterId: pb.memoized(pb.big64(1)),
   memberId: pb.memoized(pb.big64(2)),
   revision: pb.int64(3),
   raftTerm: pb.int64(4),
 });
+export type Header = pb.Decoded<typeof Header>;
 
-/** The base type of all responses. */
-export interface WithHeader {
-  readonly header: Header | undefined;
-}
 export const header: pb.Field<Header | undefined> = pb.memoized(pb.nested(1, () => Header));
-export const HeaderOnly: Message<WithHeader> = pb.message<WithHeader>({ header });
+/** The base type of all responses. */
+export const HeaderOnly = pb.message({ header });
+export type WithHeader = pb.Decoded<typeof HeaderOnly>;
 
-export interface KeyValue {
-  readonly key: Bytes;
-  readonly createRevision: number;
-  readonly modRevision: number;
-  readonly version: number;
-  readonly value: Bytes;
-  readonly lease: bigint;
-}
-export const KeyValue: Message<KeyValue> = pb.message<KeyValue>({
+export const KeyValue = pb.message({
   key: pb.bytes(1),
   createRevision: pb.int64(2),
   modRevision: pb.int64(3),
@@ -46,40 +30,22 @@ export const KeyValue: Message<KeyValue> = pb.message<KeyValue>({
   value: pb.bytes(5),
   lease: pb.big64(6),
 });
+export type KeyValue = pb.Decoded<typeof KeyValue>;
 
 /** `type`: 0 put, 1 delete. */
-export interface Event {
-  readonly type: number;
-  readonly kv: KeyValue | undefined;
-  readonly prevKv: KeyValue | undefined;
-}
-export const Event: Message<Event> = pb.message<Event>({
+export const Event = pb.message({
   type: pb.int32(1),
   kv: pb.nested(2, () => KeyValue),
   prevKv: pb.nested(3, () => KeyValue),
 });
+export type Event = pb.Decoded<typeof Event>;
 
 /**
  * Enum values:
  * - `sortOrder`: 0 none, 1 ascend, 2 descend.
  * - `sortTarget`: 0 key, 1 version, 2 create, 3 mod, 4 value.
  */
-export interface RangeRequest {
-  readonly key: Bytes;
-  readonly rangeEnd: Bytes;
-  readonly limit: number;
-  readonly revision: number;
-  readonly sortOrder: number;
-  readonly sortTarget: number;
-  readonly serializable: boolean;
-  readonly keysOnly: boolean;
-  readonly countOnly: boolean;
-  readonly minModRevision: number;
-  readonly maxModRevision: number;
-  readonly minCreateRevision: number;
-  readonly maxCreateRevision: number;
-}
-export const RangeRequest: Message<RangeRequest> = pb.message<RangeRequest>({
+export const RangeRequest = pb.message({
   key: pb.bytes(1),
   rangeEnd: pb.bytes(2),
   limit: pb.int64(3),
@@ -94,28 +60,17 @@ export const RangeRequest: Message<RangeRequest> = pb.message<RangeRequest>({
   minCreateRevision: pb.int64(12),
   maxCreateRevision: pb.int64(13),
 });
+export type RangeRequest = pb.Decoded<typeof RangeRequest>;
 
-export interface RangeResponse extends WithHeader {
-  readonly kvs: readonly KeyValue[];
-  readonly more: boolean;
-  readonly count: number;
-}
-export const RangeResponse: Message<RangeResponse> = pb.message<RangeResponse>({
+export const RangeResponse = pb.message({
   header,
   kvs: pb.list(2, () => KeyValue),
   more: pb.bool(3),
   count: pb.int64(4),
 });
+export type RangeResponse = pb.Decoded<typeof RangeResponse>;
 
-export interface PutRequest {
-  readonly key: Bytes;
-  readonly value: Bytes;
-  readonly lease: bigint;
-  readonly prevKv: boolean;
-  readonly ignoreValue: boolean;
-  readonly ignoreLease: boolean;
-}
-export const PutRequest: Message<PutRequest> = pb.message<PutRequest>({
+export const PutRequest = pb.message({
   key: pb.bytes(1),
   value: pb.bytes(2),
   lease: pb.big64(3),
@@ -123,53 +78,34 @@ export const PutRequest: Message<PutRequest> = pb.message<PutRequest>({
   ignoreValue: pb.bool(5),
   ignoreLease: pb.bool(6),
 });
+export type PutRequest = pb.Decoded<typeof PutRequest>;
 
-export interface PutResponse extends WithHeader {
-  readonly prevKv: KeyValue | undefined;
-}
-export const PutResponse: Message<PutResponse> = pb.message<PutResponse>({
+export const PutResponse = pb.message({
   header,
   prevKv: pb.nested(2, () => KeyValue),
 });
+export type PutResponse = pb.Decoded<typeof PutResponse>;
 
-export interface DeleteRangeRequest {
-  readonly key: Bytes;
-  readonly rangeEnd: Bytes;
-  readonly prevKv: boolean;
-}
-export const DeleteRangeRequest: Message<DeleteRangeRequest> = pb.message<DeleteRangeRequest>({
+export const DeleteRangeRequest = pb.message({
   key: pb.bytes(1),
   rangeEnd: pb.bytes(2),
   prevKv: pb.bool(3),
 });
+export type DeleteRangeRequest = pb.Decoded<typeof DeleteRangeRequest>;
 
-export interface DeleteRangeResponse extends WithHeader {
-  readonly deleted: number;
-  readonly prevKvs: readonly KeyValue[];
-}
-export const DeleteRangeResponse: Message<DeleteRangeResponse> = pb.message<DeleteRangeResponse>({
+export const DeleteRangeResponse = pb.message({
   header,
   deleted: pb.int64(2),
   prevKvs: pb.list(3, () => KeyValue),
 });
+export type DeleteRangeResponse = pb.Decoded<typeof DeleteRangeResponse>;
 
 /**
  * A transaction condition. The operand is in the field that `target` selects.
  * - `result`: 0 equal, 1 greater, 2 less, 3 not equal.
  * - `target`: 0 version, 1 create, 2 mod, 3 value, 4 lease.
  */
-export interface Compare {
-  readonly result: number;
-  readonly target: number;
-  readonly key: Bytes;
-  readonly version: number | undefined;
-  readonly createRevision: number | undefined;
-  readonly modRevision: number | undefined;
-  readonly value: Bytes | undefined;
-  readonly lease: bigint | undefined;
-  readonly rangeEnd: Bytes;
-}
-export const Compare: Message<Compare> = pb.message<Compare>({
+export const Compare = pb.message({
   result: pb.int32(1),
   target: pb.int32(2),
   key: pb.bytes(3),
@@ -180,6 +116,7 @@ export const Compare: Message<Compare> = pb.message<Compare>({
   lease: pb.present(pb.big64(8)),
   rangeEnd: pb.bytes(64),
 });
+export type Compare = pb.Decoded<typeof Compare>;
 
 export interface RequestOp {
   readonly range: RangeRequest | undefined;
@@ -228,27 +165,14 @@ export const TxnResponse: Message<TxnResponse> = pb.message<TxnResponse>({
   responses: pb.list(3, () => ResponseOp),
 });
 
-export interface CompactionRequest {
-  readonly revision: number;
-  readonly physical: boolean;
-}
-export const CompactionRequest: Message<CompactionRequest> = pb.message<CompactionRequest>({
+export const CompactionRequest = pb.message({
   revision: pb.int64(1),
   physical: pb.bool(2),
 });
+export type CompactionRequest = pb.Decoded<typeof CompactionRequest>;
 
 /** `filters`: 0 no puts, 1 no deletes. */
-export interface WatchCreateRequest {
-  readonly key: Bytes;
-  readonly rangeEnd: Bytes;
-  readonly startRevision: number;
-  readonly progressNotify: boolean;
-  readonly filters: readonly number[];
-  readonly prevKv: boolean;
-  readonly watchId: number;
-  readonly fragment: boolean;
-}
-export const WatchCreateRequest: Message<WatchCreateRequest> = pb.message<WatchCreateRequest>({
+export const WatchCreateRequest = pb.message({
   key: pb.bytes(1),
   rangeEnd: pb.bytes(2),
   startRevision: pb.int64(3),
@@ -258,39 +182,23 @@ export const WatchCreateRequest: Message<WatchCreateRequest> = pb.message<WatchC
   watchId: pb.int64(7),
   fragment: pb.bool(8),
 });
+export type WatchCreateRequest = pb.Decoded<typeof WatchCreateRequest>;
 
-export interface WatchCancelRequest {
-  readonly watchId: number;
-}
-export const WatchCancelRequest: Message<WatchCancelRequest> = pb.message<WatchCancelRequest>({
+export const WatchCancelRequest = pb.message({
   watchId: pb.int64(1),
 });
+export type WatchCancelRequest = pb.Decoded<typeof WatchCancelRequest>;
 export type WatchProgressRequest = Readonly<Record<never, never>>;
-export const WatchProgressRequest: Message<WatchProgressRequest> = pb.message<WatchProgressRequest>(
-  {},
-);
+export const WatchProgressRequest = pb.message<WatchProgressRequest>({});
 
-export interface WatchRequest {
-  readonly create: WatchCreateRequest | undefined;
-  readonly cancel: WatchCancelRequest | undefined;
-  readonly progress: WatchProgressRequest | undefined;
-}
-export const WatchRequest: Message<WatchRequest> = pb.message<WatchRequest>({
+export const WatchRequest = pb.message({
   create: pb.nested(1, () => WatchCreateRequest),
   cancel: pb.nested(2, () => WatchCancelRequest),
   progress: pb.nested(3, () => WatchProgressRequest),
 });
+export type WatchRequest = pb.Decoded<typeof WatchRequest>;
 
-export interface WatchResponse extends WithHeader {
-  readonly watchId: number;
-  readonly created: boolean;
-  readonly canceled: boolean;
-  readonly compactRevision: number;
-  readonly cancelReason: string;
-  readonly fragment: boolean;
-  readonly events: readonly Event[];
-}
-export const WatchResponse: Message<WatchResponse> = pb.message<WatchResponse>({
+export const WatchResponse = pb.message({
   header,
   watchId: pb.int64(2),
   created: pb.bool(3),
@@ -301,112 +209,68 @@ export const WatchResponse: Message<WatchResponse> = pb.message<WatchResponse>({
   // The same events go to many watches, so their encoding is cached.
   events: pb.memoized(pb.list(11, () => Event)),
 });
+export type WatchResponse = pb.Decoded<typeof WatchResponse>;
 
 /** `ttl` is in seconds. */
-export interface LeaseGrantRequest {
-  readonly ttl: number;
-  readonly id: bigint;
-}
-export const LeaseGrantRequest: Message<LeaseGrantRequest> = pb.message<LeaseGrantRequest>({
+export const LeaseGrantRequest = pb.message({
   ttl: pb.int64(1),
   id: pb.big64(2),
 });
-export interface LeaseGrantResponse extends WithHeader {
-  readonly id: bigint;
-  readonly ttl: number;
-  readonly error: string;
-}
-export const LeaseGrantResponse: Message<LeaseGrantResponse> = pb.message<LeaseGrantResponse>({
+export type LeaseGrantRequest = pb.Decoded<typeof LeaseGrantRequest>;
+export const LeaseGrantResponse = pb.message({
   header,
   id: pb.big64(2),
   ttl: pb.int64(3),
   error: pb.string(4),
 });
+export type LeaseGrantResponse = pb.Decoded<typeof LeaseGrantResponse>;
 
-export interface LeaseId {
-  readonly id: bigint;
-}
-export const LeaseId: Message<LeaseId> = pb.message<LeaseId>({ id: pb.big64(1) });
+export const LeaseId = pb.message({ id: pb.big64(1) });
+export type LeaseId = pb.Decoded<typeof LeaseId>;
 
-export interface LeaseKeepAliveResponse extends WithHeader {
-  readonly id: bigint;
-  readonly ttl: number;
-}
-export const LeaseKeepAliveResponse: Message<LeaseKeepAliveResponse> =
-  pb.message<LeaseKeepAliveResponse>({ header, id: pb.big64(2), ttl: pb.int64(3) });
+export const LeaseKeepAliveResponse = pb.message({ header, id: pb.big64(2), ttl: pb.int64(3) });
+export type LeaseKeepAliveResponse = pb.Decoded<typeof LeaseKeepAliveResponse>;
 
-export interface LeaseTimeToLiveRequest {
-  readonly id: bigint;
-  readonly keys: boolean;
-}
-export const LeaseTimeToLiveRequest: Message<LeaseTimeToLiveRequest> =
-  pb.message<LeaseTimeToLiveRequest>({ id: pb.big64(1), keys: pb.bool(2) });
-export interface LeaseTimeToLiveResponse extends WithHeader {
-  readonly id: bigint;
-  readonly ttl: number;
-  readonly grantedTtl: number;
-  readonly keys: readonly Bytes[];
-}
-export const LeaseTimeToLiveResponse: Message<LeaseTimeToLiveResponse> =
-  pb.message<LeaseTimeToLiveResponse>({
-    header,
-    id: pb.big64(2),
-    ttl: pb.int64(3),
-    grantedTtl: pb.int64(4),
-    keys: pb.byteStrings(5),
-  });
+export const LeaseTimeToLiveRequest = pb.message({ id: pb.big64(1), keys: pb.bool(2) });
+export type LeaseTimeToLiveRequest = pb.Decoded<typeof LeaseTimeToLiveRequest>;
+export const LeaseTimeToLiveResponse = pb.message({
+  header,
+  id: pb.big64(2),
+  ttl: pb.int64(3),
+  grantedTtl: pb.int64(4),
+  keys: pb.byteStrings(5),
+});
+export type LeaseTimeToLiveResponse = pb.Decoded<typeof LeaseTimeToLiveResponse>;
 
-export interface LeaseLeasesResponse extends WithHeader {
-  readonly leases: readonly LeaseId[];
-}
-export const LeaseLeasesResponse: Message<LeaseLeasesResponse> = pb.message<LeaseLeasesResponse>({
+export const LeaseLeasesResponse = pb.message({
   header,
   leases: pb.list(2, () => LeaseId),
 });
+export type LeaseLeasesResponse = pb.Decoded<typeof LeaseLeasesResponse>;
 
 /**
  * Enum values:
  * - `action`: 0 get, 1 activate, 2 deactivate.
  * - `alarm`: 0 none, 1 NOSPACE, 2 CORRUPT.
  */
-export interface AlarmRequest {
-  readonly action: number;
-  readonly memberId: bigint;
-  readonly alarm: number;
-}
-export const AlarmRequest: Message<AlarmRequest> = pb.message<AlarmRequest>({
+export const AlarmRequest = pb.message({
   action: pb.int32(1),
   memberId: pb.big64(2),
   alarm: pb.int32(3),
 });
-export interface AlarmMember {
-  readonly memberId: bigint;
-  readonly alarm: number;
-}
-export const AlarmMember: Message<AlarmMember> = pb.message<AlarmMember>({
+export type AlarmRequest = pb.Decoded<typeof AlarmRequest>;
+export const AlarmMember = pb.message({
   memberId: pb.big64(1),
   alarm: pb.int32(2),
 });
-export interface AlarmResponse extends WithHeader {
-  readonly alarms: readonly AlarmMember[];
-}
-export const AlarmResponse: Message<AlarmResponse> = pb.message<AlarmResponse>({
+export type AlarmMember = pb.Decoded<typeof AlarmMember>;
+export const AlarmResponse = pb.message({
   header,
   alarms: pb.list(2, () => AlarmMember),
 });
+export type AlarmResponse = pb.Decoded<typeof AlarmResponse>;
 
-export interface StatusResponse extends WithHeader {
-  readonly version: string;
-  readonly dbSize: number;
-  readonly leader: bigint;
-  readonly raftIndex: number;
-  readonly raftTerm: number;
-  readonly raftAppliedIndex: number;
-  readonly errors: readonly string[];
-  readonly dbSizeInUse: number;
-  readonly isLearner: boolean;
-}
-export const StatusResponse: Message<StatusResponse> = pb.message<StatusResponse>({
+export const StatusResponse = pb.message({
   header,
   version: pb.string(2),
   dbSize: pb.int64(3),
@@ -418,26 +282,21 @@ export const StatusResponse: Message<StatusResponse> = pb.message<StatusResponse
   dbSizeInUse: pb.int64(9),
   isLearner: pb.bool(10),
 });
+export type StatusResponse = pb.Decoded<typeof StatusResponse>;
 
-export interface HashKvRequest {
-  readonly revision: number;
-}
-export const HashKvRequest: Message<HashKvRequest> = pb.message<HashKvRequest>({
+export const HashKvRequest = pb.message({
   revision: pb.int64(1),
 });
-export interface HashKvResponse extends WithHeader {
-  readonly hash: number;
-  readonly compactRevision: number;
-}
-export const HashKvResponse: Message<HashKvResponse> = pb.message<HashKvResponse>({
+export const HashKvResponse = pb.message({
   header,
   hash: pb.int32(2),
   compactRevision: pb.int64(3),
 });
+export type HashKvResponse = pb.Decoded<typeof HashKvResponse>;
 
 /** A request without fields. */
 export type Empty = Readonly<Record<never, never>>;
-export const Empty: Message<Empty> = pb.message<Empty>({});
+export const Empty = pb.message<Empty>({});
 
 /** A gRPC method's full path and its message codecs. */
 export interface Method<Q extends object, S extends object> {
@@ -454,22 +313,7 @@ export function method<Q extends object, S extends object>(
   return { path: `/etcdserverpb.${path}`, request, response };
 }
 
-export const METHODS: {
-  readonly range: Method<RangeRequest, RangeResponse>;
-  readonly put: Method<PutRequest, PutResponse>;
-  readonly deleteRange: Method<DeleteRangeRequest, DeleteRangeResponse>;
-  readonly txn: Method<TxnRequest, TxnResponse>;
-  readonly compact: Method<CompactionRequest, WithHeader>;
-  readonly watch: Method<WatchRequest, WatchResponse>;
-  readonly leaseGrant: Method<LeaseGrantRequest, LeaseGrantResponse>;
-  readonly leaseRevoke: Method<LeaseId, WithHeader>;
-  readonly leaseKeepAlive: Method<LeaseId, LeaseKeepAliveResponse>;
-  readonly leaseTimeToLive: Method<LeaseTimeToLiveRequest, LeaseTimeToLiveResponse>;
-  readonly leaseLeases: Method<Empty, LeaseLeasesResponse>;
-  readonly alarm: Method<AlarmRequest, AlarmResponse>;
-  readonly status: Method<Empty, StatusResponse>;
-  readonly hashKv: Method<HashKvRequest, HashKvResponse>;
-} = {
+export const METHODS = {
   range: method("KV/Range", RangeRequest, RangeResponse),
   put: method("KV/Put", PutRequest, PutResponse),
   deleteRange: method("KV/DeleteRange", DeleteRangeRequest, DeleteRangeResponse),
@@ -484,4 +328,4 @@ export const METHODS: {
   alarm: method("Maintenance/Alarm", AlarmRequest, AlarmResponse),
   status: method("Maintenance/Status", Empty, StatusResponse),
   hashKv: method("Maintenance/HashKV", HashKvRequest, HashKvResponse),
-};
+} as const;

@@ -2,27 +2,20 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
-import type { StoredRecord } from "../../kit/record.ts";
 import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
 /** A counter at 0 has no record. */
-export interface CounterState {
-  readonly value: number;
-}
+export const counterState = record("counter", is.shape({ value: is.integer }));
 
-export const counterState: StoredRecord<CounterState> = record(
-  "counter",
-  is.shape({ value: is.integer }),
-);
-
-export interface AddStep {
-  readonly key: string;
+const addStep = is.shape({
+  key: is.key,
   /** The amount to add, or undefined to reset the counter to 0. */
-  readonly by?: number | undefined;
-  readonly min: number;
-  readonly max: number;
-}
+  by: is.optional(is.integer),
+  min: is.integer,
+  max: is.integer,
+});
+export type AddStep = is.Read<typeof addStep>;
 
 export interface AddReply {
   /** The violated bound. If set, nothing was added. */
@@ -37,12 +30,7 @@ export interface AddReply {
  */
 export const add: BatchProcedure<AddStep, AddReply> = batchProcedure(
   "aggregation/counter/add@1",
-  is.struct<AddStep>({
-    key: is.key,
-    by: is.optional(is.integer),
-    min: is.integer,
-    max: is.integer,
-  }),
+  addStep,
   (tx, { key, by, min, max }) => {
     const kv = tx.get(key as Bytes);
     if (kv !== undefined) tx.useReserve("work");

@@ -13,20 +13,11 @@ import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import { parseNumbers } from "../../kit/numbers.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import type { PackedReply, Reply, TakeRequest } from "./admission.ts";
+import type { PackedReply, Reply } from "./admission.ts";
 import { decide, packReply } from "./admission.ts";
 import type { Policy, State } from "./algorithms.ts";
 import { RULES, UNUSED } from "./algorithms.ts";
 import * as is from "../../kit/schema.ts";
-
-export interface TakeStep extends TakeRequest {
-  /** The common prefix of all keys of the limit. */
-  readonly prefix: string;
-  /** One key per policy. A folded step has the keys of several calls, one call after another. */
-  readonly keys: readonly string[];
-  /** How long to block the first key if its policy refuses the call. */
-  readonly blockMs?: number | undefined;
-}
 
 /** A call has the policy of its key, and may have one for its group. */
 const POLICIES_MAX = 2;
@@ -38,13 +29,17 @@ const policySchema = is.struct<Policy>({
 });
 const amount = is.between(0, Number.MAX_SAFE_INTEGER);
 const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 2) });
+
 const takeStep = is.where(
-  is.struct<TakeStep>({
+  is.shape({
+    /** The common prefix of all keys of the limit. */
     prefix: is.prefix,
+    /** One key per policy. A folded step has the keys of several calls, one call after another. */
     keys: is.list(is.key, BATCH_KEYS_MAX),
     policies: is.list(policySchema, POLICIES_MAX),
     cost: is.count,
     waitMs: is.durationMs,
+    /** How long to block the first key if its policy refuses the call. */
     blockMs: is.optional(is.positive),
     ahead: is.optional(amount),
     mayRefund: is.optional(is.flag),
@@ -56,6 +51,7 @@ const takeStep = is.where(
     keys.length % policies.length === 0 &&
     keys.every((key) => key.startsWith(prefix)),
 );
+export type TakeStep = is.Read<typeof takeStep>;
 
 /** Takes capacity for a batch of calls. Cost: each call reads and writes one key per policy. */
 export const take: BatchProcedure<TakeStep, PackedReply> = batchProcedure(

@@ -12,7 +12,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { prefixOf } from "../../kit/name.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { TOPIC } from "../../ordering/topic/definition.ts";
 import { PARTITIONS_MAX } from "../../ordering/topic/layout.ts";
@@ -22,15 +22,25 @@ import type { Window } from "./shapes.ts";
 import type { PartitionState, WatermarkPolicy } from "./watermark.ts";
 
 /** The parts of a definition that give the stored state its meaning. They cannot change. */
-export interface Form {
+export const formSchema = is.shape({
   /** The name of the topic. */
-  readonly source: string;
-  readonly window: Window;
+  source: is.where(is.text, "the name of a topic", (name) => name !== ""),
+  window: is.variants<Window, "type">(
+    "type",
+    {},
+    {
+      tumbling: { sizeMs: is.positive },
+      hopping: { sizeMs: is.positive, everyMs: is.positive },
+      sliding: { sizeMs: is.positive },
+      session: { gapMs: is.positive },
+    },
+  ),
   /** The names and kinds of the aggregates. */
-  readonly aggregates: string;
-  readonly hasKey: boolean;
-  readonly hasTime: boolean;
-}
+  aggregates: is.text,
+  hasKey: is.flag,
+  hasTime: is.flag,
+});
+export type Form = is.Read<typeof formSchema>;
 
 /** What a job has done since it was created. */
 export interface WindowsTotals {
@@ -45,65 +55,18 @@ export interface WindowsTotals {
 }
 
 /** The last event that a worker's schema has refused. */
-export interface Refusal {
-  readonly partition: number;
-  readonly position: number;
-  readonly why: string;
+const refusalSchema = is.shape({
+  partition: is.count,
+  position: is.count,
+  why: is.shortText,
   /** When the job began to wait for a worker that accepts it. */
-  readonly since: number;
+  since: is.instantMs,
   /** When the event went to `failed`. Absent while the job waits. */
-  readonly failedAt?: number | undefined;
-}
-
-export interface Checkpoint {
-  readonly pages: PageRange;
-  readonly progress: Progress;
-  readonly watermarkMs: number;
-  readonly partitions: readonly PartitionState[];
-  readonly openKeys: number;
-  readonly stateBytes: number;
-  readonly totals: WindowsTotals;
-  readonly lastFailure?: { readonly at: number; readonly why: string } | undefined;
-  readonly refusal?: Refusal | undefined;
-}
-
-/** The part of a job that exists once a worker has found the source. */
-export interface Run {
-  /** The revision that created the source. It tells a new topic from the old one of its name. */
-  readonly sourceCreated: number;
-  /** The highest token that has opened the job. */
-  readonly token: number;
-  /** Grows whenever the job is opened, even with the same token. */
-  readonly epoch: number;
-  /** The number of commits in this epoch. */
-  readonly sequence: number;
-  readonly policy: WatermarkPolicy;
-  readonly checkpoint: Checkpoint;
-}
-
-export interface Job {
-  readonly form: Form;
-  readonly run?: Run | undefined;
-}
+  failedAt: is.optional(is.instantMs),
+});
+export type Refusal = is.Read<typeof refusalSchema>;
 
 const timeMs = is.integerBetween(0, 1e15);
-
-export const formSchema: is.Schema<Form> = is.struct<Form>({
-  source: is.where(is.text, "the name of a topic", (name) => name !== ""),
-  window: is.variants<Window, "type">(
-    "type",
-    {},
-    {
-      tumbling: { sizeMs: is.positive },
-      hopping: { sizeMs: is.positive, everyMs: is.positive },
-      sliding: { sizeMs: is.positive },
-      session: { gapMs: is.positive },
-    },
-  ),
-  aggregates: is.text,
-  hasKey: is.flag,
-  hasTime: is.flag,
-});
 
 export const policySchema: is.Schema<WatermarkPolicy> = is.struct<WatermarkPolicy>({
   delayMs: is.count,
@@ -111,7 +74,7 @@ export const policySchema: is.Schema<WatermarkPolicy> = is.struct<WatermarkPolic
   whenQuiet: is.oneOf("wait", "advance"),
 });
 
-export const checkpointSchema: is.Schema<Checkpoint> = is.struct<Checkpoint>({
+export const checkpointSchema = is.shape({
   pages: is.struct<PageRange>({ first: is.count, next: is.count }),
   progress: is.struct<Progress>({ endMs: timeMs, key: is.optional(is.shortText) }),
   watermarkMs: timeMs,
@@ -129,39 +92,36 @@ export const checkpointSchema: is.Schema<Checkpoint> = is.struct<Checkpoint>({
     missed: is.count,
   }),
   lastFailure: is.optional(is.shape({ at: is.instantMs, why: is.shortText })),
-  refusal: is.optional(
-    is.struct<Refusal>({
-      partition: is.count,
-      position: is.count,
-      why: is.shortText,
-      since: is.instantMs,
-      failedAt: is.optional(is.instantMs),
-    }),
-  ),
+  refusal: is.optional(refusalSchema),
 });
+export type Checkpoint = is.Read<typeof checkpointSchema>;
 
-export const jobRecord: StoredRecord<Job> = record(
+/** The part of a job that exists once a worker has found the source. */
+const runSchema = is.shape({
+  /** The revision that created the source. It tells a new topic from the old one of its name. */
+  sourceCreated: is.count,
+  /** The highest token that has opened the job. */
+  token: is.count,
+  /** Grows whenever the job is opened, even with the same token. */
+  epoch: is.count,
+  /** The number of commits in this epoch. */
+  sequence: is.count,
+  policy: policySchema,
+  checkpoint: checkpointSchema,
+});
+export type Run = is.Read<typeof runSchema>;
+
+export const jobRecord = record(
   "windows",
-  is.struct<Job>({
+  is.shape({
     form: formSchema,
-    run: is.optional(
-      is.struct<Run>({
-        sourceCreated: is.count,
-        token: is.count,
-        epoch: is.count,
-        sequence: is.count,
-        policy: policySchema,
-        checkpoint: checkpointSchema,
-      }),
-    ),
+    run: is.optional(runSchema),
   }),
 );
+export type Job = RecordOf<typeof jobRecord>;
 
 /** `id` grows with each request that finds an earlier one still waiting. */
-export const flushRecord: StoredRecord<{ readonly id: number }> = record(
-  "windows",
-  is.shape({ id: is.count }),
-);
+export const flushRecord = record("windows", is.shape({ id: is.count }));
 
 export const PAGES = "p/";
 

@@ -15,35 +15,34 @@ import { prefixEnd } from "../../kit/name.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { changeGroup, groupFields, readGroup } from "../../ordering/topic/consumer/positions.ts";
-import { settingsKey, type TopicRef, topicRef } from "../../ordering/topic/layout.ts";
+import { settingsKey, topicRef } from "../../ordering/topic/layout.ts";
 import { appendEvents, readSettings } from "../../ordering/topic/log.ts";
 import { DROPS_MAX } from "./changelog.ts";
 import * as layout from "./layout.ts";
 import { OUTPUTS } from "./outputs.ts";
 import { readHeads, readJob, requireSource } from "./reads.ts";
-import type { WatermarkPolicy } from "./watermark.ts";
 
-type DeclareArgs = { readonly prefix: string; readonly form: layout.Form };
 const declareFields = { prefix: is.prefix, form: layout.formSchema };
+
+const declareArgs = is.shape(declareFields);
+type DeclareArgs = is.Read<typeof declareArgs>;
 
 /** Creates the job, or checks that it has this form. Throws INVALID if it has another. */
 export const declare: Procedure<DeclareArgs, void> = procedure(
   "aggregation/windows/declare@1",
-  is.struct<DeclareArgs>(declareFields),
+  declareArgs,
   (tx, args) => void declared(tx, args),
   byPrefix,
 );
-
-type OpenArgs = DeclareArgs & { readonly token: number; readonly policy: WatermarkPolicy };
 
 /**
  * Fences all earlier workers, deletes the pages that they have staged in vain, and returns the run.
  * Returns `again` if more such pages may be left, and null while the source does not exist.
  */
-export const open: Procedure<OpenArgs, layout.Run | "again" | null> = procedure(
+export const open = procedure(
   "aggregation/windows/open@1",
-  is.struct<OpenArgs>({ ...declareFields, token: is.positive, policy: layout.policySchema }),
-  (tx, { prefix, form, token, policy }) => {
+  is.shape({ ...declareFields, token: is.positive, policy: layout.policySchema }),
+  (tx, { prefix, form, token, policy }): layout.Run | "again" | null => {
     const job = declared(tx, { prefix, form });
     if (job.run !== undefined) {
       tx.useReserve("work");
@@ -74,13 +73,11 @@ export interface Fence {
 
 const fenceFields = { prefix: is.prefix, token: is.count, epoch: is.count, sequence: is.positive };
 
-type StageArgs = Fence & { readonly number: number; readonly page: string };
-
 /** Writes a page of a commit that has several. It counts only once that commit is applied. */
-export const stage: Procedure<StageArgs, void> = procedure(
+export const stage = procedure(
   "aggregation/windows/stage@1",
-  is.struct<StageArgs>({ ...fenceFields, number: is.count, page: is.text }),
-  (tx, { number, page, ...fence }) => {
+  is.shape({ ...fenceFields, number: is.count, page: is.text }),
+  (tx, { number, page, ...fence }): void => {
     const { run } = fenced(tx, fence);
     if (fence.sequence !== run.sequence + 1) throw staleToken();
     tx.put(layout.pageKey(fence.prefix, number), utf8(page));
@@ -88,28 +85,23 @@ export const stage: Procedure<StageArgs, void> = procedure(
   byPrefix,
 );
 
-export interface CommitArgs extends Fence {
-  readonly checkpoint: layout.Checkpoint;
+const commitArgs = is.shape({
+  ...fenceFields,
+  checkpoint: layout.checkpointSchema,
   /** The last page of the checkpoint, if it is new. */
-  readonly page?: string | undefined;
-  readonly outputs: readonly { readonly topic: TopicRef; readonly lines: string }[];
+  page: is.optional(is.text),
+  outputs: is.list(is.shape({ topic: topicRef, lines: is.text }), OUTPUTS.length),
   /** The group of the source that shows the positions. */
-  readonly group: string;
+  group: groupFields.group,
   /** The id of the request to flush that this commit completes. */
-  readonly flushed?: number | undefined;
-}
+  flushed: is.optional(is.count),
+});
+export type CommitArgs = is.Read<typeof commitArgs>;
 
 /** Stores a checkpoint with its outputs. A repetition does nothing. Throws STALE_TOKEN. */
 export const commit: Procedure<CommitArgs, void> = procedure(
   "aggregation/windows/commit@1",
-  is.struct<CommitArgs>({
-    ...fenceFields,
-    checkpoint: layout.checkpointSchema,
-    page: is.optional(is.text),
-    outputs: is.list(is.shape({ topic: topicRef, lines: is.text }), OUTPUTS.length),
-    group: groupFields.group,
-    flushed: is.optional(is.count),
-  }),
+  commitArgs,
   (tx, { checkpoint, page, outputs, group, flushed, ...fence }) => {
     const { prefix, sequence } = fence;
     const job = fenced(tx, fence);
@@ -136,10 +128,10 @@ export const commit: Procedure<CommitArgs, void> = procedure(
 type Requested = "requested" | "no-source" | "not-found";
 
 /** Asks the active worker to close all windows. Its commit deletes the request. */
-export const requestFlush: Procedure<{ readonly prefix: string }, Requested> = procedure(
+export const requestFlush = procedure(
   "aggregation/windows/request-flush@1",
   is.shape({ prefix: is.prefix }),
-  (tx, { prefix }) => {
+  (tx, { prefix }): Requested => {
     const job = readJob(tx, prefix);
     if (job === undefined) return "not-found";
     if (job.run === undefined && tx.get(settingsKey(layout.sourcePrefix(job.form))) === undefined)

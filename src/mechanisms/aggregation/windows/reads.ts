@@ -4,7 +4,7 @@
  */
 import { text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Tx } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
@@ -15,16 +15,6 @@ import * as layout from "./layout.ts";
 
 /** A poll ends with the segment that reaches this size. */
 const POLL_BYTES = 524_288;
-
-interface PollArgs {
-  readonly prefix: string;
-  readonly form: layout.Form;
-  readonly sourceCreated: number;
-  /** The position of each partition. */
-  readonly positions: readonly number[];
-  /** The partitions to read, the most urgent first. */
-  readonly wanted: readonly number[];
-}
 
 export interface Polled {
   readonly nowMs: number;
@@ -40,16 +30,18 @@ export interface Polled {
 }
 
 /** Reads the next events of several partitions. Throws CANCELLED if the source was deleted. */
-export const poll: Procedure<PollArgs, Polled> = procedure(
+export const poll = procedure(
   "aggregation/windows/poll@1",
-  is.struct<PollArgs>({
+  is.shape({
     prefix: is.prefix,
     form: layout.formSchema,
     sourceCreated: is.count,
+    /** The position of each partition. */
     positions: is.list(is.count, topic.PARTITIONS_MAX),
+    /** The partitions to read, the most urgent first. */
     wanted: is.list(topic.partitionNumber, topic.PARTITIONS_MAX),
   }),
-  (tx, { prefix, form, sourceCreated, positions, wanted }) => {
+  (tx, { prefix, form, sourceCreated, positions, wanted }): Polled => {
     const { retention } = requireSource(tx, form, { sourceCreated });
     const source = layout.sourcePrefix(form);
     const heads = readHeads(tx, source, positions.length).map(({ next }) => next);
@@ -83,10 +75,10 @@ export interface Survey {
 }
 
 /** Reads a job for `explain`. */
-export const survey: Procedure<{ readonly prefix: string }, Survey> = procedure(
+export const survey = procedure(
   "aggregation/windows/survey@1",
   is.shape({ prefix: is.prefix }),
-  (tx, { prefix }) => {
+  (tx, { prefix }): Survey => {
     const job = readJob(tx, prefix);
     const partitions = job?.run?.checkpoint.partitions.length ?? 0;
     const heads = job === undefined ? [] : readHeads(tx, layout.sourcePrefix(job.form), partitions);

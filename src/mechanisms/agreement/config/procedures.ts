@@ -9,7 +9,6 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Procedure } from "../../../contract/procedure.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
@@ -30,10 +29,6 @@ export interface Version {
   readonly restores?: number | undefined;
 }
 
-export interface CurrentVersion extends Version {
-  readonly past: readonly number[];
-}
-
 const VERSION = {
   value: is.json,
   by: is.shortText,
@@ -42,7 +37,8 @@ const VERSION = {
 };
 
 export const pastVersion: StoredRecord<Version> = record("config", is.shape(VERSION));
-export const currentVersion: StoredRecord<CurrentVersion> = record(
+
+export const currentVersion = record(
   "config",
   is.shape({ ...VERSION, past: is.list(is.positive, VERSIONS_MAX - 1) }),
 );
@@ -50,11 +46,6 @@ export const currentVersion: StoredRecord<CurrentVersion> = record(
 export const currentKey = (prefix: string): Bytes => `${prefix}current` as Bytes;
 export const pastKey = (prefix: string, revision: number): Bytes =>
   `${prefix}past/${revision}` as Bytes;
-
-export interface WriteArgs extends Omit<Version, "atMs"> {
-  readonly prefix: string;
-  readonly ifRevision?: number | undefined;
-}
 
 export type WriteReply =
   | { readonly is: "written"; readonly revision: number }
@@ -64,7 +55,7 @@ export type WriteReply =
   | { readonly is: "not-found" };
 
 /** Makes `value` the current version. Cost: reads one key, and writes at most three. */
-export const write: Procedure<WriteArgs, WriteReply> = procedure(
+export const write = procedure(
   "agreement/config/write@1",
   is.shape({
     prefix: is.prefix,

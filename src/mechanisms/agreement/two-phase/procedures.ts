@@ -19,24 +19,13 @@ import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { participantName, PARTICIPANTS_MAX } from "./participant.ts";
 
 export const STATES = ["preparing", "committing", "aborting"] as const;
 export type State = (typeof STATES)[number];
 export type Decision = "commit" | "abort";
-
-export interface TransactionRecord {
-  readonly state: State;
-  /** The participants that have not yet applied the decision. */
-  readonly waitingFor: readonly string[];
-  /** The process that began the transaction. */
-  readonly coordinator: string;
-  readonly begunAt: number;
-  /** Until this time, recovery leaves the transaction to its coordinator. */
-  readonly recoverAt: number;
-}
 
 /** The key of a record is the object's prefix, this part, and the transaction's id. */
 export const RECORDS = "t/";
@@ -48,16 +37,21 @@ export const transactionId: is.Schema<string> = is.where(is.text, "a transaction
 );
 const names = is.list(participantName, PARTICIPANTS_MAX);
 
-export const transactionRecord: StoredRecord<TransactionRecord> = record(
+export const transactionRecord = record(
   "two-phase",
-  is.struct<TransactionRecord>({
+  is.shape({
     state: is.oneOf(...STATES),
+    /** The participants that have not yet applied the decision. */
     waitingFor: names,
+    /** The process that began the transaction. */
     coordinator: is.shortText,
     begunAt: is.instantMs,
+    /** Until this time, recovery leaves the transaction to its coordinator. */
     recoverAt: is.instantMs,
   }),
 );
+export type TransactionRecord = RecordOf<typeof transactionRecord>;
+
 const identityRecord = record("two-phase", is.shape({ id: random, tokenBase: is.count }));
 
 export type Step = { readonly prefix: string } & (

@@ -11,7 +11,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type RecordOf, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { fencingToken } from "../../kit/token.ts";
 
@@ -36,22 +36,23 @@ export interface Hold {
 }
 
 /** What a member says about itself when it joins. */
-export interface Profile {
-  readonly who: string;
-  readonly weight: number;
-  readonly zone?: string | undefined;
+export const profileFields = {
+  who: is.shortText,
+  weight: is.integerBetween(1, WEIGHT_MAX),
+  zone: is.optional(is.shortText),
   /** How long the member may take to release a revoked unit, in ms. */
-  readonly drainMs: number;
+  drainMs: is.durationMs,
   /** The number of partitions that the member states. Absent if the units are not partitions. */
-  readonly partitions?: number | undefined;
+  partitions: is.optional(is.integerBetween(1, UNITS_MAX)),
   /**
    * The token base plus the revision at which the member first joined. It is kept after a lost
    * session, so that a member of an old release does not become the newest by joining again.
    */
-  readonly firstJoin?: number | undefined;
+  firstJoin: is.optional(is.count),
   /** Data of the primitive that uses the group, such as the member's address. */
-  readonly meta?: unknown;
-}
+  meta: is.optional(is.json),
+};
+export type Profile = is.Shape<typeof profileFields>;
 
 export interface MemberRecord extends Profile {
   readonly since: number;
@@ -79,34 +80,21 @@ export interface Roster {
   readonly isPartial: boolean;
 }
 
-export const profileFields: is.FieldsOf<Profile> = {
-  who: is.shortText,
-  weight: is.integerBetween(1, WEIGHT_MAX),
-  zone: is.optional(is.shortText),
-  drainMs: is.durationMs,
-  partitions: is.optional(is.integerBetween(1, UNITS_MAX)),
-  firstJoin: is.optional(is.count),
-  meta: is.optional(is.json),
-};
-
 /**
  * Neighbouring holds that differ only in their unit. One step usually claims or revokes many units, so
  * this form is a tenth of the size. Every member receives and parses each version of each record.
  */
-type Run = Omit<Hold, "unit"> & { readonly units: readonly string[] };
-type Packed = Omit<MemberRecord, "holds"> & { readonly holds: readonly Run[] };
-
-const run = is.struct<Run>({
+const run = is.shape({
   units: is.list(is.shortText),
   token: is.count,
   since: is.instantMs,
   revokedAt: is.optional(is.instantMs),
   restarts: is.optional(is.count),
 });
-
+type Run = is.Read<typeof run>;
 const packedRecord = record(
   "group",
-  is.struct<Packed>({
+  is.shape({
     ...profileFields,
     since: is.instantMs,
     tokenBase: is.count,
@@ -120,6 +108,7 @@ const packedRecord = record(
     expiresAt: is.optional(is.instantMs),
   }),
 );
+type Packed = RecordOf<typeof packedRecord>;
 
 export const memberRecord: StoredRecord<MemberRecord> = {
   encode: (member) => packedRecord.encode({ ...member, holds: pack(member.holds) }),

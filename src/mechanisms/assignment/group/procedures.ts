@@ -18,16 +18,10 @@ import { type MemberStep, memberStepFields, stepMember, type Stepped } from "./s
 /** Takes one step of a member that has a session. See `stepMember`. */
 export const step: Procedure<MemberStep, Stepped> = lockProcedure(
   "assignment/group/step@1",
-  is.struct<MemberStep>(memberStepFields),
+  is.shape(memberStepFields),
   (tx, args) => stepMember(tx, args, assignPartitions),
   byPrefix,
 );
-
-export interface LeaseStep extends Pick<MemberStep, "prefix" | "id" | "profile" | "ended"> {
-  readonly intent: "join" | "stay" | "leave";
-  /** How long the member lasts from now. */
-  readonly ttlMs: number;
-}
 
 export interface LeaseStepped extends Stepped {
   readonly expiresAt: number;
@@ -37,20 +31,24 @@ export interface LeaseStepped extends Stepped {
 
 const { prefix, id, profile, ended } = memberStepFields;
 
+const leaseStepSchema = is.shape({
+  prefix,
+  id,
+  profile,
+  ended,
+  intent: is.oneOf("join", "stay", "leave"),
+  /** How long the member lasts from now. */
+  ttlMs: is.integerBetween(1, YEAR_MS),
+});
+export type LeaseStep = is.Read<typeof leaseStepSchema>;
+
 /**
  * Takes one step of a member that has a deadline, and moves that deadline. The result has no `lease`
  * if there is no such member.
  */
 export const leaseStep: Procedure<LeaseStep, { readonly lease?: LeaseStepped }> = lockProcedure(
   "assignment/group/lease-step@1",
-  is.struct<LeaseStep>({
-    prefix,
-    id,
-    profile,
-    ended,
-    intent: is.oneOf("join", "stay", "leave"),
-    ttlMs: is.integerBetween(1, YEAR_MS),
-  }),
+  leaseStepSchema,
   (tx, args) => {
     const key = memberKey(args.prefix, args.id);
     const kv = tx.get(key);
@@ -97,10 +95,10 @@ export const openTopic: Procedure<TopicRef, number> = procedure(
 export type Survey = Roster & { readonly now: number };
 
 /** Returns the members and the backend's time. Writes nothing. */
-export const survey: Procedure<{ readonly prefix: string }, Survey> = procedure(
+export const survey = procedure(
   "assignment/group/survey@1",
   is.shape({ prefix }),
-  (tx, args) => ({ ...readRoster(tx, args.prefix), now: tx.now }),
+  (tx, args): Survey => ({ ...readRoster(tx, args.prefix), now: tx.now }),
   // If it shared a commit with a step, it could not see the tokens of that step.
   (args) => `${args.prefix} survey`,
 );

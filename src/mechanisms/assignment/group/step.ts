@@ -21,7 +21,6 @@ import {
   memberRecord,
   MEMBERS_MAX,
   NEW_TOKEN,
-  type Profile,
   profileFields,
   readRoster,
   type Roster,
@@ -37,31 +36,22 @@ export const RECOVERED_MS = 30_000;
  */
 export type Planner = (members: readonly Member[]) => Target;
 
-export interface MemberStep {
+export const memberStepFields = {
   /** The object's prefix. */
-  readonly prefix: string;
-  readonly id: string;
-  /** The member's session. Absent if the member has a deadline. */
-  readonly lease?: string | undefined;
-  /** `drain` revokes all units of the member. `leave` releases them and removes the member. */
-  readonly intent: "join" | "stay" | "drain" | "leave";
-  /** Required to join. */
-  readonly profile?: Profile | undefined;
-  /** The unit and token of each callback that has ended. */
-  readonly ended: readonly (readonly [string, number])[];
-  /** The last error that one of these callbacks threw. */
-  readonly error?: string | undefined;
-}
-
-export const memberStepFields: is.FieldsOf<MemberStep> = {
   prefix: is.prefix,
   id: is.where(is.key, "at most 64 bytes", ({ length }) => length <= 64),
+  /** The member's session. Absent if the member has a deadline. */
   lease: is.optional(is.leaseId),
+  /** `drain` revokes all units of the member. `leave` releases them and removes the member. */
   intent: is.oneOf("join", "stay", "drain", "leave"),
-  profile: is.optional(is.struct<Profile>(profileFields)),
+  /** Required to join. */
+  profile: is.optional(is.shape(profileFields)),
+  /** The unit and token of each callback that has ended. */
   ended: is.list(is.tuple<[string, number]>(is.shortText, is.count), 2 * UNITS_MAX),
+  /** The last error that one of these callbacks threw. */
   error: is.optional(is.shortText),
 };
+export type MemberStep = is.Shape<typeof memberStepFields>;
 
 export interface Stepped {
   /** False if the member has no record. It then holds nothing. */

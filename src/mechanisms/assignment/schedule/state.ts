@@ -1,7 +1,6 @@
 /** The stored record of a schedule. */
 import { type AttemptRecord, historySchema } from "../../kit/attempt-history.ts";
-import type { StoredRecord } from "../../kit/record.ts";
-import { record } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import type { NewJob } from "../queue/jobs.ts";
 import * as is from "../../kit/schema.ts";
 import { newJobSchema } from "../queue/layout.ts";
@@ -10,23 +9,25 @@ import { newJobSchema } from "../queue/layout.ts";
 export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
 
 /** The user's configuration of a schedule. */
-export interface Plan {
+export const planSchema = is.shape({
   /** Exactly one of `cron`, `everyMs`, `at` and `delayMs` is set. */
-  readonly times: {
-    readonly cron?: string | undefined;
-    readonly timeZone?: string | undefined;
-    readonly everyMs?: number | undefined;
-    readonly at?: number | undefined;
-    readonly delayMs?: number | undefined;
-  };
-  readonly overlap: "skip" | "wait" | "allow";
-  readonly misfire: "latest" | "all" | "skip";
-  readonly attempts: number;
-  readonly minMs?: number | undefined;
-  readonly maxMs?: number | undefined;
+  times: is.shape({
+    // Parsed expressions are cached. One that lists every value has under 600 characters.
+    cron: is.optional(is.shortText),
+    timeZone: is.optional(is.shortText),
+    everyMs: is.optional(is.positive),
+    at: is.optional(is.instantMs),
+    delayMs: is.optional(is.count),
+  }),
+  overlap: is.oneOf("skip", "wait", "allow"),
+  misfire: is.oneOf("latest", "all", "skip"),
+  attempts: is.positive,
+  minMs: is.optional(is.durationMs),
+  maxMs: is.optional(is.durationMs),
   /** Set by `addTo`. If absent, the schedule's own workers run the work. */
-  readonly target?: Target | undefined;
-}
+  target: is.optional(is.shape({ queue: is.text, schedule: is.text, job: newJobSchema })),
+});
+export type Plan = is.Read<typeof planSchema>;
 
 /** The job that the schedule adds to a queue at each planned time. */
 export interface Target {
@@ -78,58 +79,12 @@ export interface CurrentRun extends Run {
 }
 
 /** An inclusive range of planned times that were skipped, and the reason. */
-export interface Skipped {
-  readonly from: number;
-  readonly to: number;
-  readonly why: "missed" | "overlap" | "paused";
-}
-
-/** All times are Unix milliseconds on the backend's clock. */
-export interface ScheduleState {
-  readonly plan: Plan;
-  /** When `plan.times` was first stored or last changed. */
-  readonly since: number;
-  /** Every planned time up to and including this time was claimed or skipped. */
-  readonly last: number;
-  /**
-   * The current run. The worker's claim expires at `until`. After that, the worker can still report
-   * its outcome unless another worker has taken over. `claim` is "" between attempts.
-   */
-  readonly run?: CurrentRun | undefined;
-  /** The most recently ended run. */
-  readonly ended?: (Run & { readonly endedAt: number; readonly ok: boolean }) | undefined;
-  readonly skipped?: Skipped | undefined;
-  readonly paused?: boolean | undefined;
-  readonly resumedAt?: number | undefined;
-  readonly backfill?: Backfill | undefined;
-  /** The most recently added job. */
-  readonly added?: AddedJob | undefined;
-  /** When the schedule's timer fires next. Undefined if no timer is set. */
-  readonly dueAt?: number | undefined;
-}
-
-export const skippedSchema: is.Schema<Skipped> = is.struct({
+export const skippedSchema = is.shape({
   from: is.instantMs,
   to: is.instantMs,
   why: is.oneOf("missed", "overlap", "paused"),
 });
-
-export const planSchema: is.Schema<Plan> = is.shape({
-  times: is.shape({
-    // Parsed expressions are cached. One that lists every value has under 600 characters.
-    cron: is.optional(is.shortText),
-    timeZone: is.optional(is.shortText),
-    everyMs: is.optional(is.positive),
-    at: is.optional(is.instantMs),
-    delayMs: is.optional(is.count),
-  }),
-  overlap: is.oneOf("skip", "wait", "allow"),
-  misfire: is.oneOf("latest", "all", "skip"),
-  attempts: is.positive,
-  minMs: is.optional(is.durationMs),
-  maxMs: is.optional(is.durationMs),
-  target: is.optional(is.shape({ queue: is.text, schedule: is.text, job: newJobSchema })),
-});
+export type Skipped = is.Read<typeof skippedSchema>;
 
 const run = {
   at: is.instantMs,
@@ -142,15 +97,23 @@ const run = {
   backfill: is.optional(is.flag),
 };
 
-export const scheduleState: StoredRecord<ScheduleState> = record(
+/** All times are Unix milliseconds on the backend's clock. */
+export const scheduleState = record(
   "schedule",
   is.shape({
     plan: planSchema,
+    /** When `plan.times` was first stored or last changed. */
     since: is.count,
+    /** Every planned time up to and including this time was claimed or skipped. */
     last: is.number,
+    /**
+     * The current run. The worker's claim expires at `until`. After that, the worker can still
+     * report its outcome unless another worker has taken over. `claim` is "" between attempts.
+     */
     run: is.optional(
       is.shape({ ...run, claim: is.text, claimedAt: is.instantMs, until: is.number }),
     ),
+    /** The most recently ended run. */
     ended: is.optional(is.shape({ ...run, endedAt: is.instantMs, ok: is.flag })),
     skipped: is.optional(skippedSchema),
     paused: is.optional(is.flag),
@@ -163,6 +126,7 @@ export const scheduleState: StoredRecord<ScheduleState> = record(
         requestedAt: is.instantMs,
       }),
     ),
+    /** The most recently added job. */
     added: is.optional(
       is.shape({
         at: is.instantMs,
@@ -172,6 +136,8 @@ export const scheduleState: StoredRecord<ScheduleState> = record(
         backfill: is.flag,
       }),
     ),
+    /** When the schedule's timer fires next. Undefined if no timer is set. */
     dueAt: is.optional(is.instantMs),
   }),
 );
+export type ScheduleState = RecordOf<typeof scheduleState>;

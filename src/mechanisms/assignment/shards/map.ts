@@ -11,7 +11,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Kind } from "../../kit/object.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import type { Member } from "../group/members.ts";
 import { byStart, gapsIn, isBoundary, type ShardedBy, type ShardRange } from "./ranges.ts";
@@ -41,28 +41,6 @@ export interface Retired extends ShardRange {
   readonly id: number;
 }
 
-/** The last owner that began to serve a range. It still does if its record has this token. */
-export interface Served extends ShardRange {
-  readonly shard: number;
-  readonly address: string;
-  readonly epoch: number;
-  readonly token: number;
-  /** True once the callback of that owner has returned, and it has released the shard. */
-  readonly released: boolean;
-}
-
-export interface ShardMap {
-  readonly by: ShardedBy;
-  /** The highest id and the highest epoch so far. */
-  readonly lastId: number;
-  readonly epoch: number;
-  readonly shards: readonly StoredShard[];
-  readonly retired: readonly Retired[];
-  readonly served: readonly Served[];
-  /** The addresses that `drain` has named. */
-  readonly drained: readonly string[];
-}
-
 /** The ranges with which a map starts. */
 export interface Layout {
   readonly by: ShardedBy;
@@ -83,11 +61,24 @@ export const layoutSchema: is.Schema<Layout> = is.where(
   (layout) => coversAll(newMap(layout)),
 );
 
-export const mapRecord: StoredRecord<ShardMap> = record(
+/** The last owner that began to serve a range. It still does if its record has this token. */
+const servedSchema = is.shape({
+  ...range,
+  shard: is.positive,
+  address: addressSchema,
+  epoch: is.count,
+  token: is.count,
+  /** True once the callback of that owner has returned, and it has released the shard. */
+  released: is.flag,
+});
+export type Served = is.Read<typeof servedSchema>;
+
+export const mapRecord = record(
   "shards",
   is.where(
-    is.struct<ShardMap>({
+    is.shape({
       by,
+      /** The highest id and the highest epoch so far. */
       lastId: is.integerBetween(1, 2 ** 52),
       epoch: is.integerBetween(0, 2 ** 52),
       shards: is.list(
@@ -95,22 +86,15 @@ export const mapRecord: StoredRecord<ShardMap> = record(
         SHARDS_MAX,
       ),
       retired: is.list(is.shape({ id: is.positive, ...range })),
-      served: is.list(
-        is.struct<Served>({
-          ...range,
-          shard: is.positive,
-          address: addressSchema,
-          epoch: is.count,
-          token: is.count,
-          released: is.flag,
-        }),
-      ),
+      served: is.list(servedSchema),
+      /** The addresses that `drain` has named. */
       drained: is.list(addressSchema, DRAINED_MAX),
     }),
     "a map of disjoint ranges that cover all keys",
-    (map) => coversAll(map) && areDisjoint(map.served),
+    (map): boolean => coversAll(map) && areDisjoint(map.served),
   ),
 );
+export type ShardMap = RecordOf<typeof mapRecord>;
 
 function coversAll({ by, shards, lastId }: ShardMap): boolean {
   const follows = (shard: StoredShard, before: StoredShard | undefined): boolean =>

@@ -8,14 +8,14 @@
  * - I3 A map is deleted only while it has no members.
  */
 import { fail } from "../../../base/errors.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Tx } from "../../../contract/procedure.ts";
 import type { Refused } from "../../kit/object.ts";
 import { byPrefix, lockProcedure, procedure } from "../../kit/procedure.ts";
 import { type Accepted, type Deleted, notFound } from "../../kit/results.ts";
 import * as is from "../../kit/schema.ts";
 import { type Hold, type Member, memberKey, readRoster, rosterOf } from "../group/members.ts";
 import { UNITS_MAX } from "../group/members.ts";
-import { type MemberStep, memberStepFields, stepMember, type Stepped } from "../group/step.ts";
+import { memberStepFields, stepMember, type Stepped } from "../group/step.ts";
 import { applyChange, type Change, type Refusal } from "./changes.ts";
 import {
   addressOf,
@@ -34,11 +34,6 @@ import {
 } from "./map.ts";
 import { planShards } from "./planner.ts";
 import { type ShardedBy, within } from "./ranges.ts";
-
-interface Located {
-  /** The object's prefix. */
-  readonly prefix: string;
-}
 
 function readMap(tx: Tx, prefix: string): ShardMap | undefined {
   const kv = tx.get(mapKey(prefix));
@@ -67,20 +62,12 @@ export function requireSameKind(stored: ShardedBy, stated: ShardedBy | undefined
   });
 }
 
-type CreateArgs = Located & { readonly layout: Layout };
-
-export const create: Procedure<CreateArgs, Accepted> = procedure(
+export const create = procedure(
   "assignment/shards/create@1",
-  is.struct<CreateArgs>({ prefix: is.prefix, layout: layoutSchema }),
-  (tx, { prefix, layout }) => ({ ok: true, duplicate: !ensureMap(tx, prefix, layout) }),
+  is.shape({ prefix: is.prefix, layout: layoutSchema }),
+  (tx, { prefix, layout }): Accepted => ({ ok: true, duplicate: !ensureMap(tx, prefix, layout) }),
   byPrefix,
 );
-
-interface StepArgs extends MemberStep {
-  readonly layout?: Layout | undefined;
-  /** The shard and token of each callback that has thrown. These do not count as released. */
-  readonly failed?: readonly (readonly [number, number])[] | undefined;
-}
 
 export interface SteppedShards extends Stepped {
   readonly by?: ShardedBy | undefined;
@@ -89,14 +76,15 @@ export interface SteppedShards extends Stepped {
 }
 
 /** Takes one step of a member, and notes which of the shards that it served it has released. */
-export const step: Procedure<StepArgs, SteppedShards> = lockProcedure(
+export const step = lockProcedure(
   "assignment/shards/step@1",
-  is.struct<StepArgs>({
+  is.shape({
     ...memberStepFields,
     layout: is.optional(layoutSchema),
+    /** The shard and token of each callback that has thrown. These do not count as released. */
     failed: is.optional(is.list(is.tuple<[number, number]>(is.positive, is.count), UNITS_MAX)),
   }),
-  (tx, args) => {
+  (tx, args): SteppedShards => {
     const { prefix, layout, intent } = args;
     if (layout !== undefined) ensureMap(tx, prefix, layout);
     const kv = tx.get(mapKey(prefix));
@@ -132,19 +120,19 @@ function tokensOf(holds: readonly Hold[]): ReadonlyMap<number, number> {
 }
 
 /** `ready` has the id and the token of each shard. */
-type ServeArgs = Located & { readonly ready: readonly (readonly [number, number])[] };
+const serveArgs = is.shape({
+  prefix: is.prefix,
+  ready: is.list(is.tuple<[number, number]>(is.positive, is.count), SHARDS_MAX),
+});
 
 /**
  * Records that owners have loaded their shards. Returns the epoch of each, or 0 for a shard that is
  * retired or no longer held with that token. Repeating the call returns the same epochs.
  */
-export const serve: Procedure<ServeArgs, readonly number[]> = lockProcedure(
+export const serve = lockProcedure(
   "assignment/shards/serve@1",
-  is.struct<ServeArgs>({
-    prefix: is.prefix,
-    ready: is.list(is.tuple<[number, number]>(is.positive, is.count), SHARDS_MAX),
-  }),
-  (tx, { prefix, ready }) => {
+  serveArgs,
+  (tx, { prefix, ready }): readonly number[] => {
     const kv = tx.get(mapKey(prefix));
     if (kv === undefined) return ready.map(() => 0);
     const map = mapRecord.decode(kv);
@@ -176,7 +164,6 @@ export const serve: Procedure<ServeArgs, readonly number[]> = lockProcedure(
   byPrefix,
 );
 
-type ChangeArgs = Located & { readonly change: Change };
 /** `created` has the ids of the new shards, in the order of their ranges. */
 type Changed = (Accepted & { readonly created: readonly number[] }) | Refusal;
 
@@ -194,10 +181,10 @@ const changeSchema = is.variants<Change, "do">(
   },
 );
 
-export const change: Procedure<ChangeArgs, Changed> = procedure(
+export const change = procedure(
   "assignment/shards/change@1",
-  is.struct<ChangeArgs>({ prefix: is.prefix, change: changeSchema }),
-  (tx, { prefix, change }) => {
+  is.shape({ prefix: is.prefix, change: changeSchema }),
+  (tx, { prefix, change }): Changed => {
     tx.useReserve("work");
     const before = readMap(tx, prefix);
     if (before === undefined) return notFound("shard map of this name");
@@ -214,10 +201,13 @@ export const change: Procedure<ChangeArgs, Changed> = procedure(
 );
 
 /** Deletes the map, even one that cannot be read. */
-export const remove: Procedure<Located, Deleted | Refused<"in-use">> = procedure(
+export const remove = procedure(
   "assignment/shards/delete@1",
-  is.struct<Located>({ prefix: is.prefix }),
-  (tx, { prefix }) => {
+  is.shape({
+    /** The object's prefix. */
+    prefix: is.prefix,
+  }),
+  (tx, { prefix }): Deleted | Refused<"in-use"> => {
     if (tx.get(mapKey(prefix)) === undefined) return notFound("shard map of this name");
     const { members, isPartial } = readRoster(tx, prefix);
     if (members.length > 0 || isPartial)

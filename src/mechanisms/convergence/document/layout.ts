@@ -16,7 +16,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { Kind } from "../../kit/object.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type RecordOf, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
 export const DOCUMENT: Kind = {
@@ -73,15 +73,11 @@ export const id: is.Schema<string> = is.where(is.text, "up to 40 letters and dig
 );
 
 /** Bytes that are stored in pages. A blob never changes. */
-export interface Blob {
-  readonly id: string;
-  readonly bytes: number;
-}
-
-export const blob: is.Schema<Blob> = is.struct<Blob>({
+export const blob = is.shape({
   id,
   bytes: is.integerBetween(0, BLOB_BYTES_MAX),
 });
+export type Blob = is.Read<typeof blob>;
 
 /** An empty blob has one empty page. */
 export function pageCount({ bytes }: Pick<Blob, "bytes">): number {
@@ -99,27 +95,18 @@ export interface Head {
   readonly logBytes: number;
 }
 
-export interface Snapshot extends Head {
-  readonly blob: Blob;
-}
-
-export interface Version {
-  readonly position: number;
-  readonly savedMs: number;
-  readonly blob: Blob;
-}
+export const versionRecord = record(
+  "document",
+  is.shape({ position: is.count, savedMs: is.instantMs, blob }),
+);
+export type Version = RecordOf<typeof versionRecord>;
 
 const head = { position: is.count, logBytes: is.count };
 export const EMPTY_HEAD: Head = { position: 0, logBytes: 0 };
 export const headRecord: StoredRecord<Head> = record("document", is.struct<Head>(head));
-export const snapshotRecord: StoredRecord<Snapshot> = record(
-  "document",
-  is.struct<Snapshot>({ ...head, blob }),
-);
-export const versionRecord: StoredRecord<Version> = record(
-  "document",
-  is.struct<Version>({ position: is.count, savedMs: is.instantMs, blob }),
-);
+
+export const snapshotRecord = record("document", is.shape({ ...head, blob }));
+export type Snapshot = RecordOf<typeof snapshotRecord>;
 
 /** The value of an entry is this byte and its packed updates, or else the record of a blob. */
 export const INLINE = "\0";

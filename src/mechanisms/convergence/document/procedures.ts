@@ -12,7 +12,7 @@
 import { fromBase64 } from "../../../base/base64.ts";
 import { type Bytes, toArray, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Tx } from "../../../contract/procedure.ts";
 import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
 import { byPrefix, deadlineProcedure, procedure } from "../../kit/procedure.ts";
 import { readJson, record } from "../../kit/record.ts";
@@ -28,39 +28,35 @@ const PAGES_PER_EXPIRY = 16;
 
 const keyOf = (prefix: string, part: string): Bytes => (prefix + utf8(part)) as Bytes;
 
-export interface AppendStep {
-  readonly prefix: string;
-  readonly writer: string;
-  readonly sequence: number;
+const appendStep = is.shape({
+  prefix: is.prefix,
+  writer: layout.id,
+  sequence: is.positive,
   /** True if an earlier attempt may still arrive. A refusal is then stored, so that it is final. */
-  readonly isRepeat?: boolean | undefined;
-  readonly generation?: number | undefined;
-  readonly ifPosition?: number | undefined;
+  isRepeat: is.optional(is.flag),
+  generation: is.optional(is.count),
+  ifPosition: is.optional(is.count),
   /** The number of updates. */
-  readonly count: number;
+  count: is.integerBetween(1, layout.BLOB_BYTES_MAX),
   /** The packed updates in base64, or the blob that has them. */
-  readonly entry: string | layout.Blob;
-}
+  entry: is.either(is.text, layout.blob),
+});
+export type AppendStep = is.Read<typeof appendStep>;
 
 /** The generation and position after an append, or why the append was refused. */
-export interface AppendOutcome {
-  readonly generation: number;
-  readonly position: number;
-  readonly refused?: "conflict" | "deleted" | undefined;
-}
-
-type Writer = { readonly sequence: number; readonly endsAt: number; readonly last: AppendOutcome };
+const appendOutcomeSchema = is.shape({
+  generation: is.count,
+  position: is.count,
+  refused: is.optional(is.oneOf("conflict", "deleted")),
+});
+export type AppendOutcome = is.Read<typeof appendOutcomeSchema>;
 
 const writerRecord = record(
   "document",
-  is.struct<Writer>({
+  is.shape({
     sequence: is.count,
     endsAt: is.instantMs,
-    last: is.struct<AppendOutcome>({
-      generation: is.count,
-      position: is.count,
-      refused: is.optional(is.oneOf("conflict", "deleted")),
-    }),
+    last: appendOutcomeSchema,
   }),
 );
 
@@ -70,33 +66,20 @@ export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
 );
 
 export const append: BatchProcedure<AppendStep, AppendOutcome> = {
-  ...batchProcedure(
-    "convergence/document/append@1",
-    is.struct<AppendStep>({
-      prefix: is.prefix,
-      writer: layout.id,
-      sequence: is.positive,
-      isRepeat: is.optional(is.flag),
-      generation: is.optional(is.count),
-      ifPosition: is.optional(is.count),
-      count: is.integerBetween(1, layout.BLOB_BYTES_MAX),
-      entry: is.either(is.text, layout.blob),
-    }),
-    (tx, step) => {
-      const { prefix, sequence } = step;
-      const key = keyOf(prefix, layout.WRITERS + step.writer);
-      const kv = tx.get(key);
-      const stored = kv && writerRecord.decode(kv);
-      if (stored?.sequence === sequence) return stored.last;
-      if (sequence < (stored?.sequence ?? 0)) throw overtaken();
-      const last = appendEntry(tx, step);
-      if (last.refused !== undefined && step.isRepeat !== true) return last;
-      const endsAt = Math.ceil(tx.now + KEEP_WRITER_MS);
-      tx.put(key, writerRecord.encode({ ...stored, sequence, endsAt, last }));
-      if (stored === undefined) sweepLater(tx, sweep, prefix + layout.WRITERS, endsAt);
-      return last;
-    },
-  ),
+  ...batchProcedure("convergence/document/append@1", appendStep, (tx, step) => {
+    const { prefix, sequence } = step;
+    const key = keyOf(prefix, layout.WRITERS + step.writer);
+    const kv = tx.get(key);
+    const stored = kv && writerRecord.decode(kv);
+    if (stored?.sequence === sequence) return stored.last;
+    if (sequence < (stored?.sequence ?? 0)) throw overtaken();
+    const last = appendEntry(tx, step);
+    if (last.refused !== undefined && step.isRepeat !== true) return last;
+    const endsAt = Math.ceil(tx.now + KEEP_WRITER_MS);
+    tx.put(key, writerRecord.encode({ ...stored, sequence, endsAt, last }));
+    if (stored === undefined) sweepLater(tx, sweep, prefix + layout.WRITERS, endsAt);
+    return last;
+  }),
   ignoresRevisions: true,
 };
 
@@ -133,15 +116,7 @@ function adopt(tx: Tx, prefix: string, blob: layout.Blob): void {
   tx.delete(key);
 }
 
-type Upload = { readonly prefix: string; readonly id: string };
 const upload = { prefix: is.prefix, id: layout.id };
-
-interface PageArgs extends Upload {
-  readonly page: number;
-  readonly base64: string;
-  /** A snapshot frees the log that it replaces, so a full store accepts it. */
-  readonly isSnapshot: boolean;
-}
 
 function storedPages(tx: Tx, key: Bytes): number {
   const kv = tx.get(key);
@@ -149,15 +124,16 @@ function storedPages(tx: Tx, key: Bytes): number {
 }
 
 /** Stores the next page of a blob. It is safe to repeat. */
-export const putPage: Procedure<PageArgs, void> = procedure(
+export const putPage = procedure(
   "convergence/document/put-page@1",
-  is.struct<PageArgs>({
+  is.shape({
     ...upload,
     page: is.integerBetween(0, layout.PAGES_MAX - 1),
     base64: is.text,
+    /** A snapshot frees the log that it replaces, so a full store accepts it. */
     isSnapshot: is.flag,
   }),
-  (tx, { prefix, id, page, base64, isSnapshot }) => {
+  (tx, { prefix, id, page, base64, isSnapshot }): void => {
     const key = keyOf(prefix, layout.uploadPart(id));
     const pageKey = keyOf(prefix, layout.pagePart(id, page));
     if (tx.get(pageKey) !== undefined) return;
@@ -171,10 +147,10 @@ export const putPage: Procedure<PageArgs, void> = procedure(
 );
 
 /** Deletes the pages of an upload that nobody has finished, from the last page to the first. */
-export const expireUpload: Procedure<Upload, void> = deadlineProcedure(
+export const expireUpload = deadlineProcedure(
   "convergence/document/expire@1",
-  is.struct<Upload>(upload),
-  (tx, { prefix, id }) => {
+  is.shape(upload),
+  (tx, { prefix, id }): void => {
     const key = keyOf(prefix, layout.uploadPart(id));
     const stored = storedPages(tx, key);
     if (stored === 0) return;
@@ -188,23 +164,17 @@ export const expireUpload: Procedure<Upload, void> = deadlineProcedure(
   byPrefix,
 );
 
-interface VersionArgs extends Omit<layout.Version, "savedMs"> {
-  readonly prefix: string;
-  readonly name: string;
-  readonly generation: number;
-}
-
 /** Stores a version whose blob is uploaded. Returns when it was saved, or why it was refused. */
-export const saveVersion: Procedure<VersionArgs, number | "exists" | "deleted"> = procedure(
+export const saveVersion = procedure(
   "convergence/document/save-version@1",
-  is.struct<VersionArgs>({
+  is.shape({
     prefix: is.prefix,
     name: is.shortText,
     generation: is.count,
     position: is.count,
     blob: layout.blob,
   }),
-  (tx, { prefix, name, generation, position, blob }) => {
+  (tx, { prefix, name, generation, position, blob }): number | "exists" | "deleted" => {
     if (layout.generationOf(tx.get(keyOf(prefix, layout.DELETIONS))) !== generation)
       return "deleted";
     const key = keyOf(prefix, layout.VERSIONS + name);

@@ -17,7 +17,7 @@ import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
 import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
 /** Every process that follows the registry holds the metadata of all members. */
@@ -34,35 +34,23 @@ export interface Announced {
   readonly by: string;
 }
 
-export interface MemberRecord extends Announced {
-  readonly joinedAtMs: number;
-  /** Identifies one call of `join`. Absent for a member with a deadline. */
-  readonly holder?: string | undefined;
-  /** Grows with each write of the holder, so that a delayed write cannot undo a later one. */
-  readonly version?: number | undefined;
-}
-
 const ANNOUNCED = { meta: is.optional(is.json), healthy: is.flag, by: is.shortText };
 
-export const memberRecord: StoredRecord<MemberRecord> = record(
+export const memberRecord = record(
   "registry",
   is.shape({
     ...ANNOUNCED,
     joinedAtMs: is.instantMs,
+    /** Identifies one call of `join`. Absent for a member with a deadline. */
     holder: is.optional(is.shortText),
+    /** Grows with each write of the holder, so that a delayed write cannot undo a later one. */
     version: is.optional(is.count),
   }),
 );
-export const markRecord: StoredRecord<{ readonly mark: number }> = record(
-  "registry",
-  is.shape({ mark: is.count }),
-);
-const deadlineRecord = record("registry", is.shape({ atMs: is.instantMs }));
+export type MemberRecord = RecordOf<typeof memberRecord>;
 
-export interface Place {
-  readonly prefix: string;
-  readonly address: string;
-}
+export const markRecord = record("registry", is.shape({ mark: is.count }));
+const deadlineRecord = record("registry", is.shape({ atMs: is.instantMs }));
 
 const PLACE = {
   prefix: is.prefix,
@@ -77,16 +65,8 @@ export const memberKey = ({ prefix, address }: Place): Bytes =>
   (prefix + MEMBERS + utf8(address)) as Bytes;
 const deadlineKey = ({ prefix, address }: Place): Bytes => `${prefix}d/${utf8(address)}` as Bytes;
 
-export interface RegisterArgs extends Place, Announced {
-  readonly lease: string;
-  readonly holder: string;
-  readonly version: number;
-  /** Replaces the member of another holder. Only the first write of a holder does. */
-  readonly takesOver: boolean;
-}
-
 /** Writes a member that ends with a session. Returns false if another member has the address. */
-export const register: Procedure<RegisterArgs, boolean> = lockProcedure(
+export const register = lockProcedure(
   "membership/registry/register@1",
   is.shape({
     ...PLACE,
@@ -94,9 +74,10 @@ export const register: Procedure<RegisterArgs, boolean> = lockProcedure(
     lease: is.leaseId,
     holder: is.shortText,
     version: is.count,
+    /** Replaces the member of another holder. Only the first write of a holder does. */
     takesOver: is.flag,
   }),
-  (tx, { prefix, address, lease, takesOver, ...given }) => {
+  (tx, { prefix, address, lease, takesOver, ...given }): boolean => {
     const place = { prefix, address };
     const kv = tx.get(memberKey(place));
     const stored = kv && memberRecord.read(kv);
@@ -151,9 +132,12 @@ export const leave: Procedure<Place & { readonly holder?: string | undefined }, 
     byPrefix,
   );
 
+const placeSchema = is.shape(PLACE);
+export type Place = is.Read<typeof placeSchema>;
+
 export const expire: Procedure<Place, void> = deadlineProcedure(
   "membership/registry/expire@1",
-  is.shape(PLACE),
+  placeSchema,
   (tx, place) => {
     const kv = tx.get(deadlineKey(place));
     if (((kv && deadlineRecord.read(kv))?.atMs ?? Infinity) > tx.now) return;
@@ -164,20 +148,19 @@ export const expire: Procedure<Place, void> = deadlineProcedure(
 );
 
 /** Deletes the mark of a registry that has no members. */
-export const forget: Procedure<{ readonly prefix: string }, "deleted" | "in-use" | "not-found"> =
-  lockProcedure(
-    "membership/registry/delete@1",
-    is.shape({ prefix: is.prefix }),
-    (tx, { prefix }) => {
-      const [first] = tx.range(`${prefix}v/` as Bytes, `${prefix}v0` as Bytes, { limit: 1 });
-      if (first === undefined) return "not-found";
-      // Members sort before the mark.
-      if (first.key !== prefix + MARK) return "in-use";
-      tx.delete(first.key);
-      return "deleted";
-    },
-    byPrefix,
-  );
+export const forget = lockProcedure(
+  "membership/registry/delete@1",
+  is.shape({ prefix: is.prefix }),
+  (tx, { prefix }): "deleted" | "in-use" | "not-found" => {
+    const [first] = tx.range(`${prefix}v/` as Bytes, `${prefix}v0` as Bytes, { limit: 1 });
+    if (first === undefined) return "not-found";
+    // Members sort before the mark.
+    if (first.key !== prefix + MARK) return "in-use";
+    tx.delete(first.key);
+    return "deleted";
+  },
+  byPrefix,
+);
 
 function putMember(tx: Tx, place: Place, member: MemberRecord, session: bigint): void {
   requireSmall(member.meta);

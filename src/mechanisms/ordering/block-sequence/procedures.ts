@@ -2,17 +2,14 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
 /** At this size, the safe integers last for 9 million blocks. */
 export const BLOCK_SIZE_MAX = 1_000_000_000;
 
 /** `last` is the highest number in any block. It never decreases. */
-export const reservedRecord: StoredRecord<{ readonly last: number }> = record(
-  "block-sequence",
-  is.shape({ last: is.count }),
-);
+export const reservedRecord = record("block-sequence", is.shape({ last: is.count }));
 
 export interface ReserveStep {
   readonly key: string;

@@ -8,11 +8,10 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import type { Procedure } from "../../../contract/procedure.ts";
 import { ID_LENGTH_MAX } from "../../kit/arguments.ts";
 import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
 const DATA_BYTES_MAX = 16_384;
@@ -24,18 +23,15 @@ export const ENTRIES = "n/";
 export const entryPart = (number: number): string => ENTRIES + String(number).padStart(16, "0");
 export const numberPart = (key: string): string => `k/${key}`;
 
-export interface Head {
-  readonly start: number;
-  /** The lowest number that has not been trimmed. It is `last` + 1 if all have been. */
-  readonly first: number;
-  readonly last: number;
-}
-
-export interface Entry {
-  readonly key: string;
-  readonly atMs: number;
-  readonly data?: unknown;
-}
+export const headRecord = record(
+  "sequence",
+  is.shape({
+    start: is.positive,
+    /** The lowest number that has not been trimmed. It is `last` + 1 if all have been. */
+    first: is.positive,
+    last: is.positive,
+  }),
+);
 
 const key = is.where(
   is.text,
@@ -43,25 +39,20 @@ const key = is.where(
   ({ length }) => length >= 1 && length <= ID_LENGTH_MAX,
 );
 
-export const headRecord: StoredRecord<Head> = record(
-  "sequence",
-  is.shape({ start: is.positive, first: is.positive, last: is.positive }),
-);
-export const entryRecord: StoredRecord<Entry> = record(
+export const entryRecord = record(
   "sequence",
   is.shape({ key, atMs: is.instantMs, data: is.optional(is.json) }),
 );
-export const keyRecord: StoredRecord<{ readonly number: number }> = record(
-  "sequence",
-  is.shape({ number: is.positive }),
-);
 
-export interface IssueStep {
-  readonly prefix: string;
-  readonly key: string;
-  readonly data?: unknown;
-  readonly start?: number | undefined;
-}
+export const keyRecord = record("sequence", is.shape({ number: is.positive }));
+
+const issueStep = is.shape({
+  prefix: is.prefix,
+  key,
+  data: is.optional(is.json),
+  start: is.optional(is.positive),
+});
+export type IssueStep = is.Read<typeof issueStep>;
 
 export interface Issued {
   readonly number: number;
@@ -72,12 +63,7 @@ export interface Issued {
 /** Returns the number of a key, and issues the next one if it has none. Writes three keys. */
 export const issue: BatchProcedure<IssueStep, Issued> = batchProcedure(
   "ordering/sequence/issue@1",
-  is.struct<IssueStep>({
-    prefix: is.prefix,
-    key,
-    data: is.optional(is.json),
-    start: is.optional(is.positive),
-  }),
+  issueStep,
   (tx, step) => {
     const at = (part: string): Bytes => (step.prefix + utf8(part)) as Bytes;
     const known = tx.get(at(numberPart(step.key)));
@@ -100,13 +86,10 @@ export const issue: BatchProcedure<IssueStep, Issued> = batchProcedure(
 );
 
 /** Deletes the next page of the entries up to `through`. It passes over an unreadable entry. */
-export const trim: Procedure<
-  { readonly prefix: string; readonly through: number },
-  { readonly count: number; readonly more: boolean }
-> = procedure(
+export const trim = procedure(
   "ordering/sequence/trim@1",
   is.shape({ prefix: is.prefix, through: is.count }),
-  (tx, { prefix, through }) => {
+  (tx, { prefix, through }): { readonly count: number; readonly more: boolean } => {
     tx.useReserve("work");
     const at = (part: string): Bytes => (prefix + utf8(part)) as Bytes;
     const kv = tx.get(at(HEAD));

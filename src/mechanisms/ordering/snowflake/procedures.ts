@@ -15,39 +15,36 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
-import { record } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
 export const TTL_MS_MAX = 86_400_000;
 
-/** The holder may use the timestamps from `fromMs` up to but not including `untilMs`. */
-interface MachineRecord {
-  readonly holder: string;
-  readonly by: string;
-  readonly fromMs: number;
-  readonly untilMs: number;
-}
-
 const wholeInstant = is.integerBetween(-8.64e15, 8.64e15);
-const machineRecord = record<MachineRecord>(
+
+/** The holder may use the timestamps from `fromMs` up to but not including `untilMs`. */
+const machineRecord = record(
   "snowflake",
   is.shape({ holder: is.shortText, by: is.shortText, fromMs: wholeInstant, untilMs: wholeInstant }),
 );
+type MachineRecord = RecordOf<typeof machineRecord>;
+
 const epochRecord = record("snowflake", is.shape({ epochMs: wholeInstant }));
 
 const machineKey = (prefix: string, machineId: number): Bytes =>
   `${prefix}m/${String(machineId).padStart(4, "0")}` as Bytes;
 
-export interface LeaseArgs {
-  readonly prefix: string;
-  readonly holder: string;
-  readonly by: string;
-  readonly ttlMs: number;
-  readonly epochMs: number;
-  readonly machines: number;
+const leaseArgs = is.shape({
+  prefix: is.prefix,
+  holder: is.shortText,
+  by: is.shortText,
+  ttlMs: is.integerBetween(1, TTL_MS_MAX),
+  epochMs: wholeInstant,
+  machines: is.integerBetween(1, MACHINE_IDS),
   /** The machine id of the holder's last lease. It saves reading all records. */
-  readonly previous?: number | undefined;
-}
+  previous: is.optional(is.integerBetween(0, MACHINE_IDS - 1)),
+});
+export type LeaseArgs = is.Read<typeof leaseArgs>;
 
 export interface Granted {
   readonly machineId: number;
@@ -62,15 +59,7 @@ export type LeaseReply = Granted | { readonly retryAfterMs: number };
 /** Extends the holder's lease, or else gives it the lowest free machine id. Idempotent. */
 export const lease: Procedure<LeaseArgs, LeaseReply> = procedure(
   "ordering/snowflake/lease@1",
-  is.shape({
-    prefix: is.prefix,
-    holder: is.shortText,
-    by: is.shortText,
-    ttlMs: is.integerBetween(1, TTL_MS_MAX),
-    epochMs: wholeInstant,
-    machines: is.integerBetween(1, MACHINE_IDS),
-    previous: is.optional(is.integerBetween(0, MACHINE_IDS - 1)),
-  }),
+  leaseArgs,
   (tx, args): LeaseReply => {
     const { prefix, holder, by, ttlMs, machines, previous } = args;
     const nowMs = Math.floor(tx.now);
@@ -109,10 +98,10 @@ export interface Survey {
 }
 
 /** Returns the leases that have not ended. It writes nothing. */
-export const survey: Procedure<{ readonly prefix: string }, Survey> = procedure(
+export const survey = procedure(
   "ordering/snowflake/survey@1",
   is.shape({ prefix: is.prefix }),
-  (tx, { prefix }) => {
+  (tx, { prefix }): Survey => {
     const leases = [];
     let unreadable = 0;
     for (const kv of readMachines(tx, prefix)) {

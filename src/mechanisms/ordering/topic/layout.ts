@@ -16,7 +16,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 
 export const PARTITIONS_MAX = 1_024;
@@ -24,96 +24,61 @@ export const partitionNumber: is.Schema<number> = is.integerBetween(0, PARTITION
 const partitionCount = is.integerBetween(1, PARTITIONS_MAX);
 
 /** With `keepDeletedMs`, the topic keeps the latest event of each key and has no other limit. */
-export interface Retention {
-  readonly ageMs?: number | undefined;
-  readonly sizeBytes?: number | undefined;
-  readonly keepDeletedMs?: number | undefined;
-}
-
-export const DEFAULT_RETENTION: Retention = { ageMs: 7 * 86_400_000 };
-
-const retention = is.struct<Retention>({
+const retention = is.shape({
   ageMs: is.optional(is.durationMs),
   sizeBytes: is.optional(is.positive),
   keepDeletedMs: is.optional(is.durationMs),
 });
+export type Retention = is.Read<typeof retention>;
+
+export const DEFAULT_RETENTION: Retention = { ageMs: 7 * 86_400_000 };
 
 /** Names a topic in the arguments of a procedure, with the settings that the caller states. */
-export interface TopicRef {
-  readonly prefix: string;
-  readonly partitions?: number | undefined;
-  readonly retention?: Retention | undefined;
-}
-
-export const topicRef: is.Schema<TopicRef> = is.struct<TopicRef>({
+export const topicRef = is.shape({
   prefix: is.prefix,
   partitions: is.optional(partitionCount),
   retention: is.optional(retention),
 });
+export type TopicRef = is.Read<typeof topicRef>;
 
-export interface Settings {
-  readonly partitions: number;
-  readonly retention: Retention;
-}
-
-export const settingsRecord: StoredRecord<Settings> = record(
-  "topic",
-  is.struct<Settings>({ partitions: partitionCount, retention }),
-);
-
-export interface Head {
-  /** The position of the next event. */
-  readonly next: number;
-  /** Retention by age or size has removed all events before this position. */
-  readonly first: number;
-  /** The size of the partition's segments. */
-  readonly bytes: number;
-  /** The time of the last event. */
-  readonly lastMs: number;
-  /** The number of small segments that wait to be merged. None is before `mergeFrom`. */
-  readonly small: number;
-  readonly mergeFrom: number;
-  /** When the partition's upkeep runs next. */
-  readonly dueAt?: number | undefined;
-  readonly compaction?: Compaction | undefined;
-}
+export const settingsRecord = record("topic", is.shape({ partitions: partitionCount, retention }));
+export type Settings = RecordOf<typeof settingsRecord>;
 
 /** The progress of keeping the latest event of each key. See `compact.ts`. */
-export interface Compaction {
+const compactionSchema = is.shape({
   /** No key occurs twice before this position. */
-  readonly clean: number;
+  clean: is.count,
   /** While a pass runs: it applies the events in [clean, to), and has reached the position `at`. */
-  readonly to?: number | undefined;
-  readonly at?: number | undefined;
+  to: is.optional(is.count),
+  at: is.optional(is.count),
   /** True if events after `to` existed when the pass began. */
-  readonly isBehind?: boolean | undefined;
+  isBehind: is.optional(is.flag),
   /** The time of the oldest deletion that the latest pass has kept. */
-  readonly deletedMs?: number | undefined;
-}
+  deletedMs: is.optional(is.count),
+});
 
-export const EMPTY_HEAD: Head = { next: 0, first: 0, bytes: 0, lastMs: 0, small: 0, mergeFrom: 0 };
-
-export const headRecord: StoredRecord<Head> = record(
+export const headRecord = record(
   "topic",
-  is.struct<Head>({
+  is.shape({
+    /** The position of the next event. */
     next: is.count,
+    /** Retention by age or size has removed all events before this position. */
     first: is.count,
+    /** The size of the partition's segments. */
     bytes: is.count,
+    /** The time of the last event. */
     lastMs: is.count,
+    /** The number of small segments that wait to be merged. None is before `mergeFrom`. */
     small: is.count,
     mergeFrom: is.count,
+    /** When the partition's upkeep runs next. */
     dueAt: is.optional(is.count),
-    compaction: is.optional(
-      is.struct<Compaction>({
-        clean: is.count,
-        to: is.optional(is.count),
-        at: is.optional(is.count),
-        isBehind: is.optional(is.flag),
-        deletedMs: is.optional(is.count),
-      }),
-    ),
+    compaction: is.optional(compactionSchema),
   }),
 );
+export type Head = RecordOf<typeof headRecord>;
+
+export const EMPTY_HEAD: Head = { next: 0, first: 0, bytes: 0, lastMs: 0, small: 0, mergeFrom: 0 };
 
 const PARTITION_DIGITS = 4;
 const POSITION_DIGITS = 16;

@@ -39,17 +39,13 @@ import {
 import { putHeadAfterAppend, reviewLater } from "./upkeep.ts";
 
 /** Events to append: lines from `encodeEvent`, joined. Without `partition`, their keys decide. */
-export interface EventLines {
-  readonly lines: string;
-  readonly partition?: number | undefined;
-}
+const eventLinesSchema = is.shape({
+  lines: is.where(is.text, "lines of events", (lines) => lines.endsWith("\n")),
+  partition: is.optional(partitionNumber),
+});
+export type EventLines = is.Read<typeof eventLinesSchema>;
 
-export const eventLines: is.Schema<readonly EventLines[]> = is.list(
-  is.struct<EventLines>({
-    lines: is.where(is.text, "lines of events", (lines) => lines.endsWith("\n")),
-    partition: is.optional(partitionNumber),
-  }),
-);
+export const eventLines: is.Schema<readonly EventLines[]> = is.list(eventLinesSchema);
 
 export interface Appended {
   readonly partitions: number;

@@ -11,12 +11,12 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { byPrefix, procedure } from "../../kit/procedure.ts";
-import { record } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import { headKey, headRecord, partitionNumber, producersPrefix } from "./layout.ts";
 import { type TopicRef, topicRef } from "./layout.ts";
-import { type Appended, appendEvents, ensureTopic, type EventLines, eventLines } from "./log.ts";
+import { type Appended, appendEvents, ensureTopic, eventLines } from "./log.ts";
 import { readSettings } from "./log.ts";
 
 /** How long the record of an idle producer is kept. */
@@ -24,21 +24,12 @@ export const KEEP_PRODUCER_MS = 600_000;
 const KEEP_NAMED_PRODUCER_MS = 7 * 86_400_000;
 
 /** Identifies a request. Only a named producer has an epoch. */
-export interface Stamp {
-  readonly id: string;
-  readonly epoch?: number | undefined;
-  readonly sequence: number;
-}
-
-interface Producer extends Appended {
-  readonly epoch?: number | undefined;
-  readonly sequence: number;
-  readonly endsAt: number;
-}
+const stampSchema = is.shape({ id: is.key, epoch: is.optional(is.count), sequence: is.positive });
+export type Stamp = is.Read<typeof stampSchema>;
 
 const producerRecord = record(
   "topic",
-  is.struct<Producer>({
+  is.shape({
     epoch: is.optional(is.count),
     sequence: is.count,
     endsAt: is.instantMs,
@@ -46,32 +37,27 @@ const producerRecord = record(
     firsts: is.list(is.tuple(partitionNumber, is.count)),
   }),
 );
+type Producer = RecordOf<typeof producerRecord>;
 
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "ordering/topic/sweep@1",
   (kv) => producerRecord.read(kv)?.endsAt,
 );
 
-export interface PublishArgs {
-  readonly topic: TopicRef;
-  readonly events: readonly EventLines[];
+const publishArgs = is.shape({
+  topic: topicRef,
+  events: eventLines,
   /** See `appendEvents`. */
-  readonly spread: number;
+  spread: is.count,
   /** Absent for a call that the backend runs exactly once, after an SQL transaction. */
-  readonly producer?: Stamp | undefined;
-}
+  producer: is.optional(stampSchema),
+});
+export type PublishArgs = is.Read<typeof publishArgs>;
 
 export const publish: Procedure<PublishArgs, Appended> = {
   ...procedure(
     "ordering/topic/publish@1",
-    is.struct<PublishArgs>({
-      topic: topicRef,
-      events: eventLines,
-      spread: is.count,
-      producer: is.optional(
-        is.struct<Stamp>({ id: is.key, epoch: is.optional(is.count), sequence: is.positive }),
-      ),
-    }),
+    publishArgs,
     (tx, { topic, events, spread, producer }): Appended => {
       if (producer === undefined) return appendEvents(tx, topic, events, spread);
       const { id, epoch, sequence } = producer;
@@ -90,13 +76,11 @@ export const publish: Procedure<PublishArgs, Appended> = {
   ignoresRevisions: true,
 };
 
-type OpenArgs = { readonly topic: TopicRef; readonly id: string };
-
 /** Starts a new epoch of a named producer, and returns it. */
-export const openProducer: Procedure<OpenArgs, number> = procedure(
+export const openProducer = procedure(
   "ordering/topic/open-producer@1",
-  is.struct<OpenArgs>({ topic: topicRef, id: is.key }),
-  (tx, { topic, id }) => {
+  is.shape({ topic: topicRef, id: is.key }),
+  (tx, { topic, id }): number => {
     const { partitions } = ensureTopic(tx, topic);
     const stored = readProducer(tx, topic.prefix, id);
     const epoch = Math.max((stored?.epoch ?? 0) + 1, Math.floor(tx.now));
@@ -121,19 +105,14 @@ export const setRetention: Procedure<TopicRef, boolean> = procedure(
 
 export const DEADLINES_PER_CANCEL = 32;
 
-interface CancelArgs {
-  readonly prefix: string;
-  readonly deadlines: readonly (readonly [partition: number, dueAt: number])[];
-}
-
 /** Cancels the upkeep of deleted partitions, which could otherwise stay in the due index for days. */
-export const cancelUpkeep: Procedure<CancelArgs, void> = procedure(
+export const cancelUpkeep = procedure(
   "ordering/topic/cancel-upkeep@1",
-  is.struct<CancelArgs>({
+  is.shape({
     prefix: is.prefix,
     deadlines: is.list(is.tuple(partitionNumber, is.count), DEADLINES_PER_CANCEL),
   }),
-  (tx, { prefix, deadlines }) => {
+  (tx, { prefix, deadlines }): void => {
     for (const [partition, dueAt] of deadlines) {
       const key = headKey(prefix, partition);
       const kv = tx.get(key);

@@ -11,7 +11,7 @@
  */
 import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
@@ -56,12 +56,10 @@ function putHead({ tx, prefix, partition }: Partition, head: Head, wantedAt: num
   tx.put(key, headRecord.encode({ ...head, dueAt }));
 }
 
-type UpkeepArgs = { readonly prefix: string; readonly partition: number; readonly dueAt: number };
-
-export const upkeep: Procedure<UpkeepArgs, void> = deadlineProcedure(
+export const upkeep = deadlineProcedure(
   "ordering/topic/upkeep@1",
-  is.struct<UpkeepArgs>({ prefix: is.prefix, partition: partitionNumber, dueAt: is.count }),
-  (tx, { prefix, partition, dueAt }) => {
+  is.shape({ prefix: is.prefix, partition: partitionNumber, dueAt: is.count }),
+  (tx, { prefix, partition, dueAt }): void => {
     const [settingsKv, headKv] = [tx.get(settingsKey(prefix)), tx.get(headKey(prefix, partition))];
     if (settingsKv === undefined || headKv === undefined) return;
     const [settings, stored] = [settingsRecord.decode(settingsKv), headRecord.decode(headKv)];
@@ -97,17 +95,15 @@ function merge(at: Partition, head: Head): Head {
   return { ...head, small: isAtEnd ? 0 : small, mergeFrom };
 }
 
-type ReviewArgs = { readonly prefix: string; readonly from: number };
-
 /** Schedules the upkeep of every partition, because the retention has changed. */
 export function reviewLater(tx: Tx, prefix: string, from = 0): void {
   tx.due(tx.now, `${settingsKey(prefix)}${from}`, review, { prefix, from });
 }
 
-export const review: Procedure<ReviewArgs, void> = deadlineProcedure(
+export const review = deadlineProcedure(
   "ordering/topic/review@1",
-  is.struct<ReviewArgs>({ prefix: is.prefix, from: partitionNumber }),
-  (tx, { prefix, from }) => {
+  is.shape({ prefix: is.prefix, from: partitionNumber }),
+  (tx, { prefix, from }): void => {
     const end = prefixEnd(headsPrefix(prefix));
     let last = from;
     const heads = tx.range(headKey(prefix, from), end, { limit: HEADS_PER_REVIEW });

@@ -14,8 +14,8 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import { record, type StoredRecord } from "../../kit/record.ts";
-import type { ContenderRecord, SeenRecord } from "../contention/layout.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
+import type { SeenRecord } from "../contention/layout.ts";
 import { decodeRecord, encodeRecord } from "../contention/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import * as is from "../../kit/schema.ts";
@@ -26,16 +26,20 @@ import { byPrefix, lockProcedure, procedure } from "../../kit/procedure.ts";
 export const PARTIES_MAX = 90;
 
 /** The value of the state key, which all waiters watch. */
-export interface BarrierState {
-  readonly parties: number;
-  /** The number of the last round in which all parties arrived. */
-  readonly generation: number;
-  /**
-   * The ids of the arrivals that counted in the last completed round. A party whose session expired
-   * checks this list to learn whether it was counted.
-   */
-  readonly met: readonly string[];
-}
+export const barrierState = record(
+  "barrier",
+  is.shape({
+    parties: is.positive,
+    /** The number of the last round in which all parties arrived. */
+    generation: is.count,
+    /**
+     * The ids of the arrivals that counted in the last completed round. A party whose session
+     * expired checks this list to learn whether it was counted.
+     */
+    met: is.list(is.text),
+  }),
+);
+export type BarrierState = RecordOf<typeof barrierState>;
 
 export function stateKey(prefix: string): Bytes {
   return `${prefix}state` as Bytes;
@@ -45,11 +49,6 @@ export function stateKey(prefix: string): Bytes {
 function generationPrefix(prefix: string, generation: number): Bytes {
   return `${prefix}at/${generation}/` as Bytes;
 }
-
-export const barrierState: StoredRecord<BarrierState> = record(
-  "barrier",
-  is.shape({ parties: is.positive, generation: is.count, met: is.list(is.text) }),
-);
 
 /**
  * Reports whether the arrival `id` was counted in the barrier round `generation`. Returns undefined
@@ -76,18 +75,6 @@ function readArrivals(tx: Tx, prefix: string, generation: number): readonly KeyV
   return tx.byAge(from, prefixEnd(from));
 }
 
-export interface ArriveArgs {
-  readonly prefix: string;
-  /** Identifies the arrival within its round of the barrier. */
-  readonly id: string;
-  /** The session's lease id in decimal. */
-  readonly lease: string;
-  readonly record: Omit<ContenderRecord, "since">;
-  readonly parties: number;
-  /** True for a double barrier, where a party's key remains until the party leaves. */
-  readonly stays: boolean;
-}
-
 export interface ArriveReply {
   /** The number of the barrier round that the party joined. */
   readonly generation: number;
@@ -97,17 +84,20 @@ export interface ArriveReply {
   readonly parties: number;
 }
 
-export const arrive: Procedure<ArriveArgs, ArriveReply> = procedure(
+export const arrive = procedure(
   "selection/barrier/arrive@1",
-  is.struct<ArriveArgs>({
+  is.shape({
     prefix: is.prefix,
+    /** Identifies the arrival within its round of the barrier. */
     id: is.key,
+    /** The session's lease id in decimal. */
     lease: is.leaseId,
     record: newContender,
     parties: is.integerBetween(1, PARTIES_MAX),
+    /** True for a double barrier, where a party's key remains until the party leaves. */
     stays: is.flag,
   }),
-  (tx, args) => {
+  (tx, args): ArriveReply => {
     const { prefix } = args;
     const before = readState(tx, prefix);
     // A barrier's state has no expiry, so a new barrier is new data.
@@ -135,12 +125,13 @@ export const arrive: Procedure<ArriveArgs, ArriveReply> = procedure(
   byPrefix,
 );
 
-export interface DepartArgs {
-  readonly prefix: string;
-  readonly id: string;
+const departArgs = is.shape({
+  prefix: is.prefix,
+  id: is.key,
   /** The round in which the party arrived, or 0 if the caller does not know it. */
-  readonly generation: number;
-}
+  generation: is.count,
+});
+export type DepartArgs = is.Read<typeof departArgs>;
 
 export interface DepartReply {
   /** True if it was too late to withdraw: all parties, including this one, had already arrived. */
@@ -154,7 +145,7 @@ export interface DepartReply {
 /** Withdraws an arrival, unless all parties of its round have already arrived. */
 export const depart: Procedure<DepartArgs, DepartReply> = lockProcedure(
   "selection/barrier/depart@1",
-  is.struct<DepartArgs>({ prefix: is.prefix, id: is.key, generation: is.count }),
+  departArgs,
   (tx, { prefix, id, generation }) => {
     const state = readState(tx, prefix);
     const last = state?.generation ?? 0;
@@ -169,12 +160,6 @@ export const depart: Procedure<DepartArgs, DepartReply> = lockProcedure(
   byPrefix,
 );
 
-export interface LeaveArgs {
-  readonly prefix: string;
-  readonly id: string;
-  readonly generation: number;
-}
-
 /**
  * The number of parties that are still inside the barrier, and the key of the earliest to arrive.
  */
@@ -187,10 +172,10 @@ export interface LeaveReply {
  * Removes a party from a double barrier. Returns how many parties of the same round are still
  * inside. Idempotent.
  */
-export const leaveGeneration: Procedure<LeaveArgs, LeaveReply> = lockProcedure(
+export const leaveGeneration = lockProcedure(
   "selection/barrier/leave@1",
-  is.struct<LeaveArgs>({ prefix: is.prefix, id: is.key, generation: is.count }),
-  (tx, { prefix, id, generation }) => {
+  is.shape({ prefix: is.prefix, id: is.key, generation: is.count }),
+  (tx, { prefix, id, generation }): LeaveReply => {
     const key = (generationPrefix(prefix, generation) + id) as Bytes;
     const arrivals = readArrivals(tx, prefix, generation);
     const others = arrivals.filter((kv) => kv.key !== key);
@@ -214,10 +199,10 @@ export interface StoredArrival {
   readonly record: SeenRecord;
 }
 
-export const survey: Procedure<{ readonly prefix: string }, BarrierSnapshot> = lockProcedure(
+export const survey = lockProcedure(
   "selection/barrier/survey@1",
   is.shape({ prefix: is.prefix }),
-  (tx, { prefix }) => {
+  (tx, { prefix }): BarrierSnapshot => {
     const state = readState(tx, prefix);
     const generation = state?.generation ?? 0;
     const all = (of: number): readonly StoredArrival[] =>

@@ -20,8 +20,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
-import type { StoredRecord } from "../../kit/record.ts";
-import { record } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import * as is from "../../kit/schema.ts";
 import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
@@ -47,56 +46,38 @@ const CANDIDATES_PER_READ = 8;
  */
 export type DispatchState = "offered" | "waiting" | "taken" | "completed" | "cancelled" | "nobody";
 
-export interface Search {
-  readonly id: string;
-  /** The candidates, best first. */
-  readonly to: readonly string[];
-  readonly respondMs: number;
-  readonly holdMs: number;
-  readonly payload?: unknown;
-}
-
-const searchSchema = is.struct<Search>({
+const searchSchema = is.shape({
   id: is.text,
+  /** The candidates, best first. */
   to: is.list(is.text, CANDIDATES_MAX),
   respondMs: is.count,
   holdMs: is.count,
   payload: is.optional(is.json),
 });
+export type Search = is.Read<typeof searchSchema>;
 
-export interface Job {
-  readonly state: DispatchState;
-  readonly search: Search;
-  readonly keepMs: number;
-  /** The candidates that have received the offer, in order. */
-  readonly asked: readonly string[];
-  readonly taker?: string | undefined;
-  /** When the job entered this state. */
-  readonly since: number;
-  /** When the open offer, the wait for a candidate, or the taker's hold ends. */
-  readonly until: number;
-  /** The fencing token of the latest acceptance, or 0 if there was none. */
-  readonly token: number;
-}
-
-export const jobRecord: StoredRecord<Job> = record(
+export const jobRecord = record(
   "dispatch",
   is.shape({
     state: is.oneOf("offered", "waiting", "taken", "completed", "cancelled", "nobody"),
     search: searchSchema,
     keepMs: is.count,
+    /** The candidates that have received the offer, in order. */
     asked: is.list(is.text, CANDIDATES_MAX),
     taker: is.optional(is.text),
+    /** When the job entered this state. */
     since: is.integer,
+    /** When the open offer, the wait for a candidate, or the taker's hold ends. */
     until: is.integer,
+    /** The fencing token of the latest acceptance, or 0 if there was none. */
     token: is.count,
   }),
 );
+export type Job = RecordOf<typeof jobRecord>;
 
-export const takerRecord: StoredRecord<{ readonly job: string; readonly accepted: boolean }> =
-  record("dispatch", is.shape({ job: is.text, accepted: is.flag }));
+export const takerRecord = record("dispatch", is.shape({ job: is.text, accepted: is.flag }));
 
-const waiterRecord = record<{ readonly job: string }>("dispatch", is.shape({ job: is.text }));
+const waiterRecord = record("dispatch", is.shape({ job: is.text }));
 
 export interface JobName {
   /** The key prefix of the dispatch. */
@@ -182,12 +163,13 @@ export const moveOn: Procedure<JobName, void> = deadlineProcedure(
   byPrefix,
 );
 
-interface WakeUp {
-  readonly prefix: string;
-  readonly taker: string;
+const wakeUpSchema = is.shape({
+  prefix: is.prefix,
+  taker: is.text,
   /** The part of a key in the taker's wait list that follows the list's prefix. */
-  readonly from: string;
-}
+  from: is.bytes,
+});
+type WakeUp = is.Read<typeof wakeUpSchema>;
 
 /**
  * Lets the jobs that wait for a candidate look again, oldest first. A candidate that became free
@@ -196,7 +178,7 @@ interface WakeUp {
  */
 export const wake: Procedure<WakeUp, void> = deadlineProcedure(
   "selection/dispatch/wake@1",
-  is.struct<WakeUp>({ prefix: is.prefix, taker: is.text, from: is.bytes }),
+  wakeUpSchema,
   (tx, wakeUp) => {
     const { prefix, taker } = wakeUp;
     // The end of the candidate's new offer wakes the list again.

@@ -14,7 +14,7 @@
 import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
 import { after, text, utf8 } from "../../../base/bytes.ts";
-import type { Procedure, Tx } from "../../../contract/procedure.ts";
+import type { Tx } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
@@ -45,10 +45,10 @@ const EMPTY = { named: false, total: 0, held: 0, sold: 0, token: 0, nextRank: 0,
  * Ends holds that are past their deadline. A backend timer runs it at the inventory's earliest
  * deadline.
  */
-export const expire: Procedure<{ readonly prefix: string }, void> = deadlineProcedure(
+export const expire = deadlineProcedure(
   "selection/inventory/expire@1",
   is.shape({ prefix: is.prefix }),
-  (tx, { prefix }) => new Ledger(tx, prefix).expireSome(),
+  (tx, { prefix }): void => new Ledger(tx, prefix).expireSome(),
   byPrefix,
 );
 

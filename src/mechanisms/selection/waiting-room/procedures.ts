@@ -23,7 +23,7 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
 import type { StoredRecord } from "../../kit/record.ts";
-import { record } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { deadlineProcedure } from "../../kit/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -54,22 +54,15 @@ const OUTAGE_MS_MIN = 2_000;
 /** The weight of the newest sample in the moving average of how long visitors stay. */
 const STAY_WEIGHT = 1 / 16;
 
-export interface Policy {
+const policySchema = is.shape({
   /** The rate as the user wrote it. */
-  readonly admit: string;
-  readonly perDay: number;
-  readonly capacity: number;
-  readonly stayMs: number;
-  readonly awayMs: number;
-}
-
-const policySchema = is.struct<Policy>({
   admit: is.text,
   perDay: is.between(1 / 366, 1e20),
   capacity: is.positive,
   stayMs: is.positive,
   awayMs: is.positive,
 });
+export type Policy = is.Read<typeof policySchema>;
 
 export interface RoomState {
   policy: Policy;
@@ -97,14 +90,18 @@ export interface RoomState {
   unreadable?: number | undefined;
 }
 
-interface Place {
-  readonly visitor: string;
-  readonly ticket: number;
-  readonly state: "waiting" | "called" | "entered";
-  /** When the visitor joined the line. For a visitor inside: the time of admission. */
-  readonly since: number;
-  readonly until: number;
-}
+const placeRecord = record(
+  "waiting-room",
+  is.shape({
+    visitor: is.text,
+    ticket: is.count,
+    state: is.oneOf("waiting", "called", "entered"),
+    /** When the visitor joined the line. For a visitor inside: the time of admission. */
+    since: is.integer,
+    until: is.integer,
+  }),
+);
+type Place = RecordOf<typeof placeRecord>;
 
 export const roomState: StoredRecord<RoomState> = record(
   "waiting-room",
@@ -123,24 +120,14 @@ export const roomState: StoredRecord<RoomState> = record(
   }),
 );
 
-const placeRecord: StoredRecord<Place> = record(
-  "waiting-room",
-  is.shape({
-    visitor: is.text,
-    ticket: is.count,
-    state: is.oneOf("waiting", "called", "entered"),
-    since: is.integer,
-    until: is.integer,
-  }),
-);
-
-export interface RoomStep {
-  readonly do: "enter" | "leave";
+const roomStep = is.shape({
+  do: is.oneOf("enter", "leave"),
   /** The key prefix of the room. It is also the key of the room's state. */
-  readonly prefix: string;
-  readonly visitor: string;
-  readonly policy: Policy;
-}
+  prefix: is.prefix,
+  visitor: is.text,
+  policy: policySchema,
+});
+export type RoomStep = is.Read<typeof roomStep>;
 
 export type RoomReply =
   | { readonly is: "inside"; readonly until: number }
@@ -151,12 +138,7 @@ export type RoomReply =
 /** Runs a batch of waiting room operations from the callers in one process. */
 export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
   "selection/waiting-room/steps@2",
-  is.struct<RoomStep>({
-    do: is.oneOf("enter", "leave"),
-    prefix: is.prefix,
-    visitor: is.text,
-    policy: policySchema,
-  }),
+  roomStep,
   (tx, { do: action, prefix, visitor, policy }) => {
     const stored = readRoom(tx, prefix);
     const room = new Room(tx, prefix, stored, policy);

@@ -18,55 +18,39 @@ import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import type { BatchProcedure } from "../../kit/batch.ts";
 import { batchProcedure } from "../../kit/batch.ts";
-import type { StoredRecord } from "../../kit/record.ts";
-import { record } from "../../kit/record.ts";
+import { record, type RecordOf } from "../../kit/record.ts";
 import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import * as is from "../../kit/schema.ts";
 
-export interface OnceState {
-  /** The fingerprint of the payload, or "" if there was no payload. */
-  readonly print: string;
-  /** The id of the current claim. */
-  readonly claim: string;
-  /** The id of the first claim, which serves as the `effectKey`. */
-  readonly effect: string;
-  readonly attempt: number;
-  /** When the claim expires, in ms. */
-  readonly until: number;
-  /** When the record may be deleted, in ms. */
-  readonly keep: number;
-  /** How long the record is kept after each change. */
-  readonly keepMs?: number | undefined;
-  /** If true, an unknown outcome blocks the key until `resolve` is called. */
-  readonly hold?: boolean | undefined;
-  /** If true, the next call may run the work again despite `hold`. */
-  readonly rerun?: boolean | undefined;
-  readonly done?: boolean | undefined;
-  readonly result?: unknown;
-  /** Why the result of a finished record could not be stored. */
-  readonly problem?: string | undefined;
-  /** What the work threw, if that is why the outcome is unknown. */
-  readonly error?: string | undefined;
-}
-
-export const onceState: StoredRecord<OnceState> = record(
+export const onceState = record(
   "once",
   is.shape({
+    /** The fingerprint of the payload, or "" if there was no payload. */
     print: is.text,
+    /** The id of the current claim. */
     claim: is.text,
+    /** The id of the first claim, which serves as the `effectKey`. */
     effect: is.text,
     attempt: is.integer,
+    /** When the claim expires, in ms. */
     until: is.number,
+    /** When the record may be deleted, in ms. */
     keep: is.number,
+    /** How long the record is kept after each change. */
     keepMs: is.optional(is.durationMs),
+    /** If true, an unknown outcome blocks the key until `resolve` is called. */
     hold: is.optional(is.flag),
+    /** If true, the next call may run the work again despite `hold`. */
     rerun: is.optional(is.flag),
     done: is.optional(is.flag),
     result: is.optional(is.json),
+    /** Why the result of a finished record could not be stored. */
     problem: is.optional(is.shortText),
+    /** What the work threw, if that is why the outcome is unknown. */
     error: is.optional(is.shortText),
   }),
 );
+export type OnceState = RecordOf<typeof onceState>;
 
 /** One caller's operation. `key` is the key of the record, and `claim` is the caller's claim id. */
 export type OnceStep = { readonly key: string; readonly claim: string } & (

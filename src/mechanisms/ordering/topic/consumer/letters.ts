@@ -11,9 +11,9 @@
  */
 import { type Bytes, utf8 } from "../../../../base/bytes.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
-import { type AttemptRecord, historySchema } from "../../../kit/attempt-history.ts";
+import { historySchema } from "../../../kit/attempt-history.ts";
 import { keyPart, prefixEnd } from "../../../kit/name.ts";
-import { record, type StoredRecord } from "../../../kit/record.ts";
+import { record, type RecordOf } from "../../../kit/record.ts";
 import * as is from "../../../kit/schema.ts";
 import { partitionNumber, partitionPart, positionPart } from "../layout.ts";
 import type { StoredEvent } from "../segment.ts";
@@ -26,15 +26,6 @@ export interface LetterRef extends PartitionRef {
   readonly position: number;
 }
 
-export interface Letter {
-  readonly group: string;
-  readonly partition: number;
-  readonly event: StoredEvent;
-  readonly failures: number;
-  readonly history: readonly AttemptRecord[];
-  readonly isRedriven?: true | undefined;
-}
-
 export const storedEvent: is.Schema<StoredEvent> = is.struct<StoredEvent>({
   position: is.count,
   timeMs: is.instantMs,
@@ -42,9 +33,9 @@ export const storedEvent: is.Schema<StoredEvent> = is.struct<StoredEvent>({
   payloadJson: is.text,
 });
 
-export const letterRecord: StoredRecord<Letter> = record(
+export const letterRecord = record(
   "topic",
-  is.struct<Letter>({
+  is.shape({
     group: is.shortText,
     partition: partitionNumber,
     event: storedEvent,
@@ -53,6 +44,7 @@ export const letterRecord: StoredRecord<Letter> = record(
     isRedriven: is.optional(is.oneOf(true)),
   }),
 );
+export type Letter = RecordOf<typeof letterRecord>;
 
 /** Selects the letters of a group, of one of its partitions, or one letter. */
 export interface LetterFilter {

@@ -34,13 +34,14 @@ import { readPosition, type Suspect } from "./positions.ts";
 export const LOST_BEFORE_SUSPECT: number = LOST_BEFORE_ALONE + 1;
 
 /** An attempt that has failed. Without `attempt`, the worker's schema has refused the payload. */
-export interface FailedAttempt {
-  readonly attempt?: number | undefined;
-  readonly by: string;
-  readonly durationMs: number;
-  readonly error: string;
-  readonly stack?: string | undefined;
-}
+const failed = is.shape({
+  attempt: is.optional(is.positive),
+  by: is.shortText,
+  durationMs: is.between(0, 1e12),
+  error: is.shortText,
+  stack: is.optional(is.shortText),
+});
+export type FailedAttempt = is.Read<typeof failed>;
 
 /** `position` is the owner's: the events before it are done. */
 type Progress = Fence & { readonly position: number };
@@ -103,13 +104,6 @@ export interface Failing {
   readonly refusedForMs: number;
 }
 
-const failed = is.struct<FailedAttempt>({
-  attempt: is.optional(is.positive),
-  by: is.shortText,
-  durationMs: is.between(0, 1e12),
-  error: is.shortText,
-  stack: is.optional(is.shortText),
-});
 const position = is.count;
 
 export const ownerStep: is.Schema<OwnerStep> = is.variants<OwnerStep, "do", keyof Fence>(

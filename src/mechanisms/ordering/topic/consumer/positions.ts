@@ -13,137 +13,96 @@
  */
 import { type Bytes, utf8 } from "../../../../base/bytes.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
-import {
-  type AttemptRecord,
-  historySchema,
-  LOST_BEFORE_ALONE,
-} from "../../../kit/attempt-history.ts";
+import { historySchema, LOST_BEFORE_ALONE } from "../../../kit/attempt-history.ts";
 import { keyPart } from "../../../kit/name.ts";
-import { record, type StoredRecord } from "../../../kit/record.ts";
+import { record, type RecordOf } from "../../../kit/record.ts";
 import * as is from "../../../kit/schema.ts";
 import { partitionNumber, PARTITIONS_MAX } from "../layout.ts";
 
 /** One group of a topic. `prefix` is the topic's. */
-export interface GroupRef {
-  readonly prefix: string;
-  readonly group: string;
-}
+export const groupFields = {
+  prefix: is.prefix,
+  group: is.where(is.shortText, "the name of a group", (name) => name !== ""),
+};
+export type GroupRef = is.Shape<typeof groupFields>;
 
 export interface PartitionRef extends GroupRef {
   readonly partition: number;
 }
 
 /** What the owner of a partition passes to each commit. `generation` comes from `openPosition`. */
-export interface Fence extends PartitionRef {
-  readonly token: number;
-  readonly generation: number;
-}
-
-export interface GroupRecord {
-  /** Grows with each change by an operator. Members watch the record to learn of such changes. */
-  readonly version: number;
-  /** The version at which `starts` was set. A position of an earlier generation is void. */
-  readonly generation: number;
-  readonly starts: readonly number[];
-}
-
-/** Why the next event of a partition is not done yet. */
-export interface Tries {
-  /** The event's position. It is after the stored position if retention has left a gap. */
-  readonly position: number;
-  /** The number of failed attempts. */
-  readonly failures: number;
-  readonly history: readonly AttemptRecord[];
-  readonly error: string;
-  /** When the next attempt may begin. Absent if the partition has stopped. */
-  readonly retryAt?: number | undefined;
-  /** Since when the schemas of workers have refused the payload. */
-  readonly refusedAt?: number | undefined;
-}
-
-/** The event that runs alone, or did so last. See `owner-steps.ts`. */
-export interface Suspect {
-  readonly position: number;
-  /** The number of workers that were lost while it ran alone. */
-  readonly lost: number;
-  /** The token of the last of them, which can take its loss back. */
-  readonly token?: number | undefined;
-  /** Set if one of them has lived to finish the event. */
-  readonly isDone?: boolean | undefined;
-}
-
-export interface PositionRecord {
-  readonly position: number;
-  readonly generation: number;
-  /** The highest token that has opened the partition, or 0. */
-  readonly token: number;
-  /** The number of events that retention deleted before the group had read them. */
-  readonly missed?: number | undefined;
-  /** `missed` includes every gap before this position. */
-  readonly missedUntil?: number | undefined;
-  readonly tries?: Tries | undefined;
-  /** Set from when a worker opens the partition until it hands it over. See `owner-steps.ts`. */
-  readonly running?: "shared" | "alone" | undefined;
-  /** The number of workers that one of the next events may have killed. */
-  readonly lost?: number | undefined;
-  readonly suspect?: Suspect | undefined;
-}
-
-/** Why a commit was refused. `reset` also stands for a group that was deleted. */
-export type Fenced = "stale-token" | "reset";
-
-export const GROUPS = "g";
-
-export const groupFields: is.FieldsOf<GroupRef> = {
-  prefix: is.prefix,
-  group: is.where(is.shortText, "the name of a group", (name) => name !== ""),
-};
-export const fenceFields: is.FieldsOf<Fence> = {
+export const fenceFields = {
   ...groupFields,
   partition: partitionNumber,
   token: is.positive,
   generation: is.count,
 };
+export type Fence = is.Shape<typeof fenceFields>;
 
-export const groupRecord: StoredRecord<GroupRecord> = record(
+export const groupRecord = record(
   "topic",
-  is.struct<GroupRecord>({
+  is.shape({
+    /** Grows with each change by an operator. Members watch the record to learn of such changes. */
     version: is.count,
+    /** The version at which `starts` was set. A position of an earlier generation is void. */
     generation: is.count,
     starts: is.list(is.count, PARTITIONS_MAX),
   }),
 );
+export type GroupRecord = RecordOf<typeof groupRecord>;
 
-export const positionRecord: StoredRecord<PositionRecord> = record(
+/** Why the next event of a partition is not done yet. */
+const triesSchema = is.shape({
+  /** The event's position. It is after the stored position if retention has left a gap. */
+  position: is.count,
+  /** The number of failed attempts. */
+  failures: is.count,
+  history: historySchema,
+  error: is.shortText,
+  /** When the next attempt may begin. Absent if the partition has stopped. */
+  retryAt: is.optional(is.number),
+  /** Since when the schemas of workers have refused the payload. */
+  refusedAt: is.optional(is.instantMs),
+});
+export type Tries = is.Read<typeof triesSchema>;
+
+/** The event that runs alone, or did so last. See `owner-steps.ts`. */
+const suspectSchema = is.shape({
+  position: is.count,
+  /** The number of workers that were lost while it ran alone. */
+  lost: is.count,
+  /** The token of the last of them, which can take its loss back. */
+  token: is.optional(is.count),
+  /** Set if one of them has lived to finish the event. */
+  isDone: is.optional(is.flag),
+});
+export type Suspect = is.Read<typeof suspectSchema>;
+
+export const positionRecord = record(
   "topic",
-  is.struct<PositionRecord>({
+  is.shape({
     position: is.count,
     generation: is.count,
+    /** The highest token that has opened the partition, or 0. */
     token: is.count,
+    /** The number of events that retention deleted before the group had read them. */
     missed: is.optional(is.count),
+    /** `missed` includes every gap before this position. */
     missedUntil: is.optional(is.count),
-    tries: is.optional(
-      is.struct<Tries>({
-        position: is.count,
-        failures: is.count,
-        history: historySchema,
-        error: is.shortText,
-        retryAt: is.optional(is.number),
-        refusedAt: is.optional(is.instantMs),
-      }),
-    ),
+    tries: is.optional(triesSchema),
+    /** Set from when a worker opens the partition until it hands it over. See `owner-steps.ts`. */
     running: is.optional(is.oneOf("shared", "alone")),
+    /** The number of workers that one of the next events may have killed. */
     lost: is.optional(is.count),
-    suspect: is.optional(
-      is.struct<Suspect>({
-        position: is.count,
-        lost: is.count,
-        token: is.optional(is.count),
-        isDone: is.optional(is.flag),
-      }),
-    ),
+    suspect: is.optional(suspectSchema),
   }),
 );
+export type PositionRecord = RecordOf<typeof positionRecord>;
+
+/** Why a commit was refused. `reset` also stands for a group that was deleted. */
+export type Fenced = "stale-token" | "reset";
+
+export const GROUPS = "g";
 
 /** Returns the key of a group, which is also the prefix of its positions. */
 export function groupKey({ prefix, group }: GroupRef): Bytes {

@@ -12,11 +12,11 @@ import { type BatchProcedure, batchProcedure } from "../../../kit/batch.ts";
 import { byPrefix, procedure } from "../../../kit/procedure.ts";
 import * as is from "../../../kit/schema.ts";
 import { partitionNumber, PARTITIONS_MAX, type TopicRef, topicRef } from "../layout.ts";
-import { appendEvents, ensureTopic, type EventLines, eventLines } from "../log.ts";
+import { appendEvents, ensureTopic, eventLines } from "../log.ts";
 import { readSettings, requirePartition, requirePartitions } from "../log.ts";
 import { readLetter, writeLetter } from "./letters.ts";
 import { type OwnerStep, ownerStep, stepOwner } from "./owner-steps.ts";
-import { advanced, changeGroup, type Fence, type Fenced, fenceFields } from "./positions.ts";
+import { advanced, changeGroup, type Fenced, fenceFields } from "./positions.ts";
 import { checkFence, groupFields, type GroupRecord, type GroupRef } from "./positions.ts";
 import { readGroup, readPosition, writePosition } from "./positions.ts";
 
@@ -104,42 +104,30 @@ function changePosition(tx: Tx, step: Operation & AtPosition, group: GroupRecord
 }
 
 /** A key that must still have `revision`, or a range in which no key may be newer than it. */
-export interface Read {
-  readonly key: string;
-  readonly end?: string | undefined;
-  readonly revision: number;
-}
+const readSchema = is.shape({ key: is.bytes, end: is.optional(is.key), revision: is.count });
+export type Read = is.Read<typeof readSchema>;
 
-export interface TransactArgs extends Fence {
+const transactArgs = is.shape({
+  ...fenceFields,
   /** The position of the event. */
-  readonly at: number;
+  at: is.integerBetween(0, Number.MAX_SAFE_INTEGER - 1),
   /** The transaction also stands for the events of its batch from this position on. */
-  readonly from: number;
+  from: is.count,
   /** True if the event is a dead letter. The transaction then deletes the letter. */
-  readonly isLetter: boolean;
-  readonly reads: readonly Read[];
+  isLetter: is.flag,
+  reads: is.list(readSchema, PROCEDURE_KEYS_MAX),
   /** A write without a value deletes its key. */
-  readonly writes: readonly { readonly key: string; readonly value?: string | undefined }[];
-  readonly appends: readonly { readonly topic: TopicRef; readonly events: readonly EventLines[] }[];
-}
+  writes: is.list(is.shape({ key: is.key, value: is.optional(is.bytes) }), PROCEDURE_KEYS_MAX),
+  appends: is.list(is.shape({ topic: topicRef, events: eventLines }), PROCEDURE_KEYS_MAX),
+});
+export type TransactArgs = is.Read<typeof transactArgs>;
 
 export type Transacted = "committed" | "duplicate" | "overlap" | "conflict" | Fenced;
 
 export const transact: Procedure<TransactArgs, Transacted> = {
   ...procedure(
     "ordering/topic/transact@1",
-    is.struct<TransactArgs>({
-      ...fenceFields,
-      at: is.integerBetween(0, Number.MAX_SAFE_INTEGER - 1),
-      from: is.count,
-      isLetter: is.flag,
-      reads: is.list(
-        is.struct<Read>({ key: is.bytes, end: is.optional(is.key), revision: is.count }),
-        PROCEDURE_KEYS_MAX,
-      ),
-      writes: is.list(is.shape({ key: is.key, value: is.optional(is.bytes) }), PROCEDURE_KEYS_MAX),
-      appends: is.list(is.shape({ topic: topicRef, events: eventLines }), PROCEDURE_KEYS_MAX),
-    }),
+    transactArgs,
     (tx, args): Transacted => {
       const stored = checkFence(tx, args);
       if (typeof stored === "string") return stored;
