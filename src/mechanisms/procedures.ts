@@ -29,7 +29,7 @@ import * as blockSequence from "./ordering/block-sequence/procedures.ts";
 import * as sequence from "./ordering/sequence/procedures.ts";
 import * as snowflake from "./ordering/snowflake/procedures.ts";
 import * as barrier from "./selection/barrier/procedures.ts";
-import * as grant from "./selection/contention/grant-procedures.ts";
+import * as lock from "./selection/lock/procedures.ts";
 import * as contention from "./selection/contention/procedures.ts";
 import * as dispatch from "./selection/dispatch/procedures.ts";
 import * as guard from "./selection/guard/procedures.ts";
@@ -49,11 +49,7 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   contention.proclaim,
   contention.list,
   contention.resize,
-  grant.promote,
-  grant.release,
-  grant.handOver,
-  grant.cancelHandOver,
-  grant.markRevoked,
+  lock.markRevoked,
   locks.enterAll,
   locks.extendAll,
   locks.releaseAll,

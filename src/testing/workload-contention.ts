@@ -1,5 +1,5 @@
 /**
- * The lock actions of the built-in workload: priorities, handover, revocation, multi-locks,
+ * The lock actions of the built-in workload: handover, revocation, multi-locks,
  * read-write locks, leases and barriers. Each exclusive holder writes to the resource that its lock
  * protects.
  */
@@ -10,7 +10,7 @@ import type { World } from "./world.ts";
 
 /** The resource that each lock protects. */
 export interface Resources {
-  readonly ranked: Resource;
+  readonly revocable: Resource;
   readonly left: Resource;
   readonly right: Resource;
   readonly page: Resource;
@@ -20,7 +20,7 @@ export interface Resources {
 export function createResources(world: World): Resources {
   const of = (name: string): Resource => world.resource(name, { guard: true });
   return {
-    ...{ ranked: of("ranked"), left: of("left"), right: of("right") },
+    ...{ revocable: of("revocable"), left: of("left"), right: of("right") },
     ...{ page: of("page"), leased: of("leased") },
   };
 }
@@ -29,13 +29,13 @@ type Action = (on: Resources, q: Quorate, calm: AbortSignal) => Promise<undefine
 
 /** The actions that a client picks from. */
 export const CONTENTION: readonly Action[] = [
-  ranked,
+  revocable,
   lockOne,
   lockBoth,
   readPage,
   writePage,
   leased,
-  revokeRanked,
+  revoke,
   arriveAtBarrier,
 ];
 
@@ -59,15 +59,14 @@ function coinFlip(): boolean {
   return Math.random() < 0.5;
 }
 
-/** Uses a lock with a random mix of priority, revocation and handover. */
-async function ranked(
-  { ranked: resource }: Resources,
+/** Uses a lock with a random mix of revocation and handover. */
+async function revocable(
+  { revocable: resource }: Resources,
   q: Quorate,
   calm: AbortSignal,
 ): Promise<undefined> {
-  await using held = await q.lock("ranked").tryAcquire({
+  await using held = await q.lock("revocable").tryAcquire({
     waitMs: 6_000,
-    priority: Math.floor(Math.random() * 3),
     revocable: coinFlip(),
   });
   if (!held.ok) return;
@@ -75,8 +74,8 @@ async function ranked(
   if (coinFlip() && !held.signal.aborted) await held.handover();
 }
 
-async function revokeRanked(_: Resources, q: Quorate): Promise<undefined> {
-  await q.lock("ranked").revoke({ reason: "somebody asks" });
+async function revoke(_: Resources, q: Quorate): Promise<undefined> {
+  await q.lock("revocable").revoke({ reason: "somebody asks" });
 }
 
 async function lockOne({ left }: Resources, q: Quorate, calm: AbortSignal): Promise<undefined> {

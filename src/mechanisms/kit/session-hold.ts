@@ -49,11 +49,6 @@ export class Held implements AsyncDisposable {
   #linked: LinkedSignal | undefined;
   /** Set once the hold has been released or handed over. */
   #endReason: string | undefined;
-  /**
-   * True while a request that could give the lock away, such as a hand-over, has an unknown
-   * outcome.
-   */
-  #inDoubt = false;
   /** Set when the holder was asked to stop its work. The lock is still held. */
   #stopReason: QuorateError | undefined;
   #ending: AbortController | undefined;
@@ -85,9 +80,9 @@ export class Held implements AsyncDisposable {
     return this.#linked.signal;
   }
 
-  /** Returns how much longer the hold is certain to last, in ms. Returns 0 during a hand-over. */
+  /** Returns how much longer the hold is certain to last, in ms. */
   remainingMs(): number {
-    return this.#endReason !== undefined || this.#inDoubt ? 0 : this.#init.session.remainingMs();
+    return this.#endReason !== undefined ? 0 : this.#init.session.remainingMs();
   }
 
   /** Throws LOST, EXPIRED, SHUTDOWN or CANCELLED (all definite) if the hold has ended. */
@@ -141,25 +136,16 @@ export class Held implements AsyncDisposable {
    * the background while the session lives. Cost: one round trip and one flush.
    */
   release(): Promise<void> {
-    return this.end("was released", this.#init.release);
+    return this.end("was released");
   }
 
   /**
-   * Ends the hold. Omit `release` if the keys are already deleted. Only the first call has an
-   * effect.
+   * Releases the hold, with `what` in the reason of `signal`. Only the first call has an effect.
    * @internal
    */
-  protected end(what: string, release?: HoldInit["release"]): Promise<void> {
-    this.#releasing ??= this.#end(what, release);
+  protected end(what: string): Promise<void> {
+    this.#releasing ??= this.#end(what);
     return this.#releasing;
-  }
-
-  /**
-   * Makes `remainingMs` return 0 while `inDoubt` is true.
-   * @internal
-   */
-  protected setInDoubt(inDoubt: boolean): void {
-    this.#inDoubt = inDoubt;
   }
 
   /** @internal */
@@ -236,13 +222,13 @@ export class Held implements AsyncDisposable {
     layer.channels?.release.publish({ ...subjectOf(this.#init), outcome, heldMs });
   }
 
-  async #end(what: string, release: HoldInit["release"] | undefined): Promise<void> {
+  async #end(what: string): Promise<void> {
     this.#endReason = what;
     if (this.#acquiredAt !== undefined) this.#publishRelease(this.#acquiredAt);
     if (this.#linked !== undefined) this.#linked.abort(this.#endedError(what));
     this.#ending?.abort();
     try {
-      if (release !== undefined) await retryRelease(this.#init.layer, this.session, release);
+      await retryRelease(this.#init.layer, this.session, this.#init.release);
     } finally {
       this.#linked?.stop();
       this.#done();

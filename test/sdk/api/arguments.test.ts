@@ -23,7 +23,7 @@ test("[API-13] a numeric option rejects a numeric string", async () => {
   await assertInvalid([
     () => q.lock("a").lease({ ttlMs: text }),
     () => q.lock("a").extendLease("1", text),
-    () => q.lock("b").tryAcquire({ priority: text }),
+    () => q.lock("b").tryAcquire({ waitMs: text }),
     () => q.once("a", { keepMs: text, onUnknown: "hold" }),
     () => q.once("a", { keepMs: 1, claimMs: text, onUnknown: "hold" }),
     () => q.inbox("a", { keepMs: text }),

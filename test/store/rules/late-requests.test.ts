@@ -120,12 +120,12 @@ test("[SEL-34] a lease whose reply was lost is released as soon as the backend i
   assert.equal(holders.length, 0);
 });
 
-/** Keyspace wrappers in which the first handover times out, but is applied after `LATE_MS`. */
-const LATE_HAND_OVER = {
+/** Keyspace wrappers in which the first release times out, but is applied after `LATE_MS`. */
+const LATE_RELEASE = {
   "runs procedures": (keyspace: Keyspace, machine: SimMachine): Keyspace => {
     let isFirst = true;
     const run: Keyspace["run"] = (procedure, args, given) => {
-      if (!isFirst || !procedure.name.includes("/hand-over@"))
+      if (!isFirst || !procedure.name.includes("/leave@"))
         return keyspace.run(procedure, args, given);
       isFirst = false;
       machine.clock.after(LATE_MS, () => void keyspace.run(procedure, args, given));
@@ -137,10 +137,9 @@ const LATE_HAND_OVER = {
     const { clock } = machine;
     let isFirst = true;
     const call = ((request: Request, options) => {
-      const isHandover =
-        request.kind === "txn" &&
-        request.success.some((each) => each.kind === "put" && each.key.endsWith("policy/grant"));
-      if (!isFirst || !isHandover) return keyspace.call(request, options);
+      const isRelease =
+        request.kind === "txn" && request.success.some((each) => each.kind === "deleteRange");
+      if (!isFirst || !isRelease) return keyspace.call(request, options);
       isFirst = false;
       clock.after(LATE_MS, () => void keyspace.call(request));
       return Promise.reject(noReplyError());
@@ -156,8 +155,8 @@ function countHolders(holds: readonly (HeldExclusive | undefined)[]): number {
   return holds.filter((each) => each !== undefined && each.remainingMs() > 0).length;
 }
 
-for (const [what, late] of Object.entries(LATE_HAND_OVER))
-  test(`[GNT-7] a handover that arrives after its timeout leaves exactly one holder (the backend ${what})`, async () => {
+for (const [what, late] of Object.entries(LATE_RELEASE))
+  test(`[SEL-39] a handover whose release arrives after its timeout leaves exactly one holder (the backend ${what})`, async () => {
     const machine = new SimMachine();
     const { keyspace } = await machine.start();
     const ann = machine.client(late(keyspace, machine), "ann", 600_000);
@@ -168,43 +167,14 @@ for (const [what, late] of Object.entries(LATE_HAND_OVER))
       .acquire()
       .then((each) => (other = each));
     await machine.pass(100);
-    await machine.until(
-      assert.rejects(held.handover(), { code: "TIMEOUT", outcome: "indefinite" }),
-    );
+    assert.ok((await machine.until(held.handover())).ok);
+    assert.equal(countHolders([held, other]), 0);
     await machine.pass(LATE_MS / 2);
-    assert.equal(
-      countHolders([held, other]),
-      1,
-      "the client must have resolved the handover's outcome",
-    );
+    assert.equal(countHolders([held, other]), 1, "the client must have repeated the release");
     await machine.pass(60_000);
     assert.equal(countHolders([held, other]), 1);
-    if (other === undefined) await machine.until(held.release());
     assert.ok((await machine.until(waiting)).remainingMs() > 0, "the waiter must get the lock");
   });
-
-test("[GNT-7] remainingMs() stays 0 while a handover's outcome is unknown, even after a second handover is refused", async () => {
-  const machine = new SimMachine();
-  const { keyspace } = await machine.start();
-  const slow = LATE_HAND_OVER["runs procedures"](keyspace, machine);
-  const end = machine.clock.monotonicMs() + 2 * LATE_MS;
-  const run: Keyspace["run"] = (procedure, args, given) =>
-    procedure.name.includes("/cancel-hand-over@") && machine.clock.monotonicMs() < end
-      ? Promise.reject(noReplyError("UNAVAILABLE"))
-      : slow.run(procedure, args, given);
-  const ann = machine.client({ ...slow, run }, "ann", 600_000);
-  const bob = machine.client(keyspace, "bob", 600_000);
-  const held = await machine.until(lock(ann, "x").acquire());
-  const waiting = lock(bob, "x").acquire();
-  await machine.pass(100);
-  await machine.until(assert.rejects(held.handover(), { code: "TIMEOUT" }));
-  const nobody = await machine.until(held.handover({ to: "nobody" }));
-  assert.deepEqual([nobody.ok, held.remainingMs()], [false, 0]);
-  const other = await machine.until(waiting);
-  assert.equal(countHolders([held, other]), 1);
-  await machine.pass(60_000);
-  assert.ok(held.signal.aborted, "the old holder must notice that it lost the lock");
-});
 
 test("[BAR-2] a long wait ends with a refusal, although the clock advances between two reads", async () => {
   await using world = await virtual();

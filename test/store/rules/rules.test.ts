@@ -205,42 +205,6 @@ for (const primitive of ["barrier", "latch"] as const)
     assert.equal((await machine.until<{ readonly ok: boolean }>(waits)).ok, true);
   });
 
-test("[GNT-9] a queued locks() call fails after a handover, even if it was too far back for the handover to see", async () => {
-  const machine = new SimMachine();
-  const { keyspace } = await machine.start();
-  const [ann, bob, cat] = ["ann", "bob", "cat"].map((each) => machine.client(keyspace, each));
-  assert.ok(ann !== undefined && bob !== undefined && cat !== undefined);
-  const held = await machine.until(lock(ann, "one").acquire());
-  const [next, ...others] = Array.from({ length: 66 }, () => {
-    const stop = new AbortController();
-    const waits = lock(bob, "one").acquire({ signal: stop.signal });
-    waits.catch(() => {});
-    return { stop, waits };
-  });
-  assert.ok(next !== undefined);
-  await machine.pass(100);
-  const several = locks(cat, ["one", "two"]).acquire();
-  several.catch(() => {});
-  await machine.pass(100);
-  assert.ok(
-    (await machine.until(held.handover())).ok,
-    "the handover succeeds because it does not read the whole queue",
-  );
-  const second = await machine.until(next.waits);
-  const eager = lock(ann, "one").acquire({ priority: 1 });
-  for (const { stop } of others) stop.abort();
-  await machine.pass(100);
-  await machine.until(second.release());
-  await machine.until(assert.rejects(several, { code: "INVALID", outcome: "definite" }));
-  assert.ok((await machine.until(eager)).remainingMs() > 0);
-  const { holders, waiters } = await machine.until(lock(ann, "one").explain());
-  assert.deepEqual([holders.length, waiters.length], [1, 0]);
-  assert.ok(
-    (await machine.until(lock(ann, "two").tryAcquire())).ok,
-    "the failed call must leave both queues",
-  );
-});
-
 test("[ELE-3] lead() returns if it is aborted right after winning the election (within 60 microtasks)", async () => {
   const machine = new SimMachine();
   const { keyspace } = await machine.start();

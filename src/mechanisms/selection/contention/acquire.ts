@@ -201,7 +201,7 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
 
   try {
     // 2. Wait for the contenders ahead.
-    const { result: position } = await waitForTurn(ticket, attempt, joined);
+    const { result: position } = await waitInQueue(ticket, attempt, joined);
     if (position.state === "waits") {
       const why = ticket.whyBlocked(position);
       // The call throws when `timeoutMs` elapses, but returns `ok: false` when `waitMs` elapses.
@@ -213,7 +213,7 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
     // 3. Hold the lock, if the session and the key still exist (I1).
     throwIfStopped(attempt);
     if (position.state === "absent") throw removedFromQueue(object);
-    const token = fencingToken(position.tokenBase, Number(position.owned ?? created));
+    const token = fencingToken(position.tokenBase, created);
     const { keys } = ticket;
     const acquired = { layer, object, session, keys, created, token, release, claim };
     return await recipe.newHold(acquired, attempt);
@@ -243,7 +243,7 @@ async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionR
  * Waits in the lock's queue, and returns the caller's final position. Its state is still `waits` if
  * the time ran out.
  */
-async function waitForTurn(
+async function waitInQueue(
   ticket: Ticket,
   attempt: Attempt,
   joined: PositionReply,
@@ -256,9 +256,7 @@ async function waitForTurn(
     waitForEvent(on.layer, triggers, revision, time, [signal], backoff);
   let last = joined;
   const waitAndCheck = async (): Promise<PositionReply> => {
-    let owns = false;
-    if (last.result.promote === true) await ticket.promote?.(signal);
-    else owns = await ticket.awaitChange(last, wait);
+    const owns = await ticket.awaitChange(last, wait);
     throwIfStopped(attempt);
     if (owns) return { ...last, result: { ...last.result, state: "owns" } };
     return time.hasTimedOut ? last : await ticket.check(Number(joined.result.created), signal);

@@ -10,7 +10,7 @@ import { describe } from "./layout.ts";
 
 /**
  * The methods that acquire a lock. `H` is the type of the held lock. `C` adds the primitive's own
- * options, such as `priority` or `weight`.
+ * options, such as `revocable` or `weight`.
  */
 export interface Acquirable<H extends Held = Held, C = unknown> {
   /**

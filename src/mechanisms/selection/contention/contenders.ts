@@ -9,14 +9,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { CommitRevision, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import {
-  decodeRecord,
-  grantKey,
-  isContender,
-  isNewer,
-  newerLayoutError,
-  type SeenRecord,
-} from "./layout.ts";
+import { decodeRecord, isContender, isNewer, newerLayoutError, type SeenRecord } from "./layout.ts";
 import { type Contender, findBlocker, type Rule } from "./rules.ts";
 
 /** A caller's position in a lock's queue, as `enter` and `check` return it. */
@@ -25,21 +18,6 @@ export interface QueuePosition {
   readonly state: "owns" | "waits" | "refused" | "absent";
   /** The create revision of the contender's key. */
   readonly created: number | CommitRevision;
-  /**
-   * The revision from which the fencing token is computed. Set only if a grant record (see
-   * `grant.ts`) names this caller as the holder. Otherwise the token uses `created`.
-   */
-  readonly owned?: number | CommitRevision | undefined;
-  /**
-   * True if a grant record, rather than arrival order, determines the holder. The waiter must then
-   * also watch its own key.
-   */
-  readonly granted?: boolean | undefined;
-  /**
-   * True if the recorded holder is gone. The waiter must then run `promote` to choose the next
-   * holder.
-   */
-  readonly promote?: boolean | undefined;
   readonly tokenBase: number;
   /**
    * The key that the waiter should watch, unless it uses `ahead`. If this field is undefined, the
@@ -84,9 +62,8 @@ export const READ_LIMIT = 64;
 export const AHEAD_MAX = 16;
 
 /**
- * Returns what `byAge[at]` must watch under arrival order, or no `behind` if it is a holder. An
- * exclusive waiter far from the front wakes when it becomes next, so that its `check` does not delay
- * the change of holder.
+ * Returns what `byAge[at]` must watch, or no `behind` if it is a holder. An exclusive waiter far
+ * from the front wakes when it becomes next, so that its `check` does not delay the change of holder.
  */
 export function keysToWatch(
   rule: Rule,
@@ -100,20 +77,16 @@ export function keysToWatch(
   return { behind, ahead: byAge.slice(0, at).map(({ key }) => key) };
 }
 
-/**
- * A lock's holders and waiters, oldest first. `grant` is the record that names the holder, if the
- * lock has such a record.
- */
+/** A lock's holders and waiters, oldest first. */
 export interface Queue {
   readonly present: readonly KeyValue[];
-  readonly grant: KeyValue | undefined;
   /** False if the read stopped at its limit. */
   readonly all: boolean;
 }
 
 function toQueue(prefix: Bytes, kvs: readonly KeyValue[], all: boolean): Queue {
   const present = kvs.filter((kv) => isContender(prefix, kv.key));
-  return { present, grant: kvs.find((kv) => kv.key === grantKey(prefix)), all };
+  return { present, all };
 }
 
 export function readQueue(tx: Tx, prefix: Bytes): Queue {
@@ -153,12 +126,7 @@ export function contendersOf(rule: Rule, present: readonly KeyValue[]): Contende
   }));
 }
 
-export function holderOf(
-  tx: Tx,
-  kv: KeyValue | undefined,
-  base: number,
-  token: number = kv?.createRevision ?? 0,
-): Holder | undefined {
+export function holderOf(tx: Tx, kv: KeyValue | undefined, base: number): Holder | undefined {
   if (kv === undefined) return undefined;
-  return { key: kv.key, token: base + token, record: decodeRecord(kv), now: tx.now };
+  return { key: kv.key, token: base + kv.createRevision, record: decodeRecord(kv), now: tx.now };
 }

@@ -25,7 +25,6 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { contenderOf, readQueue } from "./contenders.ts";
-import { byPriority, currentHolder } from "./grant.ts";
 import { decodeRecord, describe } from "./layout.ts";
 import { type Contender, findBlocker, type Rule } from "./rules.ts";
 import { type Place, readWaits } from "./wait-records.ts";
@@ -131,11 +130,10 @@ class Graph {
   }
 
   #read({ prefix, rule }: Place & { readonly rule: Rule }): Visited | undefined {
-    const { present, grant } = readQueue(this.#tx, prefix as Bytes);
+    const { present } = readQueue(this.#tx, prefix as Bytes);
     if (present.length > IN_FRONT_MAX) return undefined;
-    const kvs = grant === undefined ? present : inGrantOrder(this.#tx, grant, present);
     const waits = readWaits(this.#tx, prefix as Bytes);
-    const byAge = kvs.map((kv): Node => {
+    const byAge = present.map((kv): Node => {
       const noted = waits.filter(({ held }) => held === kv.key);
       const declared = noted.flatMap((wait) =>
         wait.places.map((place) => ({ ...place, rule: wait.rule })),
@@ -219,13 +217,6 @@ class Graph {
     }
     return undefined;
   }
-}
-
-/** Returns the holder, then the waiters in priority order. */
-function inGrantOrder(tx: Tx, grant: KeyValue, present: readonly KeyValue[]): readonly KeyValue[] {
-  const holder = currentHolder(tx, { present, grant })?.kv;
-  const waiters = byPriority(present).filter((kv) => kv.key !== holder?.key);
-  return holder === undefined ? waiters : [holder, ...waiters];
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Implements `explain()`: lists the holders and waiters of an object. */
+import { must } from "../../../base/assert.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { dateOf } from "../../kit/date-of.ts";
@@ -61,27 +62,25 @@ interface Standing {
   readonly holders: readonly Entry[];
   /** In the order in which they will be served. */
   readonly waiters: readonly Entry[];
-  /** Returns the contender ahead of `waiters[at]`, or undefined if it is about to be granted. */
-  blockerOf(at: number): Entry | undefined;
+  /** Returns the contender ahead of `waiters[at]`. */
+  blockerOf(at: number): Entry;
 }
 
 /** Reads the state of an object. Cost: one round trip, no flush. */
 export async function explain(on: LockObject, options?: CallOptions): Promise<LockExplanation> {
   const args = { prefix: on.prefix, permits: on.rule.kind === "permits", etcdName: on.etcdName };
   const { result: listing } = await runProcedure(on, list, args, options);
-  const { tokenBase, now, granted } = listing;
+  const { tokenBase, now } = listing;
   const rule = on.rule.kind === "permits" ? (listing.permits ?? on.rule) : on.rule;
   const permits = rule.kind === "permits" ? rule.permits : undefined;
-  const standing = granted === undefined ? standingByAge(listing, rule) : standingByGrant(listing);
+  const standing = standingOf(listing, rule);
   const holders = standing.holders.slice(0, PARTIES_LISTED).map(({ key, created, record }) => ({
-    ...partyOf(key, tokenBase + (granted?.token ?? created), record, now),
+    ...partyOf(key, tokenBase + created, record, now),
     ...(record.expiresAt !== undefined && { leaseId: key.slice(on.prefix.length) }),
   }));
   const waiters = standing.waiters.slice(0, PARTIES_LISTED).map(({ key, created, record }, at) => {
     const blocker = standing.blockerOf(at);
-    const why = blocker
-      ? `behind ${describe(blocker.record, blocker.key)}`
-      : "is about to be granted";
+    const why = `behind ${describe(blocker.record, blocker.key)}`;
     return { ...partyOf(key, tokenBase + created, record, now), position: at + 1, why };
   });
   const [holding, waiting] = [standing.holders.length, standing.waiters.length];
@@ -104,7 +103,7 @@ export async function explain(on: LockObject, options?: CallOptions): Promise<Lo
   };
 }
 
-function standingByAge({ contenders }: Listing, rule: Rule): Standing {
+function standingOf({ contenders }: Listing, rule: Rule): Standing {
   const byAge = contenders.map((each) => ({
     ...each,
     shared: each.record.mode === "read",
@@ -114,14 +113,8 @@ function standingByAge({ contenders }: Listing, rule: Rule): Standing {
   return {
     holders: byAge.slice(0, holding),
     waiters: byAge.slice(holding),
-    blockerOf: (at) => findBlocker(rule, byAge, holding + at),
+    blockerOf: (at) => must(findBlocker(rule, byAge, holding + at), "a blocker for each waiter"),
   };
-}
-
-function standingByGrant({ contenders, granted }: Listing): Standing {
-  const holders = contenders.filter(({ key }) => key === granted?.key);
-  const waiters = contenders.filter(({ key }) => key !== granted?.key);
-  return { holders, waiters, blockerOf: (at) => waiters[at - 1] ?? holders[0] };
 }
 
 /** Returns a phrase such as `held by billing@pod-7 (pid 12) and 2 others for 41 s`. */

@@ -7,25 +7,22 @@ import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts
 import { CallTime } from "../../kit/call-time.ts";
 import { follow } from "../../kit/follow.ts";
 import { runProcedure } from "../../kit/object.ts";
-import { retryRelease } from "../../kit/retry-release.ts";
 import { Held } from "../../kit/session-hold.ts";
-import { cancelHandOver, handOver, type HandOverResult } from "./grant-procedures.ts";
-import { decodeRecord } from "./layout.ts";
-import { type LockObject, refuseIfShared } from "./lock-object.ts";
+import { decodeRecord, describe } from "./layout.ts";
+import type { LockObject } from "./lock-object.ts";
+import { list, type Listing } from "./procedures.ts";
 import type { Acquired } from "./ticket.ts";
 import { type Trigger, waitForEvent } from "./wake-up.ts";
 
 export interface HandOverOptions extends CallOptions {
-  /** A waiter's key, `service@host` or label. Default: the next waiter. */
-  readonly to?: string | undefined;
-  /** How long to wait for a matching waiter to join, in ms. Default: 0. */
+  /** How long to wait for a waiter to join, in ms. Default: 0. */
   readonly waitMs?: number | undefined;
 }
 
 export type HandedOver =
   | {
       readonly ok: true;
-      /** The new holder. */
+      /** The waiter that was next just before the release. */
       readonly to: string;
     }
   | { readonly ok: false; readonly reason: "nobody"; readonly why: string };
@@ -33,8 +30,6 @@ export type HandedOver =
 /** An exclusively held lock, which can be handed over to a waiter. */
 export class HeldExclusive extends Held {
   readonly #on: LockObject;
-  #handOversSent = 0;
-  #handOversInDoubt = 0;
 
   constructor(on: LockObject, acquired: Acquired) {
     super(acquired);
@@ -43,40 +38,38 @@ export class HeldExclusive extends Held {
   }
 
   /**
-   * Passes the lock to a waiter in one atomic step, then aborts `signal` with CANCELLED.
+   * Releases the lock once it has a waiter. Returns `nobody` and keeps the lock if no waiter joins
+   * within `waitMs`. The waiter may leave just before the release, and the lock is then free or
+   * goes to a later waiter.
    *
-   * `remainingMs` returns 0 while the request is in flight. After an indefinite error, a background
-   * request tries to cancel the hand-over, and `remainingMs` stays 0 until that succeeds. If the
-   * hand-over has already happened, the caller no longer holds the lock.
+   * Throws like `assertHeld` if the hold has ended. Every error is definite: the call has not
+   * released the lock.
    *
-   * Throws like `assertHeld` if the hold has ended. Throws INVALID if the lock uses `etcdName`, or
-   * if a `q.locks` call is in the queue.
-   *
-   * Cost: one round trip and one flush. Until the queue is empty, each later release writes one
-   * extra key.
+   * Cost: one round trip to find the waiter, then that of `release`.
    */
   async handover(options: HandOverOptions = {}): Promise<HandedOver> {
-    const { to, signal } = options;
     const { layer, prefix, object } = this.#on;
-    refuseIfShared(this.#on, "handover");
-    requireCallOptions(object, options, { to: true, waitMs: true });
+    requireCallOptions(object, options, { waitMs: true });
+    const { signal } = options;
     const time = new CallTime(layer.clock, options, 0);
     const backoff = new Backoff(layer);
     const newWaiter: Trigger = { key: prefix, isPrefix: true, without: "delete" };
     for (;;) {
       this.assertHeld();
-      const { result, revision } = await this.#sendHandOver(to, {
+      const { result, revision } = await this.#readQueue({
         signal,
         timeoutMs: time.requestTimeoutMs,
       });
-      if (result.state === "done") {
-        await this.end(`was handed over to ${result.to}`);
-        return { ok: true, to: result.to };
+      this.assertHeld();
+      const [holder, next] = result.contenders;
+      if (holder?.key !== this.key || holder.created !== this.created) throw this.#lostError();
+      if (next !== undefined) {
+        const to = describe(next.record, next.key);
+        await this.end(`was handed over to ${to}`);
+        return { ok: true, to };
       }
-      if (result.state === "absent") throw this.#lostError();
-      this.#markNotApplied();
       if (time.waitMs <= 0) {
-        const why = to === undefined ? "nobody waits for it" : `${to} does not wait for it`;
+        const why = "nobody waits for it";
         if (time.hasTimedOut) throw time.timeoutError(object, why, layer.keyspace);
         return { ok: false, reason: "nobody", why: `${object}: ${why}` };
       }
@@ -85,43 +78,16 @@ export class HeldExclusive extends Held {
     }
   }
 
-  /**
-   * Sends one hand-over request. Until its outcome is known, the caller cannot rely on holding the
-   * lock.
-   */
-  async #sendHandOver(
-    to: string | undefined,
-    options: CallOptions,
-  ): Promise<ProcedureResult<HandOverResult>> {
-    const number = ++this.#handOversSent;
-    this.#handOversInDoubt++;
-    this.setInDoubt(true);
+  /** Its errors are definite, because it writes nothing. */
+  async #readQueue(options: CallOptions): Promise<ProcedureResult<Listing>> {
+    const { prefix, etcdName } = this.#on;
     try {
-      const args = { prefix: this.#on.prefix, key: this.key, created: this.created, to, number };
-      return await runProcedure(this.#on, handOver, args, options);
+      return await runProcedure(this.#on, list, { prefix, permits: false, etcdName }, options);
     } catch (error) {
-      if (QuorateError.is(error) && error.outcome === "definite") this.#markNotApplied();
-      else void retryRelease(this.#on.layer, this.session, () => this.#resolveInDoubt(number));
-      throw error;
+      if (!QuorateError.is(error) || error.outcome === "definite") throw error;
+      const remedy = "The lock was not released. Try again.";
+      throw new QuorateError({ ...error.failure, remedy, outcome: "definite" }, error.cause);
     }
-  }
-
-  /** Records that one hand-over request certainly had no effect. */
-  #markNotApplied(): void {
-    this.#handOversInDoubt--;
-    this.setInDoubt(this.#handOversInDoubt > 0);
-  }
-
-  /**
-   * Cancels a hand-over request whose outcome is unknown. If the holder's key is already gone,
-   * marks the lock as no longer held.
-   */
-  async #resolveInDoubt(number: number): Promise<void> {
-    if (this.ending.aborted) return;
-    const { key, created } = this;
-    const { result } = await runProcedure(this.#on, cancelHandOver, { key, created, number });
-    if (result.owns) this.#markNotApplied();
-    else await this.end("was handed over or lost during a request that got no reply");
   }
 
   #lostError(): Error {

@@ -31,14 +31,6 @@ export function contenderKey(prefix: Bytes, lease: bigint, hold: number): Bytes 
   return (prefix + (hold === 0 ? hex : `${hex}-${hold}`)) as Bytes;
 }
 
-/**
- * Returns the key of the record that names the lock's holder. The extra `/` keeps this key from
- * counting as a holder or waiter.
- */
-export function grantKey(prefix: string): Bytes {
-  return `${prefix}policy/grant` as Bytes;
-}
-
 export function isContender(prefix: Bytes, key: Bytes): boolean {
   return !key.slice(prefix.length).includes("/");
 }
@@ -58,16 +50,10 @@ export interface ContenderRecord {
   readonly expiresAt?: number | undefined;
   /** For `q.locks`: the prefixes of all locks in the call. */
   readonly with?: readonly string[] | undefined;
-  /** Higher priorities are served first. Default: 0. */
-  readonly priority?: number | undefined;
   /** True if the holder watches its key for a revocation. */
   readonly revocable?: boolean | undefined;
   /** Set when another process has called `revoke()`. */
   readonly revoked?: { readonly reason: string; readonly by: string } | undefined;
-  /** A counter that `touch` increments to wake the key's watchers. */
-  readonly bell?: number | undefined;
-  /** Hand-over requests up to this sequence number are cancelled. */
-  readonly stays?: number | undefined;
   /** The value that an election's leader publishes. */
   readonly value?: string | undefined;
 }
@@ -100,11 +86,8 @@ export function decodeRecord(kv: Pick<KeyValue, "value">): SeenRecord {
     weight: positive(integerIn(given, "weight")),
     expiresAt: numberIn(given, "expiresAt"),
     with: prefixesIn(given, "with"),
-    priority: integerIn(given, "priority"),
     revocable: flagIn(given, "revocable"),
     revoked: revokedIn(given),
-    bell: integerIn(given, "bell"),
-    stays: integerIn(given, "stays"),
     value: stringIn(given, "value"),
   };
 }

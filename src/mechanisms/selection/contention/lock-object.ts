@@ -11,7 +11,7 @@ import type { Rule } from "./rules.ts";
 export interface LockObject extends PrimitiveObject {
   readonly primitive: string;
   readonly rule: Rule;
-  /** Whether etcd programs share the queue. They support only arrival order. */
+  /** Whether etcd programs share the queue. */
   readonly etcdName: boolean;
 }
 
@@ -29,16 +29,6 @@ export function lockObject(
   const object = objectOf(on, kind, name);
   const prefix = etcdName ? utf8(`${object.name}/`) : object.prefix;
   return Object.assign(object, { primitive: kind.name, prefix, rule, etcdName });
-}
-
-/**
- * Throws INVALID unless `priority` is a whole number. A lock that is shared with etcd programs
- * allows only 0.
- */
-export function requirePriority(on: LockObject, priority = 0): void {
-  if (!Number.isSafeInteger(priority))
-    throw on.invalid(`priority is ${priority}`, "Give a whole number.");
-  if (priority !== 0) refuseIfShared(on, "priority");
 }
 
 /**

@@ -20,7 +20,6 @@ import {
   readQueue,
 } from "./contenders.ts";
 import { refuseDeadlock } from "./deadlock.ts";
-import { byPriority, currentHolder, enterByGrant, needsGrant, positionByGrant } from "./grant.ts";
 import {
   updateRecord,
   type ContenderRecord,
@@ -81,25 +80,18 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
     const prefix = args.prefix as Bytes;
     const key = args.key as Bytes;
     const base = tokenBase(tx, args.etcdName);
-    // A contender with a priority must be compared with every other contender.
-    const byGrant = needsGrant(args.record);
-    const queue = args.queue && !byGrant ? readFront(tx, prefix, key) : readQueue(tx, prefix);
-    const { present, all } = queue;
+    const queue = args.queue ? readFront(tx, prefix, key) : readQueue(tx, prefix);
+    const { present } = queue;
     // A retried request keeps the existing key, because the create revision is the place in the
     // queue.
     const existing = present.findIndex((kv) => kv.key === key);
     if (existing >= 0) return positionOf(tx, queue, existing, args.rule, base, prefix);
-    const position =
-      all && (byGrant || queue.grant !== undefined)
-        ? enterByGrant(tx, queue, base, args)
-        : enterByAge(tx, queue, base, args);
+    const position = positionAtEnd(tx, queue, base, args);
     if (position.state === "refused") return position;
     const joined = { ...position, expiresAt: storeContender(tx, args) };
     // If the waiter holds other locks, give it no key to watch. This makes it run `check` at once,
     // and `check` detects deadlocks.
-    return args.within === undefined
-      ? joined
-      : { ...joined, behind: undefined, ahead: undefined, granted: undefined };
+    return args.within === undefined ? joined : { ...joined, behind: undefined, ahead: undefined };
   },
   byPrefix,
 );
@@ -108,7 +100,12 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
  * Returns the position of a new contender at the end of the queue. Does not write the contender's
  * key.
  */
-function enterByAge(tx: Tx, { present, all }: Queue, base: number, args: EnterArgs): QueuePosition {
+function positionAtEnd(
+  tx: Tx,
+  { present, all }: Queue,
+  base: number,
+  args: EnterArgs,
+): QueuePosition {
   const { mode, weight = 1 } = args.record;
   const own: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };
   const rule = resolveRule(tx, args, all && present.length === 0);
@@ -181,15 +178,13 @@ function refuseTooHeavy(prefix: Bytes, rule: Rule, own: Contender): void {
 
 function positionOf(
   tx: Tx,
-  queue: Queue,
+  { present }: Queue,
   at: number,
   given: Rule,
   base: number,
   prefix: Bytes,
 ): QueuePosition {
-  const { present, grant } = queue;
   const own = present[at] as KeyValue;
-  if (grant !== undefined) return positionByGrant(tx, queue, base, own);
   const rule = readRule(tx, prefix, given);
   const byAge = contendersOf(rule, present);
   const { behind, ahead } = keysToWatch(rule, byAge, at);
@@ -402,25 +397,17 @@ export const proclaim: Procedure<ProclaimArgs, { readonly done: boolean }> = loc
   (args) => args.key,
 );
 
-/** The data for `explain`. Contenders are sorted by priority, then by age. */
+/** The data for `explain`. Contenders are sorted by age. */
 export interface Listing {
   readonly tokenBase: number;
   readonly now: number;
   /** For a semaphore in use: its stored permit limit. */
   readonly permits?: (Rule & { readonly kind: "permits" }) | undefined;
-  /** Set if a grant record, rather than arrival order, determines the holder. */
-  readonly granted?: ListedGrant | undefined;
   readonly contenders: readonly {
     readonly key: string;
     readonly created: number;
     readonly record: SeenRecord;
   }[];
-}
-
-export interface ListedGrant {
-  /** The holder's key. Undefined if the recorded holder is gone and has no successor yet. */
-  readonly key?: string | undefined;
-  readonly token?: number | undefined;
 }
 
 export interface ListArgs {
@@ -433,14 +420,12 @@ export const list: Procedure<ListArgs, Listing> = lockProcedure(
   "selection/contention/list@3",
   is.struct<ListArgs>({ prefix: is.prefix, permits: is.flag, etcdName: is.optional(is.flag) }),
   (tx, args) => {
-    const { present, grant } = readQueue(tx, args.prefix as Bytes);
-    const holder = currentHolder(tx, { present, grant });
+    const { present } = readQueue(tx, args.prefix as Bytes);
     return {
       tokenBase: tokenBase(tx, args.etcdName),
       now: tx.now,
       permits: args.permits ? readPermits(tx, args.prefix as Bytes) : undefined,
-      granted: grant && { key: holder?.kv.key, token: holder?.token },
-      contenders: (grant === undefined ? present : byPriority(present)).map((kv) => ({
+      contenders: present.map((kv) => ({
         key: kv.key,
         created: kv.createRevision,
         record: decodeRecord(kv),

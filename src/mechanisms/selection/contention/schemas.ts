@@ -20,7 +20,7 @@ export const withinSchema: is.Schema<Within> = is.struct({
 
 /** The fields of its record that a new contender chooses. Procedures write the others. */
 export const newContender: is.Schema<Omit<ContenderRecord, "since">> = is.struct<
-  Omit<ContenderRecord, "since" | "expiresAt" | "revoked" | "bell" | "stays">
+  Omit<ContenderRecord, "since" | "expiresAt" | "revoked">
 >({
   layout: is.oneOf(1),
   service: is.text,
@@ -30,7 +30,6 @@ export const newContender: is.Schema<Omit<ContenderRecord, "since">> = is.struct
   mode: is.optional(is.oneOf("read", "write")),
   weight: is.optional(is.positive),
   with: is.optional(keysSchema),
-  priority: is.optional(is.integer),
   revocable: is.optional(is.flag),
   value: is.optional(is.text),
 });

@@ -1,14 +1,12 @@
 /**
  * Lets a waiter learn from watch events that it holds the lock, so that it need not run `check`.
  *
- * The waiter starts from a revision at which its key existed, the lock had no grant record, and
- * `ahead` listed all older contenders. A key that is created later is younger, so the list can only
- * shrink.
+ * The waiter starts from a revision at which its key existed and `ahead` listed all older
+ * contenders. A key that is created later is younger, so the list can only shrink.
  *
  * Invariants:
  * - I1 The waiter holds the lock if the events after that revision delete every key of `ahead`, and
- *   change neither its own key nor the grant record. `check` would say the same at the revision of
- *   the last event.
+ *   do not change its own key. `check` would say the same at the revision of the last event.
  * - I2 That proof uses only watches of the whole queue, each of which starts where the last one
  *   stopped, and it uses only whole revisions. Watches of single keys have no order among them.
  * - I3 In every other case, the waiter runs `check`.
@@ -16,7 +14,6 @@
  *   places ahead of its own. So a release wakes at most two waiters.
  */
 import type { WatchEvent } from "../../../contract/keyspace.ts";
-import { grantKey } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { predecessorTrigger, type Trigger } from "./wake-up.ts";
 
@@ -41,7 +38,6 @@ export async function awaitSuccession(
   wait: Wait,
 ): Promise<boolean> {
   const ahead = new Set(place.ahead);
-  const grant = grantKey(prefix);
   let { revision } = place;
   let isInDoubt = false;
   while (ahead.size > 0) {
@@ -53,7 +49,7 @@ export async function awaitSuccession(
       for (const { kind, kv } of events) {
         const key = kv.key.slice(layer.prefix.length);
         if (kind === "delete") ahead.delete(key);
-        isInDoubt ||= key === place.key || key === grant;
+        isInDoubt ||= key === place.key;
         hasCaughtUp ||= key === watched;
         revision = kv.modRevision;
       }

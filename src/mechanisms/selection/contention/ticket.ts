@@ -6,14 +6,11 @@
  */
 import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
-import type { Procedure } from "../../../contract/procedure.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import { type PrimitiveObject, runProcedure } from "../../kit/object.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
 import type { QueuePosition } from "./contenders.ts";
-import { promote, release } from "./grant-procedures.ts";
-import { needsGrant } from "./grant.ts";
 import { contenderKey, type ContenderRecord } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { permitsKey } from "./permits.ts";
@@ -25,7 +22,7 @@ import { predecessorTrigger, type Trigger } from "./wake-up.ts";
 /** The fields of a contender's record that the caller chooses. */
 export interface Claim extends Pick<
   ContenderRecord,
-  "label" | "mode" | "weight" | "value" | "priority" | "revocable"
+  "label" | "mode" | "weight" | "value" | "revocable"
 > {
   /**
    * A plain value that etcd programs can read. It is stored at the caller's key instead of the
@@ -65,8 +62,6 @@ export interface Ticket {
   awaitChange(last: PositionReply, wait: Wait): Promise<boolean>;
   /** Reads the current position. `created` is the create revision of the keys. */
   check(created: number, signal: AbortSignal): Promise<PositionReply>;
-  /** Passes the lock to the next waiter if the recorded holder is gone. */
-  promote?(signal: AbortSignal): Promise<unknown>;
   /** Deletes the keys if their create revision is `created`. 0 matches any revision. */
   leave(created: number): Promise<unknown>;
   whyBlocked(position: QueuePosition): string;
@@ -94,20 +89,13 @@ export class SingleTicket implements Ticket {
   readonly keys: readonly [string];
   readonly #on: LockObject;
   readonly #attempt: Attempt;
-  /**
-   * True if this client knows that a grant record names the lock's holder. If this is false
-   * although the record exists, releasing the lock leaves the record stale. A waiter then repairs
-   * it with `promote`.
-   */
-  #hasGrant: boolean;
 
   /** `key` replaces the key that is derived from the session. */
   constructor(on: LockObject, attempt: Attempt, key?: string) {
-    const { session, claim } = attempt;
+    const { session } = attempt;
     this.keys = [key ?? contenderKey(on.prefix, session.lease, session.nextHold())];
     this.#on = on;
     this.#attempt = attempt;
-    this.#hasGrant = needsGrant(claim);
   }
 
   async join(): Promise<PositionReply> {
@@ -119,9 +107,7 @@ export class SingleTicket implements Ticket {
     const lease = session.lease.toString();
     const within = held && { held, places: [{ prefix, key }], rule };
     const args = { prefix, key, lease, record, rule, queue: mayWait, raw, within, etcdName };
-    const reply = await enterQueue(this.#on, args, time, signal);
-    this.#hasGrant ||= reply.result.granted === true;
-    return reply;
+    return await enterQueue(this.#on, args, time, signal);
   }
 
   async awaitChange({ result, revision }: PositionReply, wait: Wait): Promise<boolean> {
@@ -134,25 +120,19 @@ export class SingleTicket implements Ticket {
   }
 
   /** Returns the events that can change a position. With none, the waiter checks again at once. */
-  #triggers({ behind, granted }: QueuePosition): readonly Trigger[] {
+  #triggers({ behind }: QueuePosition): readonly Trigger[] {
     const { prefix, rule } = this.#on;
-    const own = granted === true ? [{ key: this.keys[0] }] : [];
-    if (behind === undefined) return own;
-    if (rule.kind !== "permits") return [...own, predecessorTrigger(behind)];
+    if (behind === undefined) return [];
+    if (rule.kind !== "permits") return [predecessorTrigger(behind)];
     // Any release, or a higher limit, can provide the missing permits.
-    return [...own, { key: prefix, isPrefix: true, without: "put" }, { key: permitsKey(prefix) }];
+    return [{ key: prefix, isPrefix: true, without: "put" }, { key: permitsKey(prefix) }];
   }
 
   async check(created: number, signal: AbortSignal): Promise<PositionReply> {
     const { prefix, rule, etcdName } = this.#on;
     const args = { key: this.keys[0], created, prefix, rule, held: this.#attempt.held, etcdName };
-    const reply = await this.#run(check, args, signal);
-    this.#hasGrant ||= reply.result.granted === true;
-    return reply;
-  }
-
-  promote(signal: AbortSignal): Promise<unknown> {
-    return this.#run(promote, { prefix: this.#on.prefix }, signal);
+    const timeoutMs = this.#attempt.time.requestTimeoutMs;
+    return await runProcedure(this.#on, check, args, { signal, timeoutMs });
   }
 
   leave(created: number): Promise<unknown> {
@@ -162,21 +142,10 @@ export class SingleTicket implements Ticket {
     const waits = held?.map((each) => waitsKey(each, key.slice(prefix.length)));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
     const options = { timeoutMs: session.ttlMs };
-    return this.#hasGrant
-      ? runProcedure(this.#on, release, { prefix, key, created, waits }, options)
-      : runProcedure(this.#on, leave, { key, created, waits, semaphore }, options);
+    return runProcedure(this.#on, leave, { key, created, waits, semaphore }, options);
   }
 
   whyBlocked(position: QueuePosition): string {
     return whyBlocked(position);
-  }
-
-  #run<A, R>(
-    procedure: Procedure<A, R>,
-    args: A,
-    signal?: AbortSignal,
-  ): Promise<ProcedureResult<R>> {
-    const timeoutMs = this.#attempt.time.requestTimeoutMs;
-    return runProcedure(this.#on, procedure, args, { signal, timeoutMs });
   }
 }

@@ -11,7 +11,6 @@ import { hasMissedEvents, type WatchEvent } from "../../../contract/keyspace.ts"
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { decodeRecord } from "./layout.ts";
 
 /** The events that wake a waiter. */
 export interface Trigger {
@@ -83,18 +82,7 @@ export async function waitForEvent(
   }
 }
 
-/**
- * Returns a trigger that fires when the contender at `key` leaves, or when `touch` rewrites its
- * key.
- */
+/** Returns a trigger that fires when the contender at `key` leaves. */
 export function predecessorTrigger(key: string): Trigger {
-  return { key, matches: (events) => events.some(isDeletedOrTouched) };
-}
-
-function isDeletedOrTouched({ kind, kv }: WatchEvent): boolean {
-  if (kind === "delete") return true;
-  // `touch` signals a wake-up through the `bell` counter. A value written by another program has no
-  // such counter, so treat every write to it as a wake-up.
-  const { layout, bell } = decodeRecord(kv);
-  return layout !== 1 || bell !== undefined;
+  return { key, without: "put" };
 }

@@ -12,15 +12,14 @@ export const electionDescriptor: Descriptor = {
   answers: {
     ...LOCK_ANSWERS,
     what: "which process leads",
-    how: "the candidate with the lowest create revision leads. With priority, and after handover, a stored grant names the leader",
+    how: "the candidate with the lowest create revision leads",
     speed: "a dead leader is replaced when its lease ends",
   },
   guarantee: "at most one leader by the backend's order; the token is its epoch",
   failureModes: HOLDER_FAILURES,
   layout: [
     "election/<name>/<lease in hex>[-<n>]",
-    'value: JSON {"layout":1,"service","host","pid","label","since","value","priority","bell"}',
-    "election/<name>/policy/grant, while a grant names the leader",
+    'value: JSON {"layout":1,"service","host","pid","label","since","value"}',
   ],
   handle: election,
   inspectOptions: {},

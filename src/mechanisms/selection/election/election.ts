@@ -33,12 +33,7 @@ import {
   HeldExclusive,
 } from "../contention/held-exclusive.ts";
 import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
-import {
-  type LockObject,
-  lockObject,
-  refuseIfShared,
-  requirePriority,
-} from "../contention/lock-object.ts";
+import { type LockObject, lockObject, refuseIfShared } from "../contention/lock-object.ts";
 import { proclaim } from "../contention/procedures.ts";
 import { SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
@@ -61,11 +56,6 @@ export interface ElectionOptions {
 export interface CampaignOptions extends Omit<QueueingOptions, "waitMs"> {
   /** The value that observers see while this candidate leads, such as its address. */
   readonly value?: string | undefined;
-  /**
-   * Higher priorities are elected first. The current leader is never preempted. Default: 0. See
-   * `LockClaim`.
-   */
-  readonly priority?: number | undefined;
 }
 
 export interface Leadership extends AsyncDisposable {
@@ -86,7 +76,8 @@ export interface Leadership extends AsyncDisposable {
   proclaim(value: string, options?: CallOptions): Promise<void>;
   resign(): Promise<void>;
   /**
-   * Passes leadership to another candidate in one atomic step, then aborts `signal` with CANCELLED.
+   * Resigns once another candidate waits. Returns `nobody` and keeps leading if none joins within
+   * `waitMs`. That candidate may leave just before this process resigns.
    */
   handover(options?: HandOverOptions): Promise<HandedOver>;
 }
@@ -148,11 +139,12 @@ export function election(
   const object = lockObject(on, ELECTION, name, { kind: "first" }, etcdName);
   const recipe: ElectionRecipe = {
     on: object,
-    claimOptions: { value: true, priority: true },
-    parseClaim: ({ value, priority } = {}) => {
-      requirePriority(object, priority);
-      return { label, value, priority, raw: etcdName ? utf8(value ?? "") : undefined };
-    },
+    claimOptions: { value: true },
+    parseClaim: ({ value } = {}) => ({
+      label,
+      value,
+      raw: etcdName ? utf8(value ?? "") : undefined,
+    }),
     newTicket: (attempt) => new SingleTicket(object, attempt),
     newHold: (acquired) => new HeldExclusive(object, acquired),
   };
@@ -182,7 +174,7 @@ export function election(
   };
 }
 
-type ElectionRecipe = Recipe<HeldExclusive, Pick<CampaignOptions, "value" | "priority">>;
+type ElectionRecipe = Recipe<HeldExclusive, Pick<CampaignOptions, "value">>;
 
 function leadership(on: LockObject, held: HeldExclusive): Leadership {
   return {
@@ -245,8 +237,7 @@ async function lead(
 
 function requireLead(object: string, work: unknown, given: LeadOptions | undefined): void {
   requireCallback(object, work);
-  if (given !== undefined)
-    requireKnownOptions(object, given, { signal: true, value: true, priority: true });
+  if (given !== undefined) requireKnownOptions(object, given, { signal: true, value: true });
   if (given?.signal !== undefined) return;
   const remedy = "Give the signal that ends it: lead(work, { signal: shutdown }).";
   throw fail("INVALID", { object, what: "lead was given no signal", remedy });

@@ -12,7 +12,7 @@ export const lockDescriptor: Descriptor = {
   answers: {
     ...LOCK_ANSWERS,
     what: "which process may act",
-    how: "the contender with the lowest create revision is the holder; each one waits for the one before it. With priority, and after handover, a stored grant names the holder",
+    how: "the contender with the lowest create revision is the holder; each one waits for the one before it",
     speed:
       "one round trip and one shared flush if the lock is free; a waiter takes over without a round trip",
   },
@@ -20,9 +20,7 @@ export const lockDescriptor: Descriptor = {
   failureModes: HOLDER_FAILURES,
   layout: [
     "lock/<name>/<lease in hex>[-<n>]",
-    'value: JSON {"layout":1,"service","host","pid","label","since","priority","revocable","revoked","bell"}',
-    "lock/<name>/policy/grant, while a grant names the holder",
-    'value: JSON {"layout":1,"key","created","since","token"}',
+    'value: JSON {"layout":1,"service","host","pid","label","since","revocable","revoked"}',
     "selection/waits/<held key>/<place>, for waiters that hold another lock",
   ],
   handle: lock,

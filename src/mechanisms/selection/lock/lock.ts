@@ -19,36 +19,23 @@ import type { Kind, Refused } from "../../kit/object.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
-import { markRevoked } from "../contention/grant-procedures.ts";
 import { HeldExclusive } from "../contention/held-exclusive.ts";
 import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
-import {
-  type LockObject,
-  lockObject,
-  refuseIfShared,
-  requirePriority,
-} from "../contention/lock-object.ts";
+import { type LockObject, lockObject, refuseIfShared } from "../contention/lock-object.ts";
 import { SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
+import { markRevoked } from "./procedures.ts";
 
 export const LOCK: Kind = {
   name: "lock",
   requires: { consistency: "linearizable", fencing: "monotonic" },
 };
 
-/** The lock's own options for acquiring. Neither can be combined with `etcdName`. */
+/** The lock's own options for acquiring. */
 export interface LockClaim {
   /**
-   * Higher priorities are served first, and equal priorities in arrival order. The holder is never
-   * preempted. Default: 0.
-   *
-   * Cannot be used on a name that `q.locks` is using. Cost: one more write and at most one more
-   * wake-up per change of holder.
-   */
-  readonly priority?: number | undefined;
-  /**
    * Lets `revoke()` abort the holder's signal with REVOKED. The holder keeps the lock until it
-   * releases. Cost: one watch.
+   * releases. Cannot be combined with `etcdName`. Cost: one watch.
    */
   readonly revocable?: boolean | undefined;
 }
@@ -98,11 +85,10 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
     name: object.name,
     ...acquirable<HeldExclusive, LockClaim>({
       on: object,
-      claimOptions: { priority: true, revocable: true },
-      parseClaim: ({ priority, revocable } = {}) => {
-        requirePriority(object, priority);
+      claimOptions: { revocable: true },
+      parseClaim: ({ revocable } = {}) => {
         if (revocable) refuseIfShared(object, "revocable");
-        return { label, priority, revocable };
+        return { label, revocable };
       },
       newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new HeldExclusive(object, acquired),

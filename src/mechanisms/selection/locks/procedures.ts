@@ -9,8 +9,7 @@
  * Cost: reads one range and writes one key per name. The names share `READ_LIMIT`, so that a join
  * fits in one transaction of any backend.
  */
-import { type Bytes, text } from "../../../base/bytes.ts";
-import { fail } from "../../../base/errors.ts";
+import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { tokenBase } from "../../kit/token.ts";
@@ -22,12 +21,7 @@ import {
   readQueue,
 } from "../contention/contenders.ts";
 import { refuseDeadlock } from "../contention/deadlock.ts";
-import {
-  type ContenderRecord,
-  decodeRecord,
-  encodeRecord,
-  grantKey,
-} from "../contention/layout.ts";
+import { type ContenderRecord, decodeRecord, encodeRecord } from "../contention/layout.ts";
 import { writeWaits, type Within } from "../contention/wait-records.ts";
 import { detach, expire, extendKey, leave } from "../contention/procedures.ts";
 import * as is from "../../kit/schema.ts";
@@ -84,11 +78,9 @@ export const enterAll: Procedure<EnterAllArgs, MultiPosition> = lockProcedure(
     const limit = Math.floor(READ_LIMIT / prefixes.length);
     const queues = prefixes.map((each): Queue => {
       const key = (each + suffix) as Bytes;
-      const { present, all, grant } = queue
+      const { present, all } = queue
         ? readFront(tx, each as Bytes, key, limit)
         : readQueue(tx, each as Bytes);
-      if (grant !== undefined || (!all && tx.get(grantKey(each)) !== undefined))
-        throw hasGrantError(each);
       return { present, all, own: present.findIndex((kv) => kv.key === key) };
     });
     // A retried request keeps the existing keys, because the create revision is the place in the
@@ -113,18 +105,6 @@ export const enterAll: Procedure<EnterAllArgs, MultiPosition> = lockProcedure(
   },
   ({ prefixes }) => prefixes.join("\n"),
 );
-
-/**
- * Returns the error for a lock that uses priorities or hand-overs. They override arrival order,
- * which `q.locks` needs to avoid deadlocks (I2).
- */
-function hasGrantError(prefix: string): Error {
-  return fail("INVALID", {
-    object: text(prefix as Bytes),
-    what: "is in use with a priority or a hand-over",
-    remedy: "Acquire it with q.lock, or use no priority or hand-over on names that q.locks takes.",
-  });
-}
 
 /**
  * Returns the holder and the number of waiters of `queues[at]`. `at` is -1 if no queue blocks the
@@ -170,10 +150,7 @@ export const checkAll: Procedure<CheckAllArgs, MultiPosition> = lockProcedure(
   }),
   (tx, { prefixes, suffix, created, held }) => {
     const queues = prefixes.map((each): Queue => {
-      const { present, grant } = readQueue(tx, each as Bytes);
-      // A hand-over normally fails if a `q.locks` call is waiting. But it reads only the front of a
-      // long queue, so it may have missed this call.
-      if (grant !== undefined) throw hasGrantError(each);
+      const { present } = readQueue(tx, each as Bytes);
       const own = present.findIndex(
         (kv) => kv.key === each + suffix && kv.createRevision === created,
       );

@@ -47,20 +47,20 @@ export function leaseCases(test: Test): void {
     assert.ok(first.token < lease.token && lease.token < held.token && held.token < last.token);
   });
 
-  test("[LEA-1] a lease that gets a lock by hand-over has the token of the grant", async ({
+  test("[LEA-1] a lease that gets a lock by hand-over keeps its place and its token", async ({
     a,
     b,
   }) => {
     const held = await a.lock("handed").acquire();
-    const older = a.lock("handed").acquire();
+    const waiting = b.lock("handed").lease(PATIENT);
     await untilWaiting(a.lock("handed"), 1);
-    const waiting = b.lock("handed", { label: "heir" }).lease(PATIENT);
+    const younger = a.lock("handed").acquire();
     await untilWaiting(a.lock("handed"), 2);
-    assert.ok((await held.handover({ to: "heir" })).ok);
+    assert.ok((await held.handover()).ok);
     const lease = expectLease(await waiting);
     assert.equal((await a.lock("handed").explain()).holders[0]?.token, lease.token);
     await a.lock("handed").releaseLease(lease.id);
-    await using next = await older;
+    await using next = await younger;
     assert.ok(next.token > lease.token);
   });
 

@@ -167,31 +167,6 @@ test("[SEL-37] a waiter that was paused past its lease does not act on old event
   assert.deepEqual(waiter, {});
 });
 
-test("[SEL-37] a waiter does not take the lock if a priority has overtaken it", async () => {
-  await using x = await heldLock();
-  const resume = x.delayEvents();
-  const waiter = await x.join(lock(x.view, "x").acquire());
-  const urgent = await x.join(x.q.lock("x").acquire({ priority: 1 }));
-  await x.holder.release();
-  await resume();
-  assert.deepEqual({ ...waiter }, {});
-  await (urgent.held ?? assert.fail("the priority was ignored")).release();
-  await x.settle();
-  assert.ok((waiter.held?.token ?? 0) > (urgent.held?.token ?? Infinity));
-});
-
-for (const place of [1, 2, 3, AHEAD_MAX + 2])
-  test(`[SEL-37] a handover to waiter ${place + 1} wakes it, and the first waiter keeps waiting`, async () => {
-    await using x = await heldLock();
-    const first = await x.join(lock(x.view, "x").acquire());
-    for (let at = 1; at < place; at++) await x.join(lock(x.view, "x").acquire());
-    const chosen = await x.join(lock(x.view, "x", { label: "chosen" }).acquire());
-    await x.holder.handover({ to: "chosen" });
-    await x.settle();
-    assert.ok(chosen.held);
-    assert.deepEqual(first, {});
-  });
-
 test("[SEL-37] a waiter sees a revocation that came before it learned that it holds the lock", async () => {
   await using x = await heldLock();
   const resume = x.delayEvents();

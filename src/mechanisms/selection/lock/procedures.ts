@@ -1,0 +1,42 @@
+/**
+ * The lock's own procedure, which asks the holder to release. The others are in `contention`.
+ *
+ * Cost: reads one range and writes one key.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { Procedure } from "../../../contract/procedure.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { lockProcedure } from "../../kit/procedure.ts";
+import * as is from "../../kit/schema.ts";
+import { READ_LIMIT } from "../contention/contenders.ts";
+import { decodeRecord, describe, isContender, updateRecord } from "../contention/layout.ts";
+
+export interface RevokeArgs {
+  readonly prefix: string;
+  readonly reason: string;
+  /** The caller, as `service@host`. */
+  readonly by: string;
+}
+
+export interface RevokeResult {
+  readonly state: "asked" | "free" | "not-revocable";
+  readonly holder?: string | undefined;
+}
+
+/** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
+export const markRevoked: Procedure<RevokeArgs, RevokeResult> = lockProcedure(
+  "selection/contention/revoke@1",
+  is.struct<RevokeArgs>({ prefix: is.prefix, reason: is.text, by: is.text }),
+  (tx, { prefix, reason, by }) => {
+    const from = prefix as Bytes;
+    const front = tx.byAge(from, prefixEnd(from), { limit: READ_LIMIT });
+    const owner = front.find((kv) => isContender(from, kv.key));
+    if (owner === undefined) return { state: "free" };
+    const record = decodeRecord(owner);
+    const holder = describe(record, owner.key);
+    if (record.revocable !== true) return { state: "not-revocable", holder };
+    tx.put(owner.key, updateRecord(owner, { revoked: { reason, by } }), { lease: owner.lease });
+    return { state: "asked", holder };
+  },
+  ({ prefix }) => `${prefix}revoke`,
+);
