@@ -70,7 +70,10 @@ export type MoveStep =
   | { readonly kind: "close"; readonly id: string; readonly other: string }
   | { readonly kind: "finish"; readonly id: string }
   | { readonly kind: "reopen"; readonly id: string }
-  /** Takes the numbers of the closed source. Throws CONFIG if the store has data. */
+  /**
+   * Takes the numbers of the closed source. Throws CONFIG if the store has data, and
+   * GUARANTEE on etcd, which cannot be a target.
+   */
   | {
       readonly kind: "begin";
       readonly id: string;

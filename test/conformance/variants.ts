@@ -26,7 +26,7 @@ import { postgresMissing, startPostgres } from "../backends/postgres/postgres-pr
 import type { RedisProcess } from "../backends/redis/redis-process.ts";
 import { programMissing, redisMissing, startRedis } from "../backends/redis/redis-process.ts";
 import { keysOf, startCluster } from "../backends/redis/topologies.ts";
-import { complete, load, move } from "./keyspace/move-steps.ts";
+import { move } from "./keyspace/move-steps.ts";
 import { TIER } from "../support/effort.ts";
 import { startServer } from "../../src/server/index.ts";
 
@@ -152,21 +152,6 @@ export const etcdApiVariant: Variant = {
   open: async () => {
     const server = await startServer({ listen: "127.0.0.1:0" });
     return etcdClients(server.url.replace("quorate://", ""), () => server.close());
-  },
-};
-
-/** An etcd that has been the target of a move, so that its clients translate each revision. */
-const movedEtcdVariant: Variant = {
-  name: "etcd after a move",
-  skip: etcdMissing,
-  open: async () => {
-    const open = await etcdVariant.open();
-    await using source = await connect("memory:");
-    await source.kv.put("moved", "along");
-    const { keyspace } = (await open.client("mover")).commitment;
-    await load(source.commitment.keyspace, keyspace, "before");
-    await complete(keyspace, "open", "before");
-    return open;
   },
 };
 
@@ -301,9 +286,7 @@ const tierVariants = byTier[TIER ?? ""] ?? [...builtIn, ...services];
 /** Set QUORATE_BACKEND to a variant's name, such as `postgres://`, to run only that variant. */
 const only = process.env["QUORATE_BACKEND"];
 const named =
-  only === undefined
-    ? undefined
-    : [...all, movedEtcdVariant, storageVariant].filter(({ name }) => name === only);
+  only === undefined ? undefined : [...all, storageVariant].filter(({ name }) => name === only);
 
 /** The backends on which the primitives' tests run. */
 export const variants: readonly Variant[] = named ?? tierVariants;

@@ -15,8 +15,6 @@ import type { WatchCreateRequest } from "../../wire/etcd/messages.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import { openEtcd } from "./etcd.ts";
 
-const EMPTY_READ = METHODS.txn.response.encode({ succeeded: true, responses: [{ range: {} }] });
-
 /**
  * Opens the backend on a fake gRPC client. By default, the fake never replies. Pass `parts` to
  * override its methods.
@@ -64,9 +62,8 @@ test("[ETCD-8] a malformed reply fails only its own call or watch, with PROTOCOL
   // A watch response whose only event has no key.
   const keylessEvent = METHODS.watch.response.encode({ events: [{}] });
   let watched: Uint8Array = noise;
-  let unary = EMPTY_READ;
   const keyspace = await openFakeEtcd({
-    unary: () => Promise.resolve(unary),
+    unary: () => Promise.resolve(noise),
     duplex: (path, handler) => {
       const reply = path === METHODS.watch.path ? watched : noise;
       const send = (): void => hostClock.soon(() => handler.received(reply));
@@ -77,7 +74,6 @@ test("[ETCD-8] a malformed reply fails only its own call or watch, with PROTOCOL
   await assert.rejects(keyspace.watch({ key: utf8("a") }).ready, isProtocol);
   watched = keylessEvent;
   await assert.rejects(keyspace.watch({ key: utf8("a") }).ready, isProtocol);
-  unary = noise;
   await assert.rejects(keyspace.call({ kind: "leaseKeepAlive", id: 1n }), isProtocol);
   await assert.rejects(
     keyspace.call({ kind: "put", key: utf8("a"), value: utf8("1") }),
@@ -92,7 +88,6 @@ test("[ETCD-3] an idle watch resumes from its last progress notification, and hi
   const { request, response } = METHODS.watch;
   const requests: WatchCreateRequest[] = [];
   const keyspace = await openFakeEtcd({
-    unary: () => Promise.resolve(EMPTY_READ),
     duplex: (_, handler) => {
       const send = (bytes: Uint8Array): void => {
         requests.push(request.decode(bytes).create as WatchCreateRequest);

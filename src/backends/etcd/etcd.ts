@@ -7,7 +7,6 @@
  *   retried until its timeout.
  * - I2 Reads are retried.
  * - I3 Leases and revisions are etcd's own, so other etcd clients can see which locks are held.
- *   Only a store that has been the target of a move translates its revisions (`translate.ts`).
  * - I4 A call that times out or is aborted is cancelled at the server.
  *
  * Cost: one round trip per call, and two for a lease. `status` makes four in parallel. For procedures, see
@@ -15,7 +14,7 @@
  *
  * Not supported: request deduplication, and alarm kinds that etcd does not have.
  */
-import { asFailure, fail, failure, QuorateError } from "../../base/errors.ts";
+import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
@@ -44,11 +43,8 @@ import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
 import { GrpcStatus } from "../../base/ports/grpc.ts";
 import type { GrpcClient } from "../../base/ports/grpc.ts";
-import { Gate } from "./gate.ts";
-import { GatedWatch, type WatchPorts } from "./gated-watch.ts";
-import { CLOSED_KEY } from "./move-record.ts";
-import { performMove } from "./moves.ts";
-import { HIDDEN, type Send } from "./origins.ts";
+import { CLOSED_KEY, Gate } from "./gate.ts";
+import { performMove, type Send } from "./moves.ts";
 import { readTokenBase } from "./token-base.ts";
 import { EtcdWatch } from "./watch.ts";
 
@@ -105,7 +101,7 @@ class Etcd implements Keyspace {
   readonly #evaluate: Evaluate;
   readonly #gate: Gate;
   #isPollingGate = false;
-  readonly #watches = new Set<GatedWatch>();
+  readonly #watches = new Set<EtcdWatch>();
   readonly #listeners = new Set<(state: WireState) => void>();
   #state: WireState = "connected";
   /** Set if the last attempt could not reach etcd. */
@@ -118,8 +114,7 @@ class Etcd implements Keyspace {
     this.label = options.label;
     this.#options = options;
     const { clock, entropy } = options;
-    const renumbered = (tokenBase: number): void => this.#renumbered(tokenBase);
-    this.#gate = new Gate({ label: this.label, clock, renumbered });
+    this.#gate = new Gate((request, signal) => this.#send(request, signal), this.label);
     this.#evaluate = optimistic(this, {
       clock,
       entropy,
@@ -128,7 +123,6 @@ class Etcd implements Keyspace {
         return clock.wallMs();
       },
       tokenBase: () => this.#tokenBase,
-      epoch: () => this.#gate.origins?.loadEnd ?? 0,
       transact: (...given) => this.#call(...given),
     });
   }
@@ -139,7 +133,7 @@ class Etcd implements Keyspace {
    */
   loadTokenBase(): Promise<void> {
     this.#loadingTokenBase ??= readTokenBase(this, this.#options.clock.wallMs())
-      .then((base) => void (this.#tokenBase ||= base))
+      .then((base) => void (this.#tokenBase = base))
       .finally(() => (this.#loadingTokenBase = undefined));
     return this.#loadingTokenBase;
   }
@@ -181,16 +175,9 @@ class Etcd implements Keyspace {
         clock.soon(() => sink.ended(reason));
         return { resume: () => {}, cancel: () => {} };
       }
-      const ports: WatchPorts = {
-        clock,
-        confirm: (signal) =>
-          this.#gate.isConfirmedWithin(GATE_POLL_MS) ? undefined : this.#askGate(signal),
-        origins: () => this.#gate.origins,
-        sender: (signal) => this.#sender(signal),
-        open: (...given) => new EtcdWatch(this.#options, ...given),
-        onClose: () => this.#watches.delete(opened),
-      };
-      const opened: GatedWatch = new GatedWatch(ports, request, sink);
+      const opened: EtcdWatch = new EtcdWatch(this.#options, request, sink, () =>
+        this.#watches.delete(opened),
+      );
       this.#watches.add(opened);
       if (!this.#isPollingGate) void this.#pollGate();
       return opened;
@@ -202,27 +189,14 @@ class Etcd implements Keyspace {
     while (this.#watches.size > 0) {
       await sleep(idle(this.#options.clock), GATE_POLL_MS);
       if (this.#watches.size === 0 || this.#state !== "connected") continue;
-      await this.#askGate(undefined, GATE_POLL_MS).catch((error: unknown) => {
-        if (QuorateError.is(error, "MOVED"))
-          for (const watch of [...this.#watches]) watch.end(error.failure);
-      });
+      await this.call({ kind: "range", key: CLOSED_KEY }, { timeoutMs: GATE_POLL_MS }).catch(
+        (error: unknown) => {
+          if (QuorateError.is(error, "MOVED"))
+            for (const watch of [...this.#watches]) watch.end(error.failure);
+        },
+      );
     }
     this.#isPollingGate = false;
-  }
-
-  #askGate(signal: AbortSignal | undefined, timeoutMs?: number): Promise<unknown> {
-    return this.call({ kind: "range", key: CLOSED_KEY, countOnly: true }, { signal, timeoutMs });
-  }
-
-  #renumbered(tokenBase: number): void {
-    this.#tokenBase = tokenBase;
-    const reason = failure("COMPACTED", {
-      object: `watch at ${this.label}`,
-      what: "began before data was moved into this store",
-      remedy: "Read the range again, then watch from the next revision.",
-      details: { compactRevision: this.#gate.origins?.first ?? 0 },
-    });
-    for (const watch of [...this.#watches]) if (watch.hasStarted) watch.end(reason);
   }
 
   run<A, R>(
@@ -269,12 +243,9 @@ class Etcd implements Keyspace {
     const backoff = new Backoff(this.#options, PAUSES);
     const wanted = (): boolean => !signal.aborted && this.#state !== "closed";
     for (;;) {
-      if (deadline() === -Infinity) return { ok: false, failure: this.#withdrawn(request) };
       state.sent = true;
       try {
-        const response = await this.#gate.pass(request, this.#sender(signal));
-        if (response === undefined && wanted()) continue;
-        if (response === undefined) return { ok: false, failure: this.#withdrawn(request) };
+        const response = await this.#gate.pass(request, signal);
         this.#connectionError = undefined;
         this.#setState("connected");
         return { ok: true, response };
@@ -301,15 +272,6 @@ class Etcd implements Keyspace {
     const object = `${request.kind} at ${this.label}`;
     const failed = failureOf(status, object);
     return changesState(request) ? failed : { ...failed, outcome: "definite" };
-  }
-
-  #withdrawn({ kind }: contract.Request): Failure {
-    const [object, what] = [`${kind} at ${this.label}`, "was withdrawn before it took effect"];
-    return failure("TIMEOUT", { object, what, remedy: "Try again.", outcome: "definite" });
-  }
-
-  #sender(signal: AbortSignal): Send {
-    return ((request) => this.#send(request, signal)) as Send;
   }
 
   async #send(request: contract.Request, signal: AbortSignal): Promise<contract.Response> {
@@ -345,7 +307,7 @@ class Etcd implements Keyspace {
       case "move":
         // The token base is part of a store's identity, so it must not appear during a move.
         await this.#loadingTokenBase?.catch(() => {});
-        return await performMove(this.#sender(signal), request.step);
+        return await performMove(((each) => this.#send(each, signal)) as Send, request.step);
       case "run":
       case "callerOpen":
       case "callerClose":
@@ -412,8 +374,7 @@ class Etcd implements Keyspace {
   }
 
   async #status(signal: AbortSignal): Promise<contract.StatusResponse> {
-    const rangeEnd = this.#gate.origins === undefined ? OPEN_END : HIDDEN;
-    const everything = { key: OPEN_END, rangeEnd, countOnly: true };
+    const everything = { key: OPEN_END, rangeEnd: OPEN_END, countOnly: true };
     const nothing: Init<Empty> = {};
     const [status, range, leases, alarms] = await Promise.all([
       this.#unary(METHODS.status, nothing, signal),

@@ -31,6 +31,7 @@ export class EtcdWatch implements WatchHandle {
   readonly #clock: Clock;
   readonly #request: WatchRequest;
   readonly #sink: WatchSink;
+  readonly #onClose: () => void;
   readonly #backoff: Backoff;
   #stream: GrpcStream | undefined;
   #cancelReopen: Cancel = () => {};
@@ -46,12 +47,14 @@ export class EtcdWatch implements WatchHandle {
     ports: { readonly client: GrpcClient; readonly clock: Clock; readonly entropy: Entropy },
     request: WatchRequest,
     sink: WatchSink,
+    onClose: () => void,
   ) {
     this.#client = ports.client;
     this.#clock = ports.clock;
     this.#backoff = new Backoff(ports);
     this.#request = request;
     this.#sink = sink;
+    this.#onClose = onClose;
     this.#next = Math.max(0, request.startRevision ?? 0);
     this.#open();
   }
@@ -74,6 +77,7 @@ export class EtcdWatch implements WatchHandle {
     this.#ended = true;
     this.#cancelReopen();
     this.#stream?.cancel();
+    this.#onClose();
   }
 
   #open(): void {

@@ -84,11 +84,6 @@ export interface PumpOptions {
    */
   readonly tokenBase?: (() => number) | undefined;
   /**
-   * Changes when a move replaces the store's data. What was read or evaluated before is then dropped.
-   * This needs `transact`.
-   */
-  readonly epoch?: (() => number) | undefined;
-  /**
    * Sends a commit. `deadline` returns the monotonic time after which it should not take effect. If
    * the backend drops it for that reason, it throws a definite TIMEOUT. Default: `keyspace.call`.
    */
@@ -128,7 +123,6 @@ interface Cache extends ReadCache {
 interface Round {
   readonly queue: Queue;
   readonly jobs: readonly Job[];
-  readonly epoch: number | undefined;
 }
 
 interface Queue {
@@ -136,8 +130,6 @@ interface Queue {
   pumping: boolean;
   /** The read results cached by this queue's previous batch, if any. */
   cache?: Cache | undefined;
-  /** The epoch in which that batch began. */
-  epoch?: number | undefined;
   /**
    * True if the next batch is limited to a single call. Set after the backend rejects a commit, to
    * find the call that caused the rejection.
@@ -237,10 +229,8 @@ class Pump {
   async #attempt(queue: Queue): Promise<void> {
     const jobs = queue.jobs.slice(0, queue.runsSingleCall ? 1 : CALLS_MAX);
     queue.runsSingleCall = false;
-    const epoch = this.#options.epoch?.();
-    if (queue.epoch !== epoch) [queue.epoch, queue.cache] = [epoch, undefined];
     try {
-      await this.#round({ queue, jobs, epoch });
+      await this.#round({ queue, jobs });
     } catch (error) {
       queue.cache = undefined;
       this.#fail(queue, jobs, asFailure(error, this.#keyspace.label));
@@ -251,7 +241,6 @@ class Pump {
   async #round(round: Round): Promise<void> {
     const { queue, jobs } = round;
     const { cache, evaluation } = await this.#fetchAndEvaluate(round);
-    if (this.#isOutdated(round)) return;
     const { outcomes, writes } = evaluation;
     const batch = jobs.slice(0, outcomes.length);
     queue.cache = cache;
@@ -337,9 +326,7 @@ class Pump {
     jobs.forEach((job, at) => (job.state.sent = wrote(outcomes[at])));
     const writers = jobs.filter((job) => job.state.sent);
     const deadline = (): number =>
-      this.#isOutdated(round)
-        ? -Infinity
-        : Math.min(...writers.map((job) => (job.abandoned ? -Infinity : job.deadline)));
+      Math.min(...writers.map((job) => (job.abandoned ? -Infinity : job.deadline)));
     const { transact = (txn, options) => this.#keyspace.call(txn, options) } = this.#options;
     const freshFor = this.#calls;
     let committed: TxnResponse;
@@ -359,10 +346,6 @@ class Pump {
     queue.cache = { revision: committed.revision, results: new Map(), freshFor };
     cacheResults(queue.cache, reads, committed);
     await this.#handleConflict(queue, jobs);
-  }
-
-  #isOutdated({ epoch }: Round): boolean {
-    return epoch !== this.#options.epoch?.();
   }
 
   /** Handles a commit that the backend rejected or whose outcome is unknown. */

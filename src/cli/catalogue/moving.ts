@@ -12,7 +12,7 @@ export const MOVING: readonly CommandSpec[] = [
     path: "migrate",
     operands: "",
     summary: "Move all data to an empty store on another backend, and close the old store for good",
-    details: `Jobs, runs, deadlines, positions and fencing tokens come along. Users and roles do not.
+    details: `Jobs, runs, deadlines, positions and fencing tokens come along. Users and roles do not. etcd can only be the source.
 
 It closes the source, copies it, waits for the source's sessions to expire, verifies the copy, and opens the target.
 Meanwhile the clients of both stores get the error MOVED, so the two never serve at once. Then restart your programs with the new URL.
@@ -58,7 +58,7 @@ If it stops halfway, run it again with the same file, or add --cancel. The file 
     path: "import",
     operands: "<file>",
     summary: "Load a file that export has written into an empty store",
-    details: `The store at --url opens once its copy is verified. A file that is damaged or cut short is refused.
+    details: `The store at --url opens once its copy is verified. It cannot be etcd. A file that is damaged or cut short is refused.
 Import a file into one store only: two stores would each run the same jobs, and grant the same locks.
 
 If it stops halfway, run it again to continue, or add --cancel.`,

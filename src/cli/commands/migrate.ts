@@ -10,7 +10,7 @@ import type { Flags } from "../flags.ts";
 import { exportSource, ExportTarget } from "../move/export-file.ts";
 import type { Finding } from "../move/findings.ts";
 import { cancel, inspect, judge, locate, type Move, requireFit, run } from "../move/move.ts";
-import { Stores } from "../move/open.ts";
+import { requireLoadable, Stores } from "../move/open.ts";
 import type { Source, Target } from "../move/side.ts";
 import type { Survey } from "../move/survey.ts";
 import { showProgress } from "../progress.ts";
@@ -21,6 +21,7 @@ type OpenSides = (creates: boolean) => Promise<Pick<Move, "source" | "target" | 
 
 export const migrate: CommandHandler = async (context, _operands, flags) => {
   const [from, to] = [flags.text("from") ?? "", flags.text("to") ?? ""];
+  requireLoadable(to);
   await using stores = new Stores(context, from, to);
   const source = await stores.source(from);
   const target: OpenTarget = (creates) => stores.target(to, creates);
@@ -46,6 +47,7 @@ export const exportFile: CommandHandler = async (context, [file = ""], flags) =>
 };
 
 export const importFile: CommandHandler = async (context, [file = ""], flags) => {
+  requireLoadable(context.url);
   await using stores = new Stores(context);
   const sides: OpenSides = async (creates) => {
     const target = await stores.target(context.url, creates);

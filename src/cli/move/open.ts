@@ -91,6 +91,16 @@ export class Stores implements AsyncDisposable {
   }
 }
 
+/** Throws CONFIG unless a move can load the store at `url`. It opens nothing. */
+export function requireLoadable(url: string): void {
+  if (kindOf(url) !== "etcd") return;
+  throw fail("CONFIG", {
+    object: `url ${redactUrl(url)}`,
+    what: "cannot be the target of a move, because etcd cannot store keys with their revisions",
+    remedy: "Give a file:, quorate://, postgres:// or redis:// URL.",
+  });
+}
+
 function kindOf(url: string): SideKind {
   if (/^(file:|quorates?:\/\/)/.test(url)) return "quorate";
   const kind = /^(postgres|redis|etcd)(ql|s)?:\/\//.exec(url)?.[1];

@@ -1,6 +1,6 @@
 /**
  * Tests the steps of a move on every backend. A move concerns the whole store, so the tests of one
- * backend run in order: the store is first a target, and then a source.
+ * backend run in order: the store is first a target, and then a source. etcd is only a source.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -79,8 +79,7 @@ for (const variant of variants) {
         const success = Array.from({ length: 100 }, (_, at) => put(utf8(`many/${from + at}`)));
         await source.call({ kind: "txn", compare: [], success, failure: [] } as Request);
       }
-      // Behind its etcd API, a Quorate server does not know of the move, and would fire the deadline.
-      await old.queue("emails").add("later", variant === etcdApiVariant ? {} : { delayMs: 1 });
+      await old.queue("emails").add("later", { delayMs: 1 });
       oldToken = await old.lock("report").run(({ token }) => token);
       await move(source, { ...CLOSE, id: "in" });
     });
@@ -89,83 +88,97 @@ for (const variant of variants) {
       clearInterval(alive);
     });
 
-    if (variant.name.startsWith("etcd"))
-      test("[MOVE-7] the keys of a move are reserved", async () => {
+    if (variant.name.startsWith("etcd")) {
+      test("[MOVE-7] etcd is refused as a target, and the keys of a move are reserved", async () => {
+        await failsWith(load(source, store, "in"), "GUARANTEE");
         await failsWith(store.call(put(utf8("quorate/closed"))), "PERMISSION_DENIED");
       });
 
-    test("[MOVE-5] a store that has data is refused as a target", async () => {
-      await store.call(put(key));
-      assert.match((await failsWith(load(source, store, "full"), "CONFIG")).message, /has data/);
-      await store.call({ kind: "deleteRange", key });
-    });
-
-    test("[MOVE-2] [MOVE-5] a loading target refuses clients, and is empty after a discard", async () => {
-      await load(source, store, "first");
-      await assertRefuses(q, lease, /is not open yet/);
-      await assertRefuses(await open.client("late"), lease, /loading old:/);
-      await failsWith(move(store, { ...CLOSE, id: "other" }), "INVALID");
-      await complete(store, "discard", "first");
-      assert.deepEqual(await keysOf(store), []);
-      assert.equal((await store.call({ kind: "leaseTimeToLive", id: lease })).ttlMs, -1);
-      await failsWith(move(store, { kind: "open", id: "first" }), "INVALID");
-      await failsWith(load(source, store, "first"), "INVALID");
-    });
-
-    test("[MOVE-6] [MOVE-3] a target gets keys, revisions and leases, also if each step is repeated", async () => {
-      for (let runs = 0; runs < 2; runs++) await load(source, store, "in");
-      assert.equal((await pagesOf(source)).length, 2);
-      assert.deepEqual(await keysOf(store), await keysOf(source));
-      const [kv] = await keysOf(source);
-      for (const wrong of [
-        { modRevision: 2 ** 52 },
-        { version: 0 },
-        { lease: 1n },
-        { key: EMPTY },
-      ]) {
-        const page = { kvs: [{ ...kv, ...wrong }], leases: [] } as never;
-        await failsWith(
-          move(store, { kind: "load", id: "in", ...(page as object) } as never),
-          "INVALID",
-        );
-      }
-      for (let runs = 0; runs < 2; runs++) await complete(store, "open", "in");
-      await failsWith(move(store, { kind: "discard", id: "in" }), "INVALID");
-      const sort = { target: "create", order: "ascend" } as const;
-      const { kvs, revision } = await store.call({
-        kind: "range",
-        key: utf8("plain/"),
-        end: utf8("plain0"),
-        sort,
-      });
-      assert.deepEqual(
-        kvs.map((each) => each.key.slice(6)),
-        ["z", "a", "m", "\0\xff"],
-      );
-      const theirs = await keysOf(source);
-      for (const each of kvs)
+      test("[MOVE-7] the pages of etcd have its keys and their leases", async () => {
+        await store.call({ kind: "leaseGrant", id: lease, ttlMs: 600_000 });
+        const kvs = await keysOf(source);
+        await Promise.all(kvs.map((kv) => store.call(put(kv.key, kv.lease))));
+        const leases = (await pagesOf(store)).flatMap((page) => page.leases);
+        assert.deepEqual(leases, [{ id: lease, ttlMs: 600_000 }]);
         assert.deepEqual(
-          { ...each },
-          theirs.find((one) => one.key === each.key),
+          (await keysOf(store)).map((kv) => kv.key),
+          kvs.map((kv) => kv.key),
         );
-      assert.ok(revision > (await move(source, { kind: "show" })).revision);
-      const kept = await store.call({ kind: "leaseTimeToLive", id: lease, keys: true });
-      assert.deepEqual([kept.grantedTtlMs, kept.keys], [600_000, ["plain/\0\xff"]]);
-    });
+      });
+    } else {
+      test("[MOVE-5] a store that has data is refused as a target", async () => {
+        await store.call(put(key));
+        assert.match((await failsWith(load(source, store, "full"), "CONFIG")).message, /has data/);
+        await store.call({ kind: "deleteRange", key });
+      });
 
-    test("[MOVE-6] a client that was connected before gets higher tokens, and deadlines fire", async () => {
-      const tokens = [oldToken];
-      for (const each of [q, await open.client("new"), q])
-        tokens.push(await each.lock("report").run(({ token }) => token));
-      assert.deepEqual(
-        tokens,
-        [...new Set(tokens)].toSorted((a, b) => a - b),
-      );
-      await until(
-        async () => (await q.queue("emails").explain()).ready === 1,
-        () => "the job is due",
-      );
-    });
+      test("[MOVE-2] [MOVE-5] a loading target refuses clients, and is empty after a discard", async () => {
+        await load(source, store, "first");
+        await assertRefuses(q, lease, /is not open yet/);
+        await assertRefuses(await open.client("late"), lease, /loading old:/);
+        await failsWith(move(store, { ...CLOSE, id: "other" }), "INVALID");
+        await complete(store, "discard", "first");
+        assert.deepEqual(await keysOf(store), []);
+        assert.equal((await store.call({ kind: "leaseTimeToLive", id: lease })).ttlMs, -1);
+        await failsWith(move(store, { kind: "open", id: "first" }), "INVALID");
+        await failsWith(load(source, store, "first"), "INVALID");
+      });
+
+      test("[MOVE-6] [MOVE-3] a target gets keys, revisions and leases, also if each step is repeated", async () => {
+        for (let runs = 0; runs < 2; runs++) await load(source, store, "in");
+        assert.equal((await pagesOf(source)).length, 2);
+        assert.deepEqual(await keysOf(store), await keysOf(source));
+        const [kv] = await keysOf(source);
+        for (const wrong of [
+          { modRevision: 2 ** 52 },
+          { version: 0 },
+          { lease: 1n },
+          { key: EMPTY },
+        ]) {
+          const page = { kvs: [{ ...kv, ...wrong }], leases: [] } as never;
+          await failsWith(
+            move(store, { kind: "load", id: "in", ...(page as object) } as never),
+            "INVALID",
+          );
+        }
+        for (let runs = 0; runs < 2; runs++) await complete(store, "open", "in");
+        await failsWith(move(store, { kind: "discard", id: "in" }), "INVALID");
+        const sort = { target: "create", order: "ascend" } as const;
+        const { kvs, revision } = await store.call({
+          kind: "range",
+          key: utf8("plain/"),
+          end: utf8("plain0"),
+          sort,
+        });
+        assert.deepEqual(
+          kvs.map((each) => each.key.slice(6)),
+          ["z", "a", "m", "\0\xff"],
+        );
+        const theirs = await keysOf(source);
+        for (const each of kvs)
+          assert.deepEqual(
+            { ...each },
+            theirs.find((one) => one.key === each.key),
+          );
+        assert.ok(revision > (await move(source, { kind: "show" })).revision);
+        const kept = await store.call({ kind: "leaseTimeToLive", id: lease, keys: true });
+        assert.deepEqual([kept.grantedTtlMs, kept.keys], [600_000, ["plain/\0\xff"]]);
+      });
+
+      test("[MOVE-6] a client that was connected before gets higher tokens, and deadlines fire", async () => {
+        const tokens = [oldToken];
+        for (const each of [q, await open.client("new"), q])
+          tokens.push(await each.lock("report").run(({ token }) => token));
+        assert.deepEqual(
+          tokens,
+          [...new Set(tokens)].toSorted((a, b) => a - b),
+        );
+        await until(
+          async () => (await q.queue("emails").explain()).ready === 1,
+          () => "the job is due",
+        );
+      });
+    }
 
     test("[MOVE-1] the closed store has every acknowledged write, and no other", async () => {
       const acknowledged: string[] = [];
@@ -220,6 +233,7 @@ for (const variant of variants) {
       await watch.ready;
       const watching = failsWith(watch[Symbol.asyncIterator]().next(), "MOVED");
       // A Quorate server fires deadlines itself, so only `quorate://` can close it.
+      // Behind its etcd API, a Quorate server does not know of the move, and would fire the deadline.
       if (variant !== etcdApiVariant) await q.queue("emails").add("soon", { delayMs: 200 });
       await move(store, { ...CLOSE, id: "last" });
       const view = await keysOf(store);

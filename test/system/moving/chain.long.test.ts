@@ -32,16 +32,15 @@ test(
 );
 
 test(
-  "[MIG-1] [MIG-8] live data goes from etcd to PostgreSQL, to another etcd, and through a file to a data directory",
+  "[MIG-1] [MIG-8] live data goes from etcd to PostgreSQL, and through a file to a data directory",
   { skip: postgresMissing || etcdMissing, timeout: 400_000 },
   async (t) => {
-    const [postgres, etcd, next] = await Promise.all([startPostgres(), startEtcd(), startEtcd()]);
-    t.after(() => Promise.all([postgres.stop(), etcd.stop(), next.stop()]));
+    const [postgres, etcd] = await Promise.all([startPostgres(), startEtcd()]);
+    t.after(() => Promise.all([postgres.stop(), etcd.stop()]));
     const directory = mkdtempSync(join(tmpdir(), "quorate-moved-"));
     t.after(() => rmSync(directory, { recursive: true }));
     const hops = [
       { url: postgres.url, killAt: /waiting|opening/ },
-      { url: `etcd://${next.endpoint}`, killAt: /copying/ },
       { url: `file:${directory}`, killAt: /verifying/, throughFile: true },
     ];
     await moveAlong(hops, async () => {

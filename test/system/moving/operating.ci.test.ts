@@ -35,17 +35,26 @@ test("[MIG-12] status names the move, and a source gives its data again if the t
   assert.match(await quorate("get greeting --url file:./c", 0), /hello/);
 });
 
-test("[MIG-5] a Quorate server that is named by etcd:// is refused on either side", async (t) => {
+test("[MIG-5] a Quorate server that is named by etcd:// is refused as a source", async (t) => {
   const [server, shell] = [await startServer({ listen: "127.0.0.1:0" }), new Shell()];
   t.after(() => Promise.all([server.close(), shell.close()]));
   const url = server.url.replace("quorate:", "etcd:");
-  await shell.run("quorate put greeting hello --url file:./a");
-  for (const sides of [`--from file:./a --to ${url}`, `--from ${url} --to file:./b`]) {
-    const { code, stderr } = await shell.run(`quorate migrate ${sides} --yes`);
+  const { code, stderr } = await shell.run(`quorate migrate --from ${url} --to file:./b --yes`);
+  assert.equal(code, 2, stderr);
+  assert.ok(stderr.includes(`Name it ${server.url}`), stderr);
+});
+
+test("[MIG-14] etcd is refused as a target before either side is opened", async () => {
+  await using shell = new Shell();
+  // No side exists, so an attempt to open one would give another error.
+  for (const command of [
+    "migrate --from file:./missing --to etcd://127.0.0.1:1",
+    "import missing.export --url etcds://127.0.0.1:1",
+  ]) {
+    const { code, stderr } = await shell.run(`quorate ${command} --yes`);
     assert.equal(code, 2, stderr);
-    assert.ok(stderr.includes(`Name it ${server.url}`), stderr);
+    assert.match(stderr, /^CONFIG \(definite\) .*cannot be the target of a move/);
   }
-  assert.match((await shell.run("quorate get greeting --url file:./a")).stdout, /hello/);
 });
 
 test("[MIG-5] [MIG-6] an export that cannot be written leaves its source open", async (t) => {
