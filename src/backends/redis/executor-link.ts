@@ -12,10 +12,11 @@ import type { StoreTime } from "../commands/store-time.ts";
 import type * as port from "../executor/port.ts";
 import { Interrupted } from "../executor/port.ts";
 import { pageOf } from "../executor/read-ahead.ts";
+import type { Capacity } from "./capacity.ts";
+import type { CommitLock, Sent } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
 import { failureOf, isCancelled, isTransient, noRoom } from "./errors.ts";
 import { Independence } from "./independence.ts";
-import type { Messages } from "./messages.ts";
 import { EMPTY_READ } from "./messages.ts";
 import type { List } from "./replies.ts";
 import { bytesOf, DIALECT, mapPairs, rowOf } from "./replies.ts";
@@ -27,7 +28,8 @@ interface LinkOptions {
   readonly connection: Connection;
   /** The lane of the plain commits. */
   readonly lane: Lane;
-  readonly messages: Messages;
+  readonly lock: CommitLock;
+  readonly capacity: Capacity;
   readonly time: StoreTime;
   readonly isNotified: () => boolean;
 }
@@ -54,7 +56,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 
   get requireRoom(): port.ExecutorBackend["requireRoom"] {
-    const { full } = this.#options.messages;
+    const { full } = this.#options.capacity;
     if (full === undefined) return undefined;
     return (purpose) => {
       if (purpose === "data" || !full.hasReserve)
@@ -71,49 +73,42 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 
   withLink<R>(work: (link: port.Link) => Promise<R>): Promise<R> {
-    const { lane, connection, messages } = this.#options;
+    const { lane, connection, capacity } = this.#options;
     return lane.lend(async () => {
       if (!connection.isOpen) await this.#prepare(() => connection.open());
       // Calls that are refused send no commit, which would show that there is room again. But room
       // for this small request says nothing about a round that Redis has just refused.
-      const probes = messages.full !== undefined && !this.#wasRefused;
+      const probes = capacity.full !== undefined && !this.#wasRefused;
       this.#wasRefused = false;
-      if (probes) await this.#prepare((limitMs) => messages.sendIfRoom(EMPTY_READ, limitMs));
+      if (probes) await this.#prepare((limitMs) => capacity.sendIfRoom(EMPTY_READ, limitMs));
       return await work(this);
     });
   }
 
   async sync(request: port.SyncRequest, takesLock: boolean): Promise<port.Snapshot> {
-    const { messages } = this.#options;
+    const { lock } = this.#options;
     const message = { ...this.#encode("sync", request), takesLock, needsLock: takesLock };
-    messages.mayHoldLock ||= takesLock;
-    const reply = await this.#attempt(
-      (limitMs) => messages.sendInTurn(message, { limitMs }),
-      false,
-    );
-    return snapshotOf(request, reply as List, messages.hasWaited);
+    const sent = await this.#attempt((limitMs) => lock.send(message, { limitMs }), false);
+    return snapshotOf(request, sent);
   }
 
   async commit(request: port.SyncRequest, round: port.Round): ReturnType<port.Link["commit"]> {
-    const { messages, lane } = this.#options;
+    const { lock, capacity, lane } = this.#options;
     const skipsChanges = this.#independence.skipsChanges(round);
     const asked = skipsChanges ? { ...request, scans: [], rescans: [] } : request;
     const { since } = request;
     const message = { ...this.#encode("round", asked), ...encodeRound(round, since), skipsChanges };
-    const send = (limitMs: number): Promise<RedisReply | undefined> =>
-      messages.full === undefined
-        ? messages.sendIfRoom(message, limitMs)
-        : messages.sendToFull(message, limitMs);
-    const reply = (await this.#attempt(send, true)) as List | undefined;
+    const send = (limitMs: number): Promise<Sent | undefined> =>
+      capacity.full === undefined
+        ? capacity.sendIfRoom(message, limitMs)
+        : capacity.sendToFull(message, limitMs);
+    const sent = await this.#attempt(send, true);
     // Redis has just become full. The calls run again, and those that add data then fail.
-    this.#wasRefused = reply === undefined;
-    if (reply === undefined) throw new Interrupted(false);
-    messages.mayHoldLock = false;
+    this.#wasRefused = sent === undefined;
+    if (sent === undefined) throw new Interrupted(false);
+    lock.noteReleased();
     lane.noteWritten();
-    const result = {
-      ...snapshotOf(asked, reply, messages.hasWaited),
-      verdict: verdictOf(reply[5]),
-    };
+    const result = { ...snapshotOf(asked, sent), verdict: verdictOf((sent.reply as List)[5]) };
     this.#independence.note(round, since, result);
     return result;
   }
@@ -211,7 +206,7 @@ function encodeExpected({ keys, ranges }: port.Expectation): object {
   };
 }
 
-function snapshotOf(request: port.SyncRequest, reply: List, hasWaited: boolean): port.Snapshot {
+function snapshotOf(request: port.SyncRequest, { reply, hasWaited }: Sent): port.Snapshot {
   const [revision, changes, pages, term, posts] = reply as [
     number,
     List | null,

@@ -4,22 +4,23 @@ import { QuorateError } from "../../base/errors.ts";
 import type { MovePhase } from "../../contract/move.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
 import type { MoveLink, Shown } from "../commands/moves.ts";
+import type { Capacity } from "./capacity.ts";
 import type { Connection } from "./connection.ts";
 import { noRoom } from "./errors.ts";
 import { HAS_DATA, OUTDATED } from "./lua/moves.ts";
-import type { Messages } from "./messages.ts";
 import { bytesOf, type List, mapPairs, rowOf, statusOf } from "./replies.ts";
 
-export function moveLink(connection: Connection, messages: Messages, label: string): MoveLink {
+export function moveLink(connection: Connection, capacity: Capacity, label: string): MoveLink {
   return {
     show: async (request) => shownOf((await connection.send({ op: "show", ...request })) as List),
     change: async ({ from, to, ...change }) => {
       const states = { from: { ...from, other: "" }, to: { ...to, other: utf8(to.other) } };
       const request = { op: "move", ...change, ...states };
       // A full Redis can still be closed, opened and emptied.
-      const reply = await (change.do === "load"
-        ? messages.sendIfRoom(request, SILENCE_MS)
-        : connection.send(request));
+      const reply =
+        change.do === "load"
+          ? (await capacity.sendIfRoom(request, SILENCE_MS))?.reply
+          : await connection.send(request);
       if (reply === undefined) throw new QuorateError(noRoom(label));
       if (reply === OUTDATED) return "outdated";
       return reply === HAS_DATA ? "has data" : shownOf(reply as List);

@@ -32,10 +32,13 @@ import type { MoveLink } from "../commands/moves.ts";
 import { isPaged } from "../commands/paged-range.ts";
 import type { RolePolicy } from "../executor/role.ts";
 import { Runner } from "../executor/runner.ts";
+import { Capacity } from "./capacity.ts";
+import { CommitLock } from "./commit-lock.ts";
 import { Connection } from "./connection.ts";
 import { failureOf, FAULTS, isTransient, Postponed } from "./errors.ts";
 import { ExecutorLink } from "./executor-link.ts";
 import { Listener } from "./listener.ts";
+import { LOCK_PASSED } from "./lua/callers.ts";
 import { EMPTY_READ, Messages } from "./messages.ts";
 import { moveLink } from "./move-link.ts";
 import { DIALECT } from "./replies.ts";
@@ -121,13 +124,16 @@ class Redis extends CommandClient {
       },
       onGone: (error) => this.watches.end(failureOf(error, label, "definite")),
     }));
-    const messages = new Messages({ ...shared, connection });
-    this.moves = moveLink(connection, messages, label);
+    const lock = new CommitLock({ ...shared, connection });
+    const capacity = new Capacity(connection, lock);
+    const senders = { connection, lock, capacity };
+    const messages = new Messages({ ...shared, ...senders });
+    this.moves = moveLink(connection, capacity, label);
     this.listener = new Listener({
       ...options,
       scripts: connection,
       onNotice: (payload) => this.onNotice(payload),
-      onOwn: (payload) => (payload === "turn" ? messages.onTurn() : this.onOwn(payload)),
+      onOwn: (payload) => (payload === LOCK_PASSED ? lock.onPassed() : this.onOwn(payload)),
       needsNotices: () => this.needsNotices(),
       changed: () => this.onListenerChange(),
       onRefused: () => logger?.warn(`${label} ${NO_NOTIFICATIONS}`),
@@ -139,13 +145,13 @@ class Redis extends CommandClient {
       message: (entries) => (limitMs) => messages.read(entries, limitMs),
     });
     this.commits = this.addLane({
-      connection: { open, release: () => messages.release() },
+      connection: { open, release: () => lock.release() },
       limitMs: SILENCE_MS,
       message: (entries) => messages.commit(entries),
     });
     this.runner = new Runner({
       ...options,
-      backend: new ExecutorLink({ ...shared, name, connection, messages, lane: this.commits }),
+      backend: new ExecutorLink({ ...shared, ...senders, name, lane: this.commits }),
       connectionError: () => this.connectionError(),
     });
   }

@@ -185,7 +185,7 @@ onRedis("the Redis backend", (test) => {
     await Promise.all(writing);
   });
 
-  test("[RED-12] a commit lock whose holder has died passes on, and so does the turn of a dead waiter", async (scene) => {
+  test("[RED-12] the commit lock passes on if its holder or the next waiter has died", async (scene) => {
     const server = await scene.server();
     const { keyspace } = (await scene.client(server.url)).commitment;
     const { time } = await keyspace.call({ kind: "status" });

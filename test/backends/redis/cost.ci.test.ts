@@ -15,7 +15,7 @@ describe("the cost of several clients on Redis", { skip: redisMissing }, () => {
     const [q, other] = [await scene.client(proxy.url), await scene.client(server.url)];
     let sent: string[] = [];
     proxy.onSent = (text) => void (text.includes('"op":"round"') && sent.push(text));
-    for (let turn = 0; turn < 10; turn++) {
+    for (let run = 0; run < 10; run++) {
       sent = [];
       await other.lock("other").run(() => {});
       const held = await q.lock("own").acquire();

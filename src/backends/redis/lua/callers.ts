@@ -11,10 +11,13 @@
 import { RETENTION_MS } from "../../commands/dialect.ts";
 import { TERM_MS } from "../../executor/port.ts";
 
+/** The notification that the commit lock has passed to its receiver. */
+export const LOCK_PASSED = "lock";
+
 /** How long a client may hold the commit lock without a request. */
 const LOCK_MS = 500;
 /** How long the lock is kept for the next waiter. */
-const TURN_MS = 200;
+const HANDOVER_MS = 200;
 /** A waiter that is still there after this long queues again. */
 const WAITER_MS = 5_000;
 /** The executor's requests renew its term at most this often. */
@@ -126,8 +129,8 @@ end
 local function passLock()
   call('ZREMRANGEBYSCORE', WAITERS, 0, now - ${WAITER_MS})
   local first = call('ZPOPMIN', WAITERS)[1]
-  lockFor(first or '', ${TURN_MS})
-  if first then notify(first, 'turn') end
+  lockFor(first or '', ${HANDOVER_MS})
+  if first then notify(first, '${LOCK_PASSED}') end
 end
 
 -- Reports whether another client holds the commit lock.
