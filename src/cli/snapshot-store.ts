@@ -13,6 +13,8 @@
  */
 import { existsSync, readdirSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import { receiveSnapshot } from "../backends/remote/administration.ts";
+import type { ExchangeOptions } from "../backends/remote/exchange.ts";
 import { EMPTY } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { openDirectory, lockDirectory } from "../store/driver/data-directory.ts";
@@ -22,7 +24,6 @@ import { hostClock } from "../host/clock.ts";
 import { hostDisk } from "../host/disk.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Base } from "../store/keyspace/base.ts";
-import { type ReceiveOptions, receiveSnapshot } from "./snapshot-receiver.ts";
 
 /**
  * The amount by which a restore raises the revision. No store writes this many revisions between a
@@ -71,16 +72,15 @@ export async function saveSnapshot(directory: string, file: string): Promise<Sna
 }
 
 /**
- * Downloads a snapshot from the server at `url` to `file` and verifies it. Throws INVALID, DAMAGED,
+ * Downloads a snapshot from one of `servers` to `file` and verifies it. Throws INVALID, DAMAGED,
  * DISK or a connection error.
  */
 export async function downloadSnapshot(
-  url: string,
+  servers: ExchangeOptions,
   file: string,
-  options: ReceiveOptions,
 ): Promise<SnapshotInfo> {
   requireAbsent(file);
-  return await writeAtomically(file, (write) => receiveSnapshot(url, write, options));
+  return await writeAtomically(file, (write) => receiveSnapshot(servers, write));
 }
 
 /**

@@ -137,7 +137,7 @@ describe("quorate serve", () => {
     await using shell = new Shell();
     for (const [url, code, error] of [
       ["quorate://127.0.0.1:1", 3, /^UNAVAILABLE \(definite\) server 127\.0\.0\.1:1: /],
-      ["memory:", 2, /^INVALID \(definite\) url memory:: is not the address of a server\./],
+      ["memory:", 2, /^CONFIG \(definite\) url memory:: is not the address of a server\./],
     ] as const) {
       const failed = await shell.run(`quorate snapshot save x.snap --url ${url}`);
       assert.equal(failed.code, code, failed.stderr);
@@ -155,7 +155,7 @@ describe("quorate serve", () => {
     await new Promise<void>((resolve) => half.listen(0, "127.0.0.1", resolve));
     const { port } = half.address() as AddressInfo;
     const cut = await shell.run(`quorate snapshot save x.snap --url quorate://127.0.0.1:${port}`);
-    assert.match(cut.stderr, /^UNAVAILABLE \(definite\) .*before the snapshot was complete/);
+    assert.match(cut.stderr, /^UNAVAILABLE \(definite\) .*before its reply was complete/);
     // This server never responds.
     const silent = createServer(() => {});
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));

@@ -7,14 +7,11 @@ import { urlOf } from "../../backends/remote/endpoints.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../contract/cluster.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
-import { sendMemberCommand } from "../../backends/remote/member-command.ts";
-import { hostClock } from "../../host/clock.ts";
-import { parseServerUrl, redactUrl } from "../../sdk/address.ts";
-import { networkOf } from "../../sdk/platform.ts";
+import { memberUrls, sendMemberCommand } from "../../backends/remote/administration.ts";
 import { connect } from "../../sdk/index.ts";
 import type { Context, CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import { memberUrls } from "../member-urls.ts";
+import { serversOf } from "../servers.ts";
 
 /** The timeout of a status request to one member. */
 const STATUS_TIMEOUT_MS = 2_000;
@@ -128,13 +125,13 @@ async function fetchRows(
  * a leader knows them reliably. An unreachable member is identified only by its URL.
  */
 async function fetchRowsWithoutLeader(context: Context): Promise<readonly Row[]> {
-  const { url, tls, interrupt } = context;
-  const { addresses } = parseServerUrl(url);
-  const network = await networkOf(url, { tls });
-  const newSignal = (): AbortSignal =>
-    AbortSignal.any([interrupt, AbortSignal.timeout(STATUS_TIMEOUT_MS)]);
-  const discovered = await memberUrls(addresses, network, newSignal);
-  const given = addresses.flatMap(urlOf);
+  const servers = await serversOf(context);
+  const discovered = await memberUrls({
+    ...servers,
+    credentials: undefined,
+    timeoutMs: STATUS_TIMEOUT_MS,
+  });
+  const given = servers.addresses.flatMap(urlOf);
   const rows = (discovered.length > 0 ? discovered : given).map(async (at): Promise<Row> => {
     const shown = { name: "", clientUrls: [at] };
     const found = await fetchStatus(context, at);
@@ -176,28 +173,7 @@ async function fetchStatus(context: Context, url: string): Promise<StatusRespons
 }
 
 async function sendCommand(context: Context, command: ClusterCommand): Promise<ClusterResponse> {
-  const { url, tls, credentials, timeoutMs, interrupt } = context;
-  if (!/^quorates?:/.test(url))
-    throw fail("CONFIG", {
-      object: redactUrl(url),
-      what: "is not the address of a server",
-      remedy: "Give --url with the address of any member, such as quorate://HOST:PORT.",
-    });
-  const { addresses, credentials: inUrl } = parseServerUrl(url);
-  const network = await networkOf(url, { tls });
-  const { answer } = await sendMemberCommand(
-    {
-      addresses,
-      network,
-      clock: hostClock,
-      label: redactUrl(url),
-      program: "quorate-cli",
-      credentials: credentials ?? inUrl,
-      timeoutMs,
-      signal: interrupt,
-    },
-    command,
-  );
+  const { answer } = await sendMemberCommand(await serversOf(context), command);
   return answer;
 }
 

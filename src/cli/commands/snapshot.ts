@@ -7,6 +7,7 @@ import type { Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { table } from "../output.ts";
+import { serversOf } from "../servers.ts";
 import {
   downloadSnapshot,
   inspectSnapshot,
@@ -22,11 +23,10 @@ export async function save(
 ): Promise<ExitCode> {
   // Ignore QUORATE_DATA_DIR. Without `--data-dir`, the snapshot is downloaded from the server.
   const directory = flags.text("data-dir");
-  // Reading `context.url` throws if it is missing, and a directory needs none.
-  const { interrupt: signal, timeoutMs, tls, credentials } = context;
+  const remedy = "Give --url quorate://HOST:PORT, or --data-dir DIR for a stopped server.";
   const info =
     directory === undefined
-      ? await downloadSnapshot(context.url, file, { signal, timeoutMs, tls, credentials })
+      ? await downloadSnapshot(await serversOf(context, remedy), file)
       : await saveSnapshot(directory, file);
   return await print(context, `saved ${directory ?? redactUrl(context.url)} to ${file}`, info);
 }

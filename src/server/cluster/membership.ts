@@ -13,7 +13,7 @@ import { existsSync } from "node:fs";
 import { fail } from "../../base/errors.ts";
 import type { ClusterMember } from "../../contract/cluster.ts";
 import type { PeerAddress } from "../../store/driver/peers.ts";
-import { sendMemberCommand } from "../../backends/remote/member-command.ts";
+import { sendMemberCommand } from "../../backends/remote/administration.ts";
 import { freshMemberId, peekIdentity } from "../../store/driver/identity.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostDisk } from "../../host/disk.ts";

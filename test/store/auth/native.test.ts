@@ -10,7 +10,7 @@ import type { AuthCommand } from "../../../src/contract/auth.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import type { ClusterCommand } from "../../../src/contract/cluster.ts";
-import { sendMemberCommand } from "../../../src/backends/remote/member-command.ts";
+import { sendMemberCommand } from "../../../src/backends/remote/administration.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostNetwork } from "../../../src/host/network.ts";
 import { hostPasswords } from "../../../src/host/passwords.ts";
