@@ -114,7 +114,7 @@ export async function restoreSnapshot(file: string, directory: string): Promise<
   try {
     const { memberId } = await readIdentity(disk, hostEntropy, SEGMENT_BYTES);
     // The restored store is the only voter, regardless of the membership in the snapshot.
-    const membership = { voters: [Number(memberId)], outgoing: [], learners: [] };
+    const membership = { voters: [Number(memberId)], learners: [] };
     const index = base.appliedIndex + 1;
     base.apply({ index, term: base.term, time: base.time, transactions, membership }, 0);
     await writeSnapshot(disk, hostClock, base);

@@ -123,7 +123,7 @@ function start({ id, all, safe }: Self, disk: Disk): Raft {
     index: 0,
     term: 0,
     source: 0,
-    config: { voters: all, outgoing: [], learners: [] },
+    config: { voters: all, learners: [] },
   };
   // `random` can be constant here. The lab's ticks have random lengths, so election timeouts
   // already differ between nodes.

@@ -185,7 +185,7 @@ function withRepairMark(durable: Durable, { hardState, end }: RepairMark): Durab
 /** Initializes `base` as a cluster whose only voter is `self`. */
 export function bootstrapStandalone(base: Base, self: number, format: number): void {
   base.members.raiseFormat(format);
-  base.members.configure({ voters: [self], outgoing: [], learners: [] });
+  base.members.configure({ voters: [self], learners: [] });
 }
 
 /** Initializes `base` for a new cluster. Every initial member computes the same state. */
@@ -194,7 +194,7 @@ function bootstrapCluster(base: Base, initial: readonly MemberRecord[], format: 
   const voters = initial.map(({ id }) => id).sort((a, b) => a - b);
   const meta = initial.map((member) => ({ kind: "memberSet" as const, member }));
   const transactions = [{ revision: 0, changes: [], meta }];
-  const membership = { voters, outgoing: [], learners: [] };
+  const membership = { voters, learners: [] };
   base.apply({ index: BOOTSTRAP_INDEX, term: 0, time: 0, transactions, membership }, 0);
 }
 

@@ -170,11 +170,7 @@ async function start(
   );
   const { config } = raft;
   // A member under repair may have lost the entries that added the other voters.
-  const isAlone =
-    !raft.isRepairing &&
-    config.voters.length === 1 &&
-    config.voters[0] === id &&
-    config.outgoing.length === 0;
+  const isAlone = !raft.isRepairing && config.voters.length === 1 && config.voters[0] === id;
   if (cluster === undefined && !isAlone)
     throw notStandalone(options.label, opened, config.voters.length);
   const clusterId = BigInt(opened?.identity.clusterId ?? id63(entropy));

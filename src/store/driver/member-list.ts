@@ -3,8 +3,8 @@ import type { Members } from "../keyspace/members.ts";
 import type { PeerAddress } from "./peers.ts";
 
 export function addressesOf(members: Members): readonly PeerAddress[] {
-  const { voters, outgoing, learners } = members.membership;
-  const ids = [...new Set([...voters, ...outgoing, ...learners])].sort((a, b) => a - b);
+  const { voters, learners } = members.membership;
+  const ids = [...voters, ...learners].sort((a, b) => a - b);
   return ids.map((id) => {
     const record = members.record(id);
     return {

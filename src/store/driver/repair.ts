@@ -111,8 +111,8 @@ export function laterOf(one: HardState, other: HardState): HardState {
   return one.vote === NOBODY ? other : one;
 }
 
-function hasOthers({ voters, outgoing }: Configuration, self: MemberId): boolean {
-  return [...voters, ...outgoing].some((id) => id !== self);
+function hasOthers({ voters }: Configuration, self: MemberId): boolean {
+  return voters.some((id) => id !== self);
 }
 
 async function salvageLog(

@@ -18,13 +18,9 @@ import type { Codec } from "../../base/codec.ts";
 import { listOf, struct, textCodec, uintCodec } from "../../base/codec.ts";
 import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
 
-/**
- * The Raft configuration. While `outgoing` is not empty, a quorum needs majorities of both `voters`
- * and `outgoing`.
- */
+/** The Raft configuration. */
 export interface Membership {
   readonly voters: readonly number[];
-  readonly outgoing: readonly number[];
   readonly learners: readonly number[];
 }
 
@@ -39,7 +35,7 @@ export interface MemberRecord {
 }
 
 /** The configuration of a member that has not received one yet. */
-export const NO_MEMBERS: Membership = { voters: [], outgoing: [], learners: [] };
+export const NO_MEMBERS: Membership = { voters: [], learners: [] };
 
 /** Number of removed ids to remember. An older id is treated like any unknown id. */
 const REMOVED_MAX = 1_024;
@@ -62,8 +58,8 @@ export const memberCodec: Codec<MemberRecord> = struct<MemberRecord>({
   identity: textCodec,
 });
 
-export function hasMember({ voters, outgoing, learners }: Membership, id: number): boolean {
-  return voters.includes(id) || outgoing.includes(id) || learners.includes(id);
+export function hasMember({ voters, learners }: Membership, id: number): boolean {
+  return voters.includes(id) || learners.includes(id);
 }
 
 export class Members {
@@ -105,12 +101,12 @@ export class Members {
 
   configure(membership: Membership): void {
     this.version++;
-    const { voters, outgoing, learners } = this.#membership;
+    const { voters, learners } = this.#membership;
     this.#membership = membership;
     for (const id of this.#records.keys()) if (!hasMember(membership, id)) this.#records.delete(id);
     for (const id of this.#toVote) if (!membership.learners.includes(id)) this.#toVote.delete(id);
     if (this.#format < FORMAT_WITH_MEMBER_STATE) return;
-    const before = [...new Set([...voters, ...outgoing, ...learners])].sort((a, b) => a - b);
+    const before = [...voters, ...learners].sort((a, b) => a - b);
     const gone = before.filter((id) => !hasMember(membership, id));
     if (gone.length > 0) this.#removed = [...this.#removed, ...gone].slice(-REMOVED_MAX);
   }

@@ -97,15 +97,13 @@ export class Core {
   sinceHeartbeat = 0;
   electionTimeout = 0;
   /** Until this tick, the member grants votes only for a leadership transfer. */
-  noVoteUntil: number;
+  noVoteUntil = 0;
 
   /** Leader only: the index of the first entry of the current term. */
   termStart: number = Infinity;
   progress: Map<MemberId, Progress> = new Map();
   reads: ReadQueue = new ReadQueue();
   transfer: { readonly to: MemberId; readonly until: number; readonly asked: boolean } | undefined;
-  /** True once the leader has sent `timeoutNow` in this term, which invalidates its read lease. */
-  leaseBroken = false;
 
   /**
    * The position at which the log used to end. Undefined unless corruption destroyed part of the
@@ -144,9 +142,6 @@ export class Core {
     this.applied = this.handedToApply = durable.applied ?? durable.snapshot.index;
     this.log.commitTo(this.applied);
     this.lost = durable.lost;
-    // Do not vote right after a restart. This member may have confirmed a leader's read lease
-    // earlier, and that lease may still be valid.
-    this.noVoteUntil = options.leaseTicks > 0 ? options.electionTicks : 0;
     assert(
       this.term >= this.log.end.term,
       "start: no entry may have a term above the current term",
@@ -191,8 +186,8 @@ export class Core {
 
   /** Whether this member is the only voter. */
   get isAlone(): boolean {
-    const { voters, outgoing } = this.log.config;
-    return outgoing.length === 0 && voters.length === 1 && voters[0] === this.id;
+    const { voters } = this.log.config;
+    return voters.length === 1 && voters[0] === this.id;
   }
 
   /** The configuration used to compute quorums. */
@@ -230,7 +225,7 @@ export class Core {
     if (anew) {
       this.verified = this.acknowledged = this.log.commit;
       this.ackDue = false;
-      if (this.options.leaseTicks === 0) this.noVoteUntil = this.ticks;
+      this.noVoteUntil = this.ticks;
     }
     this.leader = leader;
     this.votes.clear();
@@ -244,7 +239,6 @@ export class Core {
     this.termStart = Infinity;
     this.progress.clear();
     this.transfer = undefined;
-    this.leaseBroken = false;
     this.readsRefused.push(...this.reads.clear());
     this.chunkReads = [];
   }

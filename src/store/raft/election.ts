@@ -11,10 +11,9 @@
  * Source: Raft §5.2, §5.4.1; Ongaro's dissertation §4.2.3, §9.6.
  *
  * Deviation: when its connection to the leader breaks, a follower grants pre-votes immediately and
- * campaigns within half an election timeout. Read leases disable this shortcut. Followers campaign
- * in order of id, and use the same order after a first split vote. With random delays, two
- * remaining followers would split the vote one time in six. Each split costs another election
- * timeout.
+ * campaigns within half an election timeout. Followers campaign in order of id, and use the same
+ * order after a first split vote. With random delays, two remaining followers would split the vote
+ * one time in six. Each split costs another election timeout.
  */
 import { assert } from "../../base/assert.ts";
 import { votersOf } from "./configuration.ts";
@@ -173,7 +172,6 @@ export function onLeaderContact(core: Core, leader: MemberId): void {
 
 /** Schedules an early election, because a broken connection suggests that the leader has failed. */
 export function onLeaderUnreachable(core: Core): void {
-  if (core.options.leaseTicks > 0) return;
   core.noVoteUntil = core.ticks;
   scheduleEarlyElection(core, core.leader);
 }

@@ -33,12 +33,11 @@ export function fingerprint(core: Core): string {
     core.electionTimeout,
     Math.max(0, core.noVoteUntil - core.ticks),
     core.transfer === undefined ? "-" : `${core.transfer.to}${core.transfer.asked}`,
-    core.leaseBroken,
     core.verified,
     core.acknowledged,
     core.ackDue,
     JSON.stringify(core.lost ?? null),
-    core.reads.fingerprint(core.ticks),
+    core.reads.fingerprint(),
     JSON.stringify([core.held, core.messages, core.readsDone, core.readsRefused]),
     JSON.stringify([core.reception ?? null, core.chunkReads.length, core.chunkWrites.length]),
   ];

@@ -21,7 +21,7 @@ export type RaftInput =
   /** Proposes a membership change. `context` is opaque caller data, stored in the same entry. */
   | {
       readonly kind: "change";
-      readonly changes: readonly Change[];
+      readonly change: Change;
       readonly context?: Uint8Array | undefined;
     }
   /** Requests a read index that covers every write acknowledged so far. Ids must increase. */

@@ -6,10 +6,8 @@
  * - I2 A change starts only after the previous change is committed. The leader must also have
  *   committed an entry in its own term. Otherwise, single-server changes by two leaders could
  *   produce disjoint majorities.
- * - I3 A change of more than one voter goes through a joint configuration. Once that is committed,
- *   the leader appends the final configuration.
- * - I4 A learner is promoted only if it is at most one election timeout behind the leader.
- * - I5 A leader steps down when its own removal is committed, and asks a fully caught-up voter to
+ * - I3 A learner is promoted only if it is at most one election timeout behind the leader.
+ * - I4 A leader steps down when its own removal is committed, and asks a fully caught-up voter to
  *   take over.
  *
  * Source: Ongaro's dissertation §4, and his note on single-server changes (raft-dev, 2015).
@@ -17,46 +15,33 @@
 import type { Failure } from "../../base/errors.ts";
 import { failure } from "../../base/errors.ts";
 import type { Change } from "./configuration.ts";
-import {
-  applyChanges,
-  encodeConfiguration,
-  isJoint,
-  isVoter,
-  leaveJoint,
-} from "./configuration.ts";
+import { applyChange, encodeConfiguration, isVoter } from "./configuration.ts";
 import type { Core } from "./core.ts";
 import type { Admitted } from "./inputs.ts";
 import type { Configuration } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
 import { appendAsLeader } from "./replication.ts";
 
-export function proposeChange(
-  core: Core,
-  changes: readonly Change[],
-  context?: Uint8Array,
-): Admitted {
-  const config = configAfter(core, changes);
+export function proposeChange(core: Core, change: Change, context?: Uint8Array): Admitted {
+  const config = configAfter(core, change);
   if ("ok" in config) return config;
   const index = appendAsLeader(core, "config", encodeConfiguration(config, context));
   return { ok: true, index, term: core.term };
 }
 
-/**
- * Returns the configuration that `changes` would produce, or an error if they are not allowed now.
- */
+/** Returns the configuration that `change` would produce, or an error if it is not allowed now. */
 export function configAfter(
   core: Core,
-  changes: readonly Change[],
+  change: Change,
 ): Configuration | (Admitted & { readonly ok: false }) {
   const { log } = core;
   if (core.rules.changeNeedsOwnTerm && log.commit < core.termStart)
     return notYet(core, "has not yet committed an entry in its term");
-  if (isJoint(log.config) || (core.rules.oneChangeAtATime && log.configIndex > log.commit))
+  if (core.rules.oneChangeAtATime && log.configIndex > log.commit)
     return notYet(core, "is still changing its members");
-  const config = applyChanges(log.config, changes);
+  const config = applyChange(log.config, change);
   if ("wrong" in config) return { ok: false, failure: invalid(core, config.wrong) };
-  for (const change of changes) {
-    if (change.kind !== "promote" || !core.rules.promotesCaughtUp) continue;
+  if (change.kind === "promote" && core.rules.promotesCaughtUp) {
     const isReady = core.progress
       .get(change.member)
       ?.isCaughtUp(core.ticks, core.options.electionTicks);
@@ -85,10 +70,6 @@ function invalid(core: Core, what: string): Failure {
 export function afterCommit(core: Core): boolean {
   const { log } = core;
   if (log.configIndex > log.commit) return false;
-  if (isJoint(log.config)) {
-    appendAsLeader(core, "config", encodeConfiguration(leaveJoint(log.config)));
-    return false;
-  }
   if (isVoter(log.config, core.id)) return false;
   handOver(core);
   core.becomeFollower(core.term, NOBODY);

@@ -29,13 +29,9 @@ export interface HardState {
   readonly vote: MemberId;
 }
 
-/**
- * The cluster's members. If `outgoing` is not empty, a quorum needs majorities of both `voters` and
- * `outgoing` (joint consensus).
- */
+/** The cluster's members. */
 export interface Configuration {
   readonly voters: readonly MemberId[];
-  readonly outgoing: readonly MemberId[];
   /** Members that receive the log but do not count towards a quorum. */
   readonly learners: readonly MemberId[];
 }

@@ -33,22 +33,9 @@ export interface RaftOptions {
    * Maximum number of reads waiting for confirmation. Further reads are rejected. Default 16,384.
    */
   readonly readsMax?: number | undefined;
-  /**
-   * Lets the leader confirm reads with a lease. Without this option, every read needs a round trip
-   * to a quorum. All members must use the same setting. Leases assume that:
-   * - Members' clocks drift apart by at most `marginTicks` per `electionTicks`.
-   * - A clock keeps running while its process is paused.
-   * - The host delivers all due ticks before a read.
-   */
-  readonly lease?: { readonly marginTicks: number } | undefined;
 }
 
-export type ResolvedOptions = {
-  readonly [K in keyof Omit<RaftOptions, "lease">]-?: NonNullable<RaftOptions[K]>;
-} & {
-  /** The duration of the read lease, or 0 if leases are disabled. */
-  readonly leaseTicks: number;
-};
+export type ResolvedOptions = { readonly [K in keyof RaftOptions]-?: NonNullable<RaftOptions[K]> };
 
 /** Fills in the defaults. Throws CONFIG if the options are invalid. */
 export function resolveRaftOptions(options: RaftOptions): ResolvedOptions {
@@ -66,7 +53,6 @@ export function resolveRaftOptions(options: RaftOptions): ResolvedOptions {
     unwrittenBytesMax: options.unwrittenBytesMax ?? 64 << 20,
     applyBytesMax: options.applyBytesMax ?? 16 << 20,
     readsMax: options.readsMax ?? 16_384,
-    leaseTicks: options.lease === undefined ? 0 : electionTicks - options.lease.marginTicks,
   };
   const wrong = (what: string): never => {
     throw fail("CONFIG", {
@@ -78,11 +64,6 @@ export function resolveRaftOptions(options: RaftOptions): ResolvedOptions {
   if (!Number.isSafeInteger(options.id) || options.id < 1) wrong("id must be a positive integer");
   if (heartbeatTicks < 1 || electionTicks <= heartbeatTicks)
     wrong("electionTicks must be greater than heartbeatTicks, which must be at least 1");
-  if (options.lease !== undefined) {
-    // Counting in whole ticks can lose one tick at each end of the lease.
-    if (options.lease.marginTicks < 2 || resolved.leaseTicks < 1)
-      wrong("lease.marginTicks must be at least 2 and less than electionTicks");
-  }
   for (const [name, value] of Object.entries(resolved)) {
     if (name.endsWith("Max") && !(Number.isSafeInteger(value) && (value as number) > 0))
       wrong(`${name} must be a positive integer`);

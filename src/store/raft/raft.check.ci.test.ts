@@ -60,14 +60,8 @@ interface Scenario {
   readonly bugs: readonly (readonly [RaftBug, number])[];
 }
 
-const removed4: Configuration = { voters: [1, 2, 3], outgoing: [], learners: [] };
-const learning: Configuration = { voters: [1, 2, 3], outgoing: [], learners: [4, 5] };
+const removed4: Configuration = { voters: [1, 2, 3], learners: [] };
 const atTwo = { ...emptyDisk([1, 2, 3]).snapshot, index: 2, term: 1, source: 1 };
-const learnt: Durable = {
-  hardState: { term: 1, vote: 1 },
-  snapshot: { index: 1, term: 1, source: 1, config: learning },
-  entries: [],
-};
 
 const SCENARIOS: readonly Scenario[] = [
   {
@@ -159,7 +153,7 @@ const SCENARIOS: readonly Scenario[] = [
         disk(4, 1, 1, noop(1, 1)),
         disk(4, 1, 1, noop(1, 1)),
       ],
-      changes: [{ id: 3, changes: [{ kind: "remove", member: 1 }] }],
+      changes: [{ id: 3, change: { kind: "remove", member: 1 } }],
       campaigns: [3, 1],
       links: links([2, 3], [3, 4], [1, 2]),
       lost: ["appendRefused"],
@@ -174,8 +168,8 @@ const SCENARIOS: readonly Scenario[] = [
       disks: blanks(5),
       prepare: ELECTED,
       changes: [
-        { id: 1, changes: [{ kind: "remove", member: 5 }] },
-        { id: 1, changes: [{ kind: "remove", member: 4 }] },
+        { id: 1, change: { kind: "remove", member: 5 } },
+        { id: 1, change: { kind: "remove", member: 4 } },
       ],
       campaigns: [3],
       links: links([1, 2], [3, 4], [3, 5]),
@@ -183,29 +177,6 @@ const SCENARIOS: readonly Scenario[] = [
     states: 182,
     sometimes: { secondTerm },
     bugs: [["changes members while a change is not committed", 9]],
-  },
-  {
-    name: "one change replaces two voters",
-    bounds: {
-      disks: [learnt, learnt, learnt, learnt, learnt],
-      prepare: ELECTED,
-      changes: [
-        {
-          id: 1,
-          changes: [
-            { kind: "promote", member: 4 },
-            { kind: "promote", member: 5 },
-            { kind: "remove", member: 2 },
-            { kind: "remove", member: 3 },
-          ],
-        },
-      ],
-      campaigns: [2],
-      links: links([1, 4], [1, 5], [2, 3]),
-    },
-    states: 80,
-    sometimes: { twoLeaders },
-    bugs: [["requires only one majority in a joint configuration", 6]],
   },
   {
     name: "messages are duplicated and reordered",

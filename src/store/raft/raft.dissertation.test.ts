@@ -19,8 +19,8 @@ function code(admitted: Admitted | undefined): string {
   return admitted.ok ? "ok" : admitted.failure.code;
 }
 
-const change = (cluster: ManualCluster, ...changes: readonly Change[]): string =>
-  code(cluster.step(1, { kind: "change", changes }));
+const change = (cluster: ManualCluster, wanted: Change): string =>
+  code(cluster.step(1, { kind: "change", change: wanted }));
 
 function add(cluster: ManualCluster, id: number): void {
   cluster.start(id, emptyDisk([]));
@@ -141,51 +141,15 @@ describe("§4 Cluster membership changes", () => {
     assert.equal(change(cluster, { kind: "promote", member: 4 }), "CONTENTION");
   });
 
-  test("[RAFT-MEMBER-5] joint consensus is used only when several voters change, and it ends automatically", () => {
+  test("[RAFT-MEMBER-5] replacing a voter takes two changes, and the second waits for the first", () => {
     const cluster = electedCluster(THREE);
     add(cluster, 4);
-    add(cluster, 5);
-    change(cluster, { kind: "promote", member: 4 });
-    assert.deepEqual(cluster.member(1).raft.config.outgoing, []);
+    assert.equal(change(cluster, { kind: "promote", member: 4 }), "ok");
+    assert.equal(change(cluster, { kind: "remove", member: 3 }), "CONTENTION");
     cluster.settle();
-    change(
-      cluster,
-      { kind: "promote", member: 5 },
-      { kind: "remove", member: 2 },
-      { kind: "remove", member: 3 },
-    );
-    assert.deepEqual(cluster.member(1).raft.config, {
-      voters: [1, 4, 5],
-      outgoing: [1, 2, 3, 4],
-      learners: [],
-    });
+    assert.equal(change(cluster, { kind: "remove", member: 3 }), "ok");
     cluster.settle();
-    for (const id of [1, 4, 5])
-      assert.deepEqual(cluster.member(id).raft.config, {
-        voters: [1, 4, 5],
-        outgoing: [],
-        learners: [],
-      });
-  });
-
-  test("[RAFT-MEMBER-6] a new leader completes a joint change that the old leader started", () => {
-    const cluster = electedCluster(THREE);
-    add(cluster, 4);
-    change(cluster, { kind: "promote", member: 4 }, { kind: "remove", member: 3 });
-    for (const id of [2, 3, 4]) {
-      cluster.deliver({ to: id });
-      cluster.flush(id);
-    }
-    cluster.take();
-    cluster.isolate(1);
-    for (const id of [2, 3, 4]) cluster.step(id, { kind: "connectionLost", member: 1 });
-    cluster.elect(2);
-    assert.equal(cluster.leader(), 2);
-    assert.deepEqual(cluster.member(4).raft.config, {
-      voters: [1, 2, 4],
-      outgoing: [],
-      learners: [],
-    });
+    assert.deepEqual(cluster.member(4).raft.config, { voters: [1, 2, 4], learners: [] });
   });
 
   test("[RAFT-MEMBER-7] a sole voter can add a second voter and then remove itself", () => {
@@ -216,17 +180,16 @@ describe("§4 Cluster membership changes", () => {
     }
   });
 
-  test("[RAFT-MEMBER-9] an empty or impossible membership change fails with INVALID", () => {
+  test("[RAFT-MEMBER-9] an impossible membership change fails with INVALID", () => {
     const cluster = electedCluster([1]);
-    for (const changes of [
-      [],
-      [{ kind: "addLearner", member: 1 }],
-      [{ kind: "promote", member: 9 }],
-      [{ kind: "promote", member: 1 }],
-      [{ kind: "remove", member: 9 }],
-      [{ kind: "remove", member: 1 }],
-    ] as readonly (readonly Change[])[])
-      assert.equal(change(cluster, ...changes), "INVALID", JSON.stringify(changes));
+    for (const wanted of [
+      { kind: "addLearner", member: 1 },
+      { kind: "promote", member: 9 },
+      { kind: "promote", member: 1 },
+      { kind: "remove", member: 9 },
+      { kind: "remove", member: 1 },
+    ] as const)
+      assert.equal(change(cluster, wanted), "INVALID", JSON.stringify(wanted));
   });
 
   test("[RAFT-MEMBER-10] a removed member that keeps campaigning does not depose the leader (§4.2.3)", () => {
@@ -317,7 +280,7 @@ describe("§6.2 Routing requests, stale leaders", () => {
       { kind: "propose", data: new Uint8Array(0) },
       { kind: "read", id: 1 },
       { kind: "transfer", to: 3 },
-      { kind: "change", changes: [] },
+      { kind: "change", change: { kind: "remove", member: 3 } },
     ] as const) {
       const refused = cluster.step(2, input);
       assert.ok(refused?.ok === false);
@@ -438,7 +401,7 @@ describe("§9.6 Preventing disruptions", () => {
 
   test("[RAFT-PREVOTE-7] a voter that is being removed campaigns last, so split votes do not repeat", () => {
     const cluster = electedCluster(THREE, { electionTicks: 10 });
-    cluster.step(1, { kind: "change", changes: [{ kind: "remove", member: 1 }] });
+    cluster.step(1, { kind: "change", change: { kind: "remove", member: 1 } });
     cluster.flushAll();
     cluster.deliver({ to: 2, kind: "append" });
     cluster.flushAll();
@@ -464,7 +427,7 @@ describe("§9.6 Preventing disruptions", () => {
     // Member 2 lacks an entry and cannot win. Member 1 expects the members to campaign in the order
     // 2, 3, 1, and member 3 expects 1, 2, 3. Each puts itself third, so both campaign at the same
     // time.
-    cluster.step(1, { kind: "change", changes: [{ kind: "remove", member: 1 }] });
+    cluster.step(1, { kind: "change", change: { kind: "remove", member: 1 } });
     cluster.flushAll();
     cluster.take();
     cluster.member(1).crash(0);

@@ -131,7 +131,7 @@ describe("§5.2 Leader election", () => {
   });
 
   test("[RAFT-5.2-8] a sole voter becomes leader immediately, but waits for its first flush before it sends or commits", () => {
-    const config = { voters: [1], outgoing: [], learners: [2] };
+    const config = { voters: [1], learners: [2] };
     const disk = emptyDisk([1]);
     const member = startAlone({ ...disk, snapshot: { ...disk.snapshot, config } });
     member.step({ kind: "campaign" });

@@ -19,11 +19,11 @@ interface Total {
   readonly runs: number;
 }
 
-function runAll(effort: Effort, options: Partial<SimOptions>): Total {
+function runAll(effort: Effort): Total {
   let sum: SimReport | undefined;
   let [slowest, runs] = [0, 0];
   for (const seed of seeds(effort)) {
-    const report = runOne({ ...options, seed });
+    const report = runOne({ seed });
     slowest = Math.max(slowest, report.healedTicks);
     sum = sum === undefined ? report : add(sum, report);
     runs++;
@@ -47,7 +47,7 @@ function add(a: SimReport, b: SimReport): SimReport {
 
 test("[RAFT-SIM-1] clusters stay safe under random faults and recover afterwards (1 to 5 members, 4 spares)", (t) => {
   const began = performance.now();
-  const { sum, slowest, runs } = runAll({ count: 600, ms: 2_000 }, {});
+  const { sum, slowest, runs } = runAll({ count: 600, ms: 2_000 });
   const seconds = (performance.now() - began) / 1000;
   t.diagnostic(`${runs} seeds: ${JSON.stringify(sum)}`);
   t.diagnostic(
@@ -58,11 +58,6 @@ test("[RAFT-SIM-1] clusters stay safe under random faults and recover afterwards
     for (const [name, count] of Object.entries(sum))
       assert.ok(count > runs / 20, `${name}: ${count}`);
   assert.ok(sum.elections > runs, "leadership changes within runs");
-});
-
-test("[RAFT-LEASE-1] without clock drift, lease reads are never stale, despite pauses and transfers", () => {
-  const { sum, runs } = runAll({ count: 150, ms: 1_000 }, { lease: true });
-  assert.ok(sum.reads > 5 * runs, JSON.stringify(sum));
 });
 
 test("[RAFT-SIM-1] a sole voter can safely reuse a term if the term's first write was lost in a crash", () => {

@@ -110,7 +110,7 @@ describe("§7 Log compaction", () => {
     const cluster = new ManualCluster([1, 2, 3]);
     cluster.elect(1);
     const first = cluster.member(1);
-    cluster.step(1, { kind: "change", changes: [{ kind: "addLearner", member: 4 }] });
+    cluster.step(1, { kind: "change", change: { kind: "addLearner", member: 4 } });
     first.snapshot(0);
     cluster.settle();
     assert.deepEqual(first.disk.snapshot.config.learners, []);

@@ -2,8 +2,7 @@
  * The Raft core, without I/O. `step` takes an input, and `ready` returns work for the host.
  *
  * Members may crash and restart with the contents of their stable storage. Messages may be lost,
- * duplicated, delayed or reordered. There are no Byzantine faults. Clocks affect only liveness,
- * unless leases are enabled.
+ * duplicated, delayed or reordered. There are no Byzantine faults. Clocks affect only liveness.
  *
  * The invariants are listed in `core`, `log`, `election`, `replication`, `reads`, `membership` and
  * `snapshot`. Assertions stay on in production, and a member must stop if an assertion fails.
@@ -118,11 +117,11 @@ export class Raft {
     return refusal(this.#core)?.failure;
   }
   /**
-   * Returns the configuration that `changes` would produce. Returns an error if the leader would
-   * reject them.
+   * Returns the configuration that `change` would produce. Returns an error if the leader would
+   * reject it.
    */
-  configAfter(changes: readonly Change[]): Configuration | Failure {
-    const config = configAfter(this.#core, changes);
+  configAfter(change: Change): Configuration | Failure {
+    const config = configAfter(this.#core, change);
     return "ok" in config ? config.failure : config;
   }
   /** The leader's replication progress for each follower. Callers must not modify it. */

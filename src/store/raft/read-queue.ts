@@ -5,7 +5,7 @@
  * - I1 A read is confirmed only by a round that began after the read arrived.
  * - I2 At most one round is in progress. Reads that arrive during a round share the next round.
  *
- * Source: Ongaro's dissertation §6.4 and §6.4.1.
+ * Source: Ongaro's dissertation §6.4.
  */
 import { assert } from "../../base/assert.ts";
 import type { MemberId } from "./messages.ts";
@@ -21,12 +21,9 @@ export class ReadQueue {
   /** Reads that the current round of heartbeats will confirm. */
   #inRound: Waiting[] = [];
   #round = 0;
-  #began = 0;
   #isOpen = false;
   /** The highest heartbeat round that each member has replied to. */
   #replied = new Map<MemberId, number>();
-  /** The start tick of the last heartbeat round that a quorum acknowledged. */
-  confirmedAt: number = -Infinity;
 
   get size(): number {
     return this.#waiting.length + this.#inRound.length;
@@ -51,10 +48,9 @@ export class ReadQueue {
     this.#waiting.push({ id, index });
   }
 
-  begin(ticks: number): void {
+  begin(): void {
     assert(!this.#isOpen, "I2: at most one round may be in progress");
     this.#round++;
-    this.#began = ticks;
     this.#isOpen = true;
     this.#inRound = this.#waiting;
     this.#waiting = [];
@@ -73,17 +69,9 @@ export class ReadQueue {
   confirm(): readonly Waiting[] {
     assert(this.#isOpen, "a round must be in progress");
     this.#isOpen = false;
-    this.confirmedAt = this.#began;
     const confirmed = this.#inRound;
     this.#inRound = [];
     return confirmed;
-  }
-
-  /** Removes and returns the waiting reads without starting a heartbeat round. */
-  takeWaiting(): readonly Waiting[] {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    return waiting;
   }
 
   /**
@@ -96,7 +84,6 @@ export class ReadQueue {
     this.#waiting = [];
     this.#isOpen = false;
     this.#replied.clear();
-    this.confirmedAt = -Infinity;
     return ids;
   }
 
@@ -105,18 +92,15 @@ export class ReadQueue {
     copied.#waiting = this.#waiting.slice();
     copied.#inRound = this.#inRound.slice();
     copied.#round = this.#round;
-    copied.#began = this.#began;
     copied.#isOpen = this.#isOpen;
     copied.#replied = new Map(this.#replied);
-    copied.confirmedAt = this.confirmedAt;
     return copied;
   }
 
-  fingerprint(ticks: number): string {
+  fingerprint(): string {
     const list = (reads: readonly Waiting[]): string =>
       reads.map(({ id, index }) => `${id}@${index}`).join(" ");
     const replied = [...this.#replied].map(([member, round]) => `${member}:${this.#round - round}`);
-    const age = this.confirmedAt === -Infinity ? "-" : ticks - this.confirmedAt;
-    return [list(this.#waiting), list(this.#inRound), this.#isOpen, age, ...replied].join(";");
+    return [list(this.#waiting), list(this.#inRound), this.#isOpen, ...replied].join(";");
   }
 }

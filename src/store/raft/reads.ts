@@ -5,15 +5,9 @@
  * Invariants:
  * - I1 A read's index covers every entry committed before the read began. A leader knows that index
  *   only after committing in its own term.
- * - I2 Leadership is confirmed by a lease, or by a quorum's replies to a heartbeat sent after the
- *   read began.
- * - I3 The leader gets a lease when a quorum acknowledges a heartbeat. The lease counts from the
- *   time that heartbeat was sent, and expires before the members of that quorum can vote again. It
- *   also ends when the leader steps down or sends `timeoutNow`.
+ * - I2 Leadership is confirmed by a quorum's replies to a heartbeat sent after the read began.
  *
- * Source: Ongaro's dissertation §6.4, §6.4.1. The rule for `timeoutNow` is Quorate's addition. It
- * is needed because followers vote for a transfer target even during a lease, and `timeoutNow` can
- * arrive arbitrarily late.
+ * Source: Ongaro's dissertation §6.4.
  */
 import { assert } from "../../base/assert.ts";
 import type { Core } from "./core.ts";
@@ -38,30 +32,15 @@ export function advanceReads(core: Core): void {
   const { reads, log } = core;
   if (core.rules.readNeedsOwnTerm && log.commit < core.termStart) return;
   if (reads.isOpen && isRoundConfirmed(core)) release(core, reads.confirm());
-  if (hasLease(core)) release(core, reads.takeWaiting());
   if (!reads.isDue) return;
-  reads.begin(core.ticks);
+  reads.begin();
   if (isRoundConfirmed(core)) release(core, reads.confirm());
   else heartbeat(core);
-}
-
-/**
- * Renews the read lease by asking a quorum to confirm leadership with the next heartbeat. Does
- * nothing if a confirmation is in progress.
- */
-export function renewLease(core: Core): void {
-  if (core.options.leaseTicks > 0 && !core.reads.isOpen) core.reads.begin(core.ticks);
 }
 
 function isRoundConfirmed(core: Core): boolean {
   if (!core.rules.readNeedsQuorum) return true;
   return core.isQuorum((member) => member === core.id || core.reads.hasReplied(member));
-}
-
-function hasLease(core: Core): boolean {
-  const { leaseTicks } = core.options;
-  if (leaseTicks === 0 || (core.leaseBroken && core.rules.transferEndsLease)) return false;
-  return core.ticks - core.reads.confirmedAt < leaseTicks;
 }
 
 function release(

@@ -53,10 +53,7 @@ export interface Rules {
   readonly changeNeedsOwnTerm: boolean;
   /** Dissertation §4.1: a membership change requires the previous change to be committed. */
   readonly oneChangeAtATime: boolean;
-  /**
-   * Dissertation §4.1, §4.3: quorums use the newest configuration in the log. A joint configuration
-   * needs both majorities.
-   */
+  /** Dissertation §4.1: quorums use the newest configuration in the log. */
   quorumConfig(log: RaftLog, self: MemberId): Configuration;
   /** Dissertation §4.1: truncating a configuration entry restores the previous configuration. */
   readonly truncatesConfiguration: boolean;
@@ -77,8 +74,6 @@ export interface Rules {
   readonly usesPreVote: boolean;
   /** Dissertation §3.10: a leader abandons an unfinished transfer after an election timeout. */
   readonly transferEnds: boolean;
-  /** The leader's lease ends when it sends `timeoutNow`. */
-  readonly transferEndsLease: boolean;
 }
 
 export const RULES: Rules = {
@@ -107,5 +102,4 @@ export const RULES: Rules = {
   staysWithLeader: true,
   usesPreVote: true,
   transferEnds: true,
-  transferEndsLease: true,
 };

@@ -8,7 +8,7 @@ import type { Admitted, RaftInput } from "./inputs.ts";
 import { afterCommit, proposeChange } from "./membership.ts";
 import type { MemberId } from "./messages.ts";
 import { NOBODY } from "./messages.ts";
-import { advanceReads, renewLease, requestRead } from "./reads.ts";
+import { advanceReads, requestRead } from "./reads.ts";
 import { receive } from "./receive.ts";
 import { advanceCommit, appendAsLeader, heartbeat } from "./replication.ts";
 import { onChunkRead, onChunkWritten, resendChunks } from "./snapshot.ts";
@@ -33,7 +33,7 @@ function dispatch(core: Core, input: RaftInput): Admitted | undefined {
     case "propose":
       return refusal(core) ?? propose(core, input.data);
     case "change":
-      return refusal(core) ?? proposeChange(core, input.changes, input.context);
+      return refusal(core) ?? proposeChange(core, input.change, input.context);
     case "read":
       return read(core, input.id);
     case "transfer":
@@ -115,7 +115,6 @@ function tick(core: Core, count: number): void {
   resendChunks(core, undefined);
   core.sinceHeartbeat += count;
   if (core.sinceHeartbeat < core.options.heartbeatTicks) return;
-  renewLease(core);
   heartbeat(core);
 }
 

@@ -40,7 +40,6 @@ export function advanceTransfer(core: Core): void {
   }
   if (transfer.asked || core.progress.get(transfer.to)?.match !== core.log.last) return;
   core.transfer = { ...transfer, asked: true };
-  core.leaseBroken = true;
   core.send(transfer.to, { kind: "timeoutNow" });
 }
 

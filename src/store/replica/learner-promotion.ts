@@ -29,6 +29,6 @@ export class LearnerPromotion {
     for (const id of this.#pending)
       if (!learners.includes(id) && !raft.config.learners.includes(id)) this.#pending.delete(id);
     const ids = [...members.metadata.toVote, ...this.#pending];
-    return ids.find((member) => !("code" in raft.configAfter([{ kind: "promote", member }])));
+    return ids.find((member) => !("code" in raft.configAfter({ kind: "promote", member })));
   }
 }

@@ -43,8 +43,8 @@ export class LogTail {
    * applied index.
    */
   trim(index: number): number | undefined {
-    const { voters, outgoing, learners } = this.#raft.config;
-    if (voters.length === 1 && outgoing.length + learners.length === 0) {
+    const { voters, learners } = this.#raft.config;
+    if (voters.length === 1 && learners.length === 0) {
       this.#bytes = 0;
       return index;
     }

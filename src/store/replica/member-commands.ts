@@ -2,8 +2,7 @@
  * Executes membership commands and tracks them until they get a reply.
  *
  * Invariants:
- * - I1 A membership change succeeds once its configuration is applied and joint consensus has
- *   ended.
+ * - I1 A membership change succeeds once its configuration is applied.
  * - I2 A leadership transfer succeeds when this member hears from the target as the leader. It fails
  *   if the target does not take over in time.
  */
@@ -14,7 +13,6 @@ import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
 import type { Reply } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { MetaChange } from "../keyspace/effects.ts";
-import { isJoint } from "../raft/configuration.ts";
 import { type MemberId, NOBODY } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 import { memberContext } from "./entries.ts";
@@ -51,8 +49,8 @@ export class MemberCommands {
     this.#transferring.push(transferring);
   }
 
-  applied(index: number, { log }: Raft, replier: Replier): void {
-    if (this.#changing.length === 0 || isJoint(log.config)) return;
+  applied(index: number, replier: Replier): void {
+    if (this.#changing.length === 0) return;
     const done = this.#changing.filter((each) => each.index <= index);
     this.#changing = this.#changing.filter((each) => each.index > index);
     for (const { id, revision } of done) replier.reply(id, { ok: true, response: { revision } });
@@ -107,7 +105,7 @@ export function executeMemberCommand(
       if (command.kind === "add" && base.members.wasRemoved(command.member.id))
         return refuse(idRemoved(command.member.id));
       const context = command.kind === "add" ? contextOf(command, base) : undefined;
-      const admitted = raft.step({ kind: "change", changes: [changeOf(command)], context });
+      const admitted = raft.step({ kind: "change", change: changeOf(command), context });
       if (admitted?.ok === true) pending.change({ id, index: admitted.index, revision });
       else if (admitted !== undefined) refuse(admitted.failure);
       return;

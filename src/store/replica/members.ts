@@ -68,8 +68,8 @@ export function commonFormat(
   self: MemberId,
   reported: ReadonlyMap<MemberId, MemberInfo>,
 ): number {
-  const { voters, outgoing, learners } = members.membership;
-  const others = [...voters, ...outgoing, ...learners].filter((id) => id !== self);
+  const { voters, learners } = members.membership;
+  const others = [...voters, ...learners].filter((id) => id !== self);
   return Math.min(own, ...others.map((id) => reported.get(id)?.newest ?? 0));
 }
 

@@ -11,8 +11,8 @@ import type { LogRecord } from "./log-record.ts";
 import { decodeRecord, encodeRecord } from "./log-record.ts";
 import { Contradiction, Recovery } from "./recovery.ts";
 
-const THREE: Configuration = { voters: [1, 2, 3], outgoing: [], learners: [] };
-const ALONE: Configuration = { voters: [1], outgoing: [], learners: [] };
+const THREE: Configuration = { voters: [1, 2, 3], learners: [] };
+const ALONE: Configuration = { voters: [1], learners: [] };
 
 function data(index: number, term: number): Entry {
   const writer = new ByteWriter();
@@ -77,8 +77,8 @@ test("[REC-2] a sole voter applies every logged entry during recovery and keeps 
 
 test("[REC-3] the newest configuration in the log applies until its entry is replaced", () => {
   const base = state(1, 1, ALONE);
-  const grown = { voters: [1], outgoing: [], learners: [2] };
-  const both = { voters: [1, 2], outgoing: [], learners: [] };
+  const grown = { voters: [1], learners: [2] };
+  const both = { voters: [1, 2], learners: [] };
   const cut = [record([config(2, 1, grown), data(3, 1), config(4, 1, both), data(5, 1)], 1)];
   const { base: found } = recover(base, cut);
   assert.equal(found.appliedIndex, 1, "with two voters, a local write is not a majority");

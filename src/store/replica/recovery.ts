@@ -117,8 +117,8 @@ export class Recovery {
   }
 
   #apply(): void {
-    const { voters, outgoing, learners } = this.#config;
-    const alone = outgoing.length === 0 && voters.length === 1 && voters[0] === this.#self;
+    const { voters, learners } = this.#config;
+    const alone = voters.length === 1 && voters[0] === this.#self;
     const to = alone ? Infinity : this.#commit;
     let count = 0;
     for (const entry of this.#pending) {

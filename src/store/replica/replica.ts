@@ -489,7 +489,7 @@ export class Replica {
     this.#outputs.push({ kind: "applied", index });
     this.#notifyMembers();
     this.#release();
-    this.#memberCommands.applied(index, this.#raft, this.#sink);
+    this.#memberCommands.applied(index, this.#sink);
     this.#tail.applied(entries);
     this.#drive({ kind: "applied", index });
     const drop = this.#tail.trim(index);
@@ -612,7 +612,7 @@ export class Replica {
     const id = this.#promotions.due(this.#base.members, this.#raft);
     if (id === undefined) return;
     this.#seal(false);
-    this.#raft.step({ kind: "change", changes: [changeOf({ kind: "promote", id })] });
+    this.#raft.step({ kind: "change", change: changeOf({ kind: "promote", id }) });
     this.#handleReady(this.#raft.ready());
   }
 

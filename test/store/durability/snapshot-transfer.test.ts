@@ -95,7 +95,7 @@ async function closeDuring(during: "write" | "read"): Promise<readonly string[]>
     step: ({ kind }) => events.push(kind),
     failed: (error) => events.push(String(error)),
   });
-  const config = { voters: [1, 2], outgoing: [], learners: [] };
+  const config = { voters: [1, 2], learners: [] };
   const snapshot = { index: 5, term: 1, source: 1, config };
   transfer.write({ snapshot, offset: 0, data, last: true });
   await until(

@@ -10,7 +10,7 @@ import { entryBytes } from "../../../src/store/raft/messages.ts";
 import type { ReplicaInput, ReplicaOutput } from "../../../src/store/replica/inputs.ts";
 import { Host, completeWrite } from "./host.ts";
 
-const THREE = { voters: [1, 2, 3], outgoing: [], learners: [] };
+const THREE = { voters: [1, 2, 3], learners: [] };
 const PUT = { kind: "put", key: utf8("k"), value: utf8("v") } as const;
 
 /** Delivers messages until none is in flight. Drops those for which `arrives` returns false. */
@@ -72,7 +72,7 @@ test("[REP-11] the leader's in-memory log stays bounded after it sends a snapsho
     made = host.replica.base.appliedIndex;
     return [{ kind: "snapshotTaken", index: made }, chunk];
   };
-  const config = { voters: [1], outgoing: [], learners: [2] };
+  const config = { voters: [1], learners: [2] };
   const host: Host = new Host({ id: 1, config, tailBytes, onOutput });
   const { raft } = host;
   const put = (): void => {
@@ -107,7 +107,7 @@ test("[REP-11] the leader's in-memory log stays bounded after it sends a snapsho
 });
 
 test("[REP-10] when the read queue is full, the retry of an uncommitted command fails with an indefinite error", () => {
-  const config = { voters: [1, 2], outgoing: [], learners: [] };
+  const config = { voters: [1, 2], learners: [] };
   const host = new Host({ id: 1, config, readsMax: 4 });
   const { raft, replies } = host;
   host.step({ kind: "start" });

@@ -2,7 +2,7 @@
  * The hooks that inject a bug into every member or client of a simulated cluster. The bugs
  * themselves are in `../injected-bugs/`.
  *
- * Where possible, a bug is a wrapper around the disk, the network or the clock. Other bugs override
+ * Where possible, a bug is a wrapper around the disk, the network or the driver. Other bugs override
  * a Raft or replica rule through `driver/factories.ts`. Production code cannot enable either kind.
  */
 import type { Prng } from "../../../src/base/prng.ts";
@@ -10,9 +10,7 @@ import type { Driver } from "../../../src/store/driver/api.ts";
 import type { Factories } from "../../../src/store/driver/factories.ts";
 import { FACTORIES } from "../../../src/store/driver/factories.ts";
 import type { Peers } from "../../../src/store/driver/peers.ts";
-import type { Clock } from "../../../src/base/ports/clock.ts";
 import type { Disk } from "../../../src/base/ports/disk.ts";
-import type { RaftOptions } from "../../../src/store/raft/options.ts";
 import { startRaft } from "../../../src/store/raft/raft.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
 import { RULES } from "../../../src/store/raft/rules.ts";
@@ -20,7 +18,6 @@ import type { ReplicaParts } from "../../../src/store/replica/inputs.ts";
 import { Replica } from "../../../src/store/replica/replica.ts";
 import type { ReplicaRules } from "../../../src/store/replica/rules.ts";
 import { REPLICA_RULES } from "../../../src/store/replica/rules.ts";
-import type { Incarnation } from "./scheduler.ts";
 
 /** The behaviour of the clients and of the resource that their locks protect. */
 export interface ClientRules {
@@ -45,13 +42,10 @@ export interface Injection {
   readonly raft?: Partial<Rules>;
   readonly replica?: Partial<ReplicaRules>;
   readonly clients?: Partial<ClientRules>;
-  /** Changes the options with which Raft starts. */
-  options?(options: RaftOptions): RaftOptions;
   parts?(parts: ReplicaParts): ReplicaParts;
   disk?(disk: Disk, random: Prng): Disk;
   peers?(peers: Peers): Peers;
   driver?(driver: Driver, random: Prng): Driver;
-  clock?(incarnation: Incarnation): Clock;
 }
 
 /** Returns factories that create the Raft and replica state machines with the injected bug. */
@@ -59,8 +53,7 @@ export function factoriesFor(injection: Injection | undefined): Factories {
   if (injection === undefined) return FACTORIES;
   const { raft, replica } = injection;
   return {
-    raft: (options, durable) =>
-      startRaft(injection.options?.(options) ?? options, durable, { ...RULES, ...raft }),
+    raft: (options, durable) => startRaft(options, durable, { ...RULES, ...raft }),
     replica: (parts) =>
       new Replica(injection.parts?.(parts) ?? parts, { ...REPLICA_RULES, ...replica }),
   };

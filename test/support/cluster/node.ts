@@ -175,7 +175,7 @@ export class Node {
       { ...factories, raft },
       {
         disk,
-        clock: injection?.clock?.(incarnation) ?? incarnation,
+        clock: incarnation,
         entropy,
         procedures,
         label: `member ${id}`,

@@ -16,14 +16,12 @@ export type RaftBug =
   | "confirms reads before it has committed in its term"
   | "changes members before it has committed in its term"
   | "changes members while a change is not committed"
-  | "requires only one majority in a joint configuration"
   | "truncates its log after a delayed append"
   | "lets a late snapshot replace its log"
   | "commits unverified entries"
   | "stays leader without a quorum"
   | "grants votes while its leader is active"
-  | "campaigns without a pre-vote"
-  | "keeps its lease through a transfer";
+  | "campaigns without a pre-vote";
 
 const OVERRIDES: Readonly<Record<RaftBug, Partial<Rules>>> = {
   "commits entries of an earlier term by counting replicas": { countsTowardsCommit: () => true },
@@ -38,9 +36,6 @@ const OVERRIDES: Readonly<Record<RaftBug, Partial<Rules>>> = {
   "confirms reads before it has committed in its term": { readNeedsOwnTerm: false },
   "changes members before it has committed in its term": { changeNeedsOwnTerm: false },
   "changes members while a change is not committed": { oneChangeAtATime: false },
-  "requires only one majority in a joint configuration": {
-    quorumConfig: ({ config }) => ({ ...config, outgoing: [] }),
-  },
   "truncates its log after a delayed append": { truncatesAtConflictOnly: false },
   "lets a late snapshot replace its log": { keepsLogThatHoldsSnapshot: false },
   "commits unverified entries": {
@@ -49,7 +44,6 @@ const OVERRIDES: Readonly<Record<RaftBug, Partial<Rules>>> = {
   "stays leader without a quorum": { checksQuorum: false },
   "grants votes while its leader is active": { staysWithLeader: false },
   "campaigns without a pre-vote": { usesPreVote: false },
-  "keeps its lease through a transfer": { transferEndsLease: false },
 };
 
 export function rulesWithBug(bug: RaftBug): Rules {

@@ -35,9 +35,7 @@ export interface Bounds {
   readonly proposals?: number | undefined;
   readonly reads?: number | undefined;
   /** The membership changes, in order. `id` is the leader that proposes the change. */
-  readonly changes?:
-    | readonly { readonly id: number; readonly changes: readonly Change[] }[]
-    | undefined;
+  readonly changes?: readonly { readonly id: number; readonly change: Change }[] | undefined;
   /** The members that crash and restart, in order. */
   readonly crashes?: readonly number[] | undefined;
   /** The number of duplicate deliveries. */
@@ -60,7 +58,7 @@ export type Action =
   | { readonly kind: "deliver"; readonly message: Message; readonly repeated: boolean }
   | { readonly kind: "propose"; readonly id: number }
   | { readonly kind: "read"; readonly id: number }
-  | { readonly kind: "change"; readonly id: number; readonly changes: readonly Change[] }
+  | { readonly kind: "change"; readonly id: number; readonly change: Change }
   | { readonly kind: "crash"; readonly id: number }
   | { readonly kind: "flush"; readonly id: number }
   | { readonly kind: "flushChunks"; readonly id: number };
@@ -193,7 +191,7 @@ export class RaftModel implements Model<RaftState, Action> {
         break;
       case "change":
         used.changes++;
-        member.step({ kind: "change", changes: action.changes });
+        member.step({ kind: "change", change: action.change });
         break;
       case "crash":
         used.crashes++;
@@ -264,6 +262,5 @@ export function actionText(action: Action): string {
   if (action.kind === "deliver")
     return `${action.repeated ? "repeat" : "deliver"} ${messageText(action.message)}`;
   if (action.kind !== "change") return `${action.kind} ${action.id}`;
-  const changes = action.changes.map(({ kind, member }) => `${kind} ${member}`);
-  return `change ${action.id} ${changes.join(", ")}`;
+  return `change ${action.id} ${action.change.kind} ${action.change.member}`;
 }

@@ -53,7 +53,6 @@ export interface SimOptions {
   readonly members?: number | undefined;
   /** The duration of the fault phase, in ticks. Default 200. */
   readonly ticks?: number | undefined;
-  readonly lease?: boolean | undefined;
   /** Overrides the fault rates chosen from the seed. */
   readonly faults?: Partial<Faults> | undefined;
   readonly targeted?: TargetedFaults | undefined;
@@ -135,7 +134,7 @@ class Run {
     this.#targetedRandom = prng(options.seed + TARGETED_SEED);
     this.#targeted = options.targeted ?? drawTargetedFaults(this.#targetedRandom);
     this.#wire = new SimWire(random, this.#targetedRandom, this.#faults, this.#targeted);
-    this.#electionTicks = options.lease === true ? 10 : random.pick([3, 5, 10]);
+    this.#electionTicks = random.pick([3, 5, 10]);
     const count = options.members ?? random.pick([1, 3, 3, 4, 5]);
     const voters = Array.from({ length: count }, (_, at) => at + 1);
     for (let id = 1; id <= count + SPARES; id++) {
@@ -151,7 +150,6 @@ class Run {
         unwrittenBytesMax: random.pick([200, 1 << 20]),
         chunkBytes: random.pick([60, 400]),
         slowChunks: true,
-        ...(options.lease === true ? { lease: { marginTicks: 3 } } : {}),
         rules: options.rules ?? RULES,
       };
       const member = new SimMember(setting, emptyDisk(id <= count ? voters : []));
@@ -220,7 +218,7 @@ class Run {
    */
   #hasConverged(): boolean {
     const config = this.#config();
-    if (config === undefined || config.outgoing.length > 0) return false;
+    if (config === undefined) return false;
     const states = this.#members
       .filter(({ id }) => membersOf(config).includes(id))
       .map(({ state }) => state);
@@ -391,7 +389,9 @@ class Run {
       changes.push({ kind: "addLearner", member: spare.id });
     if (config.voters.length > 2 && wanted > 1)
       changes.push({ kind: "remove", member: random.pick(config.voters) });
-    if (leader.step({ kind: "change", changes })?.ok === true) this.#counts.changes++;
+    if (changes.length === 0) return;
+    const change = random.pick(changes);
+    if (leader.step({ kind: "change", change })?.ok === true) this.#counts.changes++;
   }
 
   /** Reports whether `id` has never been a member. Ids must not be reused. */

@@ -58,7 +58,7 @@ export interface SimMemberOptions extends RaftOptions {
  * cluster, pass an empty list.
  */
 export function emptyDisk(voters: readonly number[]): Durable {
-  const config: Configuration = { voters, outgoing: [], learners: [] };
+  const config: Configuration = { voters, learners: [] };
   return {
     hardState: { term: 0, vote: NOBODY },
     snapshot: { index: 0, term: 0, source: NOBODY, config },
@@ -167,8 +167,8 @@ export class SimMember {
    * is the case if this member is the only voter and the write starts a new term.
    */
   private isPrivateUntilFlush({ hardState }: Write): boolean {
-    const { voters, outgoing } = this.machine.config;
-    const alone = outgoing.length === 0 && voters.length === 1 && voters[0] === this.id;
+    const { voters } = this.machine.config;
+    const alone = voters.length === 1 && voters[0] === this.id;
     return alone && hardState !== undefined;
   }
 

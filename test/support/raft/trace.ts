@@ -6,7 +6,7 @@
  * Commands:
  * - Setup: `cluster 1 2 3 [append-bytes 1]`, `join 4`
  * - Inputs: `campaign 1`, `tick 1 3`, `propose 1 text`, `read 1 7`, `transfer 1 2`
- * - Membership: `change 1 addLearner 4, promote 4, remove 2`
+ * - Membership: `change 1 addLearner|promote|remove 4`
  * - Messages: `deliver|drop|repeat [from 1] [to 2] [kind append]`, `settle`
  * - Network: `cut 1 2` (one way), `isolate 1`, `heal`, `lost 1 2` (member 1 loses its connection to
  *   2)
@@ -14,7 +14,7 @@
  * - Output: `state [1 2]`
  */
 import type { Change } from "../../../src/store/raft/configuration.ts";
-import { isJoint, membersOf } from "../../../src/store/raft/configuration.ts";
+import { membersOf } from "../../../src/store/raft/configuration.ts";
 import { entryText } from "../../../src/store/raft/fingerprint.ts";
 import type { Admitted } from "../../../src/store/raft/inputs.ts";
 import type { Configuration, Message, MessageBody } from "../../../src/store/raft/messages.ts";
@@ -83,7 +83,7 @@ class Player {
       read: () => this.#printResult(cluster.step(id, { kind: "read", id: second })),
       transfer: () => this.#printResult(cluster.step(id, { kind: "transfer", to: second })),
       change: () =>
-        this.#printResult(cluster.step(id, { kind: "change", changes: parseChanges(words) })),
+        this.#printResult(cluster.step(id, { kind: "change", change: parseChange(words) })),
       lost: () => this.#printResult(cluster.step(id, { kind: "connectionLost", member: second })),
       deliver: () => this.#reportIfEmpty(cluster.deliver(parseFilter(words))),
       drop: () => this.#reportIfEmpty(cluster.take(parseFilter(words))),
@@ -185,21 +185,11 @@ function parseFilter(words: readonly string[]): MessageFilter {
   return { from: number("from"), to: number("to"), kind };
 }
 
-function parseChanges(words: readonly string[]): readonly Change[] {
-  return words
-    .slice(1)
-    .join(" ")
-    .split(",")
-    .map((part) => {
-      const [kind, member] = part.trim().split(" ");
-      return { kind: kind as Change["kind"], member: Number(member) };
-    });
+function parseChange([, kind, member]: readonly string[]): Change {
+  return { kind: kind as Change["kind"], member: Number(member) };
 }
 
 function configText(config: Configuration): string {
-  const outgoing = isJoint(config) ? ` from ${config.outgoing.join(" ")}` : "";
   const learners = config.learners.length === 0 ? "" : ` learning ${config.learners.join(" ")}`;
-  return membersOf(config).length === 0
-    ? "none"
-    : `${config.voters.join(" ")}${outgoing}${learners}`;
+  return membersOf(config).length === 0 ? "none" : `${config.voters.join(" ")}${learners}`;
 }

@@ -115,7 +115,7 @@ export class ReplicaWorld {
   #createMember(id: number): Member {
     const { voters, replicaRules, raftRules } = this.#bounds;
     const base = new Base();
-    const config = { voters, outgoing: [], learners: [] };
+    const config = { voters, learners: [] };
     base.members.configure(config);
     const raft = startRaft(
       { id, random: () => 0 },

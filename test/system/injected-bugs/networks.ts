@@ -49,7 +49,7 @@ export function sendsFirstConfiguration(peers: Peers): Peers {
     members: (members, remembered) => {
       const ids = (learner: boolean): readonly number[] =>
         members.filter((each) => each.learner === learner).map(({ id }) => id);
-      if (members.length > 0) first ??= { voters: ids(false), outgoing: [], learners: ids(true) };
+      if (members.length > 0) first ??= { voters: ids(false), learners: ids(true) };
       peers.members(members, remembered);
     },
   };

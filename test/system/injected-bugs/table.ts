@@ -2,8 +2,8 @@
  * Bugs that are known from systems like this one. The randomized simulations must find each of
  * them.
  *
- * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads and
- * clocks, K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
+ * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads,
+ * K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
  * S sagas, A groups, L topics, C their consumers, V windows, U documents, Q the quorum store,
  * F failure detection.
  */
@@ -15,7 +15,6 @@ import type { Injection } from "../../support/cluster/injection.ts";
 import type { Safeguards } from "../../support/executor/store.ts";
 import type { PeersPatch } from "../../support/quorum/replicas.ts";
 import * as agreement from "../../mechanisms/agreement/injected-bugs.ts";
-import { stopsWhenPaused } from "./clocks.ts";
 import * as consumers from "../../mechanisms/ordering/topic/consumer/injected-bugs.ts";
 import * as disks from "./disks.ts";
 import * as documents from "../../mechanisms/convergence/document/injected-bugs.ts";
@@ -145,9 +144,6 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   inRaft("M2", "a configuration takes effect when committed instead of when appended", {
     quorumConfig: (log) => log.configAt(log.commit),
   }),
-  inRaft("M3", "a joint configuration needs only one of its two majorities", {
-    quorumConfig: ({ config }) => ({ ...config, outgoing: [] }),
-  }),
   inCluster("M4", "a lagging learner is promoted", { raft: { promotesCaughtUp: false } }),
   inCluster("M5", "a member that lost its disk rejoins under its old id", {
     peers: networks.hidesIdentities,
@@ -176,10 +172,6 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   }),
   inCluster("N6", "a snapshot records a revision lower than clients have seen", {
     disk: disks.lowersInSnapshots("revision"),
-  }),
-  inCluster("R1", "lease reads use a clock that stops while the machine is paused", {
-    options: (options) => ({ ...options, lease: { marginTicks: 2 } }),
-    clock: stopsWhenPaused,
   }),
   inCluster("R2", "a new leader serves requests before it has committed in its term", {
     raft: { readNeedsOwnTerm: false },

@@ -125,8 +125,8 @@ function isMove(given: unknown): boolean {
 }
 
 function isMembership(given: unknown): boolean {
-  const { voters, outgoing, learners } = (given ?? {}) as Partial<Membership>;
-  return [voters, outgoing, learners].every(isIds);
+  const { voters, learners } = (given ?? {}) as Partial<Membership>;
+  return [voters, learners].every(isIds);
 }
 
 function isIds(ids: unknown): boolean {

@@ -23,7 +23,7 @@ function bytes(random: Prng, length: number): Uint8Array {
 
 function config(random: Prng): Configuration {
   const members = (): number[] => Array.from({ length: random.below(4) }, () => uint(random));
-  return { voters: members(), outgoing: members(), learners: members() };
+  return { voters: members(), learners: members() };
 }
 
 function entry(random: Prng, index: number): Entry {

@@ -37,7 +37,7 @@ const BECOME_LEADER: readonly ReplicaInput[] = [
 /** Makes a replica the leader and feeds it `steps`. Returns its reply to the request in `steps`. */
 function replyAfter(...steps: readonly ReplicaInput[]): Reply {
   const base = new Base();
-  const config = { voters: [1, 2, 3], outgoing: [], learners: [] };
+  const config = { voters: [1, 2, 3], learners: [] };
   base.members.configure(config);
   const replica = new Replica({
     base,
