@@ -6,61 +6,10 @@ import { fail } from "../base/errors.ts";
 import { requireCallOptions } from "../contract/call-options.ts";
 import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
-import type { CounterExplanation } from "./aggregation/counter/counter.ts";
-import type { LimitExplanation } from "./aggregation/limit/limit.ts";
-import type { WindowsExplanation } from "./aggregation/windows/explanation.ts";
-import type { ConfigExplanation } from "./agreement/config/document.ts";
-import type { SagaExplanation } from "./agreement/saga/explanation.ts";
-import type { TwoPhaseExplanation } from "./agreement/two-phase/in-doubt.ts";
-import type { GroupExplanation } from "./assignment/group/explanation.ts";
-import type { QueueExplanation } from "./assignment/queue/explain.ts";
-import type { ScheduleExplanation } from "./assignment/schedule/explanation.ts";
-import type { ShardsExplanation } from "./assignment/shards/explanation.ts";
-import type { DocumentExplanation } from "./convergence/document/handle.ts";
-import { descriptors } from "./descriptors.ts";
+import { type AnyExplanation, descriptors } from "./descriptors.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
-import type { Name } from "./kit/name.ts";
-import { prefixEnd } from "./kit/name.ts";
+import { type Name, prefixEnd } from "./kit/name.ts";
 import { objectOf, withObjectName } from "./kit/object.ts";
-import type { TopicExplanation } from "./ordering/topic/topic.ts";
-import type { RegistryExplanation } from "./membership/registry/views.ts";
-import type { BlockSequenceExplanation } from "./ordering/block-sequence/block-sequence.ts";
-import type { SequenceExplanation } from "./ordering/sequence/sequence.ts";
-import type { SnowflakeExplanation } from "./ordering/snowflake/machines.ts";
-import type { BarrierExplanation } from "./selection/barrier/arrival.ts";
-import type { LockExplanation } from "./selection/contention/explain.ts";
-import type { DispatchExplanation } from "./selection/dispatch/dispatch.ts";
-import type { GuardExplanation } from "./selection/guard/stored-guard.ts";
-import type { InventoryExplanation } from "./selection/inventory/handle.ts";
-import type { LatchExplanation } from "./selection/latch/latch.ts";
-import type { WaitingRoomExplanation } from "./selection/waiting-room/waiting-room.ts";
-import type { OnceExplanation } from "./suppression/once/once.ts";
-
-type AnyExplanation =
-  | LockExplanation
-  | GuardExplanation
-  | InventoryExplanation
-  | LatchExplanation
-  | BarrierExplanation
-  | WaitingRoomExplanation
-  | DispatchExplanation
-  | SagaExplanation
-  | TwoPhaseExplanation
-  | QueueExplanation<"queue" | "outbox">
-  | ScheduleExplanation
-  | TopicExplanation
-  | GroupExplanation
-  | ShardsExplanation
-  | LimitExplanation
-  | CounterExplanation
-  | WindowsExplanation
-  | ConfigExplanation
-  | RegistryExplanation
-  | SequenceExplanation
-  | BlockSequenceExplanation
-  | SnowflakeExplanation
-  | OnceExplanation
-  | DocumentExplanation;
 
 /** The kind of an object, such as `queue`. */
 export type Primitive = AnyExplanation["kind"];

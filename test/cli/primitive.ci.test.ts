@@ -7,20 +7,19 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
-import { MemoryParticipant } from "../mechanisms/agreement/two-phase/participant.ts";
-import { recordingTerminal } from "../support/terminal.ts";
-import { until } from "../support/until.ts";
 import { QuorateError } from "../../src/base/errors.ts";
-import { connect, JobError } from "../../src/sdk/index.ts";
 import { COMMANDS } from "../../src/cli/catalogue/commands.ts";
 import type { Context } from "../../src/cli/context.ts";
 import type { ExitCode } from "../../src/cli/exit-codes.ts";
 import { Flags } from "../../src/cli/flags.ts";
+import { callsOf, fieldsOf, LIST } from "../../src/cli/methods/fields.ts";
 import type { Format } from "../../src/cli/output.ts";
 import { apis } from "../../src/mechanisms/apis.ts";
 import { EXPLAINABLE } from "../../src/mechanisms/explain.ts";
-import { callsOf, fieldsOf, LIST } from "../../src/cli/methods/fields.ts";
-import { createJob } from "../mechanisms/aggregation/windows/job.ts";
+import { connect, JobError } from "../../src/sdk/index.ts";
+import { PROFILES } from "../mechanisms/profiles.ts";
+import { recordingTerminal } from "../support/terminal.ts";
+import { until } from "../support/until.ts";
 
 describe("generated commands for primitives", { timeout: 480_000 }, () => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-"));
@@ -106,45 +105,17 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
 
   test("[CLI-33] `KIND NAME explain`, `KIND list` and `explain` work for every kind of primitive", async () => {
     await using q = await connect(`file:${directory}`);
-    const create: Readonly<Record<string, (name: string) => Promise<unknown>>> = {
-      lock: (name) => q.lock(name).acquire(),
-      rwlock: (name) => q.rwlock(name).acquire(),
-      semaphore: (name) => q.semaphore(name, { permits: 1 }).acquire(),
-      election: (name) => q.election(name).campaign(),
-      guard: (name) => q.guard(name).admit({ token: 1, holder: "ann" }),
-      inventory: (name) => q.inventory(name).stock(1),
-      latch: (name) => q.latch(name, { count: 2 }).countDown(),
-      barrier: (name) => q.barrier(name, { parties: 1 }).arrive(),
-      "double-barrier": (name) => q.doubleBarrier(name, { parties: 1 }).enter(),
-      "waiting-room": (name) => q.waitingRoom(name, { admit: "1/s", inside: 1 }).enter("ann"),
-      dispatch: (name) => q.dispatch(name).cancel("job"),
-      "two-phase": (name) =>
-        q.twoPhase(name, { participants: { db: new MemoryParticipant() } }).run({ db: "" }),
-      saga: (name) => q.saga(name).start(1),
-      queue: (name) => q.queue(name).add(1),
-      schedule: (name) => q.schedule(name, { delayMs: 3_600_000 }).addTo("later", 1),
-      group: (name) => q.group(name, { partitions: 2 }).lease({ ttlMs: 600_000 }),
-      shards: (name) => q.shards(name, { by: "hash" }).create(),
-      limit: (name) => q.limit(name, { rate: "1/h", onOutage: "closed" }).allow("ann"),
-      windows: (name) => createJob(q, name),
-      counter: (name) => q.counter(name).add(1),
-      config: (name) => q.config(name).set(1),
-      registry: (name) => q.registry(name).join({ address: "ann" }),
-      sequence: (name) => q.sequence(name).next("k"),
-      "block-sequence": (name) => q.blockSequence(name).next(),
-      snowflake: (name) => q.snowflake(name).next(),
-      once: (name) => q.once(name, { keepMs: 60_000, onUnknown: "hold" }).run("k", () => 1),
-      topic: (name) => q.topic(name).publish(1),
-      document: (name) => q.document(name).append(Uint8Array.of(1)),
-      outbox: (name) => q.outbox(name).publish(1),
-    };
     const rowOf = (kind: string): RegExp => new RegExp(`^${kind} +my-${kind} `, "m");
     for (const { name: kind } of EXPLAINABLE) {
       const line = `${kind} my-${kind} explain`;
       const [missing, why] = await run(line);
       assert.equal(missing, 1);
       assert.match(why, new RegExp(`^${kind} my-${kind}: there is nothing of that name`));
-      await create[kind]?.(`my-${kind}`);
+      await PROFILES[kind]?.change?.(q, `my-${kind}`);
+      await until(
+        async () => (await q.explain(`my-${kind}`)).length > 0,
+        () => `the change in the profile of ${kind}`,
+      );
       const [code, printed] = await run(line);
       assert.equal(code, 0, line);
       assert.match(printed, new RegExp(`^${kind} my-${kind}: \\w`));

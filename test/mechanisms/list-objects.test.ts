@@ -1,8 +1,6 @@
 /** Tests `q.list` and the list of namespaces. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { take } from "../support/shorthands.ts";
-import { wrapped } from "../support/wrapped.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { descriptors } from "../../src/mechanisms/descriptors.ts";
 import { EXPLAINABLE, explainOne, type Primitive } from "../../src/mechanisms/explain.ts";
@@ -10,8 +8,10 @@ import { listNamespaces } from "../../src/mechanisms/list-objects.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { Primitives } from "../../src/sdk/quorate.ts";
 import { virtual } from "../../src/testing/index.ts";
-import { SAMPLES } from "../system/releases/samples.ts";
 import { EFFORT_FACTOR } from "../support/effort.ts";
+import { take } from "../support/shorthands.ts";
+import { wrapped } from "../support/wrapped.ts";
+import { SAMPLES } from "./tables.ts";
 
 const namesOf = async (items: AsyncIterable<{ readonly name: string }>): Promise<string[]> =>
   (await take(items)).map(({ name }) => name);

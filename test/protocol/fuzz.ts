@@ -12,7 +12,7 @@ import { inputSchema } from "../../src/protocol/json-schema.ts";
 import { problemSchema } from "../../src/protocol/problem-schema.ts";
 import { queries } from "../../src/protocol/queries.ts";
 import type { Quorate } from "../../src/sdk/index.ts";
-import { SAMPLES } from "../system/releases/samples.ts";
+import { SAMPLES } from "../mechanisms/tables.ts";
 import { SEED } from "../support/effort.ts";
 import { until } from "../support/until.ts";
 import { Generator } from "./generate.ts";

@@ -26,3 +26,10 @@ export async function waitForAbort(signal: AbortSignal): Promise<unknown> {
 export async function keysOf(q: Quorate, prefix: string): Promise<string[]> {
   return (await q.kv.range({ prefix })).entries.map(({ key }) => key);
 }
+
+/** Leaves a call waiting. It fails when the store closes. */
+export const leaveWaiting = (call: Promise<unknown>): void => void call.catch(() => {});
+
+/** Makes `length` calls at once. */
+export const times = <T>(length: number, make: (at: number) => Promise<T>): Promise<T[]> =>
+  Promise.all(Array.from({ length }, (_, at) => make(at)));

@@ -1,35 +1,6 @@
 /** The conformance cases: requests and expected responses. docs/reference/protocol.md has the format. */
-import barrier from "./cases/barrier.json" with { type: "json" };
-import blockSequence from "./cases/block-sequence.json" with { type: "json" };
-import config from "./cases/config.json" with { type: "json" };
-import counter from "./cases/counter.json" with { type: "json" };
-import dispatch from "./cases/dispatch.json" with { type: "json" };
-import document from "./cases/document.json" with { type: "json" };
-import doubleBarrier from "./cases/double-barrier.json" with { type: "json" };
-import election from "./cases/election.json" with { type: "json" };
-import grammar from "./cases/grammar.json" with { type: "json" };
-import group from "./cases/group.json" with { type: "json" };
-import guard from "./cases/guard.json" with { type: "json" };
-import inventory from "./cases/inventory.json" with { type: "json" };
-import latch from "./cases/latch.json" with { type: "json" };
-import limit from "./cases/limit.json" with { type: "json" };
-import lock from "./cases/lock.json" with { type: "json" };
-import locks from "./cases/locks.json" with { type: "json" };
-import once from "./cases/once.json" with { type: "json" };
-import outbox from "./cases/outbox.json" with { type: "json" };
-import queue from "./cases/queue.json" with { type: "json" };
-import registry from "./cases/registry.json" with { type: "json" };
-import rwlock from "./cases/rwlock.json" with { type: "json" };
-import saga from "./cases/saga.json" with { type: "json" };
-import schedule from "./cases/schedule.json" with { type: "json" };
-import semaphore from "./cases/semaphore.json" with { type: "json" };
-import topic from "./cases/topic.json" with { type: "json" };
-import shards from "./cases/shards.json" with { type: "json" };
-import sequence from "./cases/sequence.json" with { type: "json" };
-import snowflake from "./cases/snowflake.json" with { type: "json" };
-import twoPhase from "./cases/two-phase.json" with { type: "json" };
-import waitingRoom from "./cases/waiting-room.json" with { type: "json" };
-import windows from "./cases/windows.json" with { type: "json" };
+import grammar from "./grammar.json" with { type: "json" };
+import { caseFiles } from "./case-files.ts";
 
 export interface Step {
   /** The path below `/v1/`. A step has `get`, `post` or `await`. */
@@ -58,39 +29,7 @@ export interface Case {
   readonly steps: readonly Step[];
 }
 
-const files: Readonly<Record<string, { readonly cases: readonly unknown[] }>> = {
-  grammar,
-  lock,
-  locks,
-  rwlock,
-  semaphore,
-  election,
-  guard,
-  inventory,
-  latch,
-  barrier,
-  "double-barrier": doubleBarrier,
-  "waiting-room": waitingRoom,
-  dispatch,
-  saga,
-  "two-phase": twoPhase,
-  queue,
-  schedule,
-  topic,
-  group,
-  document,
-  shards,
-  limit,
-  counter,
-  windows,
-  config,
-  registry,
-  sequence,
-  "block-sequence": blockSequence,
-  snowflake,
-  once,
-  outbox,
-};
+const files: typeof caseFiles = { grammar, ...caseFiles };
 
 /** The cases by primitive. Those of `grammar` hold for all primitives. */
 export const CASES = files as Readonly<Record<string, { readonly cases: readonly Case[] }>>;

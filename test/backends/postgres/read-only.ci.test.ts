@@ -14,7 +14,7 @@ import { stateOf } from "../../../src/mechanisms/kit/explanation.ts";
 import type { Target } from "../../../src/mechanisms/kit/method.ts";
 import { protocolHandler } from "../../../src/protocol/index.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
-import { SAMPLES } from "../../system/releases/samples.ts";
+import { SAMPLES } from "../../mechanisms/tables.ts";
 import { until } from "../../support/until.ts";
 import { ALWAYS } from "./executor-mode.ts";
 import { type Fixture, onPostgres, servedClient } from "./fixture.ts";

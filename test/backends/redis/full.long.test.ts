@@ -1,7 +1,8 @@
 /** Fills a Redis through each primitive, and checks that it can still drain. */
 import assert from "node:assert/strict";
 import { utf8 } from "../../../src/base/bytes.ts";
-import { FILLERS, idOf } from "../../store/capacity/fillers.ts";
+import { FILLERS } from "../../mechanisms/tables.ts";
+import { idOf } from "../../store/capacity/fillers.ts";
 import { fill, forEach, isQuota } from "../../store/capacity/small-store.ts";
 import type { RedisProcess } from "./redis-process.ts";
 import { ACCEPT } from "./scene.ts";

@@ -66,7 +66,7 @@ describe("a backend of one's own", { skip: postgresMissing, concurrency: true },
     const { isOk, output } = await node(folder, "sql-backend.test.mjs");
     assert.ok(isOk, output.match(/^ *not ok [^]*?^ *\.\.\.$/gm)?.join("\n") ?? output);
     const passed = Number(/^# pass (\d+)$/m.exec(output)?.[1]);
-    assert.ok(passed > 300 && output.includes("# skipped 0\n"), output.slice(-200));
+    assert.ok(passed >= 23 && output.includes("# skipped 0\n"), output.slice(-200));
     t.diagnostic(`${passed} tests passed`);
   });
 

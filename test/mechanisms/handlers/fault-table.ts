@@ -16,9 +16,17 @@ import {
 import { isLong } from "../../support/effort.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
-import { type Fault, FAULTS, LENGTHS, MOMENTS, NON_ERRORS, UNSTORABLE } from "./rows.ts";
-import type { RowKind } from "./rows.ts";
-import { type Handler, type Settings, type Subject, SUBJECTS } from "./subjects.ts";
+import { SUBJECTS } from "../tables.ts";
+import {
+  type Fault,
+  FAULTS,
+  LENGTHS,
+  MOMENTS,
+  NON_ERRORS,
+  type RowKind,
+  UNSTORABLE,
+} from "./rows.ts";
+import type { Handler, Settings, Subject } from "./subjects.ts";
 
 export interface TableBackend {
   /** A connection that no fault affects. */

@@ -10,9 +10,17 @@ import { QuorateError } from "../../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../../src/testing/index.ts";
 import { isLong } from "../../support/effort.ts";
 import { type FaultyConnection, faultyConnection } from "../faulty-connection.ts";
-import { type Code, type Member, type Owner, OWNERS } from "./owners.ts";
-import { type Fault, FAULTS, LENGTHS, MOMENTS, NON_ERRORS, UNSTORABLE } from "./rows.ts";
-import type { RowKind } from "./rows.ts";
+import { OWNERS } from "../tables.ts";
+import type { Code, Member, Owner } from "./owners.ts";
+import {
+  type Fault,
+  FAULTS,
+  LENGTHS,
+  MOMENTS,
+  NON_ERRORS,
+  type RowKind,
+  UNSTORABLE,
+} from "./rows.ts";
 
 const TTL_MS = 10_000;
 /** The default `drainMs`, and the 2 s after it. */

@@ -5,17 +5,16 @@ import { test } from "node:test";
 import { z } from "zod";
 import { type ErrorCode, fail } from "../../../src/base/errors.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
-import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { queue } from "../../../src/mechanisms/assignment/queue/queue.ts";
 import { schedule } from "../../../src/mechanisms/assignment/schedule/schedule.ts";
-import { connect, define, type QuorateError } from "../../../src/sdk/index.ts";
+import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { once } from "../../../src/mechanisms/suppression/once/once.ts";
+import { connect, define, type QuorateError } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { until } from "../../support/until.ts";
 import { checkQueue } from "../assignment/queue/invariants.ts";
+import { OWNERS, SUBJECTS } from "../tables.ts";
 import { observed, withMethods } from "./observed.ts";
-import { OWNERS } from "./owners.ts";
-import { SUBJECTS } from "./subjects.ts";
 
 const HOUR_MS = 3_600_000;
 const never = new Promise<never>(() => {});
@@ -27,7 +26,11 @@ test("[WRK-1] every primitive with a worker is in the fault table", async () => 
     return made !== undefined && ("work" in made || "relay" in made);
   });
   const names = [...withWorker.map(({ name }) => name), "once"];
-  assert.deepEqual(names.toSorted(), Object.keys({ ...SUBJECTS, ...OWNERS }).toSorted());
+  assert.deepEqual(
+    names.toSorted(),
+    Object.keys({ ...SUBJECTS, ...OWNERS }).toSorted(),
+    `the profile.ts of exactly these must have a subject or an owner: ${names.join(", ")}`,
+  );
 });
 
 test("[WRK-4] short synchronous jobs run once each, although together they outlast a claim", async () => {

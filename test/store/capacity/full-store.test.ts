@@ -1,6 +1,8 @@
 /** What a full store refuses, what it still does, and what it tells the operator. */
 import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
+import { FILLERS } from "../../mechanisms/tables.ts";
 import { idOf, workOff } from "./fillers.ts";
 import { fill, forEach, isQuota, withSmallStore } from "./small-store.ts";
 
@@ -192,3 +194,15 @@ test("[FULL-1] the history of a large config cannot use up the reserve for work"
     await fill(() => q.config("large").set("x".repeat(QUOTA / 50)));
     assert.ok((await usedBytes()) < 0.86 * QUOTA);
   }));
+
+test("the capacity guide has the size of each primitive", () => {
+  const path = new URL("../../../../docs/guide/capacity.md", import.meta.url);
+  const rows = Object.entries(FILLERS).map(
+    ([name, { size }]) => `| \`${name}\` | ${size.item} | ${size.bytes} | ${size.keptUntil} |\n`,
+  );
+  const [before, after] = readFileSync(path, "utf8").split(/(?<=kept until \|\n.*\n)(?:\|.*\n)+/);
+  assert.ok(after !== undefined, "the guide has no table of sizes");
+  const page = before + rows.join("") + after;
+  if (process.env["QUORATE_REWRITE"] === "1") writeFileSync(path, page);
+  assert.equal(readFileSync(path, "utf8"), page, "capacity.md is stale: use --rewrite");
+});

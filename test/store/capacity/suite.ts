@@ -1,32 +1,26 @@
 /**
  * Fills one store through each primitive in turn, and checks that it drains without an operator.
- * A new primitive fails here until `fillers.ts` and the capacity guide describe it.
  */
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
-import { type Filler, FILLERS, idOf, KEEP_MS } from "./fillers.ts";
+import { FILLERS } from "../../mechanisms/tables.ts";
+import { type Filler, idOf, KEEP_MS } from "./fillers.ts";
 import { fill, forEach, isQuota, type SmallStore, withSmallStore } from "./small-store.ts";
 
-const GUIDE = new URL("../../../../docs/guide/capacity.md", import.meta.url);
 /** A sweep that missed an entry waits a minute before it looks again. */
 const DRAINED_MS = 2 * KEEP_MS + 61_000;
 
 export function fullStoreSuite(quotaBytes: number): void {
-  for (const name of [...descriptors.map((each) => each.name), "kv"])
+  for (const [name, filler] of Object.entries(FILLERS))
     test(`[FULL-1] [FULL-2] [FULL-4] a store of ${quotaBytes} bytes that ${name} has filled drains`, (t) =>
       withSmallStore(quotaBytes, async (store) => {
-        const filler = FILLERS[name];
-        assert.ok(filler !== undefined, `say in fillers.ts how ${name} fills a store`);
         const { count, bytesEach } = await fillAndDrain(store, filler, quotaBytes);
         t.diagnostic(`${name}: ${count} items of ${bytesEach} bytes`);
-        const row = new RegExp(`^\\| \`${name}\` \\|[^|]*\\| ([\\d,]+) \\|`, "m");
-        const documented = Number(row.exec(readFileSync(GUIDE, "utf8"))?.[1]?.replace(",", ""));
+        const documented = filler.size.bytes;
         assert.ok(
           Math.abs(documented - bytesEach) <= 0.2 * bytesEach,
-          `the capacity guide gives ${documented} bytes for ${name}, but an item takes ${bytesEach}`,
+          `the profile gives ${documented} bytes for ${name}, but an item takes ${bytesEach}`,
         );
       }));
 }

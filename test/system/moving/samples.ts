@@ -6,8 +6,9 @@ import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import { descriptors } from "../../../src/mechanisms/descriptors.ts";
 import { Quorate } from "../../../src/sdk/index.ts";
-import { HOUR_MS, SAMPLES } from "../releases/samples.ts";
+import { SAMPLES } from "../../mechanisms/tables.ts";
 import { until } from "../../support/until.ts";
+import { HOUR_MS } from "../releases/samples.ts";
 import { shiftedClock } from "./in-process.ts";
 
 export const PAST: Clock = shiftedClock(-2 * HOUR_MS);

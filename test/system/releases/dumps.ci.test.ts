@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DUE_END, DUE_PREFIX, dueTime } from "../../../src/contract/due.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
+import { SAMPLES } from "../../mechanisms/tables.ts";
 import { until } from "../../support/until.ts";
 import { connectTo, DUMPED } from "./dumps.ts";
 import * as fixture from "./fixture.ts";
-import { SAMPLES } from "./samples.ts";
 
 async function hasFiredDeadlines({ commitment: { keyspace } }: Quorate): Promise<boolean> {
   const { kvs } = await keyspace.call({ kind: "range", key: DUE_PREFIX, end: DUE_END, limit: 1 });

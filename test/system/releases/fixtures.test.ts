@@ -4,8 +4,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { SAMPLES } from "../../mechanisms/tables.ts";
 import * as fixture from "./fixture.ts";
-import { HOUR_MS, SAMPLES } from "./samples.ts";
+import { HOUR_MS } from "./samples.ts";
 
 const current = fixture.currentRelease();
 const released = fixture.releasedVersions();
@@ -13,7 +14,7 @@ const missing = (names: readonly string[], from: readonly string[]): readonly st
   names.filter((name) => !from.includes(name));
 
 test("[UPG-4] the unreleased fixture has every primitive and procedure", () => {
-  assert.deepEqual(missing(current.primitives, Object.keys(SAMPLES)), [], "add it to samples.ts");
+  assert.deepEqual(missing(current.primitives, Object.keys(SAMPLES)), [], "run: npm run lists");
   assert.deepEqual(fixture.readRelease(fixture.UNRELEASED), current, "run: npm run fixtures");
 });
 

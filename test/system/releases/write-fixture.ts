@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { SAMPLES } from "../../mechanisms/tables.ts";
 import { connectTo, DUMPED } from "./dumps.ts";
 import { NAMESPACES, openAt, writeDump, writeUnreleased, WRITTEN_AT_MS } from "./fixture.ts";
-import { SAMPLES } from "./samples.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "quorate-fixture-"));
 for (const namespace of NAMESPACES) {

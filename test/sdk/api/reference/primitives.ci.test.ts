@@ -10,8 +10,8 @@ import { must } from "../../../../src/base/assert.ts";
 import { apis } from "../../../../src/mechanisms/apis.ts";
 import { define } from "../../../../src/sdk/define.ts";
 import { Primitives } from "../../../../src/sdk/quorate.ts";
+import { INTRODUCTIONS } from "../../../mechanisms/tables.ts";
 import { Declarations, type Member } from "./declarations.ts";
-import { INTRODUCTIONS } from "./introductions.ts";
 import { listPage } from "./list.ts";
 import { Page, type Subject } from "./page.ts";
 
