@@ -7,6 +7,8 @@
  * - I2 The types compile without Node's types and without the `dom` library. `types/published.d.ts`
  *   declares the globals that they need.
  * - I3 A doc comment begins its line. Otherwise editors attach it to no member.
+ * - I4 Each entry point imports the main one. A user's compiler names a type only through a file
+ *   that it has loaded, and would otherwise name a chunk.
  */
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,6 +16,7 @@ import { rolldown } from "rolldown";
 import { dts } from "rolldown-plugin-dts";
 
 const GLOBALS = "globals.d.ts";
+const IMPORT_MAIN = 'import "./index.js";';
 /** Matches a relative import specifier that ends in `.ts`. */
 const RELATIVE = /(?<=\bfrom ")(\.[^"]+)\.ts(?=")/g;
 
@@ -54,13 +57,14 @@ export async function writeDeclarations({
     dir: types,
     entryFileNames: "[name].ts",
     chunkFileNames: "chunks/[hash].d.ts",
-    banner: ({ isEntry }) => (isEntry ? `/// <reference path="./${GLOBALS}" />` : ""),
+    postBanner: ({ isEntry }) =>
+      isEntry ? `/// <reference path="./${GLOBALS}" />\n${IMPORT_MAIN}` : "",
   });
   cpSync(join(root, "types", "published.d.ts"), join(types, GLOBALS));
   writeFileSync(join(types, "package.json"), '{ "type": "commonjs" }\n');
   for (const name of names)
     writeFileSync(
       join(target, `${name}.d.ts`),
-      `export * from ${JSON.stringify(`./types/${name}.js`)};\n`,
+      `${IMPORT_MAIN}\nexport * from ${JSON.stringify(`./types/${name}.js`)};\n`,
     );
 }

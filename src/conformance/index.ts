@@ -8,6 +8,8 @@ import type { Quorate } from "../sdk/quorate.ts";
 import { keyspaceConformance } from "./keyspace/suite.ts";
 import type { OpenVariant } from "./variant.ts";
 
+export type { Backend } from "../sdk/backend.ts";
+
 /** An empty store, which the suite uses. */
 export interface TestStore {
   /** The suite passes this to `connect`, once for each of its clients. */

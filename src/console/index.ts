@@ -10,6 +10,12 @@ export type {
   MeshSource,
   Permission,
 } from "../protocol/index.ts";
+export type { NodeRequest, NodeResponse } from "../protocol/node.ts";
+export type { MeshExplanation } from "../mesh/explanation.ts";
+export type { Name } from "../mechanisms/kit/name.ts";
+export type { OnCommitment } from "../contract/layer.ts";
+export type { MeshMember, MeshView } from "../mesh/member.ts";
+export type { MeshDropped } from "../mesh/net/wire.ts";
 
 /**
  * Returns a handler that serves the console at its root, and the protocol under `/v1`. It works

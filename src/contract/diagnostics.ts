@@ -4,7 +4,7 @@
  */
 
 /** The object that an event is about. */
-export interface Subject {
+export interface DiagnosticSubject {
   /** The primitive, such as `queue`. */
   readonly kind: string;
   readonly name: string;
@@ -13,7 +13,7 @@ export interface Subject {
 /** The message of each channel. */
 export interface DiagnosticEvents {
   /** A handler of a queue, an outbox, a saga or a schedule has ended. */
-  readonly attempt: Subject & {
+  readonly attempt: DiagnosticSubject & {
     /**
      * - `retry`: the handler failed, and another attempt follows. `failed`: none follows.
      * - `lost`: the handler stopped because its claim was lost.
@@ -28,15 +28,18 @@ export interface DiagnosticEvents {
     readonly waitedMs: number | undefined;
   };
   /** A call that acquires a lock, a permit or leadership has ended. */
-  readonly acquire: Subject & {
+  readonly acquire: DiagnosticSubject & {
     /** `refused`: the result was `ok: false`. `error`: the call threw, or was aborted. */
     readonly outcome: "acquired" | "refused" | "error";
     readonly waitedMs: number;
   };
   /** A hold was released or handed over. `lost`: its session had ended before. */
-  readonly release: Subject & { readonly outcome: "released" | "lost"; readonly heldMs: number };
+  readonly release: DiagnosticSubject & {
+    readonly outcome: "released" | "lost";
+    readonly heldMs: number;
+  };
   /** A limit has decided a call. `isOutage` is true if `onOutage` made the decision. */
-  readonly limit: Subject & {
+  readonly limit: DiagnosticSubject & {
     readonly outcome: "admitted" | "refused";
     readonly isOutage: boolean;
   };
@@ -55,7 +58,7 @@ export type Channels = {
 };
 
 /** One attempt of a handler, as a tracer sees it. */
-export interface TracedAttempt extends Subject {
+export interface TracedAttempt extends DiagnosticSubject {
   /** The id of the job, the message or the run of a saga. */
   readonly id: string | undefined;
   /** The step of a saga, such as `charge` or `compensate charge`. */
@@ -71,7 +74,7 @@ export interface Tracer {
   traceparent(): string | undefined;
   /** Calls `send` in a new span. `operation` is `add`, `publish` or `start`. */
   send<R extends { readonly id: string }>(
-    to: Subject & { readonly operation: string },
+    to: DiagnosticSubject & { readonly operation: string },
     send: () => Promise<R>,
   ): Promise<R>;
   /** Calls `handler` in a new span, which continues the stored trace. */

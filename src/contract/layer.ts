@@ -103,5 +103,6 @@ export interface CommitmentLayer {
  * wrapper around it.
  */
 export interface OnCommitment {
+  /** @internal */
   readonly commitment: CommitmentLayer;
 }

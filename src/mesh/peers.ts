@@ -51,5 +51,6 @@ export const PEERS: unique symbol = Symbol.for("quorate.mesh.peers");
 
 /** What a service needs of the `Mesh` that the user passes to it. */
 export interface HasPeers {
+  /** @internal */
   readonly [PEERS]: Peers;
 }

@@ -18,6 +18,7 @@ export interface Backend {
   /**
    * Connects to the backend. `logger` receives errors from background work, and `identity` names
    * this client to others. Rejects with UNAVAILABLE, BACKEND_MISSING or CONFIG.
+   * @internal
    */
   open(
     signal?: AbortSignal | undefined,

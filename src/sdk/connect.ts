@@ -115,7 +115,7 @@ const LAZY = Symbol.for("quorate.lazy");
 const SESSION_TTL_MS = 10_000;
 
 /** The arguments of `connect`. A tuple distinguishes `connect()` from `connect(undefined)`. */
-type ConnectArgs = readonly [
+export type ConnectArgs = readonly [
   url?: string | Backend | undefined,
   options?: ConnectOptions | undefined,
 ];

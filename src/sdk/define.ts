@@ -13,7 +13,7 @@ import { defineRegistry } from "../mechanisms/membership/registry/definition.ts"
 import { defineInventory } from "../mechanisms/selection/inventory/definition.ts";
 import { defineOutbox } from "../mechanisms/suppression/outbox/definition.ts";
 
-export const define: {
+export interface Define {
   readonly queue: typeof defineQueue;
   readonly topic: typeof defineTopic;
   readonly group: typeof defineGroup;
@@ -24,7 +24,9 @@ export const define: {
   readonly windows: typeof defineWindows;
   readonly outbox: typeof defineOutbox;
   readonly saga: typeof defineSaga;
-} = {
+}
+
+export const define: Define = {
   queue: defineQueue,
   topic: defineTopic,
   group: defineGroup,

@@ -16,7 +16,7 @@ import {
   trace,
 } from "@opentelemetry/api";
 import { QuorateError } from "../base/errors.ts";
-import { type Subject, TRACEPARENT, type Tracer } from "../contract/diagnostics.ts";
+import { type DiagnosticSubject, TRACEPARENT, type Tracer } from "../contract/diagnostics.ts";
 import { errorText } from "../mechanisms/kit/error-text.ts";
 
 export type { Tracer } from "../contract/diagnostics.ts";
@@ -65,7 +65,7 @@ export function openTelemetry(): Tracer {
 }
 
 function attributesOf(
-  { kind, name }: Subject,
+  { kind, name }: DiagnosticSubject,
   type: "send" | "process",
   operation: string,
 ): Record<string, string> {

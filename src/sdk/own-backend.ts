@@ -7,6 +7,7 @@ import { hostEntropy } from "../host/entropy.ts";
 import type { Backend } from "./backend.ts";
 
 export type { Storage, StorageRow, StorageTransaction } from "../backends/storage/port.ts";
+export type { Backend } from "./backend.ts";
 
 /**
  * Returns a backend for `connect`, on which every primitive runs. Quorate keeps its revisions, leases

@@ -21,7 +21,7 @@ import type {
 } from "../mechanisms/agreement/two-phase/participant.ts";
 
 /** The subset of `pg.PoolClient` that the participant uses. */
-interface PooledClient {
+export interface PooledClient {
   query(text: string): Promise<{ readonly rows: readonly unknown[] }>;
   on(event: "error", listener: () => void): unknown;
   off(event: "error", listener: () => void): unknown;
@@ -29,7 +29,7 @@ interface PooledClient {
 }
 
 /** The subset of `pg.Pool` that the participant uses. */
-interface Pool<Client> {
+export interface Pool<Client> {
   readonly totalCount: number;
   connect(done: (error: Error | undefined, client: Client | undefined) => void): void;
 }

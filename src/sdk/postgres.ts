@@ -9,8 +9,10 @@ export type { Backend } from "./backend.ts";
 export { guardColumnsSql, guardedRow } from "./guarded-row.ts";
 export type { GuardedRow, GuardedRowOptions } from "./guarded-row.ts";
 export { postgresParticipant } from "./postgres-participant.ts";
-export type { PostgresWork } from "./postgres-participant.ts";
+export type { Pool, PooledClient, PostgresWork } from "./postgres-participant.ts";
 export type { PostgresOptions } from "./postgres-options.ts";
+export type { Owner } from "../mechanisms/selection/guard/guard.ts";
+export type { Participant } from "../mechanisms/agreement/two-phase/participant.ts";
 
 /**
  * Returns a PostgreSQL backend for `connect`. Requires PostgreSQL 13 or later. Connecting creates

@@ -147,8 +147,10 @@ import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
  * reference lists.
  */
 export class Primitives implements OnCommitment {
+  /** @internal */
   readonly commitment: CommitmentLayer;
 
+  /** @internal */
   constructor(commitment: CommitmentLayer) {
     this.commitment = commitment;
   }
@@ -416,6 +418,7 @@ export class Quorate extends Primitives implements AsyncDisposable {
   readonly #keyspace: Keyspace;
   #closed: Promise<void> | undefined;
 
+  /** @internal */
   constructor(keyspace: Keyspace, options: LayerOptions) {
     const layer = commitmentLayer(keyspace, options);
     super(layer);

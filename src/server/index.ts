@@ -84,6 +84,9 @@ const LAST_WRITE_MS = 1_000;
 
 export type { ServerEvent } from "./operator-log.ts";
 export type { ServerOptions } from "./options.ts";
+export type { Failure } from "../base/errors.ts";
+export type { InitialMember } from "./cluster/membership.ts";
+export type { TlsConnectOptions } from "../host/tls-network.ts";
 
 export async function startServer(options: ServerOptions = {}): Promise<RunningServer> {
   const addresses = [options.listen ?? "127.0.0.1:2379"].flat().map(parseListen);

@@ -11,7 +11,7 @@ import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { escapeText } from "../explain-format.ts";
 import { holdUntilInterrupted, keepAlive, untilAborted } from "../waiting.ts";
-import type { Party } from "../../mechanisms/selection/contention/explain.ts";
+import type { LockParty } from "../../mechanisms/selection/contention/explain.ts";
 import { runMethodForm } from "./method-form.ts";
 import type { Primitives } from "../../sdk/quorate.ts";
 
@@ -71,7 +71,7 @@ async function observe(
   return EXIT.ok;
 }
 
-function print(context: Context, name: string, leader: Party | undefined): void {
+function print(context: Context, name: string, leader: LockParty | undefined): void {
   if (context.terminal.format === "json")
     context.terminal.json({ election: name, leader: leader ?? null });
   else if (leader === undefined) context.terminal.line(`${name} has no leader`);

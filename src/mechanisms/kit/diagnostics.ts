@@ -1,5 +1,5 @@
 /** Helpers for the ports in `contract/diagnostics.ts`. */
-import { type Subject, TRACEPARENT } from "../../contract/diagnostics.ts";
+import { type DiagnosticSubject, TRACEPARENT } from "../../contract/diagnostics.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import * as is from "./schema.ts";
 
@@ -9,7 +9,7 @@ interface Named {
   readonly layer: CommitmentLayer;
 }
 
-export function subjectOf({ object }: Pick<Named, "object">): Subject {
+export function subjectOf({ object }: Pick<Named, "object">): DiagnosticSubject {
   const space = object.indexOf(" ");
   return { kind: object.slice(0, space), name: object.slice(space + 1) };
 }

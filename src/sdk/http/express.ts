@@ -17,10 +17,17 @@ import { addHeaders, handleNode, nodeRequest, sendNode } from "./node-response.t
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
-export type { OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
+export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 export type { IdempotentOptions } from "./idempotency.ts";
-export type { FencedOptions } from "./fencing.ts";
+export type { FencedOptions, Guard } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
+export type { Name } from "../../mechanisms/kit/name.ts";
+export type { NodeResponse } from "./node-response.ts";
+export type {
+  PlaceInLine,
+  WaitingRoomHandle,
+} from "../../mechanisms/selection/waiting-room/waiting-room.ts";
+export type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 
 /** The parts of an Express request that the middleware uses, apart from `body`. */
 export interface ExpressRequest extends NodeRequest {
@@ -29,7 +36,7 @@ export interface ExpressRequest extends NodeRequest {
   get(field: string): string | undefined;
 }
 
-type Next = (error?: unknown) => void;
+export type Next = (error?: unknown) => void;
 export type Middleware = (req: ExpressRequest, res: NodeResponse, next: Next) => void;
 
 /**

@@ -14,10 +14,17 @@ import { checkLimit } from "./rate-limit.ts";
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
-export type { OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
+export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 export type { IdempotentOptions } from "./idempotency.ts";
-export type { FencedOptions } from "./fencing.ts";
+export type { FencedOptions, Guard } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
+export type { NodeRequest, NodeResponse } from "./node-response.ts";
+export type { Name } from "../../mechanisms/kit/name.ts";
+export type {
+  PlaceInLine,
+  WaitingRoomHandle,
+} from "../../mechanisms/selection/waiting-room/waiting-room.ts";
+export type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 
 /**
  * A subset of Fastify's request. To use other properties, annotate your callback's parameter with
@@ -42,7 +49,7 @@ export interface FastifyReply {
   send(body?: Uint8Array): unknown;
 }
 
-type Done = (error?: Error) => void;
+export type Done = (error?: Error) => void;
 export type Hook = (request: FastifyRequest, reply: FastifyReply, done: Done) => void;
 
 /**

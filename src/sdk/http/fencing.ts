@@ -11,7 +11,7 @@ import { isOutage, problem } from "./idempotency.ts";
 export const FENCING_TOKEN = "fencing-token";
 
 /** The part of `q.guard(…)` that the middleware uses. */
-interface Guard {
+export interface Guard {
   admit(owner: Guarded): Promise<void>;
 }
 

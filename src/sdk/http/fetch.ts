@@ -15,15 +15,22 @@ import { checkLimit } from "./rate-limit.ts";
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
-export type { OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
+export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 export type { IdempotentOptions } from "./idempotency.ts";
-export type { FencedOptions } from "./fencing.ts";
+export type { FencedOptions, Guard } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
 export { fencingHeaders } from "./fencing.ts";
 export { guardedObject } from "./guarded-object.ts";
 export type { GuardedObject, GuardedObjectOptions } from "./guarded-object.ts";
 export { idempotentFetch } from "./idempotent-fetch.ts";
 export type { IdempotentFetchOptions } from "./idempotent-fetch.ts";
+export type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
+export type { RetryOptions } from "../../contract/retry-options.ts";
+export type { Name } from "../../mechanisms/kit/name.ts";
+export type {
+  PlaceInLine,
+  WaitingRoomHandle,
+} from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 
 /**
  * Wraps `handler` so that it runs once per `Idempotency-Key`. A repeated request gets the stored

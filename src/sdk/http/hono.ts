@@ -15,10 +15,16 @@ import { checkLimit } from "./rate-limit.ts";
 import type { WaitInLineOptions } from "./wait-in-line.ts";
 import { waitingResponse } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
-export type { OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
+export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 export type { IdempotentOptions } from "./idempotency.ts";
-export type { FencedOptions } from "./fencing.ts";
+export type { FencedOptions, Guard } from "./fencing.ts";
 export type { Limit, RateLimitOptions } from "./rate-limit.ts";
+export type { Name } from "../../mechanisms/kit/name.ts";
+export type {
+  PlaceInLine,
+  WaitingRoomHandle,
+} from "../../mechanisms/selection/waiting-room/waiting-room.ts";
+export type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 
 /** Gives `c.get("once")` and `c.get("fence")` their types, as Hono's own middleware does. */
 declare module "hono" {

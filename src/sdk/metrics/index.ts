@@ -6,7 +6,8 @@ import { registerObjects } from "./objects.ts";
 import { recordProcess } from "./process.ts";
 import { Survey } from "./survey.ts";
 
-export type { DiagnosticEvents } from "../../contract/diagnostics.ts";
+export type { DiagnosticEvents, DiagnosticSubject } from "../../contract/diagnostics.ts";
+export type { OnCommitment } from "../../contract/layer.ts";
 
 /** The methods that Quorate uses of a `Registry` from prom-client 15. */
 export interface MetricsRegistry {

@@ -6,7 +6,7 @@
  * - I1 A kind has at most 101 values in the lifetime of an instance, however many names come and go.
  * - I2 A name that has its own value keeps it.
  */
-import type { Subject } from "../../contract/diagnostics.ts";
+import type { DiagnosticSubject } from "../../contract/diagnostics.ts";
 
 const NAMES_MAX = 50;
 /** Objects in trouble may use this many further values, so that an alert can name them. */
@@ -17,7 +17,7 @@ export class NameLabels {
   readonly #byKind = new Map<string, Set<string>>();
 
   /** Returns `emails` for `emails`, `orders/*` for `orders/42`, and `(other)` if none is left. */
-  of({ kind, name }: Subject, isInTrouble = false): string {
+  of({ kind, name }: DiagnosticSubject, isInTrouble = false): string {
     const slash = name.indexOf("/", 1);
     const label = (slash < 0 ? name : `${name.slice(0, slash)}/*`).slice(0, LENGTH_MAX);
     let used = this.#byKind.get(kind);

@@ -1,5 +1,5 @@
 /** Turns the events on the diagnostics channels of this process into counters and histograms. */
-import type { DiagnosticEvents, Subject } from "../../contract/diagnostics.ts";
+import type { DiagnosticEvents, DiagnosticSubject } from "../../contract/diagnostics.ts";
 import { hostChannels } from "../../host/diagnostics.ts";
 import { Counter, Gauge, Histogram, type Registry } from "../../host/prom-client.ts";
 import { NameLabels } from "./name-labels.ts";
@@ -22,7 +22,10 @@ export function recordProcess(registry: Registry): () => void {
 
 function objectListeners(registry: Registry): Omit<Listeners, "outage"> {
   const [names, registers] = [new NameLabels(), [registry]];
-  const labelsOf = (of: Subject): Record<string, string> => ({ kind: of.kind, name: names.of(of) });
+  const labelsOf = (of: DiagnosticSubject): Record<string, string> => ({
+    kind: of.kind,
+    name: names.of(of),
+  });
   const counter = (name: string, help: string): Counter =>
     new Counter({ name, help, labelNames: ["kind", "name", "outcome"], registers });
   const histogram = (name: string, help: string): Histogram =>

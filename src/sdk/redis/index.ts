@@ -7,6 +7,7 @@ export type { Backend } from "../backend.ts";
 export { guardedHash } from "./guarded-hash.ts";
 export type { GuardedHash, GuardedHashOptions, RedisScripting } from "./guarded-hash.ts";
 export type { RedisClient, RedisOptions } from "./options.ts";
+export type { Owner } from "../../mechanisms/selection/guard/guard.ts";
 
 /**
  * Returns a Redis backend for `connect`. Requires Redis 7 or Valkey, and the package `ioredis`.

@@ -142,12 +142,14 @@ export const opSequence: {
   fromBytes<T = string>(bytes: Uint8Array, options?: OperationOptions): OpSequence<T>;
 } = factory("opSequence", deliveryOf, OpSequence) as never;
 
-/** The functions of operational transformation for plain text. Positions count code points. */
-export const otText: {
+export interface OtText {
   readonly apply: typeof apply;
   readonly compose: typeof compose;
   readonly transform: typeof transform;
-} = { apply, compose, transform };
+}
+
+/** The functions of operational transformation for plain text. Positions count code points. */
+export const otText: OtText = { apply, compose, transform };
 
 export interface OtClientOptions {
   /**

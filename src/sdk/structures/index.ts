@@ -29,6 +29,15 @@ export type {
 export { PhiAccrual, type PhiAccrualOptions } from "../../structures/membership/phi-accrual.ts";
 export { bloomFilter } from "../../structures/suppression/bloom.ts";
 export type { BloomFilter, FilterOptions } from "../../structures/suppression/bloom.ts";
+export type { DottedVersion } from "../../structures/ordering/dotted.ts";
+export type { JsonOf } from "../../contract/json-data.ts";
+export type {
+  BreakerSettings,
+  BudgetSettings,
+  BulkheadSettings,
+  RetrySettings,
+} from "../../structures/resilience/options.ts";
+export type { Restorable } from "../../structures/stored.ts";
 export * from "./convergence.ts";
 export * from "./ordering.ts";
 export * from "./resilience.ts";

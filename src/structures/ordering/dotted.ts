@@ -15,7 +15,7 @@ import { invalid, requireInteger, requireText } from "../arguments.ts";
 import type { Vector } from "./logical.ts";
 import { Counters } from "./logical.ts";
 
-interface Version<T> {
+export interface DottedVersion<T> {
   readonly replica: string;
   readonly counter: number;
   readonly value: T;
@@ -27,7 +27,7 @@ interface Version<T> {
  */
 export interface DottedState<T> {
   readonly context: Vector;
-  readonly versions: readonly Version<T>[];
+  readonly versions: readonly DottedVersion<T>[];
 }
 
 /**
@@ -62,7 +62,7 @@ const OBJECT = "dottedVersions";
 export function dottedVersions<T>(replica: string): DottedVersions<T> {
   requireText(OBJECT, "replica", replica);
   const known = new Counters();
-  let versions: readonly Version<T>[] = [];
+  let versions: readonly DottedVersion<T>[] = [];
   return {
     get: () => ({ values: versions.map(({ value }) => value), context: known.toVector() }),
     put: (value, context = {}) => {
@@ -90,21 +90,21 @@ function parseContext(state: DottedState<unknown>): Counters {
   if (!Array.isArray(state?.versions))
     throw invalid(OBJECT, "state", state, "the result of toJSON()");
   const context = Counters.parse(OBJECT, state.context);
-  for (const version of state.versions as (Version<unknown> | null)[]) {
+  for (const version of state.versions as (DottedVersion<unknown> | null)[]) {
     const replica = requireText(OBJECT, "the replica of a version", version?.replica);
     requireInteger(OBJECT, "the counter of a version", version?.counter, 1, context.get(replica));
   }
   return context;
 }
 
-function isNewTo(context: Counters, { replica, counter }: Version<unknown>): boolean {
+function isNewTo(context: Counters, { replica, counter }: DottedVersion<unknown>): boolean {
   return counter > context.get(replica);
 }
 
-function dotOf({ replica, counter }: Version<unknown>): string {
+function dotOf({ replica, counter }: DottedVersion<unknown>): string {
   return `${counter} ${replica}`;
 }
 
-function byDot(a: Version<unknown>, b: Version<unknown>): number {
+function byDot(a: DottedVersion<unknown>, b: DottedVersion<unknown>): number {
   return a.counter - b.counter || (a.replica < b.replica ? -1 : 1);
 }

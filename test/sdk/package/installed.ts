@@ -32,3 +32,8 @@ export function entryPoints(): readonly string[] {
     .filter((name) => name.endsWith(".js"))
     .map((name) => (name === "index.js" ? "." : `./${name.slice(0, -".js".length)}`));
 }
+
+/** Returns what a user imports for a subpath: `quorate/redis` for `./redis`. */
+export function specifierOf(entry: string): string {
+  return `quorate${entry.slice(1)}`;
+}

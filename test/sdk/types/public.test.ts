@@ -43,7 +43,7 @@ import type {
   SemaphoreHandle,
   SemaphoreOptions,
   LockEvent,
-  WaitOptions,
+  LockWaitOptions,
   Weighted,
 } from "quorate";
 
@@ -143,7 +143,7 @@ test("[API-10] only options without a safe default are required, and the rest ac
     proof<Equal<Required<LockOptions>, never>>(),
     proof<Equal<Required<ConnectOptions>, never>>(),
     proof<Equal<Required<Parameters<ElectionHandle["lead"]>[1]>, "signal">>(),
-    proof<Equal<Extends<"waitMs", keyof WaitOptions>, false>>(),
+    proof<Equal<Extends<"waitMs", keyof LockWaitOptions>, false>>(),
     proof<Equal<Required<RevokeOptions>, "reason">>(),
     proof<Equal<Required<HandOverOptions>, never>>(),
     // A campaign has no `within` option, because the locks that it names could be lost before the

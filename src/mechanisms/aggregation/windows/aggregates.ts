@@ -61,7 +61,7 @@ export interface SketchType<S, Options> {
   fromBytes(bytes: Uint8Array): S;
 }
 
-type NumberOf<T> = (payload: T) => number;
+export type NumberOf<T> = (payload: T) => number;
 
 /** The aggregates for payloads of type `T`. Numbers must be between −1e100 and 1e100. */
 export interface Aggregates<T> {

@@ -16,7 +16,7 @@ export interface WindowResult<Value = unknown> {
 }
 
 /** An event of the source. */
-interface SourceEvent {
+export interface SourceEvent {
   readonly partition: number;
   readonly position: number;
   /** As it is stored in the source. Absent if it has more than 128 KiB. */

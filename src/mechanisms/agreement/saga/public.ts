@@ -4,6 +4,8 @@ export type { SagaExplanation } from "./explanation.ts";
 export type { RunState, StepAction, StepKind, StepState } from "./layout.ts";
 export type { RunInfo, SagaRunResult, StepAttemptInfo, StepInfo } from "./run-info.ts";
 export type {
+  InputOf,
+  ReasonOptions,
   RunCancelled,
   RunResolved,
   SagaHandle,
@@ -16,6 +18,7 @@ export type {
   SagaLockOptions,
   SignalOptions,
   SleepOptions,
+  Stage,
   StepContext,
   StepOptions,
   Steps,

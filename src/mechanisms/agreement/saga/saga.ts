@@ -67,11 +67,11 @@ export type Signalled = Accepted | Refused<"not-found" | "conflict" | "late" | "
 export type RunCancelled = Accepted | Refused<"not-found" | "done" | "pivot">;
 export type RunResolved = Accepted | Refused<"not-found" | "not-stuck">;
 
-type ReasonOptions = CallOptions & {
+export type ReasonOptions = CallOptions & {
   /** Says why, for people who inspect the run. Default: "no reason given". */
   readonly reason?: string | undefined;
 };
-type InputOf<S> = S extends StandardSchema<infer In, unknown> ? In : never;
+export type InputOf<S> = S extends StandardSchema<infer In, unknown> ? In : never;
 
 /** Unless stated otherwise, a method costs one round trip, and one flush if it changes a run. */
 export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas> {

@@ -95,7 +95,9 @@ export interface SleepOptions<I, R> extends Conditional<I, R> {
 type With<R, N extends string, T> = R & { readonly [K in N]: T };
 type Always = { readonly when?: undefined };
 type OutputOf<S> = S extends StandardSchema<unknown, infer Out> ? Out : never;
-type Stage<I, R, T, More = unknown> = { readonly [N in keyof T]: StepOptions<I, R, T[N]> & More };
+export type Stage<I, R, T, More = unknown> = {
+  readonly [N in keyof T]: StepOptions<I, R, T[N]> & More;
+};
 
 /**
  * The steps of a saga, in order. Each method returns a longer list, and throws INVALID for invalid

@@ -15,11 +15,12 @@ export type { JobHolder, QueueExplanation } from "./explain.ts";
 export type { ChildInfo, JobInfo } from "./job-info.ts";
 export type { ChildPolicy, JobState } from "./layout.ts";
 export type { OnSuccess } from "./on-success.ts";
-export type { ChildJob, JobPolicy } from "./producer.ts";
+export type { ChildJob, JobOptions, JobPolicy } from "./producer.ts";
 export type {
   AddOptions,
   Added,
   BulkOptions,
+  CancelOptions,
   Cancelled,
   JobResult,
   QueueHandle,

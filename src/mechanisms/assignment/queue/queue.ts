@@ -108,7 +108,7 @@ export interface BulkOptions extends CallOptions {
   readonly onProgress?: ((count: number) => void) | undefined;
 }
 
-type CancelOptions = CallOptions & {
+export type CancelOptions = CallOptions & {
   /** Says why, in the error that aborts a running job. Default: "no reason given". */
   readonly reason?: string | undefined;
 };

@@ -2,7 +2,7 @@
 import { fail } from "../../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import { type Name, nameText } from "../../kit/name.ts";
-import { type Layout, SHARDS_MAX } from "./map.ts";
+import { type ShardsLayout, SHARDS_MAX } from "./map.ts";
 import { BOUNDARY_FORMS, comparePositions, evenBoundaries, isBoundary } from "./ranges.ts";
 
 /** `count` and `boundaries` apply only when the map is created. Later, use `split` and `merge`. */
@@ -24,7 +24,7 @@ export interface ShardsDefinition {
   readonly kind: "shards";
   readonly name: string;
   /** Absent if the definition has no options, and so uses the stored map. */
-  readonly layout?: Layout | undefined;
+  readonly layout?: ShardsLayout | undefined;
 }
 
 const COUNT = 16;

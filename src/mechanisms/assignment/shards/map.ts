@@ -42,7 +42,7 @@ export interface Retired extends ShardRange {
 }
 
 /** The ranges with which a map starts. */
-export interface Layout {
+export interface ShardsLayout {
   readonly by: ShardedBy;
   readonly boundaries: readonly string[];
 }
@@ -55,8 +55,8 @@ export const addressSchema: is.Schema<string> = is.where(
 const by = is.oneOf("hash", "key");
 const range = { start: is.shortText, end: is.optional(is.shortText) };
 
-export const layoutSchema: is.Schema<Layout> = is.where(
-  is.struct<Layout>({ by, boundaries: is.list(is.shortText, SHARDS_MAX - 1) }),
+export const layoutSchema: is.Schema<ShardsLayout> = is.where(
+  is.struct<ShardsLayout>({ by, boundaries: is.list(is.shortText, SHARDS_MAX - 1) }),
   "ascending boundaries",
   (layout) => coversAll(newMap(layout)),
 );
@@ -118,7 +118,7 @@ export function mapKey(prefix: string): Bytes {
   return (prefix + MAP) as Bytes;
 }
 
-export function newMap({ by, boundaries }: Layout): ShardMap {
+export function newMap({ by, boundaries }: ShardsLayout): ShardMap {
   const shards = ["", ...boundaries].map((start, at) => ({ id: at + 1, start }));
   return { by, lastId: shards.length, epoch: 0, shards, retired: [], served: [], drained: [] };
 }

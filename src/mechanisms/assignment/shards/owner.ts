@@ -20,7 +20,7 @@ import type { Work } from "../../kit/worker.ts";
 import { MEMBER_OPTIONS, type GroupMemberOptions, startMember } from "../group/member.ts";
 import type { Ownership, UnitSource } from "../group/unit-source.ts";
 import { Announcer } from "./announcer.ts";
-import { type Layout, MAP, mapRecord } from "./map.ts";
+import { type ShardsLayout, MAP, mapRecord } from "./map.ts";
 import { planShards } from "./planner.ts";
 import { step, type SteppedShards } from "./procedures.ts";
 import { contains, positionOf, type ShardedBy, type ShardRange } from "./ranges.ts";
@@ -100,7 +100,7 @@ interface Tenure {
 /** Checks the arguments and starts a member. Throws INVALID. */
 export function startOwner(
   on: PrimitiveObject,
-  layout: Layout | undefined,
+  layout: ShardsLayout | undefined,
   callback: (owned: OwnedShard) => unknown,
   options: ShardWorkOptions,
 ): ShardOwner {

@@ -20,7 +20,7 @@ import { applyChange, type Change, type Refusal } from "./changes.ts";
 import {
   addressOf,
   addressSchema,
-  type Layout,
+  type ShardsLayout,
   layoutSchema,
   mapKey,
   mapRecord,
@@ -45,7 +45,7 @@ function writeMap(tx: Tx, prefix: string, map: ShardMap): void {
 }
 
 /** Stores the first map. Returns false if there is one. Throws INVALID if it is of the other kind. */
-function ensureMap(tx: Tx, prefix: string, layout: Layout): boolean {
+function ensureMap(tx: Tx, prefix: string, layout: ShardsLayout): boolean {
   const stored = readMap(tx, prefix);
   if (stored === undefined) writeMap(tx, prefix, newMap(layout));
   else requireSameKind(stored.by, layout.by);

@@ -10,6 +10,7 @@ export type {
   ShardWorkOptions,
 } from "./owner.ts";
 export type { ShardRange } from "./ranges.ts";
-export type { Route, ShardRouter } from "./router.ts";
+export type { Route, ShardBounds, ShardRouter } from "./router.ts";
 export type { Merged, ShardsChange, ShardsHandle, Split } from "./shards.ts";
 export type { ShardInfo, ShardState } from "./view.ts";
+export type { ShardsLayout } from "./map.ts";

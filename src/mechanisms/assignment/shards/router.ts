@@ -24,7 +24,7 @@ export type Route =
   | Refused<"no-owner">;
 
 /** Like a `ShardRange`. Without `start`, it begins at the first key. */
-type Bounds = { readonly [Side in keyof ShardRange]?: string | undefined };
+export type ShardBounds = { readonly [Side in keyof ShardRange]?: string | undefined };
 
 export interface ShardRouter extends AsyncDisposable {
   /** The last known shards, in the order of their ranges. Empty until the map is created. */
@@ -39,7 +39,7 @@ export interface ShardRouter extends AsyncDisposable {
    * Cuts a range into one part for each shard, for a query that they all must answer. The default is
    * all keys. Hashes do not keep the order of keys, so with `by: "hash"` a range is one of hashes.
    */
-  routeRange(range?: Bounds): readonly (Route & ShardRange)[];
+  routeRange(range?: ShardBounds): readonly (Route & ShardRange)[];
   /** Stops following. The router keeps its last map. Disposal does the same. */
   stop(): void;
 }
@@ -90,7 +90,7 @@ export class Router implements ShardRouter {
     return routeTo(shardOf(this.#view, key));
   }
 
-  routeRange(given: Bounds = {}): readonly (Route & ShardRange)[] {
+  routeRange(given: ShardBounds = {}): readonly (Route & ShardRange)[] {
     requireKnownOptions(this.#on.object, given, { start: true, end: true });
     const { map, shards } = this.#view;
     const range = { start: given.start ?? "", end: given.end };

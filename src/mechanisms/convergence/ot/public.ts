@@ -7,3 +7,10 @@ export type {
   OtServerOptions,
   OtSubmitted,
 } from "./server.ts";
+export type {
+  OtChange,
+  OtState,
+  OtSubmission,
+  OtVersion,
+} from "../../../structures/convergence/ot/client.ts";
+export type { TextOperation } from "../../../structures/convergence/ot/text.ts";

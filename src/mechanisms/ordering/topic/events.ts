@@ -12,7 +12,7 @@ import type { EventLines } from "./log.ts";
 import { encodeEvent, EVENT_BYTES_MAX, type StoredEvent } from "./segment.ts";
 
 /** Where an event goes. Without both, the topic chooses a partition. */
-export interface Routing {
+export interface EventRouting {
   /**
    * Events with the same key go to one partition. Default: the result of `key` of the definition.
    */
@@ -48,7 +48,7 @@ export function prepareEvent<Out>(
   on: Named,
   definition: TopicDefinition<unknown, Out>,
   given: unknown,
-  routing: Routing = {},
+  routing: EventRouting = {},
 ): EventLines | Promise<EventLines> {
   const copy = toJsonData(given, "payload");
   if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);

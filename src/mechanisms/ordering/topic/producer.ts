@@ -9,15 +9,15 @@ import { requireId } from "../../kit/arguments.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
-import { joinEvents, prepareEvent, type Routing } from "./events.ts";
+import { joinEvents, prepareEvent, type EventRouting } from "./events.ts";
 import { type Settings, settingsKey, settingsRecord, type TopicRef } from "./layout.ts";
 import { type EventLines, refusalOf } from "./log.ts";
 import { openProducer, publish } from "./procedures.ts";
 import { type Published, Publisher } from "./publisher.ts";
 
-export interface TopicPublishOptions extends CallOptions, Routing {}
+export interface TopicPublishOptions extends CallOptions, EventRouting {}
 
-export interface EventToPublish<In> extends Routing {
+export interface EventToPublish<In> extends EventRouting {
   readonly payload: In;
 }
 

@@ -36,7 +36,7 @@ import { replay, type ReplayOptions } from "./replay.ts";
 
 export interface TopicExplanation extends LogExplanation, GroupsExplanation {}
 
-interface InTransaction {
+export interface InTransaction {
   /**
    * Your open PostgreSQL transaction. The events are appended if and only if it commits. They get
    * their positions shortly after the commit. On another backend, the call throws TX_ELSEWHERE.

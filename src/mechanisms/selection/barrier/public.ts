@@ -3,6 +3,7 @@ export type {
   BarrierChange,
   BarrierExplanation,
   BarrierOptions,
+  BarrierParty,
   BarrierRefused,
 } from "./arrival.ts";
 export type { AllArrived, BarrierHandle } from "./barrier.ts";

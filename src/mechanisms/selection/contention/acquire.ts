@@ -36,7 +36,7 @@ import {
   type NotHeld,
   notHeld,
   type LockRunResult,
-  type WaitOptions,
+  type LockWaitOptions,
 } from "./api.ts";
 import type { Acquired, Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
 import type { Wait } from "./succession.ts";
@@ -75,7 +75,7 @@ export function acquirable<H extends Held, C>(recipe: Recipe<H, C>): Acquirable<
 async function run<H extends Held, C, T>(
   recipe: Recipe<H, C>,
   work: (held: H) => T | Promise<T>,
-  options?: WaitOptions & C,
+  options?: LockWaitOptions & C,
 ): Promise<T> {
   requireCallback(recipe.on.object, work);
   const held = await acquire(recipe, options);
@@ -120,10 +120,10 @@ async function tryRun<H extends Held, C, T>(
 
 export async function acquire<H extends Held, C>(
   recipe: Recipe<H, C>,
-  options?: WaitOptions & C,
+  options?: LockWaitOptions & C,
 ): Promise<H> {
   const { object } = recipe.on;
-  requireCallOptions<WaitOptions>(object, options, { within: true, ...recipe.claimOptions });
+  requireCallOptions<LockWaitOptions>(object, options, { within: true, ...recipe.claimOptions });
   const claim = recipe.parseClaim(options);
   const endless = { ...options, waitMs: Infinity };
   const held = await reportAcquire(recipe.on, () => contend(recipe, claim, endless));

@@ -21,7 +21,7 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
    */
   tryAcquire(options?: AcquireOptions & C): Promise<H | NotHeld>;
   /** Waits until the lock is acquired. Throws ABORTED if `signal` aborts first. */
-  acquire(options?: WaitOptions & C): Promise<H>;
+  acquire(options?: LockWaitOptions & C): Promise<H>;
   /**
    * Acquires like `tryAcquire`, calls `work`, and releases. Returns `ok: false` if the lock is
    * taken, or if `work` failed because `held.signal` aborted. Rethrows any other error of `work`.
@@ -35,7 +35,7 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
    * its error. If `work` failed because `held.signal` aborted, throws the signal's reason as an
    * indefinite error, because a part of the work may have happened.
    */
-  run<T>(work: (held: H) => T | Promise<T>, options?: WaitOptions & C): Promise<T>;
+  run<T>(work: (held: H) => T | Promise<T>, options?: LockWaitOptions & C): Promise<T>;
 }
 
 export interface AcquireOptions extends QueueingOptions {
@@ -48,7 +48,7 @@ export interface AcquireOptions extends QueueingOptions {
 }
 
 /** Options of a call that waits until it holds the lock. */
-export type WaitOptions = Omit<AcquireOptions, "waitMs">;
+export type LockWaitOptions = Omit<AcquireOptions, "waitMs">;
 
 /**
  * The lock was not acquired. Disposal does nothing; it exists so that `await using` accepts either

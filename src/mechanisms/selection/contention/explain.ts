@@ -29,7 +29,7 @@ export interface ContenderInfo {
   readonly value: string | undefined;
 }
 
-export interface Party extends ContenderInfo {
+export interface LockParty extends ContenderInfo {
   readonly token: number;
   /** For a lease: the id that `extendLease` and `releaseLease` take. */
   readonly leaseId?: string | undefined;
@@ -37,7 +37,7 @@ export interface Party extends ContenderInfo {
   readonly sinceMs: number | undefined;
 }
 
-export interface Waiter extends Party {
+export interface Waiter extends LockParty {
   /** The place among the waiters, starting at 1. */
   readonly position: number;
   /** The reason for the wait, such as `behind billing@pod-7 (pid 12)`. */
@@ -47,7 +47,7 @@ export interface Waiter extends Party {
 export type LockKind = "lock" | "rwlock" | "semaphore" | "election";
 
 /** The state of a lock, read/write lock, semaphore or election. Each list has its first 100 entries. */
-export interface LockExplanation extends Explanation<LockKind, Party, Waiter> {
+export interface LockExplanation extends Explanation<LockKind, LockParty, Waiter> {
   /** The number of holders. */
   readonly holding: number;
   /** The number of waiters. */
@@ -118,7 +118,7 @@ function standingOf({ contenders }: Listing, rule: Rule): Standing {
 }
 
 /** Returns a phrase such as `held by billing@pod-7 (pid 12) and 2 others for 41 s`. */
-function describeHolders(kind: string, first: Party | undefined, holding: number): string {
+function describeHolders(kind: string, first: LockParty | undefined, holding: number): string {
   if (first === undefined) return kind === "election" ? "no leader" : "free";
   const verb = kind === "election" ? "led" : first.mode === "read" ? "read" : "held";
   const others = holding === 1 ? "" : ` and ${plural(holding - 1, "other")}`;
@@ -126,7 +126,7 @@ function describeHolders(kind: string, first: Party | undefined, holding: number
   return `${verb} by ${first.who}${others}${time}`;
 }
 
-function partyOf(key: string, token: number, record: SeenRecord, now: number): Party {
+function partyOf(key: string, token: number, record: SeenRecord, now: number): LockParty {
   const { since } = record;
   const sinceMs = since === undefined ? undefined : Math.max(0, Math.round(now - since));
   return { ...contenderInfo(key, record), token, sinceMs };

@@ -14,7 +14,7 @@ import {
   write,
 } from "../../kit/method.ts";
 import type { NotHeld } from "./api.ts";
-import type { LockExplanation, Party } from "./explain.ts";
+import type { LockExplanation, LockParty } from "./explain.ts";
 import type { Leasable, LeaseOptions, LockLease } from "./lease.ts";
 
 export const label: z.ZodOptional<z.ZodString> = z
@@ -135,7 +135,7 @@ export function leaseMethods<
 }
 
 /** Describes the method that shows the leader of an election. */
-export function leaderMethod(leaderOf: (at: Target) => Promise<Party | undefined>): Method {
+export function leaderMethod(leaderOf: (at: Target) => Promise<LockParty | undefined>): Method {
   return read({
     summary: "show who leads",
     input: {},

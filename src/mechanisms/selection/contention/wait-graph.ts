@@ -19,7 +19,7 @@ import { withObjectName } from "../../kit/object.ts";
 import { lock } from "../lock/lock.ts";
 import { rwlock } from "../rwlock/rwlock.ts";
 import { semaphore } from "../semaphore/semaphore.ts";
-import type { LockExplanation, Party, Waiter } from "./explain.ts";
+import type { LockExplanation, LockParty, Waiter } from "./explain.ts";
 import { describe } from "./layout.ts";
 import { findCycles, type ProcessWait } from "./wait-cycles.ts";
 
@@ -184,12 +184,12 @@ function waitsFor(object: Contended, state: LockExplanation): readonly Wait[] {
 }
 
 /** A reader that waits while others read is kept out by the writer at the front of the queue. */
-function blockersOf(waiter: Waiter, { holders, waiters }: LockExplanation): readonly Party[] {
+function blockersOf(waiter: Waiter, { holders, waiters }: LockExplanation): readonly LockParty[] {
   return waiter.mode === "read" && holders[0]?.mode === "read" ? waiters.slice(0, 1) : holders;
 }
 
 /** Names the process of a contender. The label is left out, because it belongs to one handle. */
-function processOf({ who, service, host, pid }: Party): string {
+function processOf({ who, service, host, pid }: LockParty): string {
   return service === undefined ? who : describe({ service, host, pid }, "");
 }
 

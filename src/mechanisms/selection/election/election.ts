@@ -26,7 +26,7 @@ import { Held, isCausedByAbort } from "../../kit/session-hold.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { acquire, type Recipe } from "../contention/acquire.ts";
-import { explain, type LockExplanation, type Party } from "../contention/explain.ts";
+import { explain, type LockExplanation, type LockParty } from "../contention/explain.ts";
 import {
   type HandedOver,
   type HandOverOptions,
@@ -110,7 +110,7 @@ export interface ElectionHandle extends Leasable<Pick<CampaignOptions, "value">>
    */
   lead(work: (leadership: Leadership) => void | Promise<void>, options: LeadOptions): Promise<void>;
   /** Returns the current leader, or undefined if there is none. */
-  leader(options?: CallOptions): Promise<Party | undefined>;
+  leader(options?: CallOptions): Promise<LockParty | undefined>;
   /**
    * Yields the current leader, then each change of leader or value, until `signal` aborts.
    * Short-lived states may be skipped. Continues after an outage or a compaction. Only the first read
@@ -118,7 +118,7 @@ export interface ElectionHandle extends Leasable<Pick<CampaignOptions, "value">>
    */
   observe(options?: {
     readonly signal?: AbortSignal | undefined;
-  }): AsyncGenerator<Party | undefined, void>;
+  }): AsyncGenerator<LockParty | undefined, void>;
   /** Yields the current candidates, then each join, change and departure. */
   watch(options?: { readonly signal?: AbortSignal | undefined }): AsyncGenerator<LockEvent, void>;
   /** Returns the leader and the waiting candidates. Cost: one round trip. */
@@ -287,7 +287,7 @@ function hasLostPlace(error: unknown): boolean {
   return QuorateError.is(error, "LOST") || QuorateError.is(error, "EXPIRED");
 }
 
-async function leader(on: LockObject, options?: CallOptions): Promise<Party | undefined> {
+async function leader(on: LockObject, options?: CallOptions): Promise<LockParty | undefined> {
   return (await explain(on, options)).holders[0];
 }
 
@@ -295,9 +295,9 @@ async function leader(on: LockObject, options?: CallOptions): Promise<Party | un
 async function* observe(
   on: LockObject,
   signal: AbortSignal | undefined,
-): AsyncGenerator<Party | undefined, void> {
-  const read = (): Promise<Party | undefined> => leader(on, { signal });
-  let previous: { readonly leader: Party | undefined } | undefined;
+): AsyncGenerator<LockParty | undefined, void> {
+  const read = (): Promise<LockParty | undefined> => leader(on, { signal });
+  let previous: { readonly leader: LockParty | undefined } | undefined;
   try {
     for await (const _ of followRange(on, "", { signal })) {
       const now = await retry(on.layer, read, { canRetry: isTemporary, signal });

@@ -19,3 +19,4 @@ export type {
   UnitState,
   Voided,
 } from "./handle.ts";
+export type { Units } from "./layout.ts";

@@ -31,7 +31,7 @@ export type Begun =
   | OnceRefusal;
 
 /** "lost": the key was claimed again, resolved, finished or deleted. Call `begin` for its result. */
-type Lost = Refused<"lost">;
+export type OnceLost = Refused<"lost">;
 
 /**
  * These methods share keys with `run`. Each costs one round trip and flush. Those that take a
@@ -47,16 +47,16 @@ export interface OnceClaimMethods {
   extend(
     claimId: string,
     options?: CallOptions,
-  ): Promise<{ readonly ok: true; readonly expiresAt: Date } | Lost>;
+  ): Promise<{ readonly ok: true; readonly expiresAt: Date } | OnceLost>;
   /**
    * Stores the result, which must be JSON data. This counts after the deadline too, unless the key
    * was claimed again or resolved. A repeated call keeps the first result.
    */
-  finish(claimId: string, result?: unknown, options?: CallOptions): Promise<Accepted | Lost>;
+  finish(claimId: string, result?: unknown, options?: CallOptions): Promise<Accepted | OnceLost>;
   /** Gives up work that may have had its effect. The outcome is unknown at once. */
-  fail(claimId: string, error: unknown, options?: CallOptions): Promise<Accepted | Lost>;
+  fail(claimId: string, error: unknown, options?: CallOptions): Promise<Accepted | OnceLost>;
   /** Gives up work that definitely had no effect. The next call runs it again. */
-  forget(claimId: string, options?: CallOptions): Promise<{ readonly ok: true } | Lost>;
+  forget(claimId: string, options?: CallOptions): Promise<{ readonly ok: true } | OnceLost>;
 }
 
 /** A claim id is the random id of the claim, a colon and the key. */
@@ -101,7 +101,7 @@ async function send<Fields>(
   step: Step,
   options: CallOptions | undefined,
   fieldsOf: (reply: Applied) => Fields,
-): Promise<({ readonly ok: true } & Fields) | Lost> {
+): Promise<({ readonly ok: true } & Fields) | OnceLost> {
   const [, claim, name] = (typeof claimId === "string" && CLAIM_ID.exec(claimId)) || [];
   if (claim === undefined || name === undefined) {
     const remedy = "Give the claimId that begin has returned.";

@@ -1,6 +1,6 @@
 /** The public types of `q.once`. */
-export type { BeginOptions } from "./begin.ts";
-export type { Begun, OnceClaim } from "./claims.ts";
+export type { BeginOptions, OnceRefusal } from "./begin.ts";
+export type { Begun, OnceClaim, OnceLost } from "./claims.ts";
 export type {
   OnceAttempt,
   OnceExplanation,

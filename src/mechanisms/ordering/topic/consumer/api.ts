@@ -9,7 +9,7 @@ import type { Accepted } from "../../../kit/results.ts";
 import type { FencingToken } from "../../../kit/token.ts";
 import type { WorkOptions } from "../../../kit/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
-import type { Routing, TopicEvent } from "../events.ts";
+import type { EventRouting, TopicEvent } from "../events.ts";
 
 /** The oldest event that is kept, the next new event, or the first event since a time. */
 export type GroupStart = "beginning" | "end" | Date;
@@ -26,7 +26,7 @@ export interface EventTransaction extends Transaction {
   publish<In, Out>(
     topic: TopicDefinition<In, Out> | Name,
     payload: NoInfer<In>,
-    options?: Routing,
+    options?: EventRouting,
   ): void;
 }
 

@@ -12,7 +12,7 @@ import type { FenceRefusal, GroupStart, RunningEvent } from "./api.ts";
 import type { TopicBatchOptions, TopicWorkOptions } from "./api.ts";
 import { work, workBatches } from "./worker.ts";
 
-type Changed = Promise<Accepted | Refused<"not-found" | "not-failing">>;
+export type ConsumerChanged = Promise<Accepted | Refused<"not-found" | "not-failing">>;
 
 export interface ConsumerMethods<T> {
   /**
@@ -54,13 +54,13 @@ export interface ConsumerMethods<T> {
     group: string,
     to: GroupStart | number,
     options?: operations.ResetOptions,
-  ): Promise<operations.Reset | Refused<"not-found">>;
+  ): Promise<operations.ConsumerReset | Refused<"not-found">>;
   /** Deletes the positions and dead letters of a group that has no members. */
   deleteGroup(group: string, options?: CallOptions): Promise<Deleted | Refused<"in-use">>;
   /** Gives the event at which a partition waits all its attempts again, starting now. */
-  retry(group: string, event: operations.EventOptions): Changed;
+  retry(group: string, event: operations.EventOptions): ConsumerChanged;
   /** Lets a partition continue after the event at which it waits. That event is not handled. */
-  skip(group: string, event: operations.EventOptions): Changed;
+  skip(group: string, event: operations.EventOptions): ConsumerChanged;
   /** Lists the events that groups have given up, with their attempts. They stay until you act. */
   deadLetters(
     options?: operations.DeadLetterOptions,
@@ -69,9 +69,15 @@ export interface ConsumerMethods<T> {
    * Gives dead letters one more attempt in their own group, ahead of newer events. Other groups do
    * not get them again. A letter is deleted when its attempt succeeds.
    */
-  redrive(group: string, options?: operations.RedriveOptions): Promise<operations.Counted>;
+  redrive(
+    group: string,
+    options?: operations.RedriveOptions,
+  ): Promise<operations.DeadLettersCounted>;
   /** Deletes dead letters. */
-  discard(group: string, options?: operations.LetterOptions): Promise<operations.Counted>;
+  discard(
+    group: string,
+    options?: operations.LetterOptions,
+  ): Promise<operations.DeadLettersCounted>;
 }
 
 export function consumerMethods<T>(

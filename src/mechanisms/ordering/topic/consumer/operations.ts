@@ -62,9 +62,11 @@ export interface DeadLetter extends Omit<TopicEvent, "missed"> {
   readonly history: readonly AttemptInfo[];
 }
 
-export type Counted = { readonly ok: true; readonly count: number } | Refused<"not-found">;
+export type DeadLettersCounted =
+  | { readonly ok: true; readonly count: number }
+  | Refused<"not-found">;
 
-export interface Reset {
+export interface ConsumerReset {
   readonly ok: true;
   /** Set if the group did not exist before. */
   readonly created?: true | undefined;
@@ -75,7 +77,7 @@ export async function resetGroup(
   group: string,
   to: GroupStart | number,
   options: ResetOptions = {},
-): Promise<Reset | Refused<"not-found">> {
+): Promise<ConsumerReset | Refused<"not-found">> {
   requireCallOptions(on.object, options, { partition: true, create: true });
   requireId(on, "group", group);
   if (typeof to === "number") requirePosition(on, to);
@@ -184,7 +186,7 @@ export async function redrive(
   on: PrimitiveObject,
   group: string,
   options: RedriveOptions = {},
-): Promise<Counted> {
+): Promise<DeadLettersCounted> {
   requireCallOptions(on.object, options, { partition: true, position: true, onProgress: true });
   const { partition, position, onProgress, ...call } = options;
   requireFilter(on, { group, partition, position });
@@ -222,7 +224,7 @@ export async function discard(
   on: PrimitiveObject,
   group: string,
   options: LetterOptions = {},
-): Promise<Counted> {
+): Promise<DeadLettersCounted> {
   requireCallOptions(on.object, options, { partition: true, position: true });
   const { partition, position, ...call } = options;
   const filter = { group, partition, position };
@@ -237,7 +239,7 @@ async function counted(
   group: string,
   count: number,
   call: CallOptions,
-): Promise<Counted> {
+): Promise<DeadLettersCounted> {
   const exists = count > 0 || (await on.read(groupKey({ prefix: on.prefix, group }), call)).kv;
   return exists === undefined ? notFound(`group ${group} of ${on.object}`) : { ok: true, count };
 }
