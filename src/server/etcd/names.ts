@@ -1,9 +1,7 @@
 /**
- * Field metadata from etcd's protos, for JSON and reflection: names, oneofs, enum values and
- * unsigned integers. By default, a field's proto name is its TypeScript name in snake case.
+ * Field metadata from etcd's protos, for JSON: names, enum values and unsigned integers. By
+ * default, a field's proto name is its TypeScript name in snake case.
  */
-import { HEALTH } from "../grpc/health-messages.ts";
-import { REFLECTION } from "../grpc/reflection-messages.ts";
 import type { Message } from "../../wire/protobuf.ts";
 import { AuthStatusResponse, Permission } from "../../wire/etcd/auth.ts";
 import { MAINTENANCE, CLUSTER, Member } from "../../wire/etcd/cluster.ts";
@@ -13,13 +11,6 @@ export interface FieldName {
   readonly name?: string | undefined;
   /** The integer is unsigned. */
   readonly unsigned?: true | undefined;
-  /** The oneof that contains the field. */
-  readonly oneof?: string | undefined;
-  /**
-   * The name of the field's enum type. If the name contains a dot, the enum is declared at package
-   * level. Otherwise it is nested in the message.
-   */
-  readonly enumeration?: string | undefined;
   /** The names of the enum's values, indexed by number. */
   readonly enumValues?: readonly string[] | undefined;
 }
@@ -29,7 +20,7 @@ const id: FieldName = { name: "ID" };
 const ttl: FieldName = { name: "TTL" };
 const ALARM_MEMBER: Names = {
   memberId: { name: "memberID", unsigned: true },
-  alarm: { enumeration: "etcdserverpb.AlarmType", enumValues: ["NONE", "NOSPACE", "CORRUPT"] },
+  alarm: { enumValues: ["NONE", "NOSPACE", "CORRUPT"] },
 };
 const MEMBER: Names = {
   id: { name: "ID", unsigned: true },
@@ -38,32 +29,16 @@ const MEMBER: Names = {
   isLearner: { name: "isLearner" },
 };
 const REQUEST_OP: Names = {
-  range: { name: "request_range", oneof: "request" },
-  put: { name: "request_put", oneof: "request" },
-  deleteRange: { name: "request_delete_range", oneof: "request" },
-  txn: { name: "request_txn", oneof: "request" },
+  range: { name: "request_range" },
+  put: { name: "request_put" },
+  deleteRange: { name: "request_delete_range" },
+  txn: { name: "request_txn" },
 };
 const RESPONSE_OP: Names = {
-  range: { name: "response_range", oneof: "response" },
-  put: { name: "response_put", oneof: "response" },
-  deleteRange: { name: "response_delete_range", oneof: "response" },
-  txn: { name: "response_txn", oneof: "response" },
-};
-
-const REQUEST_ONEOF: FieldName = { oneof: "message_request" };
-const REFLECTION_REQUEST: Names = {
-  fileByFilename: REQUEST_ONEOF,
-  fileContainingSymbol: REQUEST_ONEOF,
-  fileContainingExtension: REQUEST_ONEOF,
-  allExtensionNumbersOfType: REQUEST_ONEOF,
-  listServices: REQUEST_ONEOF,
-};
-const RESPONSE_ONEOF: FieldName = { oneof: "message_response" };
-const REFLECTION_RESPONSE: Names = {
-  fileDescriptorResponse: RESPONSE_ONEOF,
-  allExtensionNumbersResponse: RESPONSE_ONEOF,
-  listServicesResponse: RESPONSE_ONEOF,
-  errorResponse: RESPONSE_ONEOF,
+  range: { name: "response_range" },
+  put: { name: "response_put" },
+  deleteRange: { name: "response_delete_range" },
+  txn: { name: "response_txn" },
 };
 
 const TABLE: readonly (readonly [object, Names])[] = [
@@ -75,33 +50,19 @@ const TABLE: readonly (readonly [object, Names])[] = [
       raftTerm: { unsigned: true },
     },
   ],
-  [etcd.Event, { type: { enumeration: "EventType", enumValues: ["PUT", "DELETE"] } }],
+  [etcd.Event, { type: { enumValues: ["PUT", "DELETE"] } }],
   [
     etcd.RangeRequest,
     {
-      sortOrder: { enumeration: "SortOrder", enumValues: ["NONE", "ASCEND", "DESCEND"] },
-      sortTarget: {
-        enumeration: "SortTarget",
-        enumValues: ["KEY", "VERSION", "CREATE", "MOD", "VALUE"],
-      },
+      sortOrder: { enumValues: ["NONE", "ASCEND", "DESCEND"] },
+      sortTarget: { enumValues: ["KEY", "VERSION", "CREATE", "MOD", "VALUE"] },
     },
   ],
   [
     etcd.Compare,
     {
-      result: {
-        enumeration: "CompareResult",
-        enumValues: ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"],
-      },
-      target: {
-        enumeration: "CompareTarget",
-        enumValues: ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"],
-      },
-      version: { oneof: "target_union" },
-      createRevision: { oneof: "target_union" },
-      modRevision: { oneof: "target_union" },
-      value: { oneof: "target_union" },
-      lease: { oneof: "target_union" },
+      result: { enumValues: ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"] },
+      target: { enumValues: ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"] },
     },
   ],
   [etcd.RequestOp, REQUEST_OP],
@@ -109,15 +70,12 @@ const TABLE: readonly (readonly [object, Names])[] = [
   [
     etcd.WatchRequest,
     {
-      create: { name: "create_request", oneof: "request_union" },
-      cancel: { name: "cancel_request", oneof: "request_union" },
-      progress: { name: "progress_request", oneof: "request_union" },
+      create: { name: "create_request" },
+      cancel: { name: "cancel_request" },
+      progress: { name: "progress_request" },
     },
   ],
-  [
-    etcd.WatchCreateRequest,
-    { filters: { enumeration: "FilterType", enumValues: ["NOPUT", "NODELETE"] } },
-  ],
+  [etcd.WatchCreateRequest, { filters: { enumValues: ["NOPUT", "NODELETE"] } }],
   [etcd.LeaseGrantRequest, { id, ttl }],
   [etcd.LeaseGrantResponse, { id, ttl }],
   [etcd.LeaseId, { id }],
@@ -128,7 +86,7 @@ const TABLE: readonly (readonly [object, Names])[] = [
     etcd.AlarmRequest,
     {
       ...ALARM_MEMBER,
-      action: { enumeration: "AlarmAction", enumValues: ["GET", "ACTIVATE", "DEACTIVATE"] },
+      action: { enumValues: ["GET", "ACTIVATE", "DEACTIVATE"] },
     },
   ],
   [etcd.AlarmMember, ALARM_MEMBER],
@@ -150,7 +108,6 @@ const TABLE: readonly (readonly [object, Names])[] = [
     {
       permType: {
         name: "permType",
-        enumeration: "Type",
         enumValues: ["READ", "WRITE", "READWRITE"],
       },
     },
@@ -159,27 +116,11 @@ const TABLE: readonly (readonly [object, Names])[] = [
   [CLUSTER.remove.request, MEMBER],
   [CLUSTER.update.request, MEMBER],
   [Member, MEMBER],
-  [
-    MAINTENANCE.downgrade.request,
-    { action: { enumeration: "DowngradeAction", enumValues: ["VALIDATE", "ENABLE", "CANCEL"] } },
-  ],
+  [MAINTENANCE.downgrade.request, { action: { enumValues: ["VALIDATE", "ENABLE", "CANCEL"] } }],
   [MAINTENANCE.moveLeader.request, { targetId: { name: "targetID", unsigned: true } }],
   [etcd.HashKvResponse, { hash: { unsigned: true } }],
   [MAINTENANCE.hash.response, { hash: { unsigned: true } }],
   [MAINTENANCE.snapshot.response, { remainingBytes: { unsigned: true } }],
-  [
-    HEALTH.check.response,
-    {
-      status: {
-        enumeration: "ServingStatus",
-        enumValues: ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"],
-      },
-    },
-  ],
-  ...Object.values(REFLECTION).flatMap(({ request, response }) => [
-    [request, REFLECTION_REQUEST] as const,
-    [response, REFLECTION_RESPONSE] as const,
-  ]),
 ];
 const NAMES: ReadonlyMap<object, Names> = new Map(TABLE);
 

@@ -1,13 +1,10 @@
 /** Combines the services of the etcd API into one method table. */
-import { ETCD_NAMING } from "./schema.ts";
-import { describeServices } from "../grpc/schema.ts";
 import { healthMethods } from "../grpc/health.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
 import { MAINTENANCE } from "../../wire/etcd/cluster.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { Methods, StreamMethod, UnaryMethod } from "../grpc/method.ts";
-import { Catalogue, reflectionMethods } from "../grpc/reflection.ts";
 import { authMethods } from "./auth.ts";
 import { clusterMethods } from "./cluster.ts";
 import type { EtcdContext } from "./context.ts";
@@ -66,7 +63,7 @@ function rejectOnLearner(
 }
 
 function allMethods(context: EtcdContext, healthy: () => boolean): Methods {
-  const methods: Methods = new Map([
+  return new Map([
     ...healthMethods(healthy),
     ...kvMethods(context),
     ...leaseMethods(context),
@@ -77,21 +74,5 @@ function allMethods(context: EtcdContext, healthy: () => boolean): Methods {
     ...authMethods(context),
     ...lockMethods(context),
     ...electionMethods(context),
-    ...reflectionMethods(() => (catalogue ??= catalogueOf(methods))),
   ]);
-  return methods;
-}
-
-/** Built once, because the descriptors are the same for every caller. */
-let catalogue: Catalogue | undefined;
-
-function catalogueOf(methods: Methods): Catalogue {
-  const served = [...methods].map(([path, method]) => ({
-    path,
-    request: method.request,
-    response: method.response,
-    clientStreaming: method.kind === "stream" && method.takes === "many",
-    serverStreaming: method.kind === "stream",
-  }));
-  return new Catalogue(describeServices(served, ETCD_NAMING));
 }

@@ -12,7 +12,6 @@ import { ELECTION, LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import type { Method } from "../../../src/wire/etcd/messages.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { HEALTH } from "../../../src/server/grpc/health-messages.ts";
-import { REFLECTION } from "../../../src/server/grpc/reflection-messages.ts";
 import { keysOf } from "./matrix-inputs.ts";
 import { KEY_PATHS } from "./key-paths.ts";
 
@@ -206,8 +205,6 @@ export const KEYLESS: readonly (readonly [
   [
     [HEALTH.check, "nothing", {}],
     [HEALTH.watch, "nothing", {}],
-    [REFLECTION.v1, "nothing", { listServices: "" }],
-    [REFLECTION.v1alpha, "nothing", { fileContainingSymbol: "etcdserverpb.Auth" }],
     [AUTH.authenticate, "nothing", { name: "root", password: "rp" }],
     [METHODS.leaseGrant, "user", { ttl: 10 }],
     [METHODS.status, "user", {}],

@@ -29,8 +29,6 @@ import { MAINTENANCE } from "../../../src/wire/etcd/cluster.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import type { WatchResponse } from "../../../src/wire/etcd/messages.ts";
 import { HEALTH } from "../../../src/server/grpc/health-messages.ts";
-import type { ReflectionResponse } from "../../../src/server/grpc/reflection-messages.ts";
-import { REFLECTION } from "../../../src/server/grpc/reflection-messages.ts";
 import { GrpcClient } from "../../server/etcd/grpc-client.ts";
 import { keyFields, usedFields } from "./fields.ts";
 import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./matrix-inputs.ts";
@@ -54,12 +52,6 @@ const SAMPLE = GRANTS.filter(({ name }) =>
     "read of a prefix, write of the next",
   ].includes(name),
 );
-/** The streaming methods in `KEYLESS`. */
-const STREAMING: ReadonlySet<unknown> = new Set<unknown>([
-  MAINTENANCE.snapshot,
-  REFLECTION.v1,
-  REFLECTION.v1alpha,
-]);
 const DENIED = "etcdserver: permission denied";
 const PASSWORD = "p";
 
@@ -256,19 +248,14 @@ describe("authorisation over gRPC", { timeout: 300_000 }, () => {
       for (const grant of SAMPLE) {
         const every = isPermitted(grant, "read", keysOf({ key: "\0" as Bytes, end: OPEN_END }));
         const allowed = needs === "every key" ? every : needs !== "root";
-        const keyPath = { method, streams: STREAMING.has(method) } as RpcKeyPath;
+        const keyPath = {
+          method,
+          streams: method === (MAINTENANCE.snapshot as unknown),
+        } as RpcKeyPath;
         const refused = await denialOf(fixture.as(grant.name), keyPath, request);
         assert.equal(refused, allowed ? undefined : DENIED, `${method.path}, ${grant.name}`);
       }
       // Now call without credentials. The next test does this for the snapshot stream.
-      if (needs === "nothing" && STREAMING.has(method)) {
-        // Reflection is public, because descriptors reveal no stored data.
-        const stream = anonymous.openStream(method);
-        stream.send(request);
-        const { errorResponse } = (await stream.next()) as Partial<ReflectionResponse>;
-        assert.equal(errorResponse, undefined, method.path);
-        stream.cancel();
-      }
       if (needs === "nothing" || method === (MAINTENANCE.snapshot as unknown)) continue;
       const { details } = await anonymous.expectError(method, request);
       assert.equal(details, "etcdserver: user name is empty", method.path);
