@@ -40,7 +40,7 @@ import { etcdMethods } from "./etcd/services.ts";
 import { withForwarding } from "../store/service/cluster/forwarding.ts";
 import type { Methods } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
-import { ResetLimiter } from "./http2/reset-limiter.ts";
+import { ResetLimiter } from "./http/reset-limiter.ts";
 import type { Address, Bound } from "./net/addresses.ts";
 import { bindAll, parseListen, authRequiredError, addressNeedingAuth } from "./net/addresses.ts";
 import { TOKEN_TTL_S, tokensFor } from "./auth-tokens.ts";
@@ -48,7 +48,7 @@ import type { MemberContext } from "./cluster/member.ts";
 import { Member } from "./cluster/member.ts";
 import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
-import { GrpcConnection } from "./http/http2-connection.ts";
+import { Http2Connection } from "./http/http2-connection.ts";
 import { HttpRouter } from "./http/router.ts";
 import { type Caller, isReady, type PageSource } from "./http/status-pages.ts";
 import type { Connections } from "./metrics.ts";
@@ -208,7 +208,7 @@ class Running implements RunningServer {
   readonly #acceptor: Acceptor;
   /** Serves local processes that have access to the data directory. */
   readonly #local: Acceptor;
-  readonly #grpcConnections = new Map<GrpcConnection, Socket>();
+  readonly #grpcConnections = new Map<Http2Connection, Socket>();
   /** Byte totals of the gRPC connections that have closed. */
   #grpcReceived = 0;
   #grpcSent = 0;
@@ -386,7 +386,7 @@ class Running implements RunningServer {
 
   #grpc(socket: Socket, first: Buffer): void {
     if (this.#draining) return void socket.destroy();
-    const connection = new GrpcConnection(socket, first, {
+    const connection = new Http2Connection(socket, first, {
       methodsFor: (token) => this.#methodsFor({ token, peerName: peerNameOf(socket) }),
       metrics: this.#rpcs,
       scheduler: this.#scheduler,

@@ -3,19 +3,16 @@
  *
  * Invariants:
  * - I1 A call ends once, with one status.
- * - I2 Reading pauses while the client is not reading its responses. A burst of input is processed
- *   over several turns.
+ * - I2 Input is processed in the connection's turns, and only while the client reads the responses.
  * - I3 When a call ends, its deadline timer is cancelled and its handler is notified.
  *
- * The methods are in `../etcd`, and the connection limits in `../http/http2-connection.ts`.
+ * The methods are in `../etcd`, and the connection limits in `../http/http2-limits.ts`.
  */
 import type { Call, Incoming, Outgoing, UnaryMethod } from "./method.ts";
 import { statusOf } from "./etcd-statuses.ts";
-import { RESPONSE_HEADERS, OK_TRAILERS, statusOnly, statusTrailers } from "./response-headers.ts";
 import { frame, frameHead, MessageReader, writeFrame } from "./framing.ts";
-import { GRPC, RpcStatus } from "./status.ts";
-import { CODE } from "../http2/errors.ts";
-import type { Http2Stream, StreamEvents } from "../http2/stream.ts";
+import { encodeStatusMessage, GRPC, RpcStatus } from "./status.ts";
+import { CHUNK_OVERHEAD_BYTES, type Http2Stream, type StreamEvents } from "../http/http2-stream.ts";
 import { encodeChunks, findLongList } from "./chunks.ts";
 import { ProtoWriter } from "../../wire/protobuf.ts";
 import type { Route } from "./route.ts";
@@ -28,17 +25,7 @@ export const DELAY_MAX_MS: number = 0x7fff_ffff;
 /** Bytes buffered in one event-loop turn before `send` returns false. */
 const BUFFERED_BYTES: number = 256 << 10;
 
-/** Bytes of input to process before checking whether the connection has used up its time slice. */
-const SLICE_BYTES: number = 2 << 10;
-
-/** Resets the stream if the client is still sending after the response has ended. */
-export function stopReceiving(stream: Http2Stream): void {
-  if (stream.remoteEnded || stream.closed) return;
-  // Delay the reset. The client's END_STREAM might already be waiting in the unprocessed input.
-  setImmediate(() => {
-    if (!stream.remoteEnded) stream.reset(CODE.noError);
-  });
-}
+const RESPONSE_HEADERS = { ":status": 200, "content-type": "application/grpc" };
 
 /** The encoded chunks of a large response, or undefined if the call was cancelled. */
 export type LargeResponse = Promise<readonly Uint8Array[] | undefined>;
@@ -46,23 +33,14 @@ export type LargeResponse = Promise<readonly Uint8Array[] | undefined>;
 /** The connection operations that a call uses. */
 export interface CallOwner {
   /**
-   * Returns whether the connection has used up its time slice and must yield to other connections.
-   */
-  isTurnOver(): boolean;
-  /**
    * Counts `ms` against the connection's share of CPU time. Use it for work that a request causes
    * indirectly, such as garbage collection.
    */
   charge(ms: number): void;
-  /** Schedules `call.resume()` for a later time slice of the connection. */
-  defer(call: GrpcCall): void;
+  /** Schedules one `call.step()` in a turn of the connection. */
+  schedule(call: GrpcCall): void;
   /** Encodes a large response. A connection encodes its large responses one at a time, in order. */
   encodeLarge(pieces: Iterable<Uint8Array>, isCancelled: () => boolean): LargeResponse;
-  /**
-   * Adds `bytes` to the total buffered for incomplete messages. Returns false if the total exceeds
-   * the limit.
-   */
-  trackBuffered(bytes: number): boolean;
   /** Called when the call has ended and its stream has closed. */
   closed(call: GrpcCall): void;
 }
@@ -73,27 +51,17 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   readonly #owner: CallOwner;
   readonly #reader = new MessageReader(REQUEST_BYTES_MAX);
   #incoming: Incoming<object> | undefined;
-  /**
-   * Buffered bytes of an incomplete message, as last reported to the connection through
-   * `trackBuffered`.
-   */
-  #reportedBytes = 0;
+  /** Input that waits for the connection's turn, or for the client to read its responses. */
+  #input: (Uint8Array | "end")[] = [];
+  #inputBytes = 0;
   #started = false;
   #sendBuffer: ProtoWriter | undefined;
   /** True while the send buffer is full. */
   #full = false;
-  #running = false;
-  /**
-   * Unprocessed input. It waits for the connection's next time slice, or for the client to read its
-   * responses.
-   */
-  #pendingInput: Uint8Array | undefined;
   #ended = false;
   #deadline: ReturnType<typeof setTimeout> | undefined;
   #aborting: AbortController | undefined;
   requestBytes = 0;
-  /** The call's index in its connection's table of open calls. */
-  slot = 0;
 
   constructor(stream: Http2Stream, route: Route, owner: CallOwner) {
     this.#stream = stream;
@@ -110,6 +78,7 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   }
 
   start(): void {
+    this.#stream.listen(this);
     const { method, timeoutMs } = this.#route;
     if (method instanceof RpcStatus) return this.end(method);
     this.#setDeadline(timeoutMs);
@@ -137,31 +106,29 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   send(message: object): boolean {
     const { method } = this.#route;
     if (this.#ended || method instanceof RpcStatus) return true;
-    if (!this.#stream.headSent) this.#stream.respond(RESPONSE_HEADERS, false);
+    if (!this.#stream.headersSent) this.#stream.respond(RESPONSE_HEADERS);
     const buffer = (this.#sendBuffer ??= new ProtoWriter());
     if (buffer.length === 0) process.nextTick(() => this.#write());
     writeFrame(buffer, method.response, message);
-    this.#full ||= this.#stream.wantsDrain || buffer.length >= BUFFERED_BYTES;
-    if (this.#full) this.#stream.pause();
+    this.#full ||= buffer.length >= BUFFERED_BYTES;
     return !this.#full;
   }
 
   /** Writes all buffered messages at once. */
   #write(): void {
     const buffer = this.#sendBuffer;
-    if (buffer === undefined || buffer.length === 0 || this.#stream.closed) return;
-    const room = this.#stream.write(buffer.take());
-    if (room && this.#full) this.drained();
+    if (buffer === undefined || buffer.length === 0) return;
+    if (this.#stream.write(buffer.take())) this.drained();
+    else this.#full = true;
   }
 
   end(status?: RpcStatus): void {
     if (this.#ended) return;
-    this.#write();
     this.#finish(status?.code ?? GRPC.ok);
+    this.#write();
     const stream = this.#stream;
-    if (stream.headSent) stream.end(statusTrailers(status));
-    else stream.respond(statusOnly(status), true);
-    stopReceiving(stream);
+    if (stream.headersSent) stream.end(trailersOf(status));
+    else stream.respondOnly({ ...RESPONSE_HEADERS, ...trailersOf(status) });
   }
 
   /** Sends the complete response of a unary call. */
@@ -183,10 +150,9 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
     if (this.#ended) return;
     this.#finish(GRPC.ok);
     const stream = this.#stream;
-    stream.respond(RESPONSE_HEADERS, false);
+    stream.respond(RESPONSE_HEADERS);
     for (const part of parts) stream.write(part);
-    stream.end(OK_TRAILERS);
-    stopReceiving(stream);
+    stream.end(trailersOf(undefined));
   }
 
   #setDeadline(timeoutMs: number | undefined): void {
@@ -200,47 +166,37 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
 
   received(part: Uint8Array): void {
     if (this.#ended) return;
+    this.#input.push(part);
+    this.#inputBytes += part.length + CHUNK_OVERHEAD_BYTES;
+    this.#inputChanged();
+  }
+
+  finished(): void {
+    if (this.#ended) return;
+    this.#input.push("end");
+    this.#inputChanged();
+  }
+
+  /** Processes one chunk of input. */
+  step(): void {
+    const part = this.#ended || this.#full ? undefined : this.#input.shift();
+    if (part === undefined) return;
     try {
-      this.#process(part);
-      this.#reportBuffered(this.#reader.bufferedBytes);
+      if (part === "end") return this.#endOfInput();
+      this.#inputBytes -= part.length + CHUNK_OVERHEAD_BYTES;
+      this.#reader.push(part, (message) => this.#message(message));
+      this.#inputChanged();
     } catch (error) {
       this.end(statusOf(error));
     }
   }
 
-  /** Processes input in slices, so that a burst does not delay other clients. */
-  #process(part: Uint8Array): void {
-    for (let at = 0; at < part.length && !this.#ended; at += SLICE_BYTES) {
-      const mayYield = at > 0 && this.#incoming !== undefined;
-      if (mayYield && (this.#full || this.#owner.isTurnOver())) {
-        this.#pendingInput = part.subarray(at);
-        this.#stream.pause();
-        if (!this.#full) this.#owner.defer(this);
-        return;
-      }
-      const slice = part.subarray(at, at + SLICE_BYTES);
-      this.#reader.push(slice, (message) => this.#message(message));
-    }
-  }
-
-  /**
-   * Processes pending input, then resumes reading if possible. Runs within the connection's time
-   * slice.
-   */
-  resume(): void {
-    if (this.#ended || this.#full) return;
-    const part = this.#pendingInput;
-    this.#pendingInput = undefined;
-    if (part !== undefined) this.received(part);
-    if (this.#pendingInput === undefined && !this.#full) this.#stream.resume();
-  }
-
-  #reportBuffered(bytes: number): void {
-    if (bytes === this.#reportedBytes || this.#ended) return;
-    const more = bytes - this.#reportedBytes;
-    this.#reportedBytes = bytes;
-    if (this.#owner.trackBuffered(more)) return;
-    throw new RpcStatus(GRPC.resourceExhausted, "grpc: too many unfinished messages");
+  /** Counts the held input against the connection's limit, and schedules the next step. */
+  #inputChanged(): void {
+    if (this.#ended) return;
+    if (!this.#stream.hold(this.#inputBytes + this.#reader.bufferedBytes))
+      return this.end(new RpcStatus(GRPC.resourceExhausted, "grpc: too many unfinished messages"));
+    if (!this.#full && this.#input.length > 0) this.#owner.schedule(this);
   }
 
   #message(bytes: Uint8Array): void {
@@ -256,7 +212,6 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   }
 
   #run(method: UnaryMethod, request: object): void {
-    this.#running = true;
     const result = method.run(request, this);
     if (!(result instanceof Promise)) return this.#respond(result);
     result.then(
@@ -265,9 +220,8 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
     );
   }
 
-  finished(): void {
-    if (this.#ended) return;
-    if (!this.#reader.atBoundary || (this.#incoming === undefined && !this.#running))
+  #endOfInput(): void {
+    if (!this.#reader.atBoundary || (this.#incoming === undefined && !this.#started))
       return this.end(
         new RpcStatus(GRPC.internal, "grpc: the request ended before its message was complete"),
       );
@@ -277,8 +231,8 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   drained(): void {
     if (this.#ended || !this.#full) return;
     this.#full = false;
-    this.#owner.defer(this);
     this.#incoming?.drained();
+    this.#inputChanged();
   }
 
   /** Called when the stream closes. Cancels the call if it has not ended yet. */
@@ -289,12 +243,20 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
 
   #finish(code: number): void {
     this.#ended = true;
-    if (this.#reportedBytes > 0) this.#owner.trackBuffered(-this.#reportedBytes);
+    // The stream stays open until the client has read the response.
+    this.#input = [];
+    this.#reader.discard();
+    this.#stream.hold(0);
     this.#route.counter?.ended(code);
     clearTimeout(this.#deadline);
     this.#aborting?.abort();
     this.#incoming?.closed();
-    // Read and discard further input, so that the stream can close.
-    this.#stream.resume();
   }
+}
+
+function trailersOf(status: RpcStatus | undefined): Record<string, string | number> {
+  return {
+    "grpc-status": status?.code ?? GRPC.ok,
+    "grpc-message": encodeStatusMessage(status?.message ?? ""),
+  };
 }

@@ -92,6 +92,12 @@ export class MessageReader {
     }
   }
 
+  /** Frees the buffer of the incomplete message. */
+  discard(): void {
+    this.#partial = NOTHING;
+    this.#filled = 0;
+  }
+
   #addToHead(byte: number): void {
     if (this.#headLength++ > 0) this.#messageLength = this.#messageLength * 0x100 + byte;
     else [this.#compressed, this.#messageLength] = [byte, 0];
@@ -113,8 +119,7 @@ export class MessageReader {
     if (this.#filled === 0) return last;
     this.#buffer(last);
     const message = this.#partial;
-    this.#partial = NOTHING;
-    this.#filled = 0;
+    this.discard();
     return message;
   }
 

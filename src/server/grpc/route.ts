@@ -1,13 +1,9 @@
-/**
- * Resolves request headers to a method and a timeout, or to an error.
- *
- * Identical headers are often the same object, so the caller can cache the route.
- */
+/** Resolves request headers to a method and a timeout, or to an error. */
 import type { Methods, StreamMethod, UnaryMethod } from "./method.ts";
 import { GRPC, RpcStatus, parseTimeoutMs } from "./status.ts";
-import type { RequestHead } from "../http2/request-head.ts";
-import { fieldOf } from "../http2/request-head.ts";
 import type { CallCounter, RpcMetrics } from "./metrics.ts";
+
+type RequestHeaders = Readonly<Record<string, string | readonly string[] | undefined>>;
 
 export interface Route {
   readonly counter: CallCounter | undefined;
@@ -20,22 +16,23 @@ export interface Route {
 const GRPC_CONTENT = /^application\/grpc(\+proto)?(;|$)/;
 
 /** Returns whether the request has a gRPC content type. */
-export function isGrpc(head: RequestHead): boolean {
-  return fieldOf(head, "content-type")?.startsWith("application/grpc") === true;
+export function isGrpc(headers: RequestHeaders): boolean {
+  return headers["content-type"]?.toString().startsWith("application/grpc") === true;
 }
 
 /** Returns an HTTP error status if the request's method or content subtype is unsupported. */
-export function httpRefusal(head: RequestHead): number | undefined {
-  if (head.method !== "POST") return 405;
-  return GRPC_CONTENT.test(fieldOf(head, "content-type") ?? "") ? undefined : 415;
+export function httpRefusal(headers: RequestHeaders): number | undefined {
+  if (headers[":method"] !== "POST") return 405;
+  return GRPC_CONTENT.test(headers["content-type"]?.toString() ?? "") ? undefined : 415;
 }
 
-export function routeOf(head: RequestHead, methods: Methods, metrics: RpcMetrics): Route {
-  const counter = metrics.of(head.path);
+export function routeOf(headers: RequestHeaders, methods: Methods, metrics: RpcMetrics): Route {
+  const path = String(headers[":path"]);
+  const counter = metrics.of(path);
   try {
-    const method = find(methods, head.path);
-    refuseEncoding(fieldOf(head, "grpc-encoding"));
-    const timeout = fieldOf(head, "grpc-timeout");
+    const method = find(methods, path);
+    refuseEncoding(headers["grpc-encoding"]?.toString());
+    const timeout = headers["grpc-timeout"]?.toString();
     return {
       counter,
       method,

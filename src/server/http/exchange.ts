@@ -3,19 +3,16 @@
  * streams. HTTP/1 uses Node's own objects.
  *
  * Invariants:
- * - I1 A body is read only as fast as the handler consumes it.
+ * - I1 A body counts against the limit of its connection.
  * - I2 Closing a stream closes its response.
  *
  * Source: RFC 9113, §8.1. Trailers and server push are not supported.
  */
 import type { IncomingMessage } from "node:http";
+import { constants, type IncomingHttpHeaders } from "node:http2";
 import { Readable, Writable } from "node:stream";
 import { JSON_BYTES_MAX } from "../etcd/gateway-routes.ts";
-import { CODE } from "../http2/errors.ts";
-import { encodeBlock } from "../http2/hpack-encoder.ts";
-import type { RequestHead } from "../http2/request-head.ts";
-import type { Http2Stream, StreamEvents } from "../http2/stream.ts";
-import { stopReceiving } from "../grpc/call.ts";
+import { CHUNK_OVERHEAD_BYTES, type Http2Stream } from "./http2-stream.ts";
 
 export type HttpRequest = Readable & Pick<IncomingMessage, "headers" | "method" | "url">;
 
@@ -26,53 +23,47 @@ export interface HttpResponse extends Writable {
 
 export type ServeHttp = (request: HttpRequest, response: HttpResponse) => void;
 
-const NO_TRAILERS = new Uint8Array(0);
-
-/**
- * Serves the request on `stream`. Calls `trackBuffered` whenever the number of buffered body bytes
- * changes. That callback returns false if the connection is over its buffer limit.
- */
+/** Serves the request on `stream`. */
 export function serveStream(
   stream: Http2Stream,
-  head: RequestHead,
-  trackBuffered: (bytes: number) => boolean,
+  headers: IncomingHttpHeaders,
   serve: ServeHttp,
-): StreamEvents {
-  const request = requestOf(stream, head);
+): void {
+  const request = requestOf(stream, headers);
   const response = new StreamResponse(stream);
-  let kept = 0;
-  serve(request, response);
-  return {
+  let keptBytes = 0;
+  let unreadBytes = 0;
+  stream.listen({
     received(part) {
+      request.push(part);
       // A handler buffers at most `JSON_BYTES_MAX` of a body.
-      const more = Math.min(part.length, JSON_BYTES_MAX - kept);
-      kept += more;
-      if (!trackBuffered(more)) return stream.reset(CODE.enhanceYourCalm);
-      if (!request.push(part)) stream.pause();
+      keptBytes = Math.min(keptBytes + part.length, JSON_BYTES_MAX);
+      if (request.readableLength === 0) unreadBytes = 0;
+      else unreadBytes += part.length + CHUNK_OVERHEAD_BYTES;
+      if (!stream.hold(keptBytes + unreadBytes)) stream.reset(constants.NGHTTP2_ENHANCE_YOUR_CALM);
     },
     finished: () => void request.push(null),
     drained: () => response.drained(),
     closed() {
-      trackBuffered(-kept);
       request.destroy();
       response.destroy();
     },
-  };
+  });
+  serve(request, response);
 }
 
-function requestOf(stream: Http2Stream, { method, path, fields }: RequestHead): HttpRequest {
-  const headers: Record<string, string> = {};
-  for (const [name, value] of fields) headers[name === ":authority" ? "host" : name] ??= value;
+function requestOf(stream: Http2Stream, headers: IncomingHttpHeaders): HttpRequest {
+  const { ":method": method, ":path": url, ":authority": host = headers.host } = headers;
   const body = new Readable({
     // The end of the request body must not reset the stream.
     autoDestroy: false,
-    read: () => stream.resume(),
+    read: () => {},
     destroy(error, done) {
-      stream.reset(CODE.cancel);
+      stream.reset(constants.NGHTTP2_CANCEL);
       done(error);
     },
   });
-  return Object.assign(body, { method, url: path, headers });
+  return Object.assign(body, { method, url, headers: { ...headers, host } });
 }
 
 class StreamResponse extends Writable implements HttpResponse {
@@ -86,14 +77,11 @@ class StreamResponse extends Writable implements HttpResponse {
   }
 
   get headersSent(): boolean {
-    return this.#stream.headSent;
+    return this.#stream.headersSent;
   }
 
   writeHead(status: number, headers: Readonly<Record<string, string | number>>): void {
-    const fields = Object.entries(headers).map(
-      ([name, value]) => [name.toLowerCase(), String(value)] as const,
-    );
-    this.#stream.respond(encodeBlock([[":status", String(status)], ...fields]), false);
+    this.#stream.respond({ ...headers, ":status": status });
   }
 
   drained(): void {
@@ -108,8 +96,12 @@ class StreamResponse extends Writable implements HttpResponse {
   }
 
   override _final(done: () => void): void {
-    this.#stream.end(NO_TRAILERS);
-    stopReceiving(this.#stream);
+    this.#stream.end({});
     done();
+  }
+
+  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
+    if (!this.writableFinished) this.#stream.reset(constants.NGHTTP2_CANCEL);
+    done(error);
   }
 }

@@ -1,51 +1,54 @@
 /**
- * Serves HTTP/2 on an accepted socket. Runs gRPC calls, passes other requests to the HTTP handler,
- * and enforces the connection's limits.
+ * Serves HTTP/2 on an accepted socket, with `node:http2`. Runs gRPC calls, and passes other requests
+ * to the HTTP handler.
  *
  * Invariants:
- * - I1 Streams, headers, resets and pings are limited. Exceeding a limit closes the connection.
- * - I2 `drain` refuses new calls, ends streaming calls, and resolves when the remaining calls have
+ * - I1 Input and calls are processed in the fair scheduler's turns. Calls go before further input.
+ * - I2 An error of a stream or a session ends only that stream or session.
+ * - I3 `drain` refuses new calls, ends streaming calls, and resolves when the remaining calls have
  *   completed.
- *
- * Sources: gRPC over HTTP/2; grpc-go's ping policy (two strikes), as etcd enforces it.
  */
+import {
+  constants,
+  createServer,
+  type IncomingHttpHeaders,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from "node:http2";
 import type { Socket } from "node:net";
-import { Slots } from "../../base/slots.ts";
-import type { Methods } from "../grpc/method.ts";
-import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
-import { DEFERRED_COST_MS, SerialQueue } from "../../store/service/fair-scheduler.ts";
-import type { ResetLimiter } from "../http2/reset-limiter.ts";
+import { must } from "../../base/assert.ts";
+import {
+  DEFERRED_COST_MS,
+  type FairScheduler,
+  SerialQueue,
+  type Turn,
+} from "../../store/service/fair-scheduler.ts";
+import { type CallOwner, GrpcCall, type LargeResponse } from "../grpc/call.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
-import { httpStatus } from "../grpc/response-headers.ts";
-import { CODE } from "../http2/errors.ts";
-import type { RequestHead } from "../http2/request-head.ts";
-import { fieldOf } from "../http2/request-head.ts";
-import type { Http2Stream, StreamEvents } from "../http2/stream.ts";
-import type { ServeHttp } from "./exchange.ts";
-import { serveStream } from "./exchange.ts";
+import type { Methods } from "../grpc/method.ts";
 import type { RpcMetrics } from "../grpc/metrics.ts";
-import type { CallOwner, LargeResponse } from "../grpc/call.ts";
-import { GrpcCall, stopReceiving } from "../grpc/call.ts";
+import { httpRefusal, isGrpc, routeOf } from "../grpc/route.ts";
+import { type ServeHttp, serveStream } from "./exchange.ts";
+import {
+  CONNECTION_WINDOW,
+  FloodGuard,
+  type Guarded,
+  HEADER_BYTES_MAX,
+  SESSION_OPTIONS,
+  UNSENT_BYTES_FULL,
+} from "./http2-limits.ts";
 import { Http2Socket } from "./http2-socket.ts";
-import type { Route } from "../grpc/route.ts";
-import { httpRefusal, routeOf, isGrpc } from "../grpc/route.ts";
+import { Http2Stream, type StreamOwner } from "./http2-stream.ts";
+import type { ResetLimiter } from "./reset-limiter.ts";
 
-/**
- * Minimum ping interval for a client with open calls. Without open calls, the minimum is two hours.
- */
-const PING_MIN_MS = 5_000;
-const PING_IDLE_MIN_MS = 7_200_000;
-const PING_STRIKES_MAX = 2;
-/** Maximum bytes buffered for incomplete messages, across all calls. */
-const BUFFERED_BYTES_MAX: number = 64 << 20;
-/**
- * An upper bound on the size of a ping acknowledgement plus a window update. If the server wrote
- * more than this between two pings, it must also have sent data.
- */
-const ACKNOWLEDGING_BYTES = 40;
+/** A peer that has not sent SETTINGS within this time is disconnected. */
+const SETTINGS_TIMEOUT_MS = 10_000;
+/** How long GOAWAY may wait behind output that the peer does not read. */
+const GOAWAY_TIMEOUT_MS = 1_000;
 
-/** Dependencies shared by all connections of a server. */
-export interface GrpcParts {
+/** What a connection needs from its server. */
+export interface Http2Parts {
+  /** Takes an auth token and returns methods that run as that token's user. */
   readonly methodsFor: (token: string | undefined) => Methods;
   readonly metrics: RpcMetrics;
   readonly scheduler: FairScheduler;
@@ -54,147 +57,159 @@ export interface GrpcParts {
   readonly serveHttp: ServeHttp;
 }
 
-export class GrpcConnection implements CallOwner {
-  readonly #scheduler: FairScheduler;
+export class Http2Connection implements CallOwner, StreamOwner, Guarded {
+  readonly usage: StreamOwner["usage"] = { heldBytes: 0, unsentBytes: 0 };
+  readonly #parts: Http2Parts;
+  readonly #address: string;
+  readonly #socket: Http2Socket;
+  readonly #session: ServerHttp2Session;
+  readonly #turn: Turn;
   readonly #largeResponses = new SerialQueue();
-  /** Calls whose input will be processed in a later time slice of this connection. */
-  readonly #deferred = new Set<GrpcCall>();
-  readonly #methodsFor: (token: string | undefined) => Methods;
-  /**
-   * The method table for the auth token of the last call. It is cached because most clients use a
-   * single token.
-   */
+  readonly #calls = new Set<GrpcCall>();
+  /** Calls that have input to process, in the order of its arrival. */
+  readonly #ready = new Set<GrpcCall>();
+  /** The methods for the auth token of the last call. Most clients use a single token. */
   #methods: { readonly token: string | undefined; readonly of: Methods } | undefined;
-  #route: { readonly head: RequestHead; readonly of: Route } | undefined;
-  readonly #metrics: RpcMetrics;
-  readonly #serveHttp: ServeHttp;
-  readonly #calls = new Slots<GrpcCall>();
+  #openStreams = 0;
+  #isWorking = false;
+  #hasFailed = false;
   #onIdle: () => void = () => {};
-  #lastPing = -Infinity;
-  #strikes = 0;
-  readonly #socket: Socket;
-  readonly #http2: Http2Socket;
-  #sentAtPing = 0;
-  #bufferedBytes = 0;
 
-  /**
-   * Takes over `socket`. `first` holds the bytes already read from it. `methodsFor` takes an auth
-   * token and returns methods that run as that token's user.
-   */
-  constructor(
-    socket: Socket,
-    first: Uint8Array,
-    { methodsFor, metrics, scheduler, resetLimiter, serveHttp }: GrpcParts,
-  ) {
-    const address = socket.remoteAddress ?? "";
-    this.#scheduler = scheduler;
-    this.#methodsFor = methodsFor;
-    this.#metrics = metrics;
-    this.#serveHttp = serveHttp;
-    this.#socket = socket;
-    this.#http2 = new Http2Socket(socket, scheduler, {
-      opened: (stream, head) => this.#open(stream, head),
-      pinged: () => this.#ping(),
-      resume: () => this.#resume(),
-      countReset: (nowMs) => {
-        this.charge(DEFERRED_COST_MS.reset);
-        return resetLimiter.countReset(address, nowMs);
-      },
+  /** Takes over `socket`. `first` holds the bytes already read from it. */
+  constructor(socket: Socket, first: Buffer, parts: Http2Parts) {
+    const guard = new FloodGuard(this);
+    this.#parts = parts;
+    this.#address = socket.remoteAddress ?? "";
+    this.#turn = parts.scheduler.turn(() => this.#work());
+    this.#socket = new Http2Socket(socket, first, guard, () => this.#work());
+    this.#session = openSession(this.#socket);
+    this.#session.on("stream", (stream, headers) => this.#accept(stream, headers));
+    this.#session.on("ping", () => guard.pinged());
+    const timer = setTimeout(() => socket.destroy(), SETTINGS_TIMEOUT_MS).unref();
+    this.#session.once("remoteSettings", () => clearTimeout(timer));
+    this.#socket.once("close", () => {
+      clearTimeout(timer);
+      this.#session.destroy();
+      this.#turn.leave();
     });
-    this.#http2.received(first);
   }
 
   async drain(): Promise<void> {
-    if (this.#socket.destroyed) return;
-    const closed = new Promise<void>((resolve) => this.#socket.once("close", () => resolve()));
-    this.#http2.drain();
-    const idle = new Promise<void>((resolve) => (this.#onIdle = resolve));
-    for (const call of this.#calls.all()) call.drain(etcdError("stopped"));
-    if (this.#calls.size === 0) this.#onIdle();
-    await Promise.race([idle, closed]);
-    this.#http2.flush();
+    this.#session.close();
+    for (const call of this.#calls) call.drain(etcdError("stopped"));
+    if (this.hasStreams()) await new Promise<void>((resolve) => (this.#onIdle = resolve));
+    // Node writes its pending frames in the next event-loop turn.
+    await new Promise(setImmediate);
   }
 
-  trackBuffered(bytes: number): boolean {
-    this.#bufferedBytes += bytes;
-    return this.#bufferedBytes <= BUFFERED_BYTES_MAX;
+  get hasFailed(): boolean {
+    return this.#hasFailed;
   }
 
-  isTurnOver(): boolean {
-    return this.#http2.turn.isOver("large");
+  fail(reason: string): void {
+    if (this.#hasFailed || this.#session.destroyed) return;
+    this.#hasFailed = true;
+    this.#session.goaway(constants.NGHTTP2_ENHANCE_YOUR_CALM, 0, Buffer.from(reason));
+    setTimeout(() => this.#socket.destroy(), GOAWAY_TIMEOUT_MS).unref();
+  }
+
+  hasStreams(): boolean {
+    return this.#openStreams > 0;
+  }
+
+  countReset(nowMs: number): boolean {
+    this.charge(DEFERRED_COST_MS.reset);
+    return this.#parts.resetLimiter.countReset(this.#address, nowMs);
   }
 
   charge(ms: number): void {
-    this.#http2.turn.charge(ms);
+    this.#turn.charge(ms);
   }
 
-  defer(call: GrpcCall): void {
-    this.#deferred.add(call);
-    this.#http2.turn.wait();
+  schedule(call: GrpcCall): void {
+    this.#ready.add(call);
+    if (!this.#isWorking) this.#turn.wait();
   }
 
   encodeLarge(pieces: Iterable<Uint8Array>, isCancelled: () => boolean): LargeResponse {
-    return this.#largeResponses.run(() => this.#scheduler.run(pieces, isCancelled));
-  }
-
-  /** Resumes the deferred calls in FIFO order, before more input is read. */
-  #resume(): void {
-    for (const call of this.#deferred) {
-      this.#deferred.delete(call);
-      call.resume();
-      if (this.isTurnOver()) return;
-    }
+    return this.#largeResponses.run(() => this.#parts.scheduler.run(pieces, isCancelled));
   }
 
   closed(call: GrpcCall): void {
-    this.#deferred.delete(call);
-    this.#calls.take(call.slot);
-    if (this.#calls.size === 0) this.#onIdle();
+    this.#ready.delete(call);
+    this.#calls.delete(call);
   }
 
-  #open(stream: Http2Stream, head: RequestHead): StreamEvents {
-    if (this.#route === undefined || this.#route.head !== head) {
-      if (!isGrpc(head))
-        return serveStream(stream, head, (bytes) => this.trackBuffered(bytes), this.#serveHttp);
-      const refused = httpRefusal(head);
-      if (refused !== undefined) return refuse(stream, refused);
-      this.#route = { head, of: routeOf(head, this.#methodsOf(head), this.#metrics) };
+  /** Works until nothing is left or the connection's turn is over. */
+  #work(): void {
+    if (this.#isWorking || !this.#turn.begin()) return;
+    this.#isWorking = true;
+    try {
+      while (this.#step()) if (this.#turn.isOver("large")) break;
+    } finally {
+      this.#isWorking = false;
+      this.#turn.end();
     }
-    const call = new GrpcCall(stream, this.#route.of, this);
-    call.slot = this.#calls.add(call);
+  }
+
+  /** Returns false if there was nothing to do. */
+  #step(): boolean {
+    if (this.#hasFailed) return false;
+    const [call] = this.#ready;
+    if (call === undefined) return this.#socket.feed();
+    this.#ready.delete(call);
+    call.step();
+    return true;
+  }
+
+  #accept(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+    // The event `close` follows each error.
+    stream.on("error", () => {});
+    if (stream.closed || stream.destroyed) return;
+    if (this.#hasFailed || this.usage.unsentBytes > UNSENT_BYTES_FULL)
+      return stream.close(constants.NGHTTP2_REFUSED_STREAM);
+    // Node applies this limit only after the client has acknowledged the server's settings.
+    if (sizeOf(headers) > HEADER_BYTES_MAX)
+      return stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+    this.#openStreams++;
+    stream.on("close", () => {
+      if (--this.#openStreams === 0) this.#onIdle();
+    });
+    this.#serve(new Http2Stream(stream, this), headers);
+  }
+
+  #serve(stream: Http2Stream, headers: IncomingHttpHeaders): void {
+    const { serveHttp, metrics } = this.#parts;
+    if (!isGrpc(headers)) return serveStream(stream, headers, serveHttp);
+    const status = httpRefusal(headers);
+    if (status !== undefined) return stream.respondOnly({ ":status": status });
+    const call = new GrpcCall(stream, routeOf(headers, this.#methodsOf(headers), metrics), this);
+    this.#calls.add(call);
     call.start();
-    return call;
   }
 
-  #methodsOf(head: RequestHead): Methods {
-    const token = fieldOf(head, "token") ?? fieldOf(head, "authorization");
+  #methodsOf(headers: IncomingHttpHeaders): Methods {
+    const token = headers["token"]?.toString() ?? headers.authorization;
     if (this.#methods === undefined || this.#methods.token !== token)
-      this.#methods = { token, of: this.#methodsFor(token) };
+      this.#methods = { token, of: this.#parts.methodsFor(token) };
     return this.#methods.of;
-  }
-
-  /**
-   * Enforces the ping policy. Frequent pings are allowed only while data is flowing, because
-   * clients then use pings to measure latency.
-   */
-  #ping(): void {
-    const now = performance.now();
-    const least = this.#calls.size > 0 ? PING_MIN_MS : PING_IDLE_MIN_MS;
-    // Count bytes rather than messages, because a client may send a ping after every frame of a
-    // large message.
-    const sent = this.#socket.bytesWritten - this.#sentAtPing;
-    if (sent > ACKNOWLEDGING_BYTES) this.#strikes = 0;
-    else if (now - this.#lastPing < least) this.#strikes++;
-    this.#sentAtPing = this.#socket.bytesWritten;
-    this.#lastPing = now;
-    if (this.#strikes > PING_STRIKES_MAX) this.#http2.fail(CODE.enhanceYourCalm, "too_many_pings");
   }
 }
 
-/** Rejects an invalid gRPC request with an HTTP status. */
-function refuse(stream: Http2Stream, status: number): StreamEvents {
-  const ignored = (): void => {};
-  stream.respond(httpStatus(status), true);
-  stopReceiving(stream);
-  return { received: ignored, finished: ignored, drained: ignored, closed: ignored };
+function openSession(socket: Http2Socket): ServerHttp2Session {
+  let opened: ServerHttp2Session | undefined;
+  createServer(SESSION_OPTIONS)
+    .once("session", (session) => (opened = session))
+    .emit("connection", socket);
+  const session = must(opened, "a connection opens its session at once");
+  // Node closes the socket after each error.
+  session.on("error", () => {});
+  session.setLocalWindowSize(CONNECTION_WINDOW);
+  return session;
+}
+
+function sizeOf(headers: IncomingHttpHeaders): number {
+  let bytes = 0;
+  for (const [name, value] of Object.entries(headers)) bytes += name.length + String(value).length;
+  return bytes;
 }

@@ -1,146 +1,88 @@
 /**
- * Connects the HTTP/2 state machine to a socket, and enforces timeouts.
+ * Stands between a socket and its session of `node:http2`. Given the socket itself, a session reads
+ * megabytes in one event-loop turn, and nothing can pause it.
  *
  * Invariants:
- * - I1 The output of one event-loop turn is sent in one write.
- * - I2 While the socket's buffer is full, output stays in the state machine. If too much
- *   accumulates, reading pauses.
- * - I3 Input is processed in the fair scheduler's turns. Reading pauses while the connection waits
- *   for its turn.
- * - I4 After GOAWAY, the peer has a short time to read the reason before the socket closes.
+ * - I1 The session gets its input in slices, when the owner calls `feed`. The socket is not read
+ *   while input is waiting.
+ * - I2 GOAWAY with an error closes the socket, which Node does not always do. The peer has a short
+ *   time to read the reason.
  */
 import type { Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { closeGracefully } from "../../host/graceful-close.ts";
-import type { Turn, FairScheduler } from "../../store/service/fair-scheduler.ts";
-import type { ConnectionEvents } from "../http2/connection.ts";
-import { Http2Connection } from "../http2/connection.ts";
+import { FRAME, FrameScanner } from "./http2-frames.ts";
+import type { FloodGuard } from "./http2-limits.ts";
 
-/** A peer that has not sent SETTINGS within this time is disconnected. */
-const SETTINGS_TIMEOUT_MS = 10_000;
+const SLICE_BYTES: number = 2 << 10;
+const PREFACE_BYTES = 24;
 /** Idle time before the first TCP keepalive probe. */
 const KEEPALIVE_MS = 30_000;
 
-export class Http2Socket {
+export class Http2Socket extends Duplex {
   readonly #socket: Socket;
-  readonly #connection: Http2Connection;
-  /**
-   * The connection's handle in the scheduler that shares CPU time between connections. Work on its
-   * streams counts towards the same share.
-   */
-  readonly turn: Turn;
-  #scheduled = false;
-  #paused = false;
-  /** True while the socket's write buffer is full. */
-  #full = false;
-  #ending = false;
-  readonly #settingsTimer: ReturnType<typeof setTimeout>;
+  readonly #onInput: () => void;
+  readonly #received: FrameScanner;
+  readonly #sent: FrameScanner;
+  #input: Buffer;
+  #wantsInput = false;
 
   /**
-   * Takes over `socket`. Pass any bytes already read to `received`. If the scheduler suspends the
-   * connection, `events.resume` is called when the connection can continue.
+   * Takes over `socket`. `first` holds the bytes already read from it. `onInput` is called when
+   * `feed` has work to do.
    */
-  constructor(
-    socket: Socket,
-    scheduler: FairScheduler,
-    events: Pick<ConnectionEvents, "opened" | "pinged" | "countReset"> & { resume(): void },
-  ) {
+  constructor(socket: Socket, first: Buffer, guard: FloodGuard, onInput: () => void) {
+    super({ readableHighWaterMark: SLICE_BYTES });
     this.#socket = socket;
-    const turn = scheduler.turn(() => this.#inTurn(() => this.#resume(events)));
-    this.turn = turn;
-    this.#connection = new Http2Connection({
-      opened: (stream, head) => events.opened(stream, head),
-      pinged: () => events.pinged(),
-      pending: () => this.#schedule(),
-      shouldYield: () => turn.isOver(),
-      countReset: (nowMs) => events.countReset?.(nowMs) ?? true,
+    this.#input = first;
+    this.#onInput = onInput;
+    this.#received = new FrameScanner(PREFACE_BYTES, (frame) => guard.received(frame));
+    this.#sent = new FrameScanner(0, (frame) => {
+      guard.sent(frame);
+      if (frame.type === FRAME.goAway && frame.errorCode !== 0) setImmediate(() => this.destroy());
     });
-    this.#settingsTimer = setTimeout(() => socket.destroy(), SETTINGS_TIMEOUT_MS);
-    this.#settingsTimer.unref();
     socket.setNoDelay(true);
     // Detect peers that disappear without closing the connection.
     socket.setKeepAlive(true, KEEPALIVE_MS);
-    socket.on("data", (chunk: Buffer) => this.received(chunk));
-    socket.on("drain", () => this.#drained());
-    socket.once("end", () => socket.destroySoon());
-    socket.once("close", () => this.#closed());
+    socket.on("data", (chunk: Buffer) => this.#buffer(chunk));
+    socket.once("end", () => this.destroy());
+    socket.once("close", () => this.destroy());
+    this.once("finish", () => this.destroy());
   }
 
-  received(chunk: Uint8Array): void {
-    // `subarray` is faster on a Uint8Array than on a Buffer.
-    const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length);
-    // If the connection has used up its time slice, it buffers the bytes and processes them later.
-    this.#inTurn(() => this.#connection.received(bytes, performance.now()));
-    if (this.#connection.hasSettings) clearTimeout(this.#settingsTimer);
+  /** Passes one slice of input to the session. Returns false if that is not possible yet. */
+  feed(): boolean {
+    if (this.destroyed || !this.#wantsInput || this.#input.length === 0) return false;
+    const slice = this.#input.subarray(0, SLICE_BYTES);
+    this.#input = this.#input.subarray(SLICE_BYTES);
+    if (this.#input.length === 0) this.#socket.resume();
+    this.#received.scan(slice);
+    this.#wantsInput = this.push(slice);
+    return true;
   }
 
-  #resume(events: { resume(): void }): void {
-    events.resume();
-    this.#connection.resume(performance.now());
+  #buffer(chunk: Buffer): void {
+    if (this.destroyed) return;
+    this.#input = this.#input.length === 0 ? chunk : Buffer.concat([this.#input, chunk]);
+    this.#onInput();
+    if (this.#input.length > 0) this.#socket.pause();
   }
 
-  #inTurn(work: () => void): void {
-    const begun = this.turn.begin();
-    try {
-      work();
-    } finally {
-      if (begun) this.turn.end();
-    }
-    this.#updateBackpressure();
+  override _read(): void {
+    this.#wantsInput = true;
+    // The stream would only buffer a slice that is pushed during this call.
+    if (this.#input.length > 0) process.nextTick(this.#onInput);
   }
 
-  /** Pauses reading while input is waiting or output is congested, and resumes it otherwise. */
-  #updateBackpressure(): void {
-    if (this.#ending) return;
-    const { hasPendingInput: behind, congested } = this.#connection;
-    const pause = this.turn.waits || behind || (this.#full && congested);
-    if (pause === this.#paused) return;
-    this.#paused = pause;
-    if (pause) this.#socket.pause();
-    else this.#socket.resume();
+  override _writev(chunks: { chunk: Buffer }[], done: () => void): void {
+    const bytes = Buffer.concat(chunks.map(({ chunk }) => chunk));
+    this.#sent.scan(bytes);
+    // A failed write closes the socket, and that ends the session.
+    this.#socket.write(bytes, () => done());
   }
 
-  /** Stops accepting streams, and closes the socket once the open streams have ended. */
-  drain(): void {
-    this.#connection.drain();
-  }
-
-  /** Closes all streams and sends GOAWAY with the reason. */
-  fail(code: number, text: string): void {
-    this.#connection.fail(code, text);
-  }
-
-  /** Writes pending output to the socket. */
-  flush(): void {
-    this.#scheduled = false;
-    while (!this.#full && !this.#ending && !this.#socket.destroyed) {
-      const bytes = this.#connection.take();
-      if (bytes === undefined) break;
-      this.#full = !this.#socket.write(bytes) && this.#socket.writableLength > 0;
-    }
-    this.#updateBackpressure();
-    if (this.#connection.done && !this.#full) this.#end();
-  }
-
-  #schedule(): void {
-    if (this.#scheduled) return;
-    this.#scheduled = true;
-    process.nextTick(() => this.flush());
-  }
-
-  #drained(): void {
-    this.#full = false;
-    this.flush();
-  }
-
-  #end(): void {
-    if (this.#ending) return;
-    this.#ending = true;
-    closeGracefully(this.#socket);
-  }
-
-  #closed(): void {
-    clearTimeout(this.#settingsTimer);
-    this.turn.leave();
-    this.#connection.lost();
+  override _destroy(_error: Error | null, done: (error: null) => void): void {
+    if (!this.#socket.destroyed) closeGracefully(this.#socket.resume());
+    done(null);
   }
 }

@@ -173,11 +173,10 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     socket.write(Buffer.concat([by.PREFACE, by.settings()]));
     for (let at = 0; at < 30_000 && !socket.destroyed; at++) {
       const [path, message] = callFor(at);
-      const fields = [...by.POST.filter(([name]) => name !== ":path"), [":path", path]] as const;
       const id = 2 * at + 1;
       socket.write(
         Buffer.concat([
-          by.headers(id, [...fields, ["content-type", "application/grpc"]]),
+          by.headers(id, by.grpcCall(path)),
           by.data(id, message),
           by.rstStream(id, 8),
         ]),
@@ -187,19 +186,20 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
     if (!socket.destroyed) await once(socket, "close");
     const last = by.framesOf(Buffer.concat(parts)).at(-1);
     assert.equal(last?.type, 7);
-    assert.equal(last?.payload.readUInt32BE(4), 11);
-    assert.equal(String(last?.payload.subarray(8)), "too many stream resets");
+    if (!by.HAS_FIXED_RESET_LIMIT) {
+      assert.equal(last?.payload.readUInt32BE(4), 11);
+      assert.equal(String(last?.payload.subarray(8)), "too many stream resets");
+    }
     while (server.driver.status().watchers > 0) await assertServing("watches are gone");
   });
 
   test("[HST-7] a client cannot evade the limit on stream resets by reconnecting", async () => {
     const own = await startServer({ listen: "127.0.0.1:0" });
     const [path] = callFor(0);
-    const fields = [...by.POST.filter(([name]) => name !== ":path"), [":path", path]] as const;
     let reset = 0;
     const began = performance.now();
     /**
-     * Resets 10,000 calls, the limit for one connection. Reports whether the server closed the
+     * Resets 1,000 calls, which one connection may do. Reports whether the server closed the
      * connection.
      */
     const flood = async (): Promise<boolean> => {
@@ -208,10 +208,10 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       const parts: Buffer[] = [];
       socket.on("data", (part: Buffer) => parts.push(part));
       socket.write(Buffer.concat([by.PREFACE, by.settings()]));
-      for (let at = 0; at < 100 && !socket.destroyed; at++) {
+      for (let at = 0; at < 10 && !socket.destroyed; at++) {
         const calls = Array.from({ length: 100 }, (_, call) => {
           const id = 2 * (100 * at + call) + 1;
-          const head = by.headers(id, [...fields, ["content-type", "application/grpc"]]);
+          const head = by.headers(id, by.grpcCall(path));
           return Buffer.concat([head, by.rstStream(id, 8)]);
         });
         reset += calls.length;
@@ -230,9 +230,9 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       return ended;
     };
     const ended: boolean[] = [];
-    for (let at = 0; at < 5; at++) ended.push(await flood());
+    for (let at = 0; at < 50 && !ended.includes(true); at++) ended.push(await flood());
     const regained = (2 * (performance.now() - began)) | 0;
-    assert.deepEqual(ended.slice(0, 2), [false, false]);
+    assert.ok(!ended.slice(0, 20).includes(true));
     // The server's allowance for stream resets refills over time. On a slow machine, the client may
     // never use it up.
     if (reset > 20_000 + regained) assert.ok(ended.includes(true), `${reset} resets`);

@@ -12,7 +12,7 @@ import { LeakyBucket } from "../../base/leaky-bucket.ts";
 
 /**
  * The number of stream resets that one address may cause in a burst. It lets two clients cancel all
- * their calls at once (see `flood-limits.ts`).
+ * their calls at once (see `http2-limits.ts`).
  */
 const BURST = 20_000;
 const PER_SECOND = 2_000;
