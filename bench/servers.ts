@@ -136,7 +136,7 @@ export async function startQuorate(options: QuorateServerOptions = {}): Promise<
     [
       ...(probed ? ["--expose-gc", "--import", PROBE] : []),
       ...(options.nodeArguments ?? []),
-      ...[CLI, "serve", "--listen", `127.0.0.1:${port}`, "--data-dir", directory],
+      ...[CLI, "serve", "--etcd-api", "--listen", `127.0.0.1:${port}`, "--data-dir", directory],
       ...(options.serveArguments ?? []),
     ],
     {

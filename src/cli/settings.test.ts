@@ -68,6 +68,7 @@ test("[CLI-1] every setting parses the same from a flag, a variable and the file
     quotaBytes: ["2m", 2_097_152],
     minLeaseTtlS: ["5", 5],
     historyKeep: ["2h", 7200],
+    etcdApi: ["1", true],
     pauseDeadlines: ["1", true],
     insecureBind: ["1", true],
     certFile: ["s.pem", "s.pem"],

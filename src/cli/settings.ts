@@ -29,6 +29,7 @@ export interface ServeSettings {
   readonly minLeaseTtlS?: number;
   /** How long past revisions stay readable, in seconds. */
   readonly historyKeep?: number;
+  readonly etcdApi: boolean;
   readonly pauseDeadlines: boolean;
   readonly insecureBind: boolean;
   readonly certFile?: string;
@@ -136,6 +137,7 @@ export const SETTINGS: readonly Setting[] = [
     defaultValue: "10m",
     read: parseDuration,
   },
+  switchSetting("etcdApi", "Also serve the etcd v3 API: gRPC, and JSON under /v3."),
   switchSetting(
     "pauseDeadlines",
     "Fire no deadlines, so that you can repair data. Set it on every member.",
@@ -294,6 +296,7 @@ export function resolveServeSettings(sources: Sources): ServeSettings {
   return {
     listen: "127.0.0.1:2379",
     dataDir: "./.quorate",
+    etcdApi: false,
     pauseDeadlines: false,
     insecureBind: false,
     clientCertAuth: false,

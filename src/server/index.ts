@@ -1,6 +1,6 @@
 /**
- * The server. One port serves the native protocol, the HTTP protocol, the etcd v3 API (gRPC and
- * JSON) and the status pages, either all in plaintext or all over TLS.
+ * The server. One port serves the native protocol, the HTTP protocol, the status pages and, with
+ * `etcdApi`, the etcd v3 API (gRPC and JSON), either all in plaintext or all over TLS.
  *
  * Invariants:
  * - I1 A connection's first bytes select its protocol (`net/detect-protocol.ts`).
@@ -38,7 +38,7 @@ import type { EtcdSettings } from "./etcd/context.ts";
 import { EtcdContext } from "./etcd/context.ts";
 import { etcdMethods } from "./etcd/services.ts";
 import { withForwarding } from "../store/service/cluster/forwarding.ts";
-import type { Methods } from "./grpc/method.ts";
+import type { Methods, MethodsFor } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
 import { ResetLimiter } from "./http/reset-limiter.ts";
 import type { Address, Bound } from "./net/addresses.ts";
@@ -63,7 +63,7 @@ import { peerNameOf, tlsGate } from "./net/tls.ts";
 export interface RunningServer {
   /** The URL to pass to `connect()`. */
   readonly url: string;
-  /** The bound addresses as URLs for etcd clients: `http://HOST:PORT`. */
+  /** The bound addresses as URLs for HTTP and etcd clients: `http://HOST:PORT`. */
   readonly clientUrls: readonly string[];
   /** @internal */
   readonly driver: Driver;
@@ -219,6 +219,7 @@ class Running implements RunningServer {
   readonly #cluster: Cluster;
   /** A driver that forwards requests to the leader when necessary. */
   readonly #forwarding: Driver;
+  readonly #hasEtcdApi: boolean;
   readonly #settings: EtcdSettings;
   readonly #sockets = new Set<Socket>();
   readonly #metrics: ServerMetrics;
@@ -247,6 +248,7 @@ class Running implements RunningServer {
     this.clientUrls = bound.map(({ authority }) => `${scheme}://${authority}`);
     this.driver = driver;
     this.#listeners = bound.map(({ listener }) => listener);
+    this.#hasEtcdApi = options.etcdApi === true;
     this.#settings = {
       version: options.reportVersion ?? ETCD_VERSION,
       watchProgressMs: options.watchProgressMs ?? WATCH_PROGRESS_MS,
@@ -275,7 +277,7 @@ class Running implements RunningServer {
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
     };
-    this.#http = new HttpRouter((token) => this.#methodsFor({ token }), this.#pages, scheduler, {
+    this.#http = new HttpRouter(this.#etcdApi(), this.#pages, scheduler, {
       driver: this.#forwarding,
       authenticator,
       members: () => cluster.members(),
@@ -387,7 +389,7 @@ class Running implements RunningServer {
   #grpc(socket: Socket, first: Buffer): void {
     if (this.#draining) return void socket.destroy();
     const connection = new Http2Connection(socket, first, {
-      methodsFor: (token) => this.#methodsFor({ token, peerName: peerNameOf(socket) }),
+      methodsFor: this.#etcdApi(peerNameOf(socket)),
       metrics: this.#rpcs,
       scheduler: this.#scheduler,
       resetLimiter: this.#resetLimiter,
@@ -399,6 +401,11 @@ class Running implements RunningServer {
       this.#grpcSent += socket.bytesWritten;
       this.#grpcConnections.delete(connection);
     });
+  }
+
+  /** Returns undefined if the etcd API is off. `peerName` is the name in the client's certificate. */
+  #etcdApi(peerName?: string): MethodsFor | undefined {
+    return this.#hasEtcdApi ? (token) => this.#methodsFor({ token, peerName }) : undefined;
   }
 
   /** Returns the etcd methods, bound to the user that `credentials` identify. */

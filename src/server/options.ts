@@ -38,6 +38,8 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
    * expire, but timed holds, delayed jobs and schedules wait.
    */
   readonly pauseDeadlines?: boolean | undefined;
+  /** Also serves the etcd v3 API: gRPC, and JSON under `/v3`. Default false. */
+  readonly etcdApi?: boolean | undefined;
   /** Allows listening on a non-loopback address without TLS or authentication. */
   readonly insecureBind?: boolean | undefined;
   /**

@@ -150,7 +150,7 @@ export const etcdVariant: Variant = {
 export const etcdApiVariant: Variant = {
   name: "etcd, served by quorate",
   open: async () => {
-    const server = await startServer({ listen: "127.0.0.1:0" });
+    const server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     return etcdClients(server.url.replace("quorate://", ""), () => server.close());
   },
 };

@@ -60,7 +60,7 @@ function shownOutput(command: string): string[] {
 describe("the commands of mission.md", () => {
   const cwd = mkdtempSync(join(tmpdir(), "quorate-mission-"));
   let server: RunningServer;
-  before(async () => void (server = await startServer({ listen: "127.0.0.1:0" })));
+  before(async () => void (server = await startServer({ listen: "127.0.0.1:0", etcdApi: true })));
   after(async () => {
     await server.close();
     rmSync(cwd, { recursive: true });

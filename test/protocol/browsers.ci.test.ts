@@ -31,7 +31,7 @@ const attack = (url: string): string => `(async () => {
 })()`;
 
 test("[PRO-12] a page of another origin changes nothing and reads nothing", { skip }, async (t) => {
-  const server = await startServer({ listen: "127.0.0.1:0" });
+  const server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
   const site = createServer((_, response) =>
     response.setHeader("content-type", "text/html").end("<body>"),
   );

@@ -44,7 +44,7 @@ describe("non-loopback addresses", { skip: noOpenssl(), timeout: 240_000 }, () =
 
   const newData = (): string => join(directory, `data-${++directories}`);
   async function start(options: ServerOptions): Promise<RunningServer> {
-    const server = await startServer({ listen: "127.0.0.1:0", ...options });
+    const server = await startServer({ listen: "127.0.0.1:0", etcdApi: true, ...options });
     closing.push(() => server.close());
     return server;
   }

@@ -29,7 +29,7 @@ test("[DEPLOY-2] the probe port gives only its two verdicts, and idle connection
 });
 
 test("[DEPLOY-4] [MOVE-2] while a move has closed the store, servers are alive but not ready, and list their members", async (t) => {
-  const server = await startServer({ listen: "127.0.0.1:0" });
+  const server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
   const q = await connectSdk(server.url);
   const stateless = await startGateway(q, { listen: "127.0.0.1:0", warn: () => {} });
   t.after(async () => {

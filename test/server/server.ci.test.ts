@@ -224,7 +224,7 @@ test(
   "[SRV-2] shutdown ends although a client has stopped reading, or left pipelined requests",
   { timeout: 60_000 },
   async (t) => {
-    const server = await startServer({ listen: "127.0.0.1:0" });
+    const server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     await using q = await connect(server.url);
     const body = JSON.stringify({ create_request: { key: btoa("k") } });
     const watch = `POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`;

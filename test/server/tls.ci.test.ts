@@ -47,7 +47,7 @@ describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () =
   after(() => rmSync(directory, { recursive: true, force: true }));
 
   async function start(options: ServerOptions): Promise<RunningServer> {
-    const server = await startServer({ listen: "127.0.0.1:0", ...options });
+    const server = await startServer({ listen: "127.0.0.1:0", etcdApi: true, ...options });
     closing.push(() => server.close());
     return server;
   }

@@ -42,7 +42,7 @@ antiAffinity: required
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
-# Further flags of `quorate serve`, such as --history-keep=5m.
+# Further flags of `quorate serve`, such as --history-keep=5m, or --etcd-api for etcd clients.
 extraArgs: []
 
 ports:

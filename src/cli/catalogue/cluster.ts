@@ -24,6 +24,7 @@ each outage that a client saw, and a summary at the end.`,
       meaning: "time between two updates (default 500), or between two faults (default 3000)",
     },
     { usage: "--updates <n>", meaning: "exit after this many updates" },
+    { usage: "--etcd-api", meaning: "let the members also serve the etcd v3 API" },
     { usage: "--chaos", meaning: "inject faults, and report them" },
     {
       usage: "--seed <n>",

@@ -95,6 +95,7 @@ function start(
     dataDir,
     quotaBytes,
     insecureBind,
+    etcdApi: true,
     allowsAnonymousTls: true,
     watchProgressMs,
     ...retentionOf(settings),

@@ -12,12 +12,12 @@ import { flagOf, type ServeSettings, SETTINGS } from "../settings.ts";
 import { untilAborted } from "../waiting.ts";
 
 /** The demo ignores all other settings, so that it can never write into a real store. */
-const USED: readonly string[] = ["listen", "insecureBind", "allowOrigins"];
+const USED: readonly string[] = ["listen", "insecureBind", "allowOrigins", "etcdApi"];
 
 export async function run(
   { terminal, interrupt }: Context,
   flags: Flags,
-  { listen, insecureBind, allowOrigins }: ServeSettings,
+  { listen, insecureBind, allowOrigins, etcdApi }: ServeSettings,
 ): Promise<ExitCode> {
   const others = flags.only(SETTINGS.map(({ key }) => key).filter((key) => !USED.includes(key)));
   const unused = Object.keys(others).find((key) => others[key] !== undefined);
@@ -29,7 +29,7 @@ export async function run(
     });
   const dataDir = await mkdtemp(join(tmpdir(), "quorate-demo-"));
   await using _directory = { [Symbol.asyncDispose]: () => rm(dataDir, { recursive: true }) };
-  const server = await startServer({ dataDir, listen, insecureBind, allowOrigins });
+  const server = await startServer({ dataDir, listen, insecureBind, allowOrigins, etcdApi });
   await using _server = { [Symbol.asyncDispose]: () => server.close() };
   await using _shop = await openShop(server.url);
   const { url, clientUrls } = server;

@@ -39,7 +39,8 @@ export const run: CommandHandler = async (context, _operands, flags) => {
   const directory = resolve(flags.text("data-dir") ?? ".quorate/up");
   const lock = await lockCluster(directory);
   try {
-    const plan = await loadOrCreatePlan(directory, nodes);
+    const saved = await loadOrCreatePlan(directory, nodes);
+    const plan = saved.map((each) => ({ ...each, etcdApi: flags.on("etcd-api") }));
     await lock.announce(clusterUrl(plan));
     if (flags.on("chaos")) {
       const { runChaos } = await import("../up/chaos.ts");

@@ -16,6 +16,8 @@ export interface MemberPlan {
   readonly dataDir: string;
   /** Set if a proxy has `peerPort`. The member then listens for its peers on this port. */
   readonly proxiedPort?: number;
+  /** Whether the member serves the etcd API in this run. It is not saved. */
+  readonly etcdApi?: boolean;
 }
 
 const FILE = "up.json";
@@ -78,6 +80,7 @@ export function argumentsOf(member: MemberPlan, all: readonly MemberPlan[]): rea
     ...["--peer-listen", `${HOST}:${member.proxiedPort ?? member.peerPort}`],
     ...["--data-dir", member.dataDir],
     ...["--initial-cluster", cluster.join(",")],
+    ...(member.etcdApi === true ? ["--etcd-api"] : []),
   ];
 }
 

@@ -153,3 +153,9 @@ export function statusOf(error: unknown): RpcStatus {
     return new RpcStatus(GRPC.internal, `grpc: error unmarshalling request: ${error.message}`);
   return new RpcStatus(GRPC.unknown, error instanceof Error ? error.message : String(error));
 }
+
+/** The status of every call to a server that does not offer the etcd API. */
+export const ETCD_API_OFF: RpcStatus = new RpcStatus(
+  GRPC.unimplemented,
+  "quorate: the etcd API is off; start the server with --etcd-api",
+);

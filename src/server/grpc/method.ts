@@ -56,6 +56,8 @@ export interface StreamMethod {
 }
 /** Methods by path: `/package.Service/Method`. */
 export type Methods = ReadonlyMap<string, UnaryMethod | StreamMethod>;
+/** Takes an auth token and returns methods that run as that token's user. */
+export type MethodsFor = (token: string | undefined) => Methods;
 
 /** A method's path and message types. */
 export interface MethodShape<Q extends object, S extends object> {

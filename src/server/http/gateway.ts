@@ -44,6 +44,19 @@ export function serveJson(
   return new StreamCall(request, response, method);
 }
 
+/** Sends the response of a failed call. */
+export function sendError(response: HttpResponse, status: RpcStatus): void {
+  sendJson(response, httpStatus(status.code), errorBody(status));
+}
+
+function sendJson(response: HttpResponse, status: number, body: object): void {
+  if (response.writableEnded || response.destroyed) return;
+  const text = JSON.stringify(body);
+  const length = Buffer.byteLength(text);
+  response.writeHead(status, { "Content-Type": JSON_TYPE, "Content-Length": length });
+  response.end(text);
+}
+
 /**
  * Calls `onExpired` when the request's `Grpc-Timeout` expires. Returns a function that cancels the
  * timer.
@@ -143,7 +156,7 @@ class UnaryCall implements JsonCall, Call {
   #respond(message: object): void {
     const of = this.#method.response;
     const long = findLongList(of, message);
-    if (long === undefined) return this.#send(200, toJson(of, message));
+    if (long === undefined) return sendJson(this.#response, 200, toJson(of, message));
     const isCancelled = (): boolean => this.#response.destroyed;
     this.#scheduler.run(jsonChunks(of, message, long), isCancelled).then(
       (parts) => parts === undefined || this.#sendParts(parts),
@@ -160,16 +173,7 @@ class UnaryCall implements JsonCall, Call {
   }
 
   #fail(status: RpcStatus): void {
-    this.#send(httpStatus(status.code), errorBody(status));
-  }
-
-  #send(status: number, body: object): void {
-    const response = this.#response;
-    if (response.writableEnded || response.destroyed) return;
-    const text = JSON.stringify(body);
-    const length = Buffer.byteLength(text);
-    response.writeHead(status, { "Content-Type": JSON_TYPE, "Content-Length": length });
-    response.end(text);
+    sendError(this.#response, status);
   }
 
   #close(): void {

@@ -24,10 +24,10 @@ import {
   type Turn,
 } from "../../store/service/fair-scheduler.ts";
 import { type CallOwner, GrpcCall, type LargeResponse } from "../grpc/call.ts";
-import { etcdError } from "../grpc/etcd-statuses.ts";
-import type { Methods } from "../grpc/method.ts";
+import { ETCD_API_OFF, etcdError } from "../grpc/etcd-statuses.ts";
+import type { Methods, MethodsFor } from "../grpc/method.ts";
 import type { RpcMetrics } from "../grpc/metrics.ts";
-import { httpRefusal, isGrpc, routeOf } from "../grpc/route.ts";
+import { httpRefusal, isGrpc, type Route, routeOf } from "../grpc/route.ts";
 import { type ServeHttp, serveStream } from "./exchange.ts";
 import {
   CONNECTION_WINDOW,
@@ -48,8 +48,8 @@ const GOAWAY_TIMEOUT_MS = 1_000;
 
 /** What a connection needs from its server. */
 export interface Http2Parts {
-  /** Takes an auth token and returns methods that run as that token's user. */
-  readonly methodsFor: (token: string | undefined) => Methods;
+  /** Undefined if the etcd API is off. */
+  readonly methodsFor: MethodsFor | undefined;
   readonly metrics: RpcMetrics;
   readonly scheduler: FairScheduler;
   readonly resetLimiter: ResetLimiter;
@@ -179,20 +179,22 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   }
 
   #serve(stream: Http2Stream, headers: IncomingHttpHeaders): void {
-    const { serveHttp, metrics } = this.#parts;
-    if (!isGrpc(headers)) return serveStream(stream, headers, serveHttp);
+    if (!isGrpc(headers)) return serveStream(stream, headers, this.#parts.serveHttp);
     const status = httpRefusal(headers);
     if (status !== undefined) return stream.respondOnly({ ":status": status });
-    const call = new GrpcCall(stream, routeOf(headers, this.#methodsOf(headers), metrics), this);
+    const call = new GrpcCall(stream, this.#routeOf(headers), this);
     this.#calls.add(call);
     call.start();
   }
 
-  #methodsOf(headers: IncomingHttpHeaders): Methods {
+  #routeOf(headers: IncomingHttpHeaders): Route {
+    const { methodsFor, metrics } = this.#parts;
+    if (methodsFor === undefined)
+      return { method: ETCD_API_OFF, counter: undefined, timeoutMs: undefined };
     const token = headers["token"]?.toString() ?? headers.authorization;
     if (this.#methods === undefined || this.#methods.token !== token)
-      this.#methods = { token, of: this.#parts.methodsFor(token) };
-    return this.#methods.of;
+      this.#methods = { token, of: methodsFor(token) };
+    return routeOf(headers, this.#methods.of, metrics);
   }
 }
 

@@ -12,12 +12,12 @@ import type { Server, ServerResponse } from "node:http";
 import { createServer, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import { gatewayRoutes, isGateway } from "../etcd/gateway-routes.ts";
-import type { Methods, StreamMethod, UnaryMethod } from "../grpc/method.ts";
+import type { MethodsFor, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
-import { etcdError } from "../grpc/etcd-statuses.ts";
+import { ETCD_API_OFF, etcdError } from "../grpc/etcd-statuses.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import type { JsonCall } from "./gateway.ts";
-import { serveJson } from "./gateway.ts";
+import { sendError, serveJson } from "./gateway.ts";
 import type { ProtocolParts, ServeProtocol } from "./protocol.ts";
 import { peerNameOf } from "../net/tls.ts";
 import { asFailure } from "../../base/errors.ts";
@@ -50,7 +50,7 @@ export class HttpRouter {
   #serveProtocol: Promise<ServeProtocol> | undefined;
   readonly #stopping = new AbortController();
   readonly #server: Server;
-  readonly #methodsFor: (token: string | undefined) => Methods;
+  readonly #methodsFor: MethodsFor | undefined;
   /** The cached routes for the most recently used auth token. */
   #routes: { readonly token: string | undefined; readonly of: Routes } | undefined;
   readonly #source: PageSource;
@@ -60,9 +60,9 @@ export class HttpRouter {
   #draining = false;
   #onIdle: () => void = () => {};
 
-  /** `methodsFor` takes an auth token and returns methods that run as that token's user. */
+  /** `methodsFor` is undefined if the etcd API is off. */
   constructor(
-    methodsFor: (token: string | undefined) => Methods,
+    methodsFor: MethodsFor | undefined,
     source: PageSource,
     scheduler: FairScheduler,
     protocol: Protocol,
@@ -158,14 +158,15 @@ export class HttpRouter {
     )(request, response, peerNameOf(socket));
   }
 
-  #routesOf(token: string | undefined): Routes {
+  #routesOf(methodsFor: MethodsFor, token: string | undefined): Routes {
     if (this.#routes === undefined || this.#routes.token !== token)
-      this.#routes = { token, of: gatewayRoutes(this.#methodsFor(token)) };
+      this.#routes = { token, of: gatewayRoutes(methodsFor(token)) };
     return this.#routes.of;
   }
 
   #gateway(path: string, request: HttpRequest, response: HttpResponse): void {
-    const method = this.#routesOf(request.headers.authorization).get(path);
+    if (this.#methodsFor === undefined) return sendError(response, ETCD_API_OFF);
+    const method = this.#routesOf(this.#methodsFor, request.headers.authorization).get(path);
     if (method === undefined) return sendStatus(response, 404);
     if (request.method !== "POST") return sendStatus(response, 405, { Allow: "POST" });
     this.#track(serveJson(request, response, method, this.#scheduler), response);

@@ -122,7 +122,7 @@ describe("Bun and Deno", { timeout: 900_000 }, () => {
 
     test(`[FRW-7] a server on ${runtime} speaks its protocols, and keeps its data after kill -9`, async () => {
       const port = await freePort();
-      const server = await serve(runtime, port);
+      const server = await serve(runtime, port, "--etcd-api");
       for (const scheme of ["quorate", "http", "etcd"])
         await check(runtime, `${scheme}://127.0.0.1:${port}`);
       const url = ["--url", `quorate://127.0.0.1:${port}`];

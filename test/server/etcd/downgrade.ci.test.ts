@@ -19,7 +19,7 @@ describe("Downgrade", () => {
   let server: RunningServer;
   let client: GrpcClient;
   before(async () => {
-    server = await startServer({ listen: "127.0.0.1:0" });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     client = new GrpcClient(server.url.replace("quorate://", ""));
   });
   after(async () => {

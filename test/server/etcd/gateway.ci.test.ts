@@ -252,7 +252,7 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
   let server: RunningServer;
   let endpoint: string;
   before(async () => {
-    server = await startServer({ listen: "127.0.0.1:0" });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     endpoint = server.url.replace("quorate://", "");
   });
   after(async () => {
@@ -344,7 +344,7 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
   });
 
   test("[GW-9] on shutdown, open streams and pending requests end with UNAVAILABLE", async () => {
-    const own = await startServer({ listen: "127.0.0.1:0" });
+    const own = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     const there = own.url.replace("quorate://", "");
     const lines = await Lines.open(there, "watch", `{"create_request":{"key":"${A}"}}`);
     await lines.next();
@@ -403,7 +403,11 @@ describe("JSON gateway", { timeout: 240_000 }, () => {
   });
 
   test("[GW-10] /health uses the format of etcd 3.4 when the server reports that version", async () => {
-    const old = await startServer({ listen: "127.0.0.1:0", reportVersion: "3.4.23" });
+    const old = await startServer({
+      listen: "127.0.0.1:0",
+      etcdApi: true,
+      reportVersion: "3.4.23",
+    });
     const response = await fetch(`${old.clientUrls[0]}/health`);
     assert.equal(await response.text(), '{"health":"true"}\n');
     await old.close();

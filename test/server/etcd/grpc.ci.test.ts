@@ -26,7 +26,7 @@ describe("gRPC API", { timeout: 240_000 }, () => {
   let client: GrpcClient;
   let raw: RawClient;
   before(async () => {
-    server = await startServer({ listen: "127.0.0.1:0" });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     client = new GrpcClient(endpointOf(server));
     raw = new RawClient(endpointOf(server));
   });
@@ -197,7 +197,7 @@ describe("gRPC API", { timeout: 240_000 }, () => {
   });
 
   test("[GRPC-8] on shutdown, the server ends open streams with UNAVAILABLE", async () => {
-    const closing = await startServer({ listen: "127.0.0.1:0" });
+    const closing = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     const other = new GrpcClient(endpointOf(closing));
     const watch = other.openStream(HEALTH.watch);
     watch.send({});
@@ -209,7 +209,7 @@ describe("gRPC API", { timeout: 240_000 }, () => {
   });
 
   test("[GRPC-10] calls are counted by method and code under etcd's metric names", async () => {
-    const own = await startServer({ listen: "127.0.0.1:0" });
+    const own = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     const other = new GrpcClient(endpointOf(own));
     const page = async (): Promise<string> =>
       (await fetch(`http://${endpointOf(own)}/metrics`)).text();

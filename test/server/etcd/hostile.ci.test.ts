@@ -39,7 +39,7 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
   let client: GrpcClient;
   let endpoint: string;
   before(async () => {
-    server = await startServer({ listen: "127.0.0.1:0", quotaBytes: 8 << 20 });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true, quotaBytes: 8 << 20 });
     endpoint = server.url.replace("quorate://", "");
     client = new GrpcClient(endpoint);
   });
@@ -103,7 +103,8 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
   test("[HST-3] a path that names a property of every object is not found", async () => {
     const session = dialHttp2(`http://${endpoint}`);
     for (const path of ["__proto__", "constructor", "toString"]) {
-      const stream = session.request({ ":path": path }).resume();
+      // With the scheme `http`, Node itself refuses a path that does not start with a slash.
+      const stream = session.request({ ":scheme": "other", ":path": path }).resume();
       const [headers] = (await once(stream, "response")) as [Record<string, unknown>];
       assert.equal(headers[":status"], 404, path);
     }
@@ -194,7 +195,7 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
   });
 
   test("[HST-7] a client cannot evade the limit on stream resets by reconnecting", async () => {
-    const own = await startServer({ listen: "127.0.0.1:0" });
+    const own = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     const [path] = callFor(0);
     let reset = 0;
     const began = performance.now();

@@ -30,7 +30,7 @@ describe("Snapshot over gRPC", { timeout: 240_000 }, () => {
   let endpoint: string;
   let directory: string;
   before(async () => {
-    server = await startServer({ listen: "127.0.0.1:0" });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     endpoint = server.url.replace("quorate://", "");
     client = new GrpcClient(endpoint);
     directory = mkdtempSync(join(tmpdir(), "quorate-snapshot-"));
@@ -66,7 +66,7 @@ describe("Snapshot over gRPC", { timeout: 240_000 }, () => {
   async function restoreAndRead(file: string): Promise<readonly unknown[]> {
     const dataDir = join(directory, `restored-${Math.floor(performance.now() * 1_000)}`);
     await restoreSnapshot(file, dataDir);
-    const other = await startServer({ listen: "127.0.0.1:0", dataDir });
+    const other = await startServer({ listen: "127.0.0.1:0", etcdApi: true, dataDir });
     const there = new GrpcClient(other.url.replace("quorate://", ""));
     const { kvs } = await there.call(METHODS.range, { key: b("\0"), rangeEnd: b("\0") });
     const { leases } = await there.call(METHODS.leaseLeases, {});

@@ -37,6 +37,7 @@ export class TwoServers {
   async #start(): Promise<void> {
     const quorate = await startServer({
       listen: "127.0.0.1:0",
+      etcdApi: true,
       minLeaseTtlS: MIN_LEASE_TTL_S,
       historyKeep: 0,
     });

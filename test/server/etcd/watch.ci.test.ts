@@ -186,7 +186,7 @@ describe("Watch", { timeout: 240_000 }, () => {
   let server: RunningServer;
   let client: GrpcClient;
   before(async () => {
-    server = await startServer({ listen: "127.0.0.1:0", watchProgressMs: 40 });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true, watchProgressMs: 40 });
     client = new GrpcClient(server.url.replace("quorate://", ""));
   });
   after(async () => {

@@ -45,7 +45,7 @@ describe("HTTP/2 with real clients", { timeout: 480_000 }, () => {
   let endpoint: string;
   let client: GrpcClient;
   before(async () => {
-    server = await startServer({ listen: "127.0.0.1:0" });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     endpoint = server.url.replace("quorate://", "");
     client = new GrpcClient(endpoint);
     writeFileSync(body, message(HEALTH.check.request, {}));

@@ -106,7 +106,7 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
   };
 
   beforeEach(async () => {
-    server = await startServer({ listen: "127.0.0.1:0" });
+    server = await startServer({ listen: "127.0.0.1:0", etcdApi: true });
     other = new GrpcClient(new URL(server.url).host);
     attacker = new Attacker(server);
     beforeMiB ??= usedMiB();

@@ -149,7 +149,7 @@ async function denialOf(
 describe("authorisation over gRPC", { timeout: 300_000 }, () => {
   let fixture: Fixture;
   before(async () => {
-    fixture = new Fixture(await startServer({ listen: "127.0.0.1:0" }));
+    fixture = new Fixture(await startServer({ listen: "127.0.0.1:0", etcdApi: true }));
     await fixture.runAuthCommand({ kind: "addUser", name: "root", password: cheapHash() });
     await fixture.runAuthCommand({ kind: "grantRole", name: "root", role: "root" });
     for (const { name, roles } of SAMPLE) await fixture.addUser(name, roles);

@@ -47,6 +47,7 @@ test("[DUE-4] the warning reaches the log of a server, an embedded store and a p
   };
   const server = await startServer({
     listen: "127.0.0.1:0",
+    etcdApi: true,
     log: ({ message }) => note("server", message),
   });
   const urls = ["memory:", server.url.replace("quorate:", "etcd:")];

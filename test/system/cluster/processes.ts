@@ -88,7 +88,7 @@ export class Process {
   #serveArgs(): readonly string[] {
     const advertised = `http://${this.advertised}`;
     return [
-      ...["serve", "--listen", this.client],
+      ...["serve", "--etcd-api", "--listen", this.client],
       ...["--peer-listen", this.peer, "--peer-advertise", advertised],
     ];
   }

@@ -25,7 +25,7 @@ describe("starting members", { timeout: 240_000 }, () => {
   });
 
   async function start(options: ServerOptions): Promise<RunningServer> {
-    const server = await startServer({ listen: "127.0.0.1:0", ...options });
+    const server = await startServer({ listen: "127.0.0.1:0", etcdApi: true, ...options });
     running.push(server);
     return server;
   }

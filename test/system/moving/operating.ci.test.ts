@@ -36,7 +36,10 @@ test("[MIG-12] status names the move, and a source gives its data again if the t
 });
 
 test("[MIG-5] a Quorate server that is named by etcd:// is refused as a source", async (t) => {
-  const [server, shell] = [await startServer({ listen: "127.0.0.1:0" }), new Shell()];
+  const [server, shell] = [
+    await startServer({ listen: "127.0.0.1:0", etcdApi: true }),
+    new Shell(),
+  ];
   t.after(() => Promise.all([server.close(), shell.close()]));
   const url = server.url.replace("quorate:", "etcd:");
   const { code, stderr } = await shell.run(`quorate migrate --from ${url} --to file:./b --yes`);
