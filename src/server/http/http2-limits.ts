@@ -45,8 +45,9 @@ export const SESSION_OPTIONS: object = {
   maxDeflateDynamicTableSize: 4 << 10,
   maxSessionInvalidFrames: 1_000,
   maxSessionRejectedStreams: 100,
-  // In megabytes. It includes unsent responses, whose own limits must apply first.
-  maxSessionMemory: 512,
+  // The limits on held and unsent bytes replace this one. Node keeps counting the unsent data of a
+  // cancelled stream, so any lower value would in time refuse every call of a healthy connection.
+  maxSessionMemory: 0xffff_ffff,
   // These stay above the limits of `FloodGuard`, which tells the client the reason. Node 20 ignores
   // them, and allows 1,000 resets in a burst, then 33 per second.
   streamResetBurst: 2 * RESET_BURST,

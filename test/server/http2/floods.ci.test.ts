@@ -42,6 +42,22 @@ function usedMiB(): number {
 const open = (id: number, path: string = METHODS.watch.path): Buffer =>
   by.headers(id, by.grpcCall(path));
 
+const range = (id: number): Buffer[] => [
+  open(id, METHODS.range.path),
+  by.data(id, RANGE, FLAG.endStream),
+];
+
+/** Opens a stream whose headers refer to a field of 4 KB. Stream 3 adds it to HPACK's table. */
+function bomb(id: number, references: number): Buffer {
+  const field = id === 3 ? [0x40, 1, 0x78, 0x7f, 0x80, 30, ...Buffer.alloc(3_967, "v")] : [];
+  const block = [
+    by.encodeBlock(by.grpcCall("/")),
+    Buffer.from(field),
+    Buffer.alloc(references, 0xbe),
+  ];
+  return by.frame(FRAME.headers, FLAG.endHeaders, id, Buffer.concat(block));
+}
+
 /** Joins the frames of `count` steps. Each step gets a new stream id, from `first` on. */
 const repeat = (count: number, each: (id: number) => readonly Buffer[], first = 3): Buffer =>
   Buffer.concat(Array.from({ length: count }, (_, at) => each(first + 2 * at)).flat());
@@ -124,10 +140,7 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
     "rapid resets": [(id) => [open(id), by.rstStream(id, CANCEL)]],
     "resets provoked by an empty window update": [(id) => [open(id), by.windowUpdate(id, 0)]],
     "resets provoked by a window overflow": [(id) => [open(id), by.windowUpdate(id, 2 ** 31 - 1)]],
-    "resets provoked by a wrong content length": [
-      (id) => [by.headers(id, [...by.grpcCall("/"), ["content-length", "0"]]), by.data(id, [1])],
-      RESETS,
-    ],
+    "resets provoked by large headers": [(id) => [bomb(id, 5)], RESETS],
     "malformed requests": [(id) => [by.headers(id, [[":method", "POST"]])]],
     CONTINUATION: [(id) => [by.frame(id === 3 ? FRAME.headers : FRAME.continuation, 0, 3)]],
     PING: [() => [by.ping()], "too_many_pings"],
@@ -156,13 +169,9 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
 
   for (const [when, frames] of Object.entries({ before: [], after: [ACK] }))
     test(`[H2-2] an HPACK bomb resets its stream ${when} the settings are acknowledged`, async () => {
-      // Adds a field of 3,967 bytes to the dynamic table, and refers to it 100 times.
-      const field = Buffer.from([0x40, 1, 0x78, 0x7f, 0x80, 30, ...Buffer.alloc(3_967, "v")]);
-      const call = by.encodeBlock(by.grpcCall(METHODS.watch.path));
-      const bomb = Buffer.concat([call, field, Buffer.alloc(100, 0xbe)]);
       await attacker.send(
         ...frames,
-        repeat(50, (id) => [by.frame(FRAME.headers, FLAG.endHeaders, id, bomb)]),
+        repeat(50, (id) => [bomb(id, 100)]),
       );
       await until(
         () => attacker.resets(CALM) === 50,
@@ -188,10 +197,6 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
 
   test("[H2-7] new calls are refused at 64 MiB of unread responses, until a reset frees them", async () => {
     await other.call(METHODS.put, { key, value: MEBIBYTE });
-    const range = (id: number): Buffer[] => [
-      open(id, METHODS.range.path),
-      by.data(id, RANGE, FLAG.endStream),
-    ];
     await attacker.send(NO_WINDOW, repeat(65, range));
     await until(
       () => attacker.received(FRAME.headers).length === 65,
@@ -203,6 +208,19 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
     await attacker.send(...range(203));
     await assertHolds(20);
     assert.equal(attacker.resets(REFUSED), 1);
+  });
+
+  test("[H2-7] cancelled responses count against no limit", async () => {
+    await other.call(METHODS.put, { key, value: MEBIBYTE });
+    await attacker.send(NO_WINDOW);
+    for (let done = 0; done < 600; done += 50) {
+      attacker.socket.write(repeat(50, range, 2 * done + 1));
+      await until(
+        () => attacker.received(FRAME.headers).length === done + 50,
+        () => `calls are refused after ${done} MiB`,
+      );
+      await attacker.send(repeat(50, (id) => [by.rstStream(id, CANCEL)], 2 * done + 1));
+    }
   });
 
   test("[H2-7] the connection ends at 256 MiB of unread responses", async () => {
