@@ -34,6 +34,7 @@ export class FrameScanner {
   readonly #head = Buffer.alloc(HEAD_BYTES);
   #filled = 0;
   #skip: number;
+  #isAfterHeaders = false;
 
   /** The first frame starts after `prefaceBytes`. */
   constructor(prefaceBytes: number, onFrame: (frame: FrameHead) => void) {
@@ -41,9 +42,11 @@ export class FrameScanner {
     this.#onFrame = onFrame;
   }
 
-  scan(chunk: Uint8Array): void {
+  /** Scans up to the end of the next frame that carries headers. Returns the bytes scanned. */
+  scan(chunk: Uint8Array): number {
     let at = this.#skip;
-    while (at < chunk.length) {
+    if (at === 0) this.#isAfterHeaders = false;
+    while (at < chunk.length && !this.#isAfterHeaders) {
       this.#head[this.#filled++] = chunk[at++] as number;
       if (this.#filled < HEADER_BYTES) continue;
       const length = this.#head.readUIntBE(0, 3);
@@ -51,9 +54,13 @@ export class FrameScanner {
       if (left > 0 && this.#filled < HEAD_BYTES) continue;
       at += left;
       this.#filled = 0;
-      this.#onFrame(parseHead(this.#head, length));
+      const frame = parseHead(this.#head, length);
+      this.#isAfterHeaders = frame.type === FRAME.headers || frame.type === FRAME.continuation;
+      this.#onFrame(frame);
     }
-    this.#skip = at - chunk.length;
+    const scanned = Math.min(at, chunk.length);
+    this.#skip = at - scanned;
+    return scanned;
   }
 }
 

@@ -7,6 +7,8 @@
  *   while input is waiting.
  * - I2 GOAWAY with an error closes the socket, which Node does not always do. The peer has a short
  *   time to read the reason.
+ * - I3 A request's headers and its data are never in one slice. Node 22.24 aborts the process if both
+ *   follow a frame that ends the session.
  */
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
@@ -53,10 +55,10 @@ export class Http2Socket extends Duplex {
   /** Passes one slice of input to the session. Returns false if that is not possible yet. */
   feed(): boolean {
     if (this.destroyed || !this.#wantsInput || this.#input.length === 0) return false;
-    const slice = this.#input.subarray(0, SLICE_BYTES);
-    this.#input = this.#input.subarray(SLICE_BYTES);
+    const length = this.#received.scan(this.#input.subarray(0, SLICE_BYTES));
+    const slice = this.#input.subarray(0, length);
+    this.#input = this.#input.subarray(length);
     if (this.#input.length === 0) this.#socket.resume();
-    this.#received.scan(slice);
     this.#wantsInput = this.push(slice);
     return true;
   }
@@ -76,7 +78,7 @@ export class Http2Socket extends Duplex {
 
   override _writev(chunks: { chunk: Buffer }[], done: () => void): void {
     const bytes = Buffer.concat(chunks.map(({ chunk }) => chunk));
-    this.#sent.scan(bytes);
+    for (let at = 0; at < bytes.length;) at += this.#sent.scan(bytes.subarray(at));
     // A failed write closes the socket, and that ends the session.
     this.#socket.write(bytes, () => done());
   }

@@ -268,6 +268,16 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
     assert.equal(attacker.received(FRAME.goAway)[0]?.payload.readUInt32BE(4), NO_ERROR);
   });
 
+  for (const [what, last] of Object.entries({
+    "GOAWAY with an error": by.frame(FRAME.goAway, 0, 0, [0, 0, 0, 0, 0, 0, 0, 1]),
+    "a protocol error": by.windowUpdate(0, 0),
+  }))
+    test(`[H2-9] requests that follow ${what} end only their connection`, async () => {
+      await attacker.send(Buffer.concat([...range(1), last, repeat(5, range)]));
+      await attacker.ended();
+      await assertHolds(20);
+    });
+
   test("[H2-9] random and corrupt frames cause no exception, and leave no call behind", async () => {
     for (const seed of seeds({ count: 1_000, ms: 2_000 })) {
       const random = prng(seed);

@@ -14,7 +14,8 @@ test("[H2-7] each frame is counted once, however the byte stream is split", () =
     const bytes = Buffer.concat([PREFACE, ...frames]);
     const seen: number[] = [];
     const scanner = new FrameScanner(PREFACE.length, ({ type }) => seen.push(type));
-    for (let at = 0; at < bytes.length;) scanner.scan(bytes.subarray(at, (at += random.below(40))));
+    for (let at = 0; at < bytes.length;)
+      at += scanner.scan(bytes.subarray(at, at + random.below(40)));
     assert.deepEqual(seen, types, `seed ${seed}`);
   }
 });
