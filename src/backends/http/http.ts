@@ -11,6 +11,7 @@
  * Cost: one round trip per call, plus one to connect.
  */
 import type { Failure } from "../../base/errors.ts";
+import { Limiter } from "../../base/limiter.ts";
 import { fail, failure, QuorateError } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { CallState } from "../../contract/await-reply.ts";
@@ -32,7 +33,6 @@ import { BODY_BYTES_MAX, CALL_MS_MAX, encodeBody } from "../../wire/http/message
 import { brokenRequest } from "./errors.ts";
 import type { LinkOptions, Received } from "./link.ts";
 import { Link } from "./link.ts";
-import { Turns } from "./turns.ts";
 import { HttpWatch } from "./watch.ts";
 
 export interface HttpOptions extends LinkOptions {
@@ -74,7 +74,8 @@ class Http implements keyspace.Keyspace {
   readonly label: string;
   readonly #options: HttpOptions;
   readonly #link: Link;
-  readonly #turns: Turns;
+  /** Limits the calls in flight, because `fetch` opens a connection for each. */
+  readonly #limiter: Limiter;
   readonly #closing = new AbortController();
 
   constructor(options: HttpOptions, link: Link, guarantee: Guarantee) {
@@ -82,7 +83,7 @@ class Http implements keyspace.Keyspace {
     this.label = options.label;
     this.#options = options;
     this.#link = link;
-    this.#turns = new Turns(options.callsMax);
+    this.#limiter = new Limiter(options.callsMax, options.clock);
   }
 
   async call<R extends Request>(
@@ -120,7 +121,7 @@ class Http implements keyspace.Keyspace {
     const { request, state, signal } = call;
     // A session's heartbeat must not wait behind a backlog of calls.
     const isHeartbeat = request.kind === "leaseKeepAlive";
-    if (!isHeartbeat && !(await this.#turns.take(signal))) return undefined;
+    if (!isHeartbeat && !(await this.#limiter.acquire(call))) return undefined;
     try {
       for (;;) {
         const reply = await this.#attempt(call);
@@ -134,7 +135,7 @@ class Http implements keyspace.Keyspace {
         if (hasNoEffect && !isHeartbeat) state.sent = false;
       }
     } finally {
-      if (!isHeartbeat) this.#turns.giveBack();
+      if (!isHeartbeat) this.#limiter.release();
     }
   }
 

@@ -9,6 +9,7 @@
  * - I4 Heartbeats and polls do not wait behind the calls of their own connection.
  */
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
+import { Limiter } from "../../base/limiter.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { idle, sleep } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
@@ -30,11 +31,15 @@ import { Feed } from "./feed.ts";
 import type { Storage } from "./port.ts";
 import { execute, expireLease, overdueLeases } from "./requests.ts";
 import { Rows } from "./rows.ts";
-import { Turns } from "./turns.ts";
 
 const EXPIRY_POLL_MS = 500;
 /** How long `close` waits for the transactions in flight. */
 const CLOSE_MS = 1_000;
+/**
+ * How many calls are in the storage at once. It runs one transaction at a time anyway. A queue in its
+ * driver would delay heartbeats and polls, and could not drop a call that has timed out.
+ */
+const RUNNING_MAX = 4;
 
 interface Ports {
   readonly clock: Clock;
@@ -60,7 +65,7 @@ class StorageKeyspace implements Keyspace {
   readonly #ports: Ports;
   readonly #feed: Feed;
   readonly #evaluate: Evaluate;
-  readonly #turns = new Turns();
+  readonly #limiter: Limiter;
   readonly #listeners = new Set<(state: WireState) => void>();
   readonly #inFlight = new Set<Promise<unknown>>();
   #state: WireState = "connected";
@@ -80,6 +85,7 @@ class StorageKeyspace implements Keyspace {
     this.label = label;
     this.#storage = storage;
     this.#ports = ports;
+    this.#limiter = new Limiter(RUNNING_MAX, ports.clock);
     this.#feed = new Feed(ports.clock, (work) => this.#transact(work));
     this.#evaluate = optimistic(this, {
       ...ports,
@@ -137,7 +143,8 @@ class StorageKeyspace implements Keyspace {
           return this.#transact(work).catch(failed).then(done);
         };
         if (request.kind === "leaseKeepAlive") void send();
-        else withdraw = this.#turns.add(send);
+        else
+          withdraw = this.#limiter.request(() => void send().then(() => this.#limiter.release()));
       },
       () => {
         isAbandoned = true;

@@ -10,13 +10,14 @@
  *
  * Cost: one round trip and one flush per batch.
  */
-import { asFailure, fail, QuorateError } from "../../base/errors.ts";
+import { must } from "../../base/assert.ts";
+import { asFailure, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
-import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { onAbort } from "../../base/ports/on-abort.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
 import { deferCall, type DeferredCall } from "../../contract/sql.ts";
+import { Batcher } from "./batcher.ts";
 import { readArguments } from "./procedure.ts";
 import { json, list, type Schema } from "./schema.ts";
 
@@ -93,45 +94,16 @@ export function unwrapStep<R>(outcome: StepResult<R> | undefined): R {
   return outcome.result;
 }
 
-interface PendingStep<S, R> {
-  readonly step: S;
-  readonly timeoutMs: number;
-  readonly endsAt: number;
-  readonly resolve: (result: R) => void;
-  readonly reject: (error: unknown) => void;
-  /** Removes the abort listener from the caller's signal. */
-  stopListening: (() => void) | undefined;
-  /** True once the step's batch has been sent. */
-  sent: boolean;
-  /** True once the caller's promise has settled. Later outcomes are ignored. */
-  isSettled: boolean;
-}
-
-class Batcher<S, R> {
-  readonly #layer: Pick<CommitmentLayer, "keyspace" | "prefix" | "clock">;
+class StepBatcher<S, R> extends Batcher<S, R> {
   readonly #procedure: BatchProcedure<S, R>;
-  readonly #onBusy: (isBusy: boolean) => void;
-  #waiting: PendingStep<S, R>[] = [];
-  #sent: readonly PendingStep<S, R>[] = [];
-  /**
-   * When the timeout timer fires. All pending calls share one timer, set to the earliest of their
-   * timeouts.
-   */
-  #timerAt = Infinity;
-  #cancelTimer = (): void => {};
-  /** Aborts the request in flight when nobody waits for it, so that it is not sent later. */
-  #request: AbortController | undefined;
-  #isBusy = false;
+  /** The busy batchers of this procedure and connection, by namespace. */
+  readonly #busy: Map<string, unknown>;
   #batchSize = STEPS_MAX;
 
-  constructor(
-    { keyspace, prefix, clock }: CommitmentLayer,
-    procedure: BatchProcedure<S, R>,
-    onBusy: (isBusy: boolean) => void,
-  ) {
-    this.#onBusy = onBusy;
-    this.#layer = { keyspace, prefix, clock };
+  constructor(layer: CommitmentLayer, procedure: BatchProcedure<S, R>, busy: Map<string, unknown>) {
+    super(layer, procedure.name);
     this.#procedure = procedure;
+    this.#busy = busy;
   }
 
   /**
@@ -140,129 +112,48 @@ class Batcher<S, R> {
    * batch was already sent.
    */
   call(step: S, options: CallOptions): Promise<R> {
-    const { keyspace, prefix } = this.#layer;
+    const { keyspace, prefix } = this.layer;
     if (keyspace.batchesCalls !== true && keyspace.spansRequests !== true)
-      return this.#enqueue(step, options);
+      return this.enqueue(step, options).result;
     return keyspace
       .run(this.#procedure, [step], { ...options, prefix })
       .then(({ result }) => unwrapStep(result[0]));
   }
 
-  #enqueue(step: S, { signal, timeoutMs = TIMEOUT_MS }: CallOptions): Promise<R> {
-    return new Promise((resolve, reject) => {
-      const endsAt = this.#layer.clock.monotonicMs() + timeoutMs;
-      const waiting: PendingStep<S, R> = {
-        step,
-        timeoutMs,
-        endsAt,
-        resolve,
-        reject,
-        stopListening: undefined,
-        sent: false,
-        isSettled: false,
-      };
-      const abort = (): void => this.#abandon(waiting, "ABORTED", "was aborted", signal?.reason);
-      if (signal?.aborted === true) return abort();
-      if (signal !== undefined) waiting.stopListening = onAbort(signal, abort);
-      this.#waiting.push(waiting);
-      this.#setTimer(endsAt);
-      if (!this.#isBusy) void this.#sendAll();
-    });
+  protected override onBusy(): () => void {
+    this.#busy.set(this.layer.prefix, this);
+    return () => this.#busy.delete(this.layer.prefix);
   }
 
-  #settle(waiting: PendingStep<S, R>, outcome: StepResult<R> | { readonly error: unknown }): void {
-    if (waiting.isSettled) return;
-    waiting.isSettled = true;
-    waiting.stopListening?.();
-    if ("result" in outcome) waiting.resolve(outcome.result);
-    else waiting.reject("error" in outcome ? outcome.error : new QuorateError(outcome.failure));
-  }
-
-  #abandon(
-    waiting: PendingStep<S, R>,
-    code: "ABORTED" | "TIMEOUT",
-    what: string,
-    reason?: unknown,
-  ): void {
-    const outcome = waiting.sent ? "indefinite" : "definite";
-    const remedy = waiting.sent
-      ? "It may have happened. Read the state before repeating it."
-      : "Try again.";
-    const description = { object: this.#procedure.name, what, remedy, outcome } as const;
-    this.#settle(waiting, { error: fail(code, description, reason) });
-    if (waiting.sent && this.#sent.every((each) => each.isSettled)) this.#request?.abort();
-  }
-
-  #setTimer(instant: number): void {
-    if (instant >= this.#timerAt) return;
-    const { clock } = this.#layer;
-    this.#cancelTimer();
-    this.#timerAt = instant;
-    this.#cancelTimer = clock.after(instant - clock.monotonicMs(), () => this.#rejectTimedOut());
-  }
-
-  #rejectTimedOut(): void {
-    this.#timerAt = Infinity;
-    const now = this.#layer.clock.monotonicMs();
-    let next = Infinity;
-    for (const each of [...this.#sent, ...this.#waiting]) {
-      if (each.isSettled) continue;
-      if (each.endsAt <= now)
-        this.#abandon(each, "TIMEOUT", `had no reply within ${each.timeoutMs} ms`);
-      else next = Math.min(next, each.endsAt);
-    }
-    this.#setTimer(next);
-  }
-
-  async #sendAll(): Promise<void> {
-    this.#isBusy = true;
-    this.#onBusy(true);
-    // Wait one microtask, so that calls made in the same tick share the first batch.
-    await Promise.resolve();
-    while (this.#waiting.length > 0) {
-      const steps = this.#waiting.splice(0, this.#batchSize).filter((each) => !each.isSettled);
-      if (steps.length > 0) await this.#send(steps);
-    }
-    this.#isBusy = false;
-    this.#onBusy(false);
-    this.#sent = [];
-    this.#cancelTimer();
-    this.#timerAt = Infinity;
-  }
-
-  async #send(steps: PendingStep<S, R>[]): Promise<void> {
-    const { keyspace, prefix, clock } = this.#layer;
-    this.#sent = steps;
-    for (const each of steps) each.sent = true;
-    const endsAt = Math.max(...steps.map((each) => each.endsAt));
-    const timeoutMs = Math.max(1, endsAt - clock.monotonicMs());
+  protected override async sendNext(): Promise<void> {
+    const { keyspace, prefix, clock } = this.layer;
+    const batch = this.take(this.#batchSize);
+    const { calls } = batch;
+    const timeoutMs = Math.max(1, batch.endsAt - clock.monotonicMs());
+    // A signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
+    const canAbort = calls.some((call) => call.stopListening !== undefined);
+    const signal = canAbort ? batch.aborting.signal : undefined;
     try {
-      const all = steps.map(({ step }) => step);
-      const args = this.#procedure.folding?.fold(all) ?? all;
-      const canAbort = steps.some((each) => each.stopListening !== undefined);
-      this.#request = canAbort ? new AbortController() : undefined;
-      const call = { signal: this.#request?.signal, timeoutMs, prefix };
-      const { result } = await keyspace.run(this.#procedure, args, call);
+      const steps = calls.map(({ item }) => item);
+      const args = this.#procedure.folding?.fold(steps) ?? steps;
+      const { result } = await keyspace.run(this.#procedure, args, { signal, timeoutMs, prefix });
       this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
-      for (const [i, each] of steps.entries()) {
-        const outcome = result[i];
-        if (outcome !== undefined) this.#settle(each, outcome);
-      }
+      calls.forEach((call, at) => {
+        const outcome = must(result[at], "a result for each step");
+        if ("result" in outcome) call.resolve(outcome.result);
+        else call.reject(new QuorateError(outcome.failure));
+      });
     } catch (error) {
-      if (steps.length > 1 && shouldSplit(error)) {
-        // No step was applied. Halve the batch until it fits or the offending step is isolated.
-        this.#batchSize = Math.ceil(steps.length / 2);
-        for (const each of steps) each.sent = false;
-        this.#waiting.unshift(...steps);
-        return;
-      }
-      for (const each of steps) this.#settle(each, { error });
+      if (calls.length === 1 || !shouldSplit(error)) throw error;
+      // No step was applied. Halve the batch until it fits or the offending step is isolated.
+      this.#batchSize = Math.ceil(calls.length / 2);
+      this.putBack(batch);
     }
   }
 }
 
-/** Reports whether the batch was refused because it is too large or contains an invalid step. */
-function shouldSplit(error: unknown): boolean {
+/** Reports whether a batch was refused because it is too large or contains an invalid item. */
+export function shouldSplit(error: unknown): boolean {
   return exceedsLimit(error) || QuorateError.is(error, "INVALID");
 }
 
@@ -280,17 +171,12 @@ const BATCHERS = new WeakMap<Keyspace, Map<string, Map<string, unknown>>>();
 export function batcherFor<S, R>(
   layer: CommitmentLayer,
   procedure: BatchProcedure<S, R>,
-): Batcher<S, R> {
+): StepBatcher<S, R> {
   const { keyspace, prefix } = layer;
   let ofConnection = BATCHERS.get(keyspace);
   if (ofConnection === undefined) BATCHERS.set(keyspace, (ofConnection = new Map()));
   let byPrefix = ofConnection.get(procedure.name);
   if (byPrefix === undefined) ofConnection.set(procedure.name, (byPrefix = new Map()));
-  const busy = byPrefix.get(prefix);
-  if (busy !== undefined) return busy as Batcher<S, R>;
-  const batcher: Batcher<S, R> = new Batcher(layer, procedure, (isBusy) => {
-    if (isBusy) byPrefix.set(prefix, batcher);
-    else byPrefix.delete(prefix);
-  });
-  return batcher;
+  const busy = byPrefix.get(prefix) as StepBatcher<S, R> | undefined;
+  return busy ?? new StepBatcher(layer, procedure, byPrefix);
 }

@@ -8,12 +8,12 @@
  * - I3 Nothing on the mesh waits for the backend. An object that does not change causes no request.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
+import { Limiter } from "../../base/limiter.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import { errorText } from "../../mechanisms/kit/error-text.ts";
-import { Serial } from "../../mechanisms/kit/serial.ts";
 import type { Peers } from "../peers.ts";
 import type { Head, SnapshotStore } from "./snapshot-store.ts";
 import type { ObjectTable } from "./table.ts";
@@ -36,7 +36,7 @@ export class Snapshots {
   readonly #table: ObjectTable;
   readonly #key: ObjectKey;
   readonly #retries: Backoff;
-  readonly #saves: Serial;
+  readonly #saves: Limiter;
   /** The id of the latest snapshot that this member has merged or written. */
   #mergedId: string | undefined;
   #savedDigest: number | undefined;
@@ -49,7 +49,7 @@ export class Snapshots {
     this.#table = table;
     this.#key = key;
     this.settings = settings;
-    this.#saves = new Serial(key, peers.clock);
+    this.#saves = new Limiter(1, peers.clock);
     const ports = { clock: peers.clock, entropy: peers.random };
     this.#retries = new Backoff(ports, { minMs: 500, maxMs: 30_000 });
     // A random part of the interval keeps the members from writing at the same moment.
@@ -80,7 +80,7 @@ export class Snapshots {
 
   /** Resolves when the snapshot and this member each have all that the other had at the call. */
   save(options: CallOptions = {}): Promise<void> {
-    return this.#saves.run(options, async () => {
+    return this.#saves.run(this.#key, options, async () => {
       try {
         await this.#exchange(options);
       } catch (error) {
@@ -93,7 +93,9 @@ export class Snapshots {
 
   /** Reports whether the snapshot has been merged, after one more attempt if it has not. */
   async restore(): Promise<boolean> {
-    await this.#saves.settled();
+    // Wait for the saves that have been asked for.
+    await this.#saves.acquire({});
+    this.#saves.release();
     if (!this.isRestored) await this.save().catch(() => {});
     return this.isRestored;
   }

@@ -33,7 +33,7 @@ import { contextText, parseContext } from "./record.ts";
 import { Replica } from "./replica.ts";
 import type { Settings } from "./settings.ts";
 import { quorumOf } from "./settings.ts";
-import { Turns } from "./turns.ts";
+import { UpdateSlots } from "./update-slots.ts";
 import { Upkeep } from "./upkeep.ts";
 import type { Values } from "./values.ts";
 
@@ -44,7 +44,7 @@ export class Handle implements QuorumStore {
   readonly #links: Links;
   readonly #replica: Replica | undefined;
   readonly #upkeep: Upkeep | undefined;
-  readonly #turns: Turns | undefined;
+  readonly #slots: UpdateSlots | undefined;
   readonly #closing = new AbortController();
   readonly #stops: Cancel[] = [];
 
@@ -53,7 +53,7 @@ export class Handle implements QuorumStore {
     this.#settings = settings;
     this.#values = values;
     this.#links = new Links(peers, name, settings.placement);
-    this.#turns = values.isCrdt && new Turns(this.#links.object, peers.clock);
+    this.#slots = values.isCrdt && new UpdateSlots(this.#links.object, peers.clock);
     this.#replica = settings.storage && new Replica(this.#links, name, settings.storage);
     this.#upkeep = this.#replica && new Upkeep(this.#replica, settings, this.#closing.signal);
   }
@@ -112,14 +112,14 @@ export class Handle implements QuorumStore {
     const quorum = quorumOf(this.#settings, "w", options);
     const deadlineMs = clock.monotonicMs() + quorum.timeoutMs;
     const leftMs = (): number => deadlineMs - clock.monotonicMs();
-    const endTurn = await this.#turns?.take(key, quorum.timeoutMs, options.signal);
+    const release = await this.#slots?.take(key, quorum.timeoutMs, options.signal);
     try {
       this.#requireOpen();
       const { values, vector } = await this.#read(key, { ...options, timeoutMs: leftMs() });
       const value = await this.#values.update(key, values, change);
       return await this.#write(key, value, vector, { ...quorum, timeoutMs: leftMs() }, options);
     } finally {
-      endTurn?.();
+      release?.();
     }
   }
 

@@ -17,18 +17,18 @@ import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { requireSize } from "./blobs.ts";
 import { ANNOUNCEMENTS } from "./layout.ts";
 import { commit, keyOf } from "./requests.ts";
-import { Turns } from "./turns.ts";
+import { batched } from "./batches.ts";
 
 const VALUE_BYTES_MAX = 16_384;
 const ID_LENGTH_MAX = 200;
-const IDS_PER_TURN = 64;
+const IDS_PER_BATCH = 64;
 
 type Item = readonly [id: string, value: Bytes | undefined];
 
-const turns = new Turns<Item, void>({
+const sendInBatch = batched<Item, void>({
   joins: ([first]) => {
     const ids = new Set([first]);
-    return ([id]) => ids.add(id).size <= IDS_PER_TURN;
+    return ([id]) => ids.add(id).size <= IDS_PER_BATCH;
   },
   send: async (on, items, signal) => {
     for (let isFirst = true; ; isFirst = false) {
@@ -68,7 +68,7 @@ export async function announce(
     throw on.invalid(`was given ${formatValue(value)} to announce`, remedy);
   }
   requireSize(on, "an announcement", value?.length ?? 0, VALUE_BYTES_MAX);
-  await turns.call(on, [id, value && fromArray(value)], options);
+  await sendInBatch(on, [id, value && fromArray(value)], options);
 }
 
 /** Yields all announcements by id, and again after each change. An unchanged value keeps its array. */

@@ -22,7 +22,7 @@ import { requireSize, withBlob } from "./blobs.ts";
 import type { Appended, AppendOptions } from "./handle.ts";
 import * as layout from "./layout.ts";
 import { append, type AppendOutcome, type AppendStep, KEEP_WRITER_MS } from "./procedures.ts";
-import { Turns } from "./turns.ts";
+import { batched } from "./batches.ts";
 
 const REPEAT_MS_MAX = KEEP_WRITER_MS / 2;
 
@@ -56,10 +56,10 @@ export async function appendUpdates(
   // Each page is a round trip, so a fixed limit would never let a large update reach a far backend.
   const { signal, timeoutMs = TIMEOUT_MS * layout.pageCount({ bytes: packed.length }) } = options;
   const item = { packed, count: updates.length, generation, ifPosition };
-  return await turns.call(on, item, { signal, timeoutMs });
+  return await sendInBatch(on, item, { signal, timeoutMs });
 }
 
-const turns = new Turns<Item, Appended>({
+const sendInBatch = batched<Item, Appended>({
   joins: (first) => {
     let bytes = first.packed.length;
     return ({ packed, generation, ifPosition }) =>
@@ -98,7 +98,7 @@ async function sendOnce(
 ): Promise<AppendOutcome> {
   const { keyspace, clock, entropy } = on.layer;
   const writer = WRITERS.get(keyspace) ?? { id: randomId(entropy), sequence: 0 };
-  // In an edge runtime, turns overlap. Each is then a writer of its own.
+  // In an edge runtime, batches overlap. Each is then a writer of its own.
   if (keyspace.spansRequests !== true) WRITERS.set(keyspace, writer);
   const step = { ...entry, writer: writer.id, sequence: ++writer.sequence };
   const endsAt = clock.monotonicMs() + REPEAT_MS_MAX;

@@ -9,6 +9,7 @@
  * - I3 An operation that does not fit the text is never stored.
  */
 import { fail } from "../../../base/errors.ts";
+import { Limiter } from "../../../base/limiter.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { sleep } from "../../../base/ports/clock.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
@@ -21,7 +22,6 @@ import { apply, isText, transform } from "../../../structures/convergence/ot/tex
 import { warn } from "../../kit/error-text.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { Serial } from "../../kit/serial.ts";
 import { document } from "../document/document.ts";
 import type { DocumentHandle, LoadedDocument } from "../document/handle.ts";
 import { DOCUMENT } from "../document/layout.ts";
@@ -67,7 +67,7 @@ export class OtServer {
   readonly #on: PrimitiveObject;
   readonly #document: DocumentHandle;
   readonly #keep: number;
-  readonly #calls: Serial;
+  readonly #calls: Limiter;
   #history: History;
   /** The size of the updates that this server has loaded or written since it last compacted. */
   #logBytes = 0;
@@ -80,7 +80,7 @@ export class OtServer {
     requireKnownOptions(object, options, { keepOperations: true });
     const { keepOperations = 1_000 } = options;
     this.#keep = requireInteger(object, "keepOperations", keepOperations, 1, 100_000);
-    this.#calls = new Serial(object, this.#on.layer.clock);
+    this.#calls = new Limiter(1, this.#on.layer.clock);
     this.#history = new History(0, this.#keep);
   }
 
@@ -90,7 +90,7 @@ export class OtServer {
     const { initial = "", ...call } = options;
     if (!isText(initial) || initial.length > SIZE_MAX)
       throw invalid(this.#on.object, "initial", initial, `a text of up to ${SIZE_MAX} characters`);
-    return await this.#inTurn(call, async () => {
+    return await this.#inOrder(call, async () => {
       if ((await this.#refresh(call)).position === 0 && initial !== "") {
         const first = encode({ client: "", sequence: 0, operation: [initial] });
         await this.#document.append(first, { ...call, ifPosition: 0 });
@@ -120,7 +120,7 @@ export class OtServer {
     const checked = { ...entry, ...this.#requireVersion(submission) };
     if (entry.operation.length > STEPS_MAX || sizeOf(entry.operation) > SIZE_MAX)
       throw this.#tooLarge(`the operation has over ${STEPS_MAX} steps or ${SIZE_MAX} characters`);
-    const result = await this.#inTurn(options, async () => {
+    const result = await this.#inOrder(options, async () => {
       const backoff = new Backoff(layer, { minMs: 2, maxMs: 200 });
       for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
         // One conflict only shows that the cache was old. More show a race with another server.
@@ -232,12 +232,12 @@ export class OtServer {
   }
 
   /** Runs the calls that use the cache one at a time. */
-  #inTurn<T>({ signal, timeoutMs = TIMEOUT_MS }: CallOptions, work: () => Promise<T>): Promise<T> {
+  #inOrder<T>({ signal, timeoutMs = TIMEOUT_MS }: CallOptions, work: () => Promise<T>): Promise<T> {
     if (this.#calls.length >= WAITING_MAX) {
       const what = `has ${WAITING_MAX} calls waiting`;
       throw fail("OVERLOADED", { object: this.#on.object, what, remedy: "Try again later." });
     }
-    return this.#calls.run({ signal, timeoutMs }, work);
+    return this.#calls.run(this.#on.object, { signal, timeoutMs }, work);
   }
 
   #requireVersion(given: ot.OtVersion): ot.OtVersion {

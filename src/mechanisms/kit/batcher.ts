@@ -1,0 +1,212 @@
+/**
+ * Queues calls, and sends them in batches. The calls that arrive during a batch share the next one.
+ * A subclass says only how to fill and send a batch.
+ *
+ * Invariants:
+ * - I1 Calls are sent in their order, and one batch is in flight at a time.
+ * - I2 A call that is aborted or times out is definite only if no part of it can have been applied.
+ *   It joins no later batch.
+ * - I3 A batch is aborted when all its callers have given up, so that it is not sent later.
+ * - I4 All calls share one timer, set to the earliest of their timeouts.
+ */
+import { fail, type QuorateError } from "../../base/errors.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
+import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import type { CommitmentLayer } from "../../contract/layer.ts";
+import { asIndefinite } from "./retry-waiting.ts";
+
+export class Call<Item, Result> {
+  readonly item: Item;
+  readonly timeoutMs: number;
+  readonly endsAt: number;
+  readonly result: Promise<Result>;
+  /** The latest batch that took the call. */
+  batch: Batch<Item, Result> | undefined;
+  /** True if an earlier batch has applied a part of the call. Every error is then indefinite. */
+  isPartlyApplied = false;
+  isSettled = false;
+  /** Removes the abort listener. Set only if the caller gave a signal. */
+  stopListening: Cancel | undefined;
+  #resolve: ((result: Result) => void) | undefined;
+  #reject: ((error: unknown) => void) | undefined;
+
+  constructor(item: Item, timeoutMs: number, nowMs: number) {
+    this.item = item;
+    this.timeoutMs = timeoutMs;
+    this.endsAt = nowMs + timeoutMs;
+    this.result = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+  }
+
+  resolve(result: Result): void {
+    if (this.#settle()) this.#resolve?.(result);
+  }
+
+  reject(error: unknown): void {
+    if (this.#settle()) this.#reject?.(this.isPartlyApplied ? asIndefinite(error) : error);
+  }
+
+  /** Returns false if the call had already ended. */
+  #settle(): boolean {
+    if (this.isSettled) return false;
+    this.stopListening?.();
+    return (this.isSettled = true);
+  }
+}
+
+export interface Batch<Item, Result> {
+  readonly calls: readonly Call<Item, Result>[];
+  /** The latest timeout of its calls, on the monotonic clock. */
+  readonly endsAt: number;
+  readonly aborting: AbortController;
+  /** A sender clears this while it knows that its attempts have had no effect. */
+  mayBeApplied: boolean;
+}
+
+export abstract class Batcher<Item, Result> {
+  protected readonly layer: CommitmentLayer;
+  /** What to do after an indefinite abort or timeout. */
+  protected readonly remedy: string = "It may have happened. Read the state before repeating it.";
+  /** Explains a timeout if the connection itself has no error. */
+  protected lastError: QuorateError | undefined;
+  readonly #object: string;
+  #waiting: Call<Item, Result>[] = [];
+  /** True if `#waiting` may contain calls that have ended. */
+  #hasWithdrawn = false;
+  #batch: Batch<Item, Result> | undefined;
+  #isBusy = false;
+  #timerAt = Infinity;
+  #cancelTimer: Cancel | undefined;
+
+  constructor(layer: CommitmentLayer, object: string) {
+    this.layer = layer;
+    this.#object = object;
+  }
+
+  /** True while a call has not ended. */
+  get isBusy(): boolean {
+    return this.#isBusy;
+  }
+
+  /** Runs when the batcher becomes busy. The function that it returns runs when it is idle again. */
+  protected abstract onBusy(): () => void;
+
+  /**
+   * Sends the first calls of `waiting`, which is not empty. It must `take` them before it awaits
+   * anything, and then settle them or `putBack`. If it throws, they fail with that error.
+   */
+  protected abstract sendNext(waiting: readonly Call<Item, Result>[]): Promise<void>;
+
+  /** Waits for more calls to join the next batch. By default, those of the same tick do. */
+  protected gather(): Promise<void> | undefined {
+    return undefined;
+  }
+
+  /** The call fails with ABORTED if the signal aborts, and with TIMEOUT if the timeout elapses. */
+  protected enqueue(
+    item: Item,
+    { signal, timeoutMs = TIMEOUT_MS }: CallOptions,
+  ): Call<Item, Result> {
+    const call = new Call<Item, Result>(item, timeoutMs, this.layer.clock.monotonicMs());
+    if (signal !== undefined) this.#listen(call, signal);
+    if (call.isSettled) return call;
+    this.#waiting.push(call);
+    this.#setTimer(call.endsAt);
+    if (!this.#isBusy) void this.#sendAll();
+    return call;
+  }
+
+  /** Makes a batch of the first `count` waiting calls. */
+  protected take(count: number): Batch<Item, Result> {
+    const calls = this.#waiting.splice(0, count);
+    const endsAt = calls.reduce((latest, call) => Math.max(latest, call.endsAt), 0);
+    this.#batch = { calls, endsAt, aborting: new AbortController(), mayBeApplied: true };
+    for (const call of calls) call.batch = this.#batch;
+    return this.#batch;
+  }
+
+  /** Returns the unsettled calls to the front of the queue. The batch's outcome must be known. */
+  protected putBack(batch: Batch<Item, Result>): void {
+    batch.mayBeApplied = false;
+    this.#batch = undefined;
+    this.#waiting.unshift(...batch.calls.filter((call) => !call.isSettled));
+  }
+
+  /** Fails a call that may still be waiting. */
+  protected withdraw(call: Call<Item, Result>, error: unknown): void {
+    call.reject(error);
+    this.#hasWithdrawn = true;
+    const { batch } = call;
+    if (batch?.calls.findLast((each) => !each.isSettled) === undefined) batch?.aborting.abort();
+  }
+
+  async #sendAll(): Promise<void> {
+    this.#isBusy = true;
+    const onIdle = this.onBusy();
+    for (;;) {
+      await this.gather();
+      this.#dropWithdrawn();
+      if (this.#waiting.length === 0) break;
+      try {
+        await this.sendNext(this.#waiting);
+      } catch (error) {
+        for (const call of this.#batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
+      }
+      this.#batch = undefined;
+    }
+    this.#isBusy = false;
+    this.#cancelTimer?.();
+    this.#timerAt = Infinity;
+    onIdle();
+  }
+
+  #dropWithdrawn(): void {
+    if (this.#hasWithdrawn) this.#waiting = this.#waiting.filter((call) => !call.isSettled);
+    this.#hasWithdrawn = false;
+  }
+
+  #listen(call: Call<Item, Result>, signal: AbortSignal): void {
+    const abort = (): void => this.#giveUp(call, "ABORTED", "was aborted", signal.reason);
+    if (signal.aborted) abort();
+    else call.stopListening = onAbort(signal, abort);
+  }
+
+  #giveUp(
+    call: Call<Item, Result>,
+    code: "ABORTED" | "TIMEOUT",
+    what: string,
+    cause: unknown,
+  ): void {
+    const isInDoubt = call.isPartlyApplied || call.batch?.mayBeApplied === true;
+    const outcome = isInDoubt ? "indefinite" : "definite";
+    const remedy = isInDoubt ? this.remedy : "Try again.";
+    this.withdraw(call, fail(code, { object: this.#object, what, remedy, outcome }, cause));
+  }
+
+  #setTimer(instant: number): void {
+    if (instant >= this.#timerAt) return;
+    const { clock } = this.layer;
+    this.#cancelTimer?.();
+    this.#timerAt = instant;
+    this.#cancelTimer = clock.after(instant - clock.monotonicMs(), () => this.#rejectTimedOut());
+  }
+
+  #rejectTimedOut(): void {
+    const now = this.layer.clock.monotonicMs();
+    const cause = this.layer.keyspace.connectionError?.() ?? this.lastError;
+    const detail = cause === undefined ? "" : `; ${cause.object} ${cause.failure.what}`;
+    this.#timerAt = Infinity;
+    let next = Infinity;
+    for (const call of [...(this.#batch?.calls ?? []), ...this.#waiting]) {
+      if (call.isSettled) continue;
+      if (call.endsAt > now) next = Math.min(next, call.endsAt);
+      else
+        this.#giveUp(call, "TIMEOUT", `had no reply within ${call.timeoutMs} ms${detail}`, cause);
+    }
+    this.#dropWithdrawn();
+    this.#setTimer(next);
+  }
+}
