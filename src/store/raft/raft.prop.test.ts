@@ -61,7 +61,7 @@ test("[RAFT-SIM-1] clusters stay safe under random faults and recover afterwards
 });
 
 test("[RAFT-SIM-1] a sole voter can safely reuse a term if the term's first write was lost in a crash", () => {
-  for (const seed of [2_113, 4_383]) simulate({ seed, targeted: NO_TARGETED_FAULTS });
+  for (const seed of [1_015, 1_023]) simulate({ seed, members: 1, targeted: NO_TARGETED_FAULTS });
 });
 
 test("[RAFT-SIM-2] a seed replays exactly", () => {
