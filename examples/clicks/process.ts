@@ -68,6 +68,7 @@ report("/windows", PerSecond.results, ({ key, startAt, value }, position) => {
   return { position, page: key, startMs: startAt.getTime(), clicks: value.clicks };
 });
 report("/late", PerSecond.late, ({ payload }, position) => {
-  return { position, id: (payload as Click).id };
+  if (payload === undefined) throw new Error("a late click was too large to copy");
+  return { position, id: payload.id };
 });
 console.log("ready");

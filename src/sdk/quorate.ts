@@ -6,7 +6,10 @@ import type { Bytes } from "../base/bytes.ts";
 import type {
   SagaDefinition,
   SagaOptions,
-  SignalSchemas,
+  SagaOptionsFor,
+  SagaSchemas,
+  NamedSchemas,
+  SchemasOf,
 } from "../mechanisms/agreement/saga/definition.ts";
 import { saga, type SagaHandle } from "../mechanisms/agreement/saga/saga.ts";
 import {
@@ -54,7 +57,12 @@ import type {
 } from "../mechanisms/assignment/shards/definition.ts";
 import { shards, type ShardsHandle } from "../mechanisms/assignment/shards/shards.ts";
 import type { JsonOf } from "../contract/json-data.ts";
-import type { QueueDefinition, QueueOptions } from "../mechanisms/assignment/queue/definition.ts";
+import type {
+  QueueDefinition,
+  QueueOptions,
+  QueueOptionsFor,
+  QueueSchemas,
+} from "../mechanisms/assignment/queue/definition.ts";
 import type { QueueHandle } from "../mechanisms/assignment/queue/queue.ts";
 import { queue } from "../mechanisms/assignment/queue/queue.ts";
 import type {
@@ -141,6 +149,7 @@ import { states } from "./states.ts";
 import type { Name } from "../mechanisms/kit/name.ts";
 import { NAMESPACES, nameText, prefixOf } from "../mechanisms/kit/name.ts";
 import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
+import type { HasSchema } from "../mechanisms/kit/typed-values.ts";
 
 /**
  * Creates primitives on a connection or in a namespace. A primitive has only the methods that its
@@ -283,10 +292,20 @@ export class Primitives implements OnCommitment {
     return inbox(this, name, options);
   }
   /** Returns a saga, which runs steps in other systems and undoes them if a run cannot finish. */
-  saga<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas>(
-    given: SagaDefinition<In, Out, S> | Name,
-    options?: SagaOptions<S> & Pick<SagaDefinition<In, Out, S>, "input">,
-  ): SagaHandle<In, Out, S> {
+  saga<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
+    definition: SagaDefinition<In, Out, S, Results>,
+  ): SagaHandle<In, Out, S, Results>;
+  saga<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
+    name: Name,
+    options: SagaOptions &
+      SagaSchemas<In, Out, S, Results> &
+      HasSchema<"input" | "signals" | "results">,
+  ): SagaHandle<In, Out, S, Results>;
+  saga<T = unknown, Results = unknown, Signals = unknown>(
+    name: Name,
+    options?: SagaOptionsFor<T, Results, Signals>,
+  ): SagaHandle<T, JsonOf<T>, SchemasOf<Signals>, SchemasOf<Results>>;
+  saga(given: SagaDefinition | Name, options?: SagaOptions): SagaHandle {
     return saga(this, given, options);
   }
   /** Returns a guard for a receiver of saga steps. It refuses a step that arrives after its compensation. */
@@ -298,7 +317,7 @@ export class Primitives implements OnCommitment {
     return counter(this, name, options);
   }
   /** Returns a job that aggregates a topic by key and time. To run it, pass its definition. */
-  windows<Value>(job: WindowsDefinition<Value> | Name): WindowsHandle;
+  windows<Value, T>(job: WindowsDefinition<Value, T> | Name): WindowsHandle;
   windows<T>(name: Name, options: WindowsOptions<T, AggregatesByName<T>>): WindowsHandle;
   windows(given: unknown, options?: unknown): WindowsHandle {
     return windows(this, given as Name, options as never);
@@ -390,17 +409,21 @@ export class Primitives implements OnCommitment {
     return document(this, name);
   }
   /** Returns a job queue. Any process can add jobs, and workers run each job at least once. */
-  queue<In, Out>(definition: QueueDefinition<In, Out>): QueueHandle<In, Out>;
-  queue<In, Out = In>(
+  queue<In, Out, ResultIn, ResultOut>(
+    definition: QueueDefinition<In, Out, ResultIn, ResultOut>,
+  ): QueueHandle<In, Out, ResultIn, ResultOut>;
+  queue<In, Out, ResultIn, ResultOut>(
     name: Name,
-    options: QueueOptions<Out> & {
-      /** The schema of the payload, from any library that implements Standard Schema. */
-      readonly payload: StandardSchema<In, Out>;
-    },
-  ): QueueHandle<In, Out>;
-  queue<T = unknown>(name: Name, options?: QueueOptions<JsonOf<T>>): QueueHandle<T, JsonOf<T>>;
+    options: QueueOptions<NoInfer<Out>> &
+      QueueSchemas<In, Out, ResultIn, ResultOut> &
+      HasSchema<"payload" | "result">,
+  ): QueueHandle<In, Out, ResultIn, ResultOut>;
+  queue<T = unknown, Result = unknown>(
+    name: Name,
+    options?: QueueOptionsFor<T, Result>,
+  ): QueueHandle<T, JsonOf<T>, Result, JsonOf<Result>>;
   queue(given: QueueDefinition | Name, options?: QueueOptions<unknown>): QueueHandle {
-    return queue(this, given as Name, options);
+    return queue(this, given, options);
   }
   /**
    * Returns the primitives under a separate key prefix. The namespace shares this connection and

@@ -1,34 +1,45 @@
 /** `checkSaga()` runs a user's saga with a fault at every step, and checks their invariant. */
 import { fail } from "../base/errors.ts";
 import { requireCallback, requireKnownOptions } from "../contract/call-options.ts";
-import type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
-import type { SagaRunResult } from "../mechanisms/agreement/saga/run-info.ts";
+import type { SagaDefinition, NamedSchemas } from "../mechanisms/agreement/saga/definition.ts";
+import type { SagaRunResult, StepResults } from "../mechanisms/agreement/saga/run-info.ts";
 import type { StepList, Steps } from "../mechanisms/agreement/saga/steps.ts";
-import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
+import type { InputOf } from "../mechanisms/kit/standard-schema.ts";
 import type { Quorate } from "../sdk/quorate.ts";
 import { type Fault, type Reached, scenariosOf, scenarioText } from "./saga-faults.ts";
 import { SagaTrial } from "./saga-trial.ts";
 import { virtual } from "./virtual.ts";
 
 /** A saga's steps, bound to fakes that no other scenario has used. */
-export interface SagaSetup<Out = unknown, R = object, S extends SignalSchemas = SignalSchemas> {
-  readonly steps: Steps<Out, R, S>;
+export interface SagaSetup<
+  Out = unknown,
+  R = object,
+  S extends NamedSchemas = NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+> {
+  readonly steps: Steps<Out, R, S, Results>;
   /**
    * Checks the fakes after the run has ended. `result.ok` is true if the run is done, and false if
    * it is compensated. The check fails if this throws or returns false.
    */
-  readonly invariant: (result: SagaRunResult) => unknown;
+  readonly invariant: (result: SagaRunResult<StepResults<S, Results>>) => unknown;
   /** The value of each signal. They are sent when the run starts. */
-  readonly signals?:
-    | { readonly [N in keyof S]?: S[N] extends StandardSchema<infer In, unknown> ? In : never }
-    | undefined;
+  readonly signals?: { readonly [N in keyof S]?: InputOf<S[N]> } | undefined;
 }
 
-export interface CheckSagaOptions<In, Out, R, S extends SignalSchemas> {
+export interface CheckSagaOptions<
+  In,
+  Out,
+  R,
+  S extends NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+> {
   /** The input of the run. Only the steps that this input reaches are checked. */
   readonly input: In;
   /** Called once for each scenario. `q` is a connection to that scenario's empty backend. */
-  readonly setup: (q: Quorate) => SagaSetup<Out, R, S> | PromiseLike<SagaSetup<Out, R, S>>;
+  readonly setup: (
+    q: Quorate,
+  ) => SagaSetup<Out, R, S, Results> | PromiseLike<SagaSetup<Out, R, S, Results>>;
   /**
    * Whether each step also arrives after its compensation. Only a receiver that remembers the
    * compensated keys passes that. Default: true.
@@ -64,9 +75,15 @@ export class SagaCheckError extends Error {
  * Throws `SagaCheckError` for the first scenario in which the invariant does not hold, or the run
  * does not end. The run without faults must end done. Throws INVALID for invalid arguments. Cost: up to 10 runs for each step.
  */
-export async function checkSaga<In, Out, R, S extends SignalSchemas>(
-  definition: SagaDefinition<In, Out, S>,
-  options: CheckSagaOptions<NoInfer<In>, NoInfer<Out>, R, NoInfer<S>>,
+export async function checkSaga<
+  In,
+  Out,
+  R,
+  S extends NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+>(
+  definition: SagaDefinition<In, Out, S, Results>,
+  options: CheckSagaOptions<NoInfer<In>, NoInfer<Out>, R, NoInfer<S>, NoInfer<Results>>,
 ): Promise<{ readonly scenarios: readonly string[] }> {
   requireKnownOptions("checkSaga", options, { input: 0, setup: 0, lateSteps: 0 });
   requireCallback("checkSaga, setup", options?.setup);
@@ -91,7 +108,7 @@ export async function checkSaga<In, Out, R, S extends SignalSchemas>(
     const broken = `the run is ${result.ok ? "done" : "compensated"}, and the invariant does not hold`;
     let holds: unknown;
     try {
-      holds = await given.invariant(result);
+      holds = await given.invariant(result as SagaRunResult<StepResults<S, Results>>);
     } catch (error) {
       throw failed(`${broken}: ${error instanceof Error ? error.message : String(error)}`, error);
     }

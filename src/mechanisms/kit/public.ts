@@ -11,6 +11,7 @@ export type { When } from "./when.ts";
 export type { Work, WorkOptions } from "./worker.ts";
 export type { Refused } from "./object.ts";
 export type { Party } from "./explanation.ts";
-export type { StandardSchema } from "./standard-schema.ts";
+export type { InputOf, StandardSchema } from "./standard-schema.ts";
 export type { WaitOptions } from "./follow.ts";
 export type { TxOptions } from "./sql-transaction.ts";
+export type { Mismatch } from "./typed-values.ts";

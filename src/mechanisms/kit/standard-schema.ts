@@ -21,6 +21,9 @@ export interface StandardSchema<In = unknown, Out = In> {
   };
 }
 
+export type InputOf<S> = S extends StandardSchema<infer In, unknown> ? In : never;
+export type OutputOf<S> = S extends StandardSchema<unknown, infer Out> ? Out : never;
+
 /**
  * Validates `value`. Returns the schema's output, or a description of the issues. Without a schema,
  * every value is valid.

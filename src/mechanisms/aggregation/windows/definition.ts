@@ -11,6 +11,7 @@ import type { Kind } from "../../kit/object.ts";
 import * as is from "../../kit/schema.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { defineTopic, type TopicDefinition } from "../../ordering/topic/definition.ts";
+import { withSchemas } from "../../kit/typed-values.ts";
 import { type Aggregate, type Aggregates, aggregatesOf, combine } from "./aggregates.ts";
 import type { Plan } from "./computation.ts";
 import type { Form } from "./layout.ts";
@@ -71,15 +72,15 @@ export interface WindowsOptions<T, A> {
     | undefined;
 }
 
-/** `Value` is the type of a window's value. */
-export interface WindowsDefinition<Value = unknown> {
+/** `Value` is the type of a window's value, and `T` is the payload type of the source. */
+export interface WindowsDefinition<Value = unknown, T = unknown> {
   readonly kind: "windows";
   readonly name: string;
   readonly options: WindowsOptions<never, unknown>;
   /** The topic `<name>/results`. It has each window once, in the order of their ends. */
   readonly results: TopicDefinition<never, WindowResult<Value>>;
   /** The topic `<name>/late`. */
-  readonly late: TopicDefinition<never, LateEvent>;
+  readonly late: TopicDefinition<never, LateEvent<T>>;
   /** The topic `<name>/failed`. */
   readonly failed: TopicDefinition<never, WindowsFailure>;
 }
@@ -110,36 +111,40 @@ const OVERLAP_MAX = 10_000;
 export function defineWindows<T, A extends AggregatesByName<T>>(
   name: Name,
   options: WindowsOptions<T, A>,
-): WindowsDefinition<WindowValue<A>> {
+): WindowsDefinition<WindowValue<A>, T> {
   const named = { kind: "windows", name: nameText(name, "windows") } as const;
   const plain = { ...named, options: options as unknown as WindowsDefinition["options"] };
   parseDefinition(plain);
-  const topicOf = <Out>(output: Output): TopicDefinition<never, Out> => {
-    const payload = WITH_DATES as StandardSchema<never, Out>;
+  const topicOf = <Out>(output: Output, source?: StandardSchema): TopicDefinition<never, Out> => {
+    const payload = outputSchema(source) as StandardSchema<never, Out>;
     const { retention } = options;
     return defineTopic(`${named.name}/${output}`, { payload, partitions: 1, retention });
   };
   return {
     ...plain,
     results: topicOf("results"),
-    late: topicOf("late"),
+    late: topicOf("late", options.source.payload),
     failed: topicOf("failed"),
   };
 }
 
-/** Turns the instants of an output back into dates. */
-const WITH_DATES: StandardSchema = {
-  "~standard": {
-    version: 1,
-    vendor: "quorate",
-    validate: (stored) => {
-      const value: Record<string, unknown> = { ...(stored as object) };
-      for (const name of ["startAt", "endAt", "at", "watermarkAt"])
-        if (name in value) value[name] = is.date.read(value[name]);
-      return { value };
+/** Restores the dates of an output, and applies `source` to its copy of a payload. */
+function outputSchema(source: StandardSchema | undefined): StandardSchema {
+  return {
+    "~standard": {
+      version: 1,
+      vendor: "quorate",
+      validate: async (stored) => {
+        const value: Record<string, unknown> = { ...(stored as object) };
+        for (const name of ["startAt", "endAt", "at", "watermarkAt"])
+          if (name in value) value[name] = is.date.read(value[name]);
+        return {
+          value: "payload" in value ? await withSchemas(value, { payload: source }) : value,
+        };
+      },
     },
-  },
-};
+  };
+}
 
 export interface ParsedDefinition extends Plan {
   readonly form: Form;

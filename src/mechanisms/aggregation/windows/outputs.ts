@@ -2,6 +2,7 @@
 import { utf8 } from "../../../base/bytes.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { encodeEvent } from "../../ordering/topic/segment.ts";
+import type { Mismatch } from "../../kit/typed-values.ts";
 import type { ClosedWindow } from "./operator.ts";
 import { Broken } from "./slices.ts";
 
@@ -24,7 +25,11 @@ export interface SourceEvent {
 }
 
 /** An event that came after one of its windows had closed. */
-export interface LateEvent extends SourceEvent {
+export interface LateEvent<T = unknown> extends SourceEvent {
+  /** Undefined if it is too large to copy, or if the reader's schema of the source refuses it. */
+  readonly payload?: T | undefined;
+  /** The stored payload, if that schema refuses it. */
+  readonly mismatch?: { readonly payload?: Mismatch } | undefined;
   readonly key: string;
   /** The event's time. */
   readonly at: Date;

@@ -69,9 +69,9 @@ const WARN_EVERY_MS = 60_000;
  * Returns a handle for a windows job, without I/O. A name alone is enough for all but `work`. Throws
  * INVALID for an invalid name or option.
  */
-export function windows<Value>(
+export function windows<Value, T>(
   on: OnCommitment,
-  job: WindowsDefinition<Value> | Name,
+  job: WindowsDefinition<Value, T> | Name,
 ): WindowsHandle;
 export function windows<T>(
   on: OnCommitment,

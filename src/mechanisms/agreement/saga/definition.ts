@@ -10,15 +10,19 @@ import { policyOf, QUEUE } from "../../assignment/queue/definition.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
 
 export const SAGA: Kind = { name: "saga", itemName: "run", requires: QUEUE.requires };
 
-/** The schema of each signal, by its name. */
-export type SignalSchemas = Readonly<Record<string, StandardSchema>>;
+/** The schemas of signals or of results, by the names of their steps. */
+export type NamedSchemas = Readonly<Record<string, StandardSchema>>;
 
-export interface SagaOptions<S extends SignalSchemas = SignalSchemas> {
-  /** The signals that runs accept. Default: any name and any value. */
-  readonly signals?: S | undefined;
+/** Gives each field of a type argument the form that a schema's type has. */
+export type SchemasOf<T> = unknown extends T
+  ? NamedSchemas
+  : { readonly [N in keyof T & string]: StandardSchema<T[N], JsonOf<T[N]>> };
+
+export interface SagaOptions {
   /**
    * The retry policy of all compensations, and of the steps that have none of their own. Default: 5
    * attempts, with a delay that doubles from `minMs` (1,000) up to `maxMs` (60,000).
@@ -32,48 +36,95 @@ export interface SagaOptions<S extends SignalSchemas = SignalSchemas> {
   readonly keepMs?: number | undefined;
 }
 
+export interface SagaSchemas<
+  In = unknown,
+  Out = In,
+  S extends NamedSchemas = NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+> {
+  /** The schema of a run's input, from any library that implements Standard Schema. */
+  readonly input?: StandardSchema<In, Out> | undefined;
+  /** The schema of each signal that runs accept, by its name. Default: any name and any value. */
+  readonly signals?: S | undefined;
+  /**
+   * The schemas of the results that clients read, by the names of their steps. A result that its
+   * schema refuses fails the step without a retry.
+   */
+  readonly results?: Results | undefined;
+}
+
+/** The options of a saga whose types are given as type arguments. */
+export interface SagaOptionsFor<T, Results, Signals> extends SagaOptions {
+  readonly input?: SchemaFor<T> | undefined;
+  readonly signals?: SchemaFor<Signals, SchemasFor<Signals>> | undefined;
+  readonly results?: SchemaFor<Results, Partial<SchemasFor<Results>>> | undefined;
+}
+
+type SchemasFor<T> = { readonly [N in keyof T]-?: StandardSchema<unknown, JsonOf<T[N]>> };
+
 /** `In` is the type that `start` accepts. `Out` is the type that the steps receive. */
 export interface SagaDefinition<
   In = unknown,
   Out = In,
-  S extends SignalSchemas = SignalSchemas,
-> extends SagaOptions<S> {
+  S extends NamedSchemas = NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+>
+  extends SagaOptions, SagaSchemas<In, Out, S, Results> {
   readonly kind: "saga";
   readonly name: string;
-  /** The schema of a run's input, from any library that implements Standard Schema. */
-  readonly input?: StandardSchema<In, Out> | undefined;
   readonly timeoutMs: number;
   readonly keepMs: number;
 }
 
-/** Defines a saga. Throws INVALID for an invalid name or option. */
-export function defineSaga<In, Out = In, S extends SignalSchemas = SignalSchemas>(
+/**
+ * Defines a saga. Its types come from its schemas, or from `define.saga<Input, Results, Signals>(…)`.
+ * Throws INVALID for an invalid name or option.
+ */
+export function defineSaga<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
   name: Name,
-  options: SagaOptions<S> & { readonly input: StandardSchema<In, Out> },
-): SagaDefinition<In, Out, S>;
-export function defineSaga<T = unknown, S extends SignalSchemas = SignalSchemas>(
+  options: SagaOptions &
+    SagaSchemas<In, Out, S, Results> &
+    HasSchema<"input" | "signals" | "results">,
+): SagaDefinition<In, Out, S, Results>;
+export function defineSaga<T = unknown, Results = unknown, Signals = unknown>(
   name: Name,
-  options?: SagaOptions<S>,
-): SagaDefinition<T, JsonOf<T>, S>;
+  options?: SagaOptionsFor<T, Results, Signals>,
+): SagaDefinition<T, JsonOf<T>, SchemasOf<Signals>, SchemasOf<Results>>;
 export function defineSaga(given: Name, options: SagaOptions = {}): SagaDefinition {
   const name = nameText(given, "saga");
   const object = `saga ${name}`;
-  const names = { input: 0, signals: 0, retry: 0, timeoutMs: 0, claimMs: 0, keepMs: 0 };
+  const names = { input: 0, signals: 0, results: 0, retry: 0, timeoutMs: 0, claimMs: 0, keepMs: 0 };
   requireKnownOptions(object, options, names);
-  const { timeoutMs = 30_000, keepMs = 86_400_000, signals } = options;
+  const { timeoutMs = 30_000, keepMs = 86_400_000 } = options;
   const invalid = (what: string, value: unknown, remedy: string): Error =>
     fail("INVALID", { object, what: `${what} is ${formatValue(value)}`, remedy });
   if (!(isDuration(keepMs) && keepMs >= 1_000))
     throw invalid("keepMs", keepMs, "Give milliseconds, from 1,000 up to 100 years.");
   const definition = { ...options, kind: "saga", name, timeoutMs, keepMs } as SagaDefinition;
-  const schemas = Object.entries(signals ?? {}).map(([at, of]) => [`signals.${at}`, of] as const);
-  for (const [what, schema] of [["input", definition.input] as const, ...schemas])
-    if (schema !== undefined && typeof schema?.["~standard"]?.validate !== "function")
-      throw invalid(what, schema, "Give a Standard Schema, such as one from zod or valibot.");
+  requireSchemas(object, { input: definition.input });
+  for (const option of ["signals", "results"] as const) {
+    const schemas = definition[option] ?? {};
+    if (typeof schemas !== "object" || "~standard" in schemas)
+      throw invalid(option, schemas, "Give an object with a schema for each name.");
+    for (const [step, schema] of Object.entries(schemas))
+      requireSchemas(object, { [`${option}.${step}`]: schema });
+  }
+  const twice = Object.keys(definition.results ?? {}).find((step) =>
+    schemaOf(definition.signals, step),
+  );
+  if (twice !== undefined)
+    throw fail("INVALID", {
+      object,
+      what: `${twice} has a schema in both signals and results`,
+      remedy: "Remove it from results. The value of a signal is the result of its step.",
+    });
   policyOf(definition, "saga");
   return definition;
 }
 
-export function signalSchema({ signals }: SagaOptions, name: string): StandardSchema | undefined {
-  return signals !== undefined && Object.hasOwn(signals, name) ? signals[name] : undefined;
+export function schemaOf(
+  schemas: NamedSchemas | undefined,
+  name: string,
+): StandardSchema | undefined {
+  return schemas !== undefined && Object.hasOwn(schemas, name) ? schemas[name] : undefined;
 }

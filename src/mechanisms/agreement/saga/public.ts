@@ -1,10 +1,16 @@
 /** The public types of `q.saga`. */
-export type { SagaDefinition, SagaOptions, SignalSchemas } from "./definition.ts";
+export type {
+  NamedSchemas,
+  SagaDefinition,
+  SagaOptions,
+  SagaOptionsFor,
+  SagaSchemas,
+  SchemasOf,
+} from "./definition.ts";
 export type { SagaExplanation } from "./explanation.ts";
 export type { RunState, StepAction, StepKind, StepState } from "./layout.ts";
-export type { RunInfo, SagaRunResult, StepAttemptInfo, StepInfo } from "./run-info.ts";
+export type { RunInfo, SagaRunResult, StepAttemptInfo, StepInfo, StepResults } from "./run-info.ts";
 export type {
-  InputOf,
   ReasonOptions,
   RunCancelled,
   RunResolved,
@@ -18,7 +24,6 @@ export type {
   SagaLockOptions,
   SignalOptions,
   SleepOptions,
-  Stage,
   StepContext,
   StepOptions,
   Steps,

@@ -6,6 +6,8 @@ import { dateOf, optionalDate } from "../../kit/date-of.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import type { Refused } from "../../kit/object.ts";
 import { withoutUndefined } from "../../kit/results.ts";
+import type { OutputOf } from "../../kit/standard-schema.ts";
+import type { Mismatch } from "../../kit/typed-values.ts";
 import {
   actionOf,
   actionText,
@@ -15,6 +17,7 @@ import {
   type StepAction,
 } from "./layout.ts";
 import { type StepKind, type StepState, stuckSteps } from "./layout.ts";
+import type { NamedSchemas } from "./definition.ts";
 import type { FoundRun } from "./procedures.ts";
 
 export interface StepInfo {
@@ -43,12 +46,15 @@ export interface StepInfo {
 }
 
 /** The current state of a run. */
-export interface RunInfo {
+export interface RunInfo<T = unknown> {
   readonly id: string;
   readonly state: RunState;
   /** One line that says what the run is doing or waiting for, or how it ended. */
   readonly why: string;
-  readonly input?: unknown;
+  /** As the steps receive it. Undefined if the schema refuses it. */
+  readonly input?: T | undefined;
+  /** The stored input, if the schema of the definition refuses it. */
+  readonly mismatch?: { readonly input?: Mismatch } | undefined;
   readonly startedAt: Date;
   readonly endedAt?: Date | undefined;
   /** Why the run has turned back. `step` is absent if no worker had begun the run. */
@@ -69,10 +75,15 @@ export interface StepAttemptInfo extends AttemptInfo {
   readonly action: StepAction;
 }
 
+/** The results that a definition declares, and the signals that the run has taken. */
+export type StepResults<S extends NamedSchemas, Results extends NamedSchemas> = {
+  readonly [N in keyof Results]: OutputOf<Results[N]>;
+} & { readonly [N in keyof S as string extends N ? never : N]?: OutputOf<S[N]> };
+
 /** How a run ended, or why it cannot go on. */
-export type SagaRunResult =
+export type SagaRunResult<Results = Readonly<Record<string, unknown>>> =
   /** `results` has the result of each step, by name. */
-  | { readonly ok: true; readonly results: Readonly<Record<string, unknown>> }
+  | { readonly ok: true; readonly results: Results }
   /** `step` is absent if the run was cancelled before a worker began it. */
   | (Refused<"compensated" | "needs-attention"> & {
       readonly step?: string;

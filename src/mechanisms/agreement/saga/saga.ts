@@ -29,17 +29,28 @@ import { readPages } from "../../kit/pages.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
 import { joinTransaction, retryAfterStaged } from "../../kit/sql-transaction.ts";
 import { type TxOptions, waitForStaged } from "../../kit/sql-transaction.ts";
-import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
+import {
+  type InputOf,
+  type StandardSchema,
+  validateWithSchema,
+} from "../../kit/standard-schema.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Work, WorkOptions } from "../../kit/worker.ts";
-import { defineSaga, SAGA, type SagaDefinition, signalSchema } from "./definition.ts";
-import type { SagaOptions, SignalSchemas } from "./definition.ts";
+import { readResult, withSchemas } from "../../kit/typed-values.ts";
+import { defineSaga, SAGA, type SagaDefinition, schemaOf } from "./definition.ts";
+import type { SagaOptions, NamedSchemas } from "./definition.ts";
 import { explainSaga, type SagaExplanation } from "./explanation.ts";
 import { jsonBytes, requireFits, RUN_STATES, runRecord, type RunState } from "./layout.ts";
 import { runPart, sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
 import { type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
-import { infoOf, resultOf, type RunInfo, type SagaRunResult } from "./run-info.ts";
-import type { StepContext, StepList, Steps } from "./steps.ts";
+import {
+  infoOf,
+  resultOf,
+  type RunInfo,
+  type StepResults,
+  type SagaRunResult,
+} from "./run-info.ts";
+import type { RequiredResults, StepContext, StepList, Steps } from "./steps.ts";
 import { startSagaWorker } from "./worker.ts";
 
 /**
@@ -52,10 +63,10 @@ export interface StartOptions extends TxOptions {
 }
 
 /** `duplicate` is true if a run with this id is open or still kept, so nothing was started. */
-export interface StartedRun extends Accepted {
+export interface StartedRun<Results = Readonly<Record<string, unknown>>> extends Accepted {
   readonly id: string;
   /** The same as `result(id)` on the saga. */
-  result(options?: WaitOptions): Promise<SagaRunResult>;
+  result(options?: WaitOptions): Promise<SagaRunResult<Results>>;
 }
 
 /**
@@ -71,23 +82,33 @@ export type ReasonOptions = CallOptions & {
   /** Says why, for people who inspect the run. Default: "no reason given". */
   readonly reason?: string | undefined;
 };
-export type InputOf<S> = S extends StandardSchema<infer In, unknown> ? In : never;
 
 /** Unless stated otherwise, a method costs one round trip, and one flush if it changes a run. */
-export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas> {
+export interface SagaHandle<
+  In = unknown,
+  Out = In,
+  S extends NamedSchemas = NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+> {
   readonly name: string;
   /**
    * Starts a run. Throws INVALID (definite) if the input is invalid, or if a run with this id has
    * another input. Throws TOO_LARGE (definite) above 256 KiB, the limit for all data of a run.
    */
-  start(input: In, options?: StartOptions): Promise<StartedRun>;
+  start(input: In, options?: StartOptions): Promise<StartedRun<StepResults<S, Results>>>;
   /**
    * Starts a worker in this process. `concurrency` counts steps, and is 16 by default. Cost: one
    * round trip and flush per step, shared by all runs of the worker.
    */
-  work<R>(steps: Steps<Out, R, S>, options?: WorkOptions<StepContext<Out>>): Work;
-  /** Waits until a run has finished or needs attention. Cost: one round trip and one watch. */
-  result(id: string, options?: WaitOptions): Promise<SagaRunResult>;
+  work<R extends RequiredResults<Results>>(
+    steps: Steps<Out, R, S, Results>,
+    options?: WorkOptions<StepContext<Out>>,
+  ): Work;
+  /**
+   * Waits until a run has finished or needs attention. Throws INVALID if a schema refuses a stored
+   * result. Cost: one round trip and one watch.
+   */
+  result(id: string, options?: WaitOptions): Promise<SagaRunResult<StepResults<S, Results>>>;
   /**
    * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
    * TOO_LARGE (both definite) for a value that cannot be stored. While workers refuse the next step, a
@@ -111,7 +132,11 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
    * round trips and one flush per 32 runs.
    */
   retryAll(options?: BulkOptions): Promise<number>;
-  /** Continues without the failed step or compensation. Later steps see `result` as the step's. */
+  /**
+   * Continues without the failed step or compensation. Later steps see `result` as the step's. If
+   * the definition has `results`, it reads the run first, and throws INVALID (definite) for a result
+   * that the step's schema refuses.
+   */
   skip(
     id: string,
     options?: CallOptions & {
@@ -124,14 +149,14 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
   /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. */
   delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
   /** Throws LAYOUT (definite) if this version cannot read the run. */
-  get(id: string, options?: CallOptions): Promise<RunInfo | undefined>;
+  get(id: string, options?: CallOptions): Promise<RunInfo<Out> | undefined>;
   /** Lists runs. One that changes state meanwhile may be missed. Cost: two round trips per 32. */
-  list(options?: ListOptions<RunState>): AsyncGenerator<Listed<RunInfo>, void>;
+  list(options?: ListOptions<RunState>): AsyncGenerator<Listed<RunInfo<Out>>, void>;
   /**
    * Yields a run now, and whenever a step begins or ends, until the run has finished. Only `get`
    * shows the attempts of a step that is still in progress. Cost: one round trip and one watch.
    */
-  follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo, void>;
+  follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo<Out>, void>;
   /** Counts the runs in each state, and the workers. Cost: two round trips. */
   explain(options?: CallOptions): Promise<SagaExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
@@ -139,14 +164,14 @@ export interface SagaHandle<In = unknown, Out = In, S extends SignalSchemas = Si
 }
 
 /** Returns the saga with this definition, or with this name and options. Does no I/O. */
-export function saga<In = unknown, Out = In, S extends SignalSchemas = SignalSchemas>(
+export function saga(
   on: OnCommitment,
-  given: SagaDefinition<In, Out, S> | Name,
-  options?: SagaOptions<S> & Pick<SagaDefinition<In, Out, S>, "input">,
-): SagaHandle<In, Out, S> {
+  given: SagaDefinition | Name,
+  options?: SagaOptions,
+): SagaHandle {
   const isDefined = isDefinition("saga", given, options);
   const definition = isDefined ? (given as SagaDefinition) : defineSaga(given as Name, options);
-  return new Saga(objectOf(on, SAGA, definition.name), definition) as SagaHandle<In, Out, S>;
+  return new Saga(objectOf(on, SAGA, definition.name), definition);
 }
 
 class Saga implements SagaHandle {
@@ -189,6 +214,12 @@ class Saga implements SagaHandle {
         "work needs a list of steps of this saga, with at least one step",
         "Give steps(definition).step(name, { run }), with the definition of this saga.",
       );
+    for (const name of Object.keys(steps.definition.results ?? {}))
+      if (!steps.list.some(({ planned }) => planned.name === name))
+        throw this.#on.invalid(
+          `results.${name} has no step`,
+          "Add the step, or remove its schema from define.saga.",
+        );
     return startSagaWorker(this.#on, steps, options);
   }
 
@@ -198,16 +229,26 @@ class Saga implements SagaHandle {
         kv === undefined ? notFound(`run ${id}`) : resultOf(runRecord.decode(kv)),
       )) ?? { ok: false, reason: "timeout", why: `run ${id} has not ended` };
     const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
-    return await retryAfterStaged(
+    const ended = await retryAfterStaged(
       this.#on,
       wait,
       call,
       (end) => !end.ok && end.reason === "not-found",
     );
+    if (!ended.ok) return ended;
+    const { signals = {}, results: declared = {} } = this.#definition;
+    const results = { ...ended.results };
+    const taken = Object.entries(signals).filter(([name]) => Object.hasOwn(results, name));
+    for (const [name, schema] of [...taken, ...Object.entries(declared)]) {
+      const what = { item: `run ${id}`, name: `results.${name}` };
+      results[name] = await readResult(this.#on, what, schema, results[name]);
+    }
+    return { ok: true, results };
   }
 
   async signal(id: string, name: string, given: unknown, call?: CallOptions): Promise<Signalled> {
-    const [{ signals }, schema] = [this.#definition, signalSchema(this.#definition, name)];
+    const { signals } = this.#definition;
+    const schema = schemaOf(signals, name);
     if (stepName.read(name) === undefined || (signals !== undefined && schema === undefined))
       throw this.#on.invalidValue(
         "the signal's name",
@@ -264,6 +305,10 @@ class Saga implements SagaHandle {
     requireCallOptions(this.#on.object, options, { result: true });
     const { result: given, ...call } = options;
     const result = await this.#storable("result", given, undefined);
+    const { results } = this.#definition;
+    if (results !== undefined)
+      for (const step of await this.#skippable(id, call))
+        await this.#storable(`result of ${step}`, result, schemaOf(results, step));
     return toResult(id, await this.#send(id, { do: "skip", result }, call));
   }
 
@@ -273,7 +318,7 @@ class Saga implements SagaHandle {
 
   async get(id: string, options?: CallOptions): Promise<RunInfo | undefined> {
     const reply = await this.#send(id, { do: "look" }, options);
-    return reply.is === "found" ? infoOf(id, reply) : undefined;
+    return reply.is === "found" ? await this.#typed(infoOf(id, reply)) : undefined;
   }
 
   async *list(options: ListOptions<RunState> = {}): AsyncGenerator<Listed<RunInfo>, void> {
@@ -305,7 +350,7 @@ class Saga implements SagaHandle {
       if (kv === undefined) return;
       const info = infoOf(id, { run: runRecord.decode(kv) });
       const current = JSON.stringify(info);
-      if (current !== last) yield info;
+      if (current !== last) yield await this.#typed(info);
       last = current;
       if (info.endedAt !== undefined) return;
     }
@@ -318,6 +363,20 @@ class Saga implements SagaHandle {
 
   watch(options: CallOptions = {}): AsyncGenerator<SagaExplanation, void> {
     return watchExplanation(this.#on, options, () => this.explain(options));
+  }
+
+  /** Returns the steps whose result `skip` would set: those that have failed or are refused. */
+  async #skippable(id: string, call: CallOptions): Promise<readonly string[]> {
+    const reply = await this.#send(id, { do: "look" }, call);
+    if (reply.is !== "found" || reply.run.cause !== undefined) return [];
+    const refused = (reply.jobs ?? []).filter(({ tries }) => tries.refusedAt !== undefined);
+    return reply.run.steps
+      .filter(({ state, job }) => state === "failed" || refused.some(({ name }) => name === job))
+      .map(({ name }) => name);
+  }
+
+  #typed(run: RunInfo): Promise<RunInfo> {
+    return withSchemas(run, { input: this.#definition.input });
   }
 
   /** Logs an unreadable run, so that a call on many runs can go on. Rethrows other errors. */

@@ -7,10 +7,10 @@ import type { RetryOptions } from "../../../contract/retry-options.ts";
 import { policyOf } from "../../assignment/queue/definition.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import { type Name, nameText } from "../../kit/name.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
+import type { InputOf, OutputOf } from "../../kit/standard-schema.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
-import type { SagaDefinition, SignalSchemas } from "./definition.ts";
+import type { SagaDefinition, NamedSchemas } from "./definition.ts";
 import { LOCKS_MAX, PARALLEL_MAX, type PlannedStep, type Preparation } from "./layout.ts";
 import { type StepAction, stepName, STEPS_MAX } from "./layout.ts";
 
@@ -94,67 +94,92 @@ export interface SleepOptions<I, R> extends Conditional<I, R> {
 
 type With<R, N extends string, T> = R & { readonly [K in N]: T };
 type Always = { readonly when?: undefined };
-type OutputOf<S> = S extends StandardSchema<unknown, infer Out> ? Out : never;
-export type Stage<I, R, T, More = unknown> = {
-  readonly [N in keyof T]: StepOptions<I, R, T[N]> & More;
+/**
+ * What the definition requires the step `N` to return. The last branch accepts every value. With
+ * `unknown` there, the compiler would widen a returned `"a"` to `string` before it knows `N`.
+ */
+type Returns<Results, N> = [N] extends [keyof Results]
+  ? { [K in keyof Results]: InputOf<Results[K]> }[N]
+  : {} | null | undefined | void;
+type Declared<I, R, Results> = {
+  readonly [N in keyof Results as string extends N ? never : N]?: {
+    readonly run: Given<I, R, InputOf<Results[N]>>;
+  };
 };
+type Stage<I, R, T, More = unknown> = { readonly [N in keyof T]: StepOptions<I, R, T[N]> & More };
+
+/** The results that a list of steps must have, so that it fits the definition. */
+export type RequiredResults<Results> = string extends keyof Results
+  ? unknown
+  : { readonly [N in keyof Results]: JsonOf<InputOf<Results[N]>> };
 
 /**
  * The steps of a saga, in order. Each method returns a longer list, and throws INVALID for invalid
  * arguments. A saga has up to 64 steps with different names. A run keeps the names that it began
  * with, and calls the functions that its worker has for them.
  */
-export interface Steps<I, R = object, S extends SignalSchemas = SignalSchemas> {
+export interface Steps<
+  I,
+  R = object,
+  S extends NamedSchemas = NamedSchemas,
+  Results extends NamedSchemas = NamedSchemas,
+> {
+  /** @internal Never set. It lets the compiler find a declared result that no step gives. */
+  readonly "~results"?: R;
   /** Adds a step. If it fails for good before the pivot, the run is compensated. */
-  step<N extends string, T>(
+  step<N extends string, T extends Returns<Results, N>>(
     name: N,
     options: StepOptions<I, R, T> & Always,
-  ): Steps<I, With<R, N, JsonOf<T>>, S>;
-  step<N extends string, T>(
+  ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
+  step<N extends string, T extends Returns<Results, N>>(
     name: N,
     options: StepOptions<I, R, T>,
-  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S>;
+  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
   /**
    * Adds the step that cannot be undone. If its first attempt throws a `JobError` with
    * `retry: false`, the run is compensated. After any other failure it may have happened, so the
    * run needs attention. The same holds for any failure of a later step.
    */
-  pivot<N extends string, T>(
+  pivot<N extends string, T extends Returns<Results, N>>(
     name: N,
     options: PivotOptions<I, R, T> & Always,
-  ): Steps<I, With<R, N, JsonOf<T>>, S>;
-  pivot<N extends string, T>(
+  ): Steps<I, With<R, N, JsonOf<T>>, S, Results>;
+  pivot<N extends string, T extends Returns<Results, N>>(
     name: N,
     options: PivotOptions<I, R, T>,
-  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S>;
+  ): Steps<I, With<R, N, JsonOf<T> | undefined>, S, Results>;
   /** Adds up to 8 steps that run side by side. If one makes the run turn back, the others abort. */
-  parallel<T>(steps: Stage<I, R, T, Always>): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> }, S>;
-  parallel<T>(steps: Stage<I, R, T>): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> | undefined }, S>;
+  parallel<T>(
+    steps: Stage<I, R, T, Always> & Declared<I, R, Results>,
+  ): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> }, S, Results>;
+  parallel<T>(
+    steps: Stage<I, R, T> & Declared<I, R, Results>,
+  ): Steps<I, R & { [N in keyof T]: JsonOf<T[N]> | undefined }, S, Results>;
   /** Adds a pause, by the backend's clock. It holds no worker. */
-  sleep(name: string, options: SleepOptions<I, R>): Steps<I, R, S>;
+  sleep(name: string, options: SleepOptions<I, R>): Steps<I, R, S, Results>;
   /** Waits for the signal with this name, without holding a worker. Its value is the result. */
   signal<N extends keyof S & string>(
     name: N,
     options?: SignalOptions<I, R> & Always & { readonly waitMs?: undefined },
-  ): Steps<I, With<R, N, OutputOf<S[N]>>, S>;
+  ): Steps<I, With<R, N, OutputOf<S[N]>>, S, Results>;
   signal<N extends keyof S & string>(
     name: N,
     options: SignalOptions<I, R>,
-  ): Steps<I, With<R, N, OutputOf<S[N]> | undefined>, S>;
+  ): Steps<I, With<R, N, OutputOf<S[N]> | undefined>, S, Results>;
   /**
    * Takes semantic locks, and holds them until the run is done or compensated. Runs of all sagas
    * share them, and get them in the order of asking. A saga has one such step, so runs cannot
    * deadlock.
    */
-  lock(name: string, options: SagaLockOptions<I, R>): Steps<I, R, S>;
+  lock(name: string, options: SagaLockOptions<I, R>): Steps<I, R, S, Results>;
 }
 
 /** Returns an empty list of steps for a saga. Does no I/O. */
-export function steps<In, Out, S extends SignalSchemas>(
-  definition: SagaDefinition<In, Out, S>,
-): Steps<Out, object, S> {
+export function steps<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
+  definition: SagaDefinition<In, Out, S, Results>,
+): Steps<Out, object, S, Results> {
   if ((definition as Partial<SagaDefinition> | undefined)?.kind === "saga")
-    return new StepList(definition, []) as unknown as Steps<Out, object, S>;
+    return new StepList(definition, []) as unknown as Steps<Out, object, S, Results>;
   const what = `was given ${formatValue(definition)}`;
   throw fail("INVALID", { object: "steps", what, remedy: "Give the result of define.saga." });
 }

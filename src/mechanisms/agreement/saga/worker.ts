@@ -7,7 +7,6 @@
  * - I2 A compensation that a run has recorded is never replaced by doing nothing.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
-import { toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { policyOf } from "../../assignment/queue/definition.ts";
 import type { JobData, JobTask } from "../../assignment/queue/running-job.ts";
@@ -15,16 +14,17 @@ import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
 import { JobSource } from "../../assignment/queue/worker.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
-import { validateWithSchema } from "../../kit/standard-schema.ts";
+import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
 import { fencingToken } from "../../kit/token.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
-import { signalSchema } from "./definition.ts";
+import { schemaOf } from "./definition.ts";
 import { actionText, isWait, jsonBytes, type PlannedStep, sizeProblem } from "./layout.ts";
 import { sagaTurns } from "./procedures.ts";
 import type { Assignment } from "./runs.ts";
 import type { StepCode, StepContext, StepList } from "./steps.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { storedResult } from "../../kit/typed-values.ts";
 
 /** One call of a user's function. */
 interface Call {
@@ -113,7 +113,8 @@ class SagaSource extends JobSource<Call> {
       token: fencingToken(tokenBase, job.claim),
       signal: signal(),
     };
-    const dataOf = async (result: unknown): Promise<JobData> => storable(step.name, result);
+    const schema = action === "run" ? schemaOf(this.#definition.results, step.name) : undefined;
+    const dataOf = (result: unknown): Promise<JobData> => storable(step.name, schema, result);
     return { argument: { code, context }, dataOf: action === "compensate" ? undefined : dataOf };
   }
 
@@ -143,7 +144,7 @@ class SagaSource extends JobSource<Call> {
     if ("problem" in input) return mismatch("the input", input.problem);
     const results: Record<string, unknown> = {};
     for (const { name, kind, result } of earlier) {
-      const schema = kind === "signal" ? signalSchema(this.#definition, name) : undefined;
+      const schema = kind === "signal" ? schemaOf(this.#definition.signals, name) : undefined;
       const parsed = schema ? await validateWithSchema(schema, result) : { value: result };
       if ("problem" in parsed) return mismatch(`the signal ${name}`, parsed.problem);
       results[name] = parsed.value;
@@ -152,8 +153,12 @@ class SagaSource extends JobSource<Call> {
   }
 }
 
-function storable(step: string, result: unknown): JobData {
-  const stored = toJsonData(result, `results.${step}`);
+async function storable(
+  step: string,
+  schema: StandardSchema | undefined,
+  result: unknown,
+): Promise<JobData> {
+  const stored = await storedResult(`results.${step}`, schema, result);
   if ("problem" in stored) throw unstorableResult(stored.problem);
   const problem = sizeProblem(`the result of ${step}`, jsonBytes(stored.value));
   if (problem !== undefined) throw unstorableResult(problem);

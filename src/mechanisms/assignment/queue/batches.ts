@@ -7,9 +7,12 @@ import type { Handler, RunningJob } from "./running-job.ts";
  * Handles a batch of jobs. It may return an array with one result per job. If a result is an Error,
  * only that job's attempt fails.
  */
-export type BatchHandler<T> = (
+export type BatchHandler<T, Result = unknown> = (
   jobs: readonly RunningJob<T>[],
-) => void | readonly unknown[] | Promise<void | readonly unknown[]>;
+) => BatchResults<Result> | Promise<BatchResults<Result>>;
+
+/** A handler may return nothing only if that is a valid result. */
+export type BatchResults<Result> = readonly (Result | Error)[] | (Result & void);
 
 export interface BatchOptions<T = unknown> extends Omit<WorkOptions<RunningJob<T>>, "concurrency"> {
   /** The maximum number of jobs in a batch. */

@@ -42,9 +42,9 @@ export interface Claimed<T> {
   readonly jobs: readonly JobClaim<T>[];
 }
 
-export interface CompleteOptions extends CallOptions {
+export interface CompleteOptions<Result = unknown> extends CallOptions {
   /** JSON data. It is stored if the job has `keepResultMs` or a parent. */
-  readonly result?: unknown;
+  readonly result?: Result;
 }
 
 /** `at` or `delayMs` says when the next attempt starts, if any is left. Default: the retry policy. */
@@ -77,7 +77,7 @@ export type QueueExtended =
  * queue. All methods that take a `claimId` are safe to repeat after an indefinite error. They throw
  * INVALID for a malformed id, and cost one round trip and flush.
  */
-export interface ClaimMethods<T> {
+export interface ClaimMethods<T, Result = unknown> {
   /**
    * Claims ready jobs. Waits at most `waitMs` (default: no limit) for the first one. A job whose
    * claim expires goes to another worker, and that does not count as a failed attempt.
@@ -93,8 +93,19 @@ export interface ClaimMethods<T> {
   /**
    * Ends the job successfully. This counts after the deadline too, unless the job was claimed again
    * or cancelled. The same holds for `fail` and `release`.
+   *
+   * If the result is not JSON data, or the schema refuses it, the job fails without a retry, and the
+   * call throws INVALID (indefinite).
    */
-  complete(claimId: string, options?: CompleteOptions): Promise<Settled>;
+  complete(
+    this: undefined extends Result ? unknown : "complete needs a result",
+    claimId: string,
+    options?: CompleteOptions<Result>,
+  ): Promise<Settled>;
+  complete(
+    claimId: string,
+    options: CompleteOptions<Result> & { readonly result: Result },
+  ): Promise<Settled>;
   /** Records a failed attempt. `error` is an `Error` or a text, and 1,000 characters are kept. */
   fail(claimId: string, error: unknown, options?: FailOptions): Promise<Settled>;
   /** Makes the job ready again at once. The attempt does not count. */

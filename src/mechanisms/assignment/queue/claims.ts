@@ -9,7 +9,6 @@
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isDuration } from "../../../contract/retry-options.ts";
 import { processName } from "../../kit/attempt-history.ts";
@@ -19,10 +18,16 @@ import { errorText, shortStack } from "../../kit/error-text.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
-import { interruptionError, isTemporary, retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import { validateWithSchema } from "../../kit/standard-schema.ts";
+import {
+  asIndefinite,
+  interruptionError,
+  isTemporary,
+  retryWhileWaiting,
+} from "../../kit/retry-waiting.ts";
 import { fencingToken } from "../../kit/token.ts";
 import { parseWhen } from "../../kit/when.ts";
+import { storedResult, tryValidate } from "../../kit/typed-values.ts";
+import { failureOf, unstorableResult } from "../../kit/outcome.ts";
 import type {
   Claimed,
   ClaimMethods,
@@ -103,9 +108,14 @@ export class Claims<T> implements ClaimMethods<T> {
 
   async complete(claimId: string, options: CompleteOptions = {}): Promise<Settled> {
     requireCallOptions(this.#on.object, options, { result: true });
-    const copy = toJsonData(options.result, "result");
-    if ("problem" in copy) throw this.#on.invalid(copy.problem, JSON_REMEDY);
-    return await this.#report(claimId, { is: "done", value: copy.value }, options);
+    const stored = await storedResult("result", this.#definition.result, options.result);
+    if ("value" in stored) return await this.#report(claimId, { is: "done", ...stored }, options);
+    // A claim that is left open would expire, and another worker would repeat the work.
+    const failure = failureOf(unstorableResult(stored.problem));
+    const settled = await this.#report(claimId, failure, options);
+    if (!settled.ok) return settled;
+    const remedy = `Fix the result or the schema. The ${this.#on.itemName} has failed, and runs again only if you retry it.`;
+    throw asIndefinite(this.#on.invalid(stored.problem, remedy));
   }
 
   async fail(claimId: string, error: unknown, options: FailOptions = {}): Promise<Settled> {
@@ -159,9 +169,7 @@ export class Claims<T> implements ClaimMethods<T> {
       const { name, attempt, lost = 0, plannedAt, timeoutMs, traceparent } = job;
       const token = fencingToken(tokenBase, job.claim);
       const claimId = `${name}-${token}`;
-      const parsed = await validateWithSchema(this.#definition.payload, job.payload).catch(
-        (error: unknown) => ({ problem: `it threw ${errorText(error)}` }),
-      );
+      const parsed = await tryValidate(this.#definition.payload, job.payload);
       if ("problem" in parsed) {
         const error = errorText(
           `the payload does not match the worker's schema: ${parsed.problem}`,

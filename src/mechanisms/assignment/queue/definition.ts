@@ -17,6 +17,7 @@ import {
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
 import { isDefinition } from "../../kit/definition.ts";
+import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
 
 export const QUEUE: Kind & { readonly name: "queue" } = {
   name: "queue",
@@ -72,12 +73,27 @@ export interface QueueOptions<T> {
   readonly keepFailedMs?: number | undefined;
 }
 
-/** `In` is the payload type that `add` accepts. `Out` is the type that the handler receives. */
-export interface QueueDefinition<In = unknown, Out = In> extends QueueOptions<Out> {
+export interface QueueSchemas<In = unknown, Out = In, ResultIn = unknown, ResultOut = ResultIn> {
+  /** The schema of the payload, from any library that implements Standard Schema. */
+  readonly payload?: StandardSchema<In, Out> | undefined;
+  /** The schema of the handler's result. A result that it refuses fails the job without a retry. */
+  readonly result?: StandardSchema<ResultIn, ResultOut> | undefined;
+}
+
+/** The options of a queue whose types are given as type arguments. */
+export interface QueueOptionsFor<T, Result> extends QueueOptions<JsonOf<T>> {
+  readonly payload?: SchemaFor<T> | undefined;
+  readonly result?: SchemaFor<Result> | undefined;
+}
+
+/**
+ * `add` accepts the payload as `In`, and the handler receives it as `Out`. The handler returns
+ * `ResultIn`, and readers receive it as `ResultOut`.
+ */
+export interface QueueDefinition<In = unknown, Out = In, ResultIn = unknown, ResultOut = ResultIn>
+  extends QueueOptions<Out>, QueueSchemas<In, Out, ResultIn, ResultOut> {
   readonly kind: "queue";
   readonly name: string;
-  /** The payload schema, from any library that implements Standard Schema. */
-  readonly payload?: StandardSchema<In, Out> | undefined;
 }
 
 export const CLAIM_MS_MIN = 100;
@@ -89,11 +105,12 @@ export const PER_KEY_OPTIONS: OptionNames<NonNullable<QueueOptions<never>["perKe
   rate: true,
 };
 
-const NAMES: OptionNames<QueueOptions<never> & { readonly payload: unknown }> = {
+const NAMES: OptionNames<QueueOptions<never> & QueueSchemas> = {
   claimMs: true,
   keepResultMs: true,
   keepFailedMs: true,
   payload: true,
+  result: true,
   key: true,
   perKey: true,
   tenant: true,
@@ -104,18 +121,25 @@ const NAMES: OptionNames<QueueOptions<never> & { readonly payload: unknown }> = 
   timeoutMs: true,
 };
 
-/** Defines a queue. Throws INVALID for an invalid name or option. */
-export function defineQueue<In, Out = In>(
+/**
+ * Defines a queue. Its types come from its schemas, or from `define.queue<Payload, Result>(…)`.
+ * Throws INVALID for an invalid name or option.
+ */
+export function defineQueue<In, Out, ResultIn, ResultOut>(
   name: Name,
-  options: QueueOptions<Out> & { readonly payload: StandardSchema<In, Out> },
-): QueueDefinition<In, Out>;
-export function defineQueue<T = unknown>(
+  options: QueueOptions<NoInfer<Out>> &
+    QueueSchemas<In, Out, ResultIn, ResultOut> &
+    HasSchema<"payload" | "result">,
+): QueueDefinition<In, Out, ResultIn, ResultOut>;
+export function defineQueue<T = unknown, Result = unknown>(
   name: Name,
-  options?: QueueOptions<JsonOf<T>>,
-): QueueDefinition<T, JsonOf<T>>;
+  options?: QueueOptionsFor<T, Result>,
+): QueueDefinition<T, JsonOf<T>, Result, JsonOf<Result>>;
 export function defineQueue(name: Name, options: QueueOptions<never> = {}): object {
   const definition = { ...options, kind: "queue", name: nameText(name, "queue") } as const;
   requireKnownOptions(`queue ${definition.name}`, options, NAMES);
+  const { payload, result } = definition as QueueSchemas;
+  requireSchemas(`queue ${definition.name}`, { payload, result });
   policyOf(definition);
   const needsOption = (name: string, remedy: string): Error =>
     fail("INVALID", { object: `queue ${definition.name}`, what: `${name} is undefined`, remedy });

@@ -5,13 +5,15 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages, type Paging } from "../../kit/pages.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { withoutUndefined } from "../../kit/results.ts";
+import type { QueueDefinition } from "./definition.ts";
 import { childSchema, type Outcome } from "./flows.ts";
 import { formatJobId, formatJobNumber, type JobState, queueOf, ranges } from "./layout.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
-import { decodeKeyPart } from "../../kit/name.ts";
+import { decodeKeyPart, type Name } from "../../kit/name.ts";
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { readJson } from "../../kit/record.ts";
+import type { Mismatch } from "../../kit/typed-values.ts";
 
 export const PAGING: Paging = { limit: 32, isSnapshot: false };
 
@@ -23,13 +25,14 @@ export const CHILD_STATES: readonly ChildInfo["state"][] = [
 ];
 
 /** The current state of a job. */
-export interface JobInfo {
+export interface JobInfo<T = unknown, Result = unknown> {
   /** The id given to `add`, or `number` if none was given. */
   readonly id: string;
   /** The job number, such as `#17`. It identifies this job even after another job reuses the id. */
   readonly number: string;
   readonly state: JobState;
-  readonly payload: unknown;
+  /** As a handler receives it. Undefined if the schema refuses it, or the job is unreadable. */
+  readonly payload: T | undefined;
   readonly addedAt: Date;
   /** The planned time, if a schedule has added the job. */
   readonly plannedAt?: Date | undefined;
@@ -57,14 +60,24 @@ export interface JobInfo {
   readonly progress?: unknown;
   readonly logs?: readonly string[] | undefined;
   readonly parent?: { readonly queue: string; readonly number: string } | undefined;
-  readonly result?: unknown;
+  readonly result?: Result | undefined;
+  /** The stored values that the schemas of the definition refuse. */
+  readonly mismatch?: { readonly payload?: Mismatch; readonly result?: Mismatch } | undefined;
 }
 
 /** A child of a job, with its result or error once it has ended. */
-export interface ChildInfo extends Outcome {
+export interface ChildInfo<Result = unknown> extends Outcome {
   readonly queue: string;
   readonly number: string;
+  readonly result?: Result | undefined;
+  /** The stored result, if the schema of the child's queue refuses it. */
+  readonly mismatch?: { readonly result?: Mismatch } | undefined;
 }
+
+/** The queue of some children: its definition, which types their results, or its name. */
+export type ChildQueue<Result> =
+  | Pick<QueueDefinition<unknown, unknown, unknown, Result>, "kind" | "name" | "result">
+  | Name;
 
 export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: FoundJob): JobInfo {
   const { payload, parent, end, keep } = job;

@@ -51,13 +51,13 @@ export interface JobPolicy extends Pick<
   readonly attemptTimeoutMs?: number | undefined;
 }
 
-export interface JobOptions extends When, JobPolicy {
+export interface JobOptions<Children = readonly ChildJob[]> extends When, JobPolicy {
   /** From -500 to 500. Jobs with a higher priority start first. Default: 0. */
   readonly priority?: number | undefined;
   /**
    * Child jobs to add with this job. This job starts after they end, and can read their results.
    */
-  readonly children?: readonly ChildJob[] | undefined;
+  readonly children?: Children | undefined;
 }
 
 export interface ChildJob extends JobOptions {

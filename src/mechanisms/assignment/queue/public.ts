@@ -1,5 +1,5 @@
 /** The public types of `q.queue`. */
-export type { BatchHandler, BatchOptions } from "./batches.ts";
+export type { BatchHandler, BatchOptions, BatchResults } from "./batches.ts";
 export type {
   ClaimOptions,
   Claimed,
@@ -10,9 +10,9 @@ export type {
   QueueExtended,
   Settled,
 } from "./claim-types.ts";
-export type { QueueDefinition, QueueOptions } from "./definition.ts";
+export type { QueueDefinition, QueueOptions, QueueOptionsFor, QueueSchemas } from "./definition.ts";
 export type { JobHolder, QueueExplanation } from "./explain.ts";
-export type { ChildInfo, JobInfo } from "./job-info.ts";
+export type { ChildInfo, ChildQueue, JobInfo } from "./job-info.ts";
 export type { ChildPolicy, JobState } from "./layout.ts";
 export type { OnSuccess } from "./on-success.ts";
 export type { ChildJob, JobOptions, JobPolicy } from "./producer.ts";
@@ -22,8 +22,10 @@ export type {
   BulkOptions,
   CancelOptions,
   Cancelled,
+  ChildrenOptions,
   JobResult,
   QueueHandle,
   Retried,
 } from "./queue.ts";
 export type { Handler, RunningJob } from "./running-job.ts";
+export type { ChildJobs } from "./child-types.ts";

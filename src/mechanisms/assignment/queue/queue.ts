@@ -30,10 +30,10 @@ import { traceSend } from "../../kit/diagnostics.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
-import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import {
   addFlow,
+  type ChildJob,
   explainSize,
   JOB_OPTIONS,
   type JobOptions,
@@ -59,24 +59,34 @@ import {
   ranges,
   STATE_LETTERS,
 } from "./layout.ts";
+import type { ChildJobs } from "./child-types.ts";
 import type { ClaimMethods } from "./claim-types.ts";
 import { Claims } from "./claims.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
-import { CHILD_STATES, type ChildInfo, childOf, infoOf, type JobInfo, PAGING } from "./job-info.ts";
+import {
+  CHILD_STATES,
+  type ChildInfo,
+  childOf,
+  type ChildQueue,
+  infoOf,
+  type JobInfo,
+  PAGING,
+} from "./job-info.ts";
 import type { Handler, JobTask, RunningJob } from "./running-job.ts";
 import { QueueSource } from "./worker.ts";
 import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
-import type { JsonOf } from "../../../contract/json-data.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import { readResult, withSchemas } from "../../kit/typed-values.ts";
 
 /**
  * With `tx`, the job is added about 50 ms after the commit, and `id` defaults to a random id. If
  * the id is in use by then, the job is dropped even though `add` returned `duplicate: false`.
  */
-export interface AddOptions extends TxOptions, JobOptions {
+export interface AddOptions<Children = readonly ChildJob[]>
+  extends TxOptions, JobOptions<Children> {
   /**
    * A deduplication id. While a job with this id is waiting or running, `add` does nothing and
    * returns `duplicate: true`.
@@ -113,8 +123,13 @@ export type CancelOptions = CallOptions & {
   readonly reason?: string | undefined;
 };
 
-export type JobResult =
-  | { readonly ok: true; readonly value: unknown }
+export interface ChildrenOptions<Result = unknown> extends ListOptions<ChildInfo["state"]> {
+  /** Lists only the children in this queue, with its result type. Default: all children. */
+  readonly queue?: ChildQueue<Result> | undefined;
+}
+
+export type JobResult<Result = unknown> =
+  | { readonly ok: true; readonly value: Result }
   /** "not-found": the job was cancelled or is no longer kept. "timeout": the job has not ended. */
   | Refused<"failed" | "not-found" | "timeout">;
 
@@ -124,7 +139,12 @@ export type Retried =
   | Refused<"not-found" | "not-failed" | "taken" | "children">;
 
 /** Methods identify a job by the id given to `add`, or by its number, such as `#17`. */
-export interface QueueHandle<In = unknown, Out = In> extends ClaimMethods<Out> {
+export interface QueueHandle<
+  In = unknown,
+  Out = In,
+  ResultIn = unknown,
+  ResultOut = ResultIn,
+> extends ClaimMethods<Out, ResultIn> {
   readonly name: string;
   /**
    * Adds a job. Throws INVALID for an invalid payload.
@@ -135,22 +155,25 @@ export interface QueueHandle<In = unknown, Out = In> extends ClaimMethods<Out> {
    *
    * Cost: one round trip and flush, shared by all callers in this process.
    */
-  add(payload: In, options?: AddOptions): Promise<Added>;
+  add<const Children>(payload: In, options?: AddOptions<ChildJobs<Children, In>>): Promise<Added>;
   /**
    * Starts a worker in this process that calls `handler` for each job. If `handler` throws, the job
    * is retried later. `concurrency` is 1 by default. Throws INVALID for invalid options.
    */
-  work(handler: Handler<Out>, options?: WorkOptions<RunningJob<Out>>): Work;
+  work(handler: Handler<Out, ResultIn>, options?: WorkOptions<RunningJob<Out>>): Work;
   /**
    * Starts a worker that handles up to `size` jobs at once, in batches. Batches that are not full
    * can overlap. If `handler` throws, the attempt
    * fails for every job in the batch.
    */
-  workBatches(handler: BatchHandler<Out>, options: BatchOptions<Out>): Work;
+  workBatches(handler: BatchHandler<Out, ResultIn>, options: BatchOptions<Out>): Work;
   /** Returns the state of a job, or undefined if it is unknown or no longer kept. */
-  get(id: string, options?: CallOptions): Promise<JobInfo | undefined>;
-  /** Waits for a job to end and returns its result. Requires `keepResultMs`. */
-  result(id: string, options?: WaitOptions): Promise<JobResult>;
+  get(id: string, options?: CallOptions): Promise<JobInfo<Out, ResultOut> | undefined>;
+  /**
+   * Waits for a job to end and returns its result. Requires `keepResultMs`. Throws INVALID if the
+   * schema refuses the stored result.
+   */
+  result(id: string, options?: WaitOptions): Promise<JobResult<ResultOut>>;
   /**
    * Cancels a job, and then its children. A waiting job never runs. A running job has its signal
    * aborted, and ends as cancelled even if its handler returns. A failed job is deleted.
@@ -172,18 +195,18 @@ export interface QueueHandle<In = unknown, Out = In> extends ClaimMethods<Out> {
    * Lists jobs as an async iterable. A job that changes state during the listing may be missed.
    * Cost: two round trips per 16 jobs.
    */
-  list(options?: ListOptions<JobState>): AsyncGenerator<Listed<JobInfo>, void>;
+  list(options?: ListOptions<JobState>): AsyncGenerator<Listed<JobInfo<Out, ResultOut>>, void>;
   /** Lists the children of a job. Yields nothing once the job has been deleted. */
-  children(
+  children<Result = unknown>(
     id: string,
-    options?: ListOptions<ChildInfo["state"]>,
-  ): AsyncGenerator<Listed<ChildInfo>, void>;
+    options?: ChildrenOptions<Result>,
+  ): AsyncGenerator<Listed<ChildInfo<NoInfer<Result>>>, void>;
   /**
    * Yields the job now and after each change, at most once a second, until the job ends. If the
    * job's record is deleted or replaced, the iteration ends without a final state or an error. Use
    * `result` to learn how a job ended.
    */
-  follow(id: string, options?: CallOptions): AsyncGenerator<JobInfo, void>;
+  follow(id: string, options?: CallOptions): AsyncGenerator<JobInfo<Out, ResultOut>, void>;
   /** Stops all workers from starting jobs until `resume` is called. */
   pause(options?: CallOptions): Promise<Accepted>;
   /** Lets the workers start jobs again. */
@@ -195,42 +218,24 @@ export interface QueueHandle<In = unknown, Out = In> extends ClaimMethods<Out> {
 }
 
 /** Returns the queue with this name or definition. Does no I/O. */
-export function queue<In, Out = In>(
+export function queue<In = unknown, Out = In>(
   on: OnCommitment,
-  given: QueueDefinition<In, Out>,
-): QueueHandle<In, Out>;
-export function queue<In, Out = In>(
-  on: OnCommitment,
-  name: Name,
-  options: QueueOptions<Out> & { readonly payload: StandardSchema<In, Out> },
-): QueueHandle<In, Out>;
-export function queue<T = unknown>(
-  on: OnCommitment,
-  name: Name,
-  options?: QueueOptions<JsonOf<T>>,
-): QueueHandle<T, JsonOf<T>>;
-export function queue(
-  on: OnCommitment,
-  given: QueueDefinition | Name,
+  given: QueueDefinition<In, Out> | Name,
   options?: QueueOptions<unknown>,
-): QueueHandle {
-  return new Queue(on, definitionOf(given, options), QUEUE);
+): QueueHandle<In, Out> {
+  return new Queue(on, definitionOf(given, options), QUEUE) as QueueHandle<In, Out>;
 }
 
 /**
  * Implements `QueueHandle`. Other primitives, such as the outbox, reuse it with their own `kind`.
  */
-export class Queue<In, Out, K extends string> extends Claims<Out> {
+export class Queue<K extends string> extends Claims<unknown> {
   readonly name: string;
   readonly #kind: K;
   readonly #on: PrimitiveObject;
-  readonly #definition: QueueDefinition<In, Out>;
+  readonly #definition: QueueDefinition;
 
-  constructor(
-    on: OnCommitment,
-    definition: QueueDefinition<In, Out>,
-    kind: Kind & { readonly name: K },
-  ) {
+  constructor(on: OnCommitment, definition: QueueDefinition, kind: Kind & { readonly name: K }) {
     const object = objectOf(on, kind, definition.name);
     super(object, definition);
     this.#kind = kind.name;
@@ -239,12 +244,12 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
     this.#definition = definition;
   }
 
-  add(payload: In, options: AddOptions = {}, extra?: never): Promise<Added> {
+  add(payload: unknown, options: AddOptions = {}, extra?: never): Promise<Added> {
     const operation = this.#on.itemName === "job" ? "add" : "publish";
     return traceSend(this.#on, operation, () => this.#add(payload, options, extra));
   }
 
-  async #add(payload: In, options: AddOptions, extra: undefined): Promise<Added> {
+  async #add(payload: unknown, options: AddOptions, extra: undefined): Promise<Added> {
     const on = this.#on;
     if (extra !== undefined) throw on.invalid("add got 3 arguments", "Call add(payload, options).");
     requireCallOptions(on.object, options, ADD_OPTIONS);
@@ -277,7 +282,7 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
     return { ok: true, duplicate: reply.is !== "added", id: id ?? number };
   }
 
-  work(handler: Handler<Out>, options: WorkOptions<RunningJob<Out>> = {}): Work {
+  work(handler: Handler<unknown>, options: WorkOptions<RunningJob<unknown>> = {}): Work {
     const [on, definition] = [this.#on, this.#definition];
     return startWorker(
       on,
@@ -287,7 +292,7 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
     );
   }
 
-  workBatches(handler: BatchHandler<Out>, options: BatchOptions<Out>): Work {
+  workBatches(handler: BatchHandler<unknown>, options: BatchOptions): Work {
     const names = { size: true, waitMs: true, signal: true, drainMs: true, onError: true };
     requireKnownOptions(this.#on.object, options, names);
     const { size, waitMs, ...shared } = options;
@@ -298,6 +303,16 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
   }
 
   async get(id: string, options?: CallOptions): Promise<JobInfo | undefined> {
+    const job = await this.#getStored(id, options);
+    return job && (await this.#typed(job));
+  }
+
+  #typed<J extends JobInfo>(job: J): Promise<J> {
+    const { payload, result } = this.#definition;
+    return withSchemas(job, job.state === "done" ? { payload, result } : { payload });
+  }
+
+  async #getStored(id: string, options?: CallOptions): Promise<JobInfo | undefined> {
     const found = await this.#find(id, options);
     return found === undefined ? undefined : infoOf(found);
   }
@@ -316,8 +331,12 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
     );
     if (end === "gone") return gone;
     if (end === undefined) return { ok: false, reason: "timeout", why: `${id} has not ended` };
-    if (end.is === "done") return { ok: true, value: end.result };
-    const failed = await this.get(formatJobNumber(found.name), call);
+    if (end.is === "done") {
+      const what = { item: `${this.#on.itemName} ${id}`, name: "its result" };
+      const value = await readResult(this.#on, what, this.#definition.result, end.result);
+      return { ok: true, value };
+    }
+    const failed = await this.#getStored(formatJobNumber(found.name), call);
     return { ok: false, reason: "failed", why: failed?.error ?? "the job failed" };
   }
 
@@ -382,35 +401,46 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
     const part = options?.state === undefined ? ranges.jobs : this.#letterOf(options.state);
     requireListOptions(this.#on, options, Object.keys(STATE_LETTERS));
     await waitForStaged(this.#on, { signal: options.signal, timeoutMs: options.timeoutMs });
-    yield* listItems(this.#on, options, {
+    const jobs = listItems(this.#on, options, {
       states: Object.keys(STATE_LETTERS),
       part,
       paging: LIST_PAGING,
       mayBeLarge: true,
       read: (kvs, call) =>
-        Promise.all(kvs.map(({ key }) => this.get(this.#numberAt(part, key), call))),
+        Promise.all(kvs.map(({ key }) => this.#getStored(this.#numberAt(part, key), call))),
     });
+    for await (const job of jobs) yield await this.#typed(job);
   }
 
-  async *children(id: string, options: ListOptions = {}): AsyncGenerator<Listed<ChildInfo>, void> {
-    requireListOptions(this.#on, options, CHILD_STATES);
+  async *children(
+    id: string,
+    options: ChildrenOptions = {},
+  ): AsyncGenerator<Listed<ChildInfo>, void> {
+    requireCallOptions(this.#on.object, options, { queue: 0, state: 0, limit: 0, after: 0 });
+    const { queue: given, ...listing } = options;
+    requireListOptions(this.#on, listing, CHILD_STATES);
+    const only = given === undefined ? undefined : definitionOf(given);
     const found = await this.#find(id, { signal: options.signal, timeoutMs: options.timeoutMs });
     if (found === undefined) return;
-    yield* listItems(this.#on, options, {
+    const children = listItems(this.#on, listing, {
       states: CHILD_STATES,
       part: ranges.children(found.name),
       paging: PAGING,
       mayBeLarge: true,
-      read: (kvs) => kvs.map(childOf),
+      read: (kvs) =>
+        kvs.map(childOf).map((child) => (only && child?.queue !== only.name ? undefined : child)),
     });
+    for await (const child of children)
+      yield child.state === "done" ? await withSchemas(child, { result: only?.result }) : child;
   }
 
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<JobInfo, void> {
     let number = id;
-    const read = async (): Promise<JobInfo | "gone"> => (await this.get(number, options)) ?? "gone";
+    const read = async (): Promise<JobInfo | "gone"> =>
+      (await this.#getStored(number, options)) ?? "gone";
     for await (const job of pollChanges(this.#on, options.signal, read, JSON.stringify)) {
       if (job === "gone") return;
-      yield job;
+      yield await this.#typed(job);
       if (job.endedAt !== undefined) return;
       number = job.number;
     }
@@ -426,7 +456,12 @@ export class Queue<In, Out, K extends string> extends Claims<Out> {
   async explain(options: CallOptions = {}): Promise<QueueExplanation<K>> {
     requireCallOptions(this.#on.object, options, {});
     const call = await waitForStaged(this.#on, options);
-    return await explainQueue(this.#kind, this.#on, (number) => this.get(number, options), call);
+    return await explainQueue(
+      this.#kind,
+      this.#on,
+      (number) => this.#getStored(number, options),
+      call,
+    );
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<QueueExplanation<K>, void> {

@@ -6,7 +6,10 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import type { Prepared, Task } from "../../kit/work-source.ts";
-import { type ChildInfo, childrenOf } from "./job-info.ts";
+import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { readResult, storedResult } from "../../kit/typed-values.ts";
+import { definitionOf } from "./definition.ts";
+import { type ChildInfo, type ChildQueue, childrenOf } from "./job-info.ts";
 import { LOG_LINES_MAX } from "./layout.ts";
 import { type OnSuccess, StagedChanges } from "./on-success.ts";
 import type { ClaimedJob } from "./claiming.ts";
@@ -41,13 +44,16 @@ export interface RunningJob<T> {
   /** Appends to the job's log. The last 100 lines are kept, each truncated to 1,000 characters. */
   readonly log: (line: string) => void;
   /**
-   * Returns the job's children and their results, in the order given to `add`. Cost: one round trip
-   * per 32 children.
+   * Returns the job's children and their results, in the order given to `add`. With `queue`, returns
+   * only the children in that queue, with its result type, and throws INVALID if its schema refuses a
+   * result. Cost: one round trip per 32 children.
    */
-  readonly children: () => Promise<readonly ChildInfo[]>;
+  readonly children: <Result = unknown>(
+    queue?: ChildQueue<Result>,
+  ) => Promise<readonly ChildInfo<NoInfer<Result>>[]>;
 }
 
-export type Handler<T> = (job: RunningJob<T>) => unknown;
+export type Handler<T, Result = unknown> = (job: RunningJob<T>) => Result | PromiseLike<Result>;
 
 export interface JobTask extends Task {
   readonly job: ClaimedJob;
@@ -67,7 +73,10 @@ const PROGRESS_BYTES_MAX = 65_536;
 export function prepareRun<T>(
   on: PrimitiveObject,
   { job, id, tokenBase }: JobTask,
-  payload: T,
+  {
+    payload,
+    resultSchema,
+  }: { readonly payload: T; readonly resultSchema: StandardSchema | undefined },
   signal: () => AbortSignal,
   onNotes: (notes: Report) => void,
 ): Prepared<RunningJob<T>, JobData> {
@@ -84,13 +93,17 @@ export function prepareRun<T>(
     progress: (given: unknown) => note({ value: progressOf(on, given) }),
     log: (line: string) =>
       note({ lines: [...(notes.lines ?? []), errorText(line)].slice(-LOG_LINES_MAX) }),
-    children: () => allChildren(on, name, signal()),
+    children: <Result>(queue?: ChildQueue<Result>) => allChildren(on, name, queue, signal()),
   });
   const dataOf = async (result: unknown): Promise<JobData | undefined> => {
-    const stored = toJsonData(job.hasResult && result, "result");
-    if ("problem" in stored) throw unstorableResult(stored.problem);
-    if (stored.value === undefined && staged === undefined) return undefined;
-    return { value: stored.value, changes: await staged?.finish() };
+    let value: unknown;
+    if (job.hasResult === true || resultSchema !== undefined) {
+      const stored = await storedResult("result", resultSchema, result);
+      if ("problem" in stored) throw unstorableResult(stored.problem);
+      value = job.hasResult && stored.value;
+    }
+    if (value === undefined && staged === undefined) return undefined;
+    return { value, changes: await staged?.finish() };
   };
   return { argument, dataOf };
 }
@@ -133,10 +146,23 @@ function progressOf(on: PrimitiveObject, given: unknown): unknown {
   throw on.invalid("progress is larger than 64 KiB", "Store large data elsewhere.");
 }
 
-async function allChildren(on: PrimitiveObject, name: string, signal: AbortSignal) {
-  const all = [];
-  for await (const child of childrenOf(on, name, {})) all.push(child);
+async function allChildren<Result>(
+  on: PrimitiveObject,
+  name: string,
+  queue: ChildQueue<Result> | undefined,
+  signal: AbortSignal,
+): Promise<readonly ChildInfo<Result>[]> {
+  const only = queue === undefined ? undefined : definitionOf(queue);
+  const all: ChildInfo[] = [];
+  for await (const child of childrenOf(on, name, {})) {
+    if (only !== undefined && child.queue !== only.name) continue;
+    if (child.state !== "done" || only?.result === undefined) all.push(child);
+    else {
+      const what = { item: `child ${child.number} of ${child.queue}`, name: "its result" };
+      all.push({ ...child, result: await readResult(on, what, only.result, child.result) });
+    }
+  }
   // If the claim was lost, the children's outcomes may have been deleted during the read.
   signal.throwIfAborted();
-  return all;
+  return all as ChildInfo<Result>[];
 }

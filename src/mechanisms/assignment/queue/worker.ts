@@ -212,6 +212,7 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
     const parsed = await validateWithSchema(this.#definition.payload, task.job.payload);
     if ("problem" in parsed)
       return { problem: `the payload does not match the worker's schema: ${parsed.problem}` };
-    return prepareRun(this.#on, task, parsed.value, signal, (notes) => this.noteProgress(notes));
+    const typed = { payload: parsed.value, resultSchema: this.#definition.result };
+    return prepareRun(this.#on, task, typed, signal, (notes) => this.noteProgress(notes));
   }
 }

@@ -6,6 +6,7 @@ import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
+import { type Mismatch, withSchemas } from "../../kit/typed-values.ts";
 import type { TopicDefinition } from "./definition.ts";
 import { partitionNumber } from "./layout.ts";
 import type { EventLines } from "./log.ts";
@@ -34,6 +35,12 @@ export interface TopicEvent<T = unknown> {
   readonly publishedAt: Date;
   /** How many events directly before this one were removed before this reader reached them. */
   readonly missed: number;
+}
+
+/** An event in a listing, which goes on after an event that the schema refuses. */
+export interface EventInfo<T = unknown> extends Omit<TopicEvent<T | undefined>, "missed"> {
+  /** The stored payload, if the schema of the definition refuses it. `payload` is then undefined. */
+  readonly mismatch?: { readonly payload?: Mismatch } | undefined;
 }
 
 type Named = Pick<PrimitiveObject, "object" | "invalid">;
@@ -130,4 +137,12 @@ export async function applySchema<Out>(
     `event ${position} of partition ${partition} does not match the schema: ${parsed.problem}`,
     `Widen the schema, or read this partition from position ${position + 1}.`,
   );
+}
+
+/** Applies the topic's schema to the events of a listing. */
+export async function* typedEvents<Typed>(
+  { payload }: Pick<TopicDefinition, "payload">,
+  events: AsyncIterable<EventInfo>,
+): AsyncGenerator<Typed, void> {
+  for await (const event of events) yield await withSchemas<Typed>(event, { payload });
 }

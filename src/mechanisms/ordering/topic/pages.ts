@@ -7,7 +7,7 @@ import { decodeCursor, encodeCursor, type Listed, type ListOptions } from "../..
 import { parseNumbers } from "../../kit/numbers.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
-import { parseEvent, requirePartitionNumber, type TopicEvent } from "./events.ts";
+import { parseEvent, requirePartitionNumber, type EventInfo, type TopicEvent } from "./events.ts";
 import { fetchExisting, fetchOrWait, readState } from "./fetch.ts";
 import { findStart, type From, requireFrom } from "./replay.ts";
 
@@ -51,7 +51,7 @@ export interface ListEventsOptions extends Omit<ListOptions, "state"> {
   readonly from?: From | undefined;
 }
 
-export type ListedEvent = Listed<Omit<TopicEvent, "missed">>;
+export type ListedEvent<T = unknown> = Listed<EventInfo<T>>;
 
 /** See `events` in `TopicHandle`. */
 export async function* listEvents(

@@ -23,7 +23,7 @@ export type {
   ResetOptions,
 } from "./consumer/operations.ts";
 export type { RetentionOptions, TopicDefinition, TopicOptions } from "./definition.ts";
-export type { EventRouting, TopicEvent } from "./events.ts";
+export type { EventInfo, EventRouting, TopicEvent } from "./events.ts";
 export type { PartitionInfo } from "./explanation.ts";
 export type { ListEventsOptions, ListedEvent } from "./pages.ts";
 export type { EventToPublish, Staged, TopicProducer, TopicPublishOptions } from "./producer.ts";

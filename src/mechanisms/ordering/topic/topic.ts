@@ -25,7 +25,7 @@ import {
   topicDefinitionOf,
   type TopicOptions,
 } from "./definition.ts";
-import type { TopicEvent } from "./events.ts";
+import { type TopicEvent, typedEvents } from "./events.ts";
 import { explainLog, type LogExplanation } from "./explanation.ts";
 import { readState } from "./fetch.ts";
 import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
@@ -83,8 +83,8 @@ export interface TopicHandle<In = unknown, Out = In> extends ConsumerMethods<Out
    * CANCELLED if the topic is deleted.
    */
   read(options?: ReplayOptions): AsyncGenerator<TopicEvent<Out>, void>;
-  /** Lists the events that exist, as they are stored: it does not apply the schema. */
-  events(options?: ListEventsOptions): AsyncGenerator<ListedEvent, void>;
+  /** Lists the events that exist. One that the schema refuses has `mismatch`. */
+  events(options?: ListEventsOptions): AsyncGenerator<ListedEvent<Out>, void>;
   /**
    * Changes the retention without publishing. It works on a full store. The next publish whose
    * definition has a retention replaces it.
@@ -138,7 +138,7 @@ export function topic(
     producer: (name, options) => producer.open(name, options),
     read: read as TopicHandle["read"],
     ...consumerMethods(on, definition),
-    events: (options) => listEvents(on, options),
+    events: (options) => typedEvents(definition, listEvents(on, options)),
     setRetention: async (given, options) => {
       const args = { prefix: on.prefix, retention: parseRetention(on.object, given) };
       return (await on.run(setRetention, args, options)) ? { ok: true } : notFound(on.object);

@@ -69,7 +69,7 @@ export type OutboxExplanation = QueueExplanation<"outbox">;
 const PUBLISH_OPTIONS = { id: true, tx: true, key: true, retry: true, attemptTimeoutMs: true };
 
 /** The inherited methods behave as they do on a queue. */
-export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle, Shared> {
+export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle<In, Out>, Shared> {
   /**
    * Publishes a message, unless an undelivered message has the same `id`. With `tx`, `duplicate` is
    * always false, because that check runs after the commit. Throws INVALID for an invalid payload.

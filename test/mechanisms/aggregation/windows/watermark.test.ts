@@ -1,6 +1,7 @@
 /** The watermark of a windows job under virtual time: idle partitions, late events and quiet input. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as z from "zod";
 import type { Window } from "../../../../src/sdk/index.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual, type Virtual } from "../../../../src/testing/index.ts";
@@ -192,4 +193,22 @@ test("[WND-6] without time, a window has the events published in it, and closes 
   const endAt = new Date(Number(startAt) + 60_000);
   const result = { key: "", startAt, endAt, value: { clicks: 2 } };
   assert.deepEqual(await payloadsOf(q, job.results), [result]);
+});
+
+test("[WND-2] the reader of a late event gets the output of the source's schema", async () => {
+  await using world = await virtual();
+  const source = define.topic("times", { payload: z.string().transform(Number) });
+  const job = define.windows("j", {
+    source,
+    window: MINUTE,
+    time: (timeMs) => timeMs,
+    delayMs: 0,
+    aggregate: ({ count }) => ({ count: count() }),
+  });
+  world.q.windows(job).work();
+  for (const time of ["61000", "5"]) {
+    await world.q.topic(source).publish(time);
+    await world.clock.advance(2_000);
+  }
+  assert.equal((await payloadsOf(world.q, job.late))[0]?.payload, 5);
 });

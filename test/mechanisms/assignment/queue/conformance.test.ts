@@ -3,7 +3,7 @@ import { variants } from "../../../conformance/variants.ts";
 import { onVariant } from "../../fixture.ts";
 import { claimByIdCases } from "./claim-cases.ts";
 import { flowCases } from "./flow-cases.ts";
-import { withQueues } from "./fixture.ts";
+import { withQueues, withWorkers } from "./fixture.ts";
 import {
   claimCases,
   completionCases,
@@ -12,6 +12,7 @@ import {
   reportCases,
   retryCases,
 } from "./job-cases.ts";
+import { schemaCases } from "./schema-cases.ts";
 
 const suites = [
   claimCases,
@@ -25,5 +26,13 @@ const suites = [
 ];
 
 for (const variant of variants) {
-  onVariant("queues", variant, (test) => suites.forEach((suite) => suite(withQueues(test))), 12);
+  onVariant(
+    "queues",
+    variant,
+    (test) => {
+      suites.forEach((suite) => suite(withQueues(test)));
+      schemaCases(withWorkers(test));
+    },
+    12,
+  );
 }

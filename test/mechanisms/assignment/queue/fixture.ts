@@ -49,6 +49,20 @@ export function withQueues(test: Test): QueueTest {
     });
 }
 
+export type WorkerTest = (
+  title: string,
+  body: (sessions: Sessions, working: { signal: AbortSignal; onError(): void }) => Promise<void>,
+) => void;
+
+/** Wraps `test` so that each test gets options for workers that are quiet, and stop after it. */
+export function withWorkers(test: Test): WorkerTest {
+  return (title, body) =>
+    test(title, async (sessions) => {
+      const stop = new AbortController();
+      await body(sessions, { signal: stop.signal, onError: () => {} }).finally(() => stop.abort());
+    });
+}
+
 export class TestQueue<T> {
   readonly definition: QueueDefinition<T>;
   /** The producer's handle. Workers use `remote`, which belongs to a second session. */

@@ -287,6 +287,21 @@ test("[TOP-14] a reader stops at an event that its schema refuses, and names it"
   await assert.rejects(eventsOf(strict), { code: "INVALID", message: /event 1 of partition 0/ });
 });
 
+test("[TOP-14] listings apply the schema, and show a payload that it refuses", async () => {
+  await using world = await virtual();
+  const loose = world.q.topic("t", { retry: { attempts: 1 }, onFailure: "dead-letter" });
+  await loose.publishMany([{ payload: "1" }, { payload: 2 }]);
+  loose.work(() => Promise.reject(new Error("down")), { group: "g", onError: () => {} });
+  await world.clock.advance(5_000);
+  const strict = world.q.topic("t", { payload: numbers(async () => {}) });
+  for (const listing of [strict.events(), strict.deadLetters()]) {
+    const seen = [];
+    for await (const { payload, mismatch } of listing)
+      seen.push(payload, mismatch?.payload?.stored);
+    assert.deepEqual(seen, [undefined, "1", 2, undefined]);
+  }
+});
+
 test("[TOP-4] invalid options are refused before anything is stored", async () => {
   await using world = await virtual();
   const { q } = world;

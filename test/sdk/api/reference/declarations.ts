@@ -83,6 +83,10 @@ function simplify(text: string): string {
     .replaceAll(/NoInfer<(\w+)>/g, "$1")
     .replaceAll(/(\w+<[\w, ]+>) & \1/g, "$1")
     .replaceAll(/(?<=<Out, |With<)object\b/g, "R") // the results of the earlier steps of a saga
+    .replaceAll("ChildJobs<Children, T>", "ChildJob[]")
+    .replaceAll(/StepResults<SchemasOf<Signals>, SchemasOf<Results>>/g, "JsonOf<Results>")
+    .replaceAll("InputOf<SchemasOf<Signals>[N]>", "Signals[N]")
+    .replaceAll(/SchemasOf<(\w+)>| & Declared<[^>]*>/g, "$1")
     .replaceAll("HasPeers", "Mesh")
     .replaceAll("OnCommitment", "Quorate")
     .replaceAll("; }", " }");

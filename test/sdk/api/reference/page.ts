@@ -29,7 +29,7 @@ export interface Subject extends Introduction {
 const COMMON_ERRORS = ["INVALID", "CLOSED", "TIMEOUT", "UNAVAILABLE", "ABORTED", "QUOTA"];
 /** The types that primitives.md describes, or that a user only passes on. */
 const SHARED_TYPES =
-  /^(Name|Listed|JsonOf|StandardSchema|SqlTransaction|Compare|Quorate|FencingToken|CallOptions|Optional|InputOf|Logger|Policy|Mesh|MeshTransport|MeshRegistry|Refused|Accepted|Steps|Promise|AsyncGenerator|AbortSignal|Date|Readonly|Record|\w+(Definition|Handle))$/;
+  /^(Name|Listed|JsonOf|StandardSchema|SqlTransaction|Compare|Quorate|FencingToken|CallOptions|Optional|InputOf|Result|Logger|Policy|Mesh|MeshTransport|MeshRegistry|Refused|Accepted|Steps|Promise|AsyncGenerator|AbortSignal|Date|Readonly|Record|\w+(Definition|Handle))$/;
 const DEFAULT = /\s*\bDefault:?\s((?:[^.]|\.(?=\S))+)\.(?=\s|$)/;
 const COST = /\s*\bCost( (?:per|for|of) [^:.]+)?:\s([^]*?)(?=\n\n|\s+(?:Errors:|Throws )|$)/;
 /** The signatures that need a cost. Loops on a mesh do no I/O of their own. */

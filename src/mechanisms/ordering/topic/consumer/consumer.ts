@@ -5,6 +5,7 @@ import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
 import type { Accepted, Deleted } from "../../../kit/results.ts";
 import type { Work } from "../../../kit/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
+import { typedEvents } from "../events.ts";
 import * as operations from "./operations.ts";
 import { type AckOptions, ackPosition, type Consumed } from "./read.ts";
 import { type ConsumeOptions, consumePage } from "./read.ts";
@@ -64,7 +65,7 @@ export interface ConsumerMethods<T> {
   /** Lists the events that groups have given up, with their attempts. They stay until you act. */
   deadLetters(
     options?: operations.DeadLetterOptions,
-  ): AsyncGenerator<Listed<operations.DeadLetter>, void>;
+  ): AsyncGenerator<Listed<operations.DeadLetter<T>>, void>;
   /**
    * Gives dead letters one more attempt in their own group, ahead of newer events. Other groups do
    * not get them again. A letter is deleted when its attempt succeeds.
@@ -93,7 +94,7 @@ export function consumerMethods<T>(
     deleteGroup: (group, options) => operations.deleteGroup(on, group, options),
     retry: (group, event) => operations.retryOrSkip(on, "retry", group, event),
     skip: (group, event) => operations.retryOrSkip(on, "skip", group, event),
-    deadLetters: (options) => operations.listLetters(on, options),
+    deadLetters: (options) => typedEvents(definition, operations.listLetters(on, options)),
     redrive: (group, options) => operations.redrive(on, group, options),
     discard: (group, options) => operations.discard(on, group, options),
   };

@@ -13,7 +13,7 @@ import { type PrimitiveObject, type Refused, withObjectName } from "../../../kit
 import { readPages } from "../../../kit/pages.ts";
 import { type Accepted, type Deleted, deleteResult, notFound } from "../../../kit/results.ts";
 import { asIndefinite } from "../../../kit/retry-waiting.ts";
-import { parseEvent, requirePartitionNumber, type TopicEvent } from "../events.ts";
+import { parseEvent, requirePartitionNumber, type EventInfo } from "../events.ts";
 import { readState } from "../fetch.ts";
 import { requirePartition } from "../log.ts";
 import { type LetterFilter, letterPart, letterRecord, LETTERS } from "./letters.ts";
@@ -54,7 +54,7 @@ export interface DeadLetterOptions extends ListOptions<DeadLetter["state"]> {
   readonly group?: string | undefined;
 }
 
-export interface DeadLetter extends Omit<TopicEvent, "missed"> {
+export interface DeadLetter<T = unknown> extends EventInfo<T> {
   readonly group: string;
   /** `redriven`: it waits for a worker of its group. */
   readonly state: (typeof LETTER_STATES)[number];
