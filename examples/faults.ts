@@ -46,19 +46,19 @@ export class Faults {
     // `connect` fails during an outage, so no process may be starting then. Waiting before the other
     // faults too keeps a slow machine from spending a long run on startups.
     if (this.#waitsForRestarts && !this.#processes.every(({ isReady }) => isReady)) return false;
-    const turn = (counts.kills + counts.pauses + counts.outages + counts.partitions) % 10;
+    const phase = (counts.kills + counts.pauses + counts.outages + counts.partitions) % 10;
     const victims = [...this.#processes, ...servers].filter((each) => each !== this.#paused);
-    if (this.#network !== undefined && (turn === 0 || turn === 3 || turn === 6)) {
-      this.#network.partition(AWAY_MS, turn !== 0);
+    if (this.#network !== undefined && (phase === 0 || phase === 3 || phase === 6)) {
+      this.#network.partition(AWAY_MS, phase !== 0);
       counts.partitions++;
-    } else if (this.#isLong && turn === 4 && takeAway !== undefined) {
+    } else if (this.#isLong && phase === 4 && takeAway !== undefined) {
       await this.#pausing;
       await takeAway(AWAY_MS, this.#processes);
       counts.outages++;
-    } else if (this.#isLong && (turn === 1 || turn === 7)) {
+    } else if (this.#isLong && (phase === 1 || phase === 7)) {
       await this.#pausing;
       // The first pause of each round hits a process of the example, and the second any program.
-      const others = turn === 1 ? [] : servers.filter((each) => "pause" in each);
+      const others = phase === 1 ? [] : servers.filter((each) => "pause" in each);
       const victim = pick([...this.#processes, ...others]);
       this.#paused = victim;
       this.#pausing = victim?.pause?.(AWAY_MS).then(() => (this.#paused = undefined));

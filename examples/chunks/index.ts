@@ -71,8 +71,8 @@ async function forEach<T>(items: readonly T[], step: (item: T) => Promise<void>)
 
 /** Stores each of the user's files in both layouts. Until `stop`, it also generates load. */
 async function use(users: Users, own: Map<string, Buffer>, stop: AbortSignal): Promise<void> {
-  const repeat = async (pauseMs: number, step: (turn: number) => Promise<void>): Promise<void> => {
-    for (let turn = 0; !stop.aborted; await sleep(pauseMs)) await step(turn++);
+  const repeat = async (pauseMs: number, step: (round: number) => Promise<void>): Promise<void> => {
+    for (let round = 0; !stop.aborted; await sleep(pauseMs)) await step(round++);
   };
   const shareLog = async (_: unknown, at: number): Promise<void> => {
     const name = `log-${at}`;
@@ -82,9 +82,9 @@ async function use(users: Users, own: Map<string, Buffer>, stop: AbortSignal): P
     await Promise.all([reader, ...Array.from({ length: WRITERS_PER_LOG }, writer)]);
   };
   const storeNew = (layout: Layout): Promise<void> =>
-    repeat(700, async (turn) => {
-      const size = randomInt(turn % 8 === 1 ? 3 * CHUNK_BYTES : CHUNK_BYTES / 8);
-      await users.store(`${layout}-${turn}`, layout, randomBytes(size));
+    repeat(700, async (round) => {
+      const size = randomInt(round % 8 === 1 ? 3 * CHUNK_BYTES : CHUNK_BYTES / 8);
+      await users.store(`${layout}-${round}`, layout, randomBytes(size));
     });
   const storeOwn = (layout: Layout): Promise<void> =>
     forEach([...own], ([path, content]) => users.store(layout + path, layout, content));

@@ -25,12 +25,12 @@ interface Lease {
 
 export function primary(q: Quorate, port: number, master: () => MasterApi): PrimaryApi {
   const leases = new Map<string, Lease>();
-  const turns = new Map<string, Promise<unknown>>();
+  const lastSteps = new Map<string, Promise<unknown>>();
 
   /** Runs the steps of one chunk in order, and ends its lease if one fails. */
-  function inTurn<T>(id: string, step: () => Promise<T>): Promise<T> {
-    const result = (turns.get(id) ?? Promise.resolve()).then(step);
-    turns.set(
+  function inOrder<T>(id: string, step: () => Promise<T>): Promise<T> {
+    const result = (lastSteps.get(id) ?? Promise.resolve()).then(step);
+    lastSteps.set(
       id,
       result.catch(() => endLease(id)),
     );
@@ -50,7 +50,7 @@ export function primary(q: Quorate, port: number, master: () => MasterApi): Prim
     try {
       const lease = await startVersion(id, held);
       leases.set(id, lease);
-      setTimeout(() => inTurn(id, async () => leases.get(id) === lease && endLease(id)), LEASE_MS);
+      setTimeout(() => inOrder(id, async () => leases.get(id) === lease && endLease(id)), LEASE_MS);
       return lease;
     } catch (error) {
       await held.release();
@@ -99,7 +99,7 @@ export function primary(q: Quorate, port: number, master: () => MasterApi): Prim
   }
 
   return {
-    append: (id, record) => inTurn(id, () => append(id, record)),
-    repair: (id) => inTurn(id, () => takeLease(id).then(() => endLease(id))),
+    append: (id, record) => inOrder(id, () => append(id, record)),
+    repair: (id) => inOrder(id, () => takeLease(id).then(() => endLease(id))),
   };
 }

@@ -54,14 +54,14 @@ const example: Example = {
     const violations: string[] = [];
     const calm: Search[] = [];
     const withFaults: Search[] = [];
-    let turns = 0;
+    let queriesSent = 0;
 
     const searchOnce = async (into: Search[]): Promise<void> => {
-      const turn = turns++;
-      const mode = turn % 2 === 0 ? "plain" : "hedged";
-      const word = WORDS[turn % WORDS.length] ?? "";
+      const queryNumber = queriesSent++;
+      const mode = queryNumber % 2 === 0 ? "plain" : "hedged";
+      const word = WORDS[queryNumber % WORDS.length] ?? "";
       const beganMs = performance.now();
-      const found = await ask(ports[turn % ports.length] ?? 0, mode, word);
+      const found = await ask(ports[queryNumber % ports.length] ?? 0, mode, word);
       if (found === undefined) return;
       const { hits, missing } = found;
       into.push({ mode, ms: performance.now() - beganMs, isComplete: missing.length === 0 });

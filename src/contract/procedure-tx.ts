@@ -16,8 +16,8 @@ import type { Bytes } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
 import { fail, failure, QuorateError } from "../base/errors.ts";
 import { COMMIT_REVISION } from "./commit-revision.ts";
-import type { DueScope } from "./due.ts";
-import { dueKey, dueValue } from "./due.ts";
+import type { DeadlineScope } from "./deadline.ts";
+import { deadlineKey, deadlineValue } from "./deadline.ts";
 import type {
   CommitRevision,
   Procedure,
@@ -50,9 +50,9 @@ export interface ReadSource {
   /** Throws if the caller may only read. Absent if every caller may write. */
   authorizeWrite?(): void;
   /** Throws unless the caller may set and cancel deadlines of `object`. Absent if everyone may. */
-  authorizeDue?(object: Bytes): void;
+  authorizeDeadline?(object: Bytes): void;
   /** Returns the caller's permissions below `prefix`, or undefined if they cover all of it. */
-  scopeWithin?(prefix: Bytes): DueScope | undefined;
+  scopeWithin?(prefix: Bytes): DeadlineScope | undefined;
 }
 
 /**
@@ -103,7 +103,7 @@ export class ProcedureTx implements Tx {
     if (this.#exceeded !== undefined) throw this.#exceeded;
     return [...this.#writes.values()];
   }
-  /** The keys of the timers that this transaction set with `due` or removed with `cancelDue`. */
+  /** The keys of the deadlines that this transaction set or cancelled. */
   get deadlines(): ReadonlySet<Bytes> {
     return this.#deadlines;
   }
@@ -159,25 +159,25 @@ export class ProcedureTx implements Tx {
     this.#write({ kind: "delete", key });
   }
 
-  due<A>(
+  setDeadline<A>(
     atMs: number,
     object: string,
     procedure: ProcedureName<A>,
     args: A,
     prefix: Bytes = "" as Bytes,
   ): void {
-    this.#checkDue(atMs, object);
+    this.#checkDeadline(atMs, object);
     requireBytes(prefix, "prefix");
     // Keys store whole milliseconds. Round a future deadline up so that it never fires early. Round
     // any other deadline down so that it fires at once.
-    const key = dueKey(atMs > this.now ? Math.ceil(atMs) : atMs, object);
-    this.put(key, dueValue(procedure, args, prefix, this.#source.scopeWithin?.(prefix)));
+    const key = deadlineKey(atMs > this.now ? Math.ceil(atMs) : atMs, object);
+    this.put(key, deadlineValue(procedure, args, prefix, this.#source.scopeWithin?.(prefix)));
     this.#deadlines.add(key);
   }
 
-  cancelDue(atMs: number, object: string): void {
-    this.#checkDue(atMs, object);
-    for (const key of [dueKey(atMs, object), dueKey(Math.ceil(atMs), object)]) {
+  cancelDeadline(atMs: number, object: string): void {
+    this.#checkDeadline(atMs, object);
+    for (const key of [deadlineKey(atMs, object), deadlineKey(Math.ceil(atMs), object)]) {
       this.delete(key);
       this.#deadlines.add(key);
     }
@@ -206,11 +206,11 @@ export class ProcedureTx implements Tx {
   /** Called when the transaction's write to `key` changes. Undefined stands for no write. */
   protected replaced?(key: Bytes, before?: Write, after?: Write): void;
 
-  #checkDue(atMs: number, object: string): void {
+  #checkDeadline(atMs: number, object: string): void {
     if (typeof atMs !== "number" || Number.isNaN(atMs))
       throw this.#invalid("names a deadline whose time is not a number");
     const key = requireBytes(object, "key");
-    this.#source.authorizeDue?.(key);
+    this.#source.authorizeDeadline?.(key);
   }
 
   #write(write: Write): void {

@@ -81,19 +81,19 @@ export interface Tx {
    * not stay connected. The caller needs write permission on the key `object`, and `procedure` runs
    * with the permissions that the caller has now.
    */
-  due<A>(
+  setDeadline<A>(
     atMs: number,
     object: string,
     procedure: ProcedureName<A>,
     args: A,
     /**
      * An optional prefix for the keys that `procedure` uses. It does not apply to the key of the
-     * timer itself.
+     * deadline itself.
      */
     prefix?: Bytes,
   ): void;
-  /** Cancels the deadline that `due` set for the same time and object. */
-  cancelDue(atMs: number, object: string): void;
+  /** Cancels the deadline that `setDeadline` set for the same time and object. */
+  cancelDeadline(atMs: number, object: string): void;
   /** Calls `step`. If it throws, undoes its writes and deadlines, and rethrows the error. */
   atomically<T>(step: () => T): T;
   /**
@@ -129,7 +129,7 @@ export interface Procedure<A, R> {
 }
 
 /**
- * Identifies a procedure without including its code. This is enough to schedule it with `tx.due`.
+ * Identifies a procedure without including its code. This is enough to schedule it with `tx.setDeadline`.
  */
 export type ProcedureName<A> = Omit<Procedure<A, unknown>, "run">;
 

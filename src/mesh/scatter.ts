@@ -99,7 +99,7 @@ export async function gather<Part extends number | string, T>(
     checked.map(async ([part, replicas]): Promise<Outcome<Part, T>> => {
       try {
         if (replicas.length === 0) throw noReplica(`${object}, part ${part}`);
-        const value = await policy.run(inTurn(replicas), { timeoutMs, signal: stop.signal });
+        const value = await policy.run(inRotation(replicas), { timeoutMs, signal: stop.signal });
         if (++succeeded === quorum && quorum < parts.length) stop.abort(notNeeded(object));
         return { part, value };
       } catch (error) {
@@ -119,7 +119,7 @@ export async function gather<Part extends number | string, T>(
 }
 
 /** Returns a function that sends each attempt to the next idle replica. */
-function inTurn<T>(replicas: readonly ScatterReplica<T>[]): ScatterReplica<T> {
+function inRotation<T>(replicas: readonly ScatterReplica<T>[]): ScatterReplica<T> {
   /** The replica that has waited longest for an attempt comes first. */
   const line = replicas.map((call) => ({ call, running: 0 }));
   let untried = replicas.length;

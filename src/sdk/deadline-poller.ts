@@ -19,9 +19,15 @@
 import type { Bytes } from "../base/bytes.ts";
 import { after } from "../base/bytes.ts";
 import { asFailure, QuorateError } from "../base/errors.ts";
-import { DueFailures } from "../contract/due-failures.ts";
-import type { FireArgs } from "../contract/due.ts";
-import { DUE_END, DUE_PREFIX, dueTime, fireDue, parseDue } from "../contract/due.ts";
+import { DeadlineFailures } from "../contract/deadline-failures.ts";
+import type { FireArgs } from "../contract/deadline.ts";
+import {
+  DEADLINE_END,
+  DEADLINE_PREFIX,
+  deadlineTime,
+  fireDeadline,
+  parseDeadline,
+} from "../contract/deadline.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { Procedure } from "../contract/procedure.ts";
@@ -44,7 +50,7 @@ const PAGE = 32;
 
 const procedures = procedureSet(allProcedures);
 
-interface Due {
+interface ListedDeadline {
   readonly key: Bytes;
   readonly modRevision: number;
   readonly inMs: number;
@@ -55,18 +61,18 @@ interface Due {
 interface Poller {
   readonly keyspace: Keyspace;
   readonly signal: AbortSignal;
-  readonly failures: DueFailures;
+  readonly failures: DeadlineFailures;
   readonly logger: CommitmentLayer["logger"];
 }
 
 const readEarliest = procedure(
-  "ordering/due/front@1",
+  "ordering/deadline/front@1",
   (tx, { from, limit }: { readonly from: Bytes; readonly limit: number }) =>
-    tx.range(from, DUE_END, { limit }).map((kv): Due => ({
+    tx.range(from, DEADLINE_END, { limit }).map((kv): ListedDeadline => ({
       key: kv.key,
       modRevision: kv.modRevision,
       // A key without a time counts as due, so that it is reported and then skipped.
-      inMs: (dueTime(kv.key) || 0) - tx.now,
+      inMs: (deadlineTime(kv.key) || 0) - tx.now,
       ignoresRevisions: ignoresRevisions(kv),
     })),
   () => "due front",
@@ -76,7 +82,7 @@ const readEarliest = procedure(
  * Deadlines of the same object would conflict if they were committed separately. Giving them the
  * same `contention` key batches them into shared commits.
  */
-const fire = { ...fireDue(procedures), contention: () => "due" };
+const fire = { ...fireDeadline(procedures), contention: () => "due" };
 
 /** An executor runs these for the pollers of other clients, so that they do not conflict with it. */
 export const pollerProcedures: readonly Procedure<never, unknown>[] = [readEarliest, fire];
@@ -97,7 +103,7 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
     closed.abort();
     pause.abort();
   });
-  const poller = { keyspace, signal, logger, failures: new DueFailures() };
+  const poller = { keyspace, signal, logger, failures: new DeadlineFailures() };
   let retrying: Promise<void> | undefined;
   let looping: Promise<void> | undefined;
   let isPolling = false;
@@ -109,14 +115,15 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
   /** Polls once. Returns the time until this client should process the next deadline, in ms. */
   const poll = async (): Promise<number> => {
     if (keyspace.isReadOnly?.() === true) return Infinity;
-    const [first] = (await keyspace.run(readEarliest, { from: DUE_PREFIX, limit: 1 }, { signal }))
-      .result;
+    const [first] = (
+      await keyspace.run(readEarliest, { from: DEADLINE_PREFIX, limit: 1 }, { signal })
+    ).result;
     const hasMoved = first?.key !== firstKey;
     firstKey = first?.key;
     const waitMs = (first?.inMs ?? Infinity) + (isInCharge ? 0 : TAKEOVER_MS);
     if (!isInCharge && hasMoved) return Math.max(waitMs, TAKEOVER_MS);
     if (waitMs > 0) return waitMs;
-    const { lead, nextInMs } = await fireDueRecords(poller);
+    const { lead, nextInMs } = await fireDeadlines(poller);
     if (lead !== 0) isInCharge = lead > 0;
     if (lead <= 0) return nextInMs;
     firedAt = idleClock.monotonicMs();
@@ -156,12 +163,12 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
  * Processes all expired deadlines, but stops early if another client is faster. The returned `lead`
  * is the number that this client processed, minus the number that other clients processed first.
  */
-async function fireDueRecords(
+async function fireDeadlines(
   poller: Poller,
 ): Promise<{ readonly lead: number; readonly nextInMs: number }> {
   const { keyspace, signal, failures } = poller;
   let lead = 0;
-  for (let from = DUE_PREFIX; ;) {
+  for (let from = DEADLINE_PREFIX; ;) {
     const { result: records } = await keyspace.run(readEarliest, { from, limit: PAGE }, { signal });
     const due = records.filter(({ inMs }) => inMs <= 0);
     const before = lead;
@@ -193,7 +200,11 @@ async function retryFailed(poller: Poller): Promise<void> {
 /** Fires one record, and logs it if it fails. Throws if the fault lies with the backend. */
 async function fireRecord(
   { keyspace, signal, failures, logger }: Poller,
-  { key, modRevision, ignoresRevisions }: FireArgs & Partial<Pick<Due, "ignoresRevisions">>,
+  {
+    key,
+    modRevision,
+    ignoresRevisions,
+  }: FireArgs & Partial<Pick<ListedDeadline, "ignoresRevisions">>,
 ): Promise<"fired" | "gone" | "early" | "failed"> {
   const record = { key, modRevision };
   try {
@@ -213,7 +224,7 @@ async function fireRecord(
 
 function ignoresRevisions({ key, value }: KeyValue): true | undefined {
   try {
-    return procedures.get(parseDue(key, value).procedure)?.ignoresRevisions;
+    return procedures.get(parseDeadline(key, value).procedure)?.ignoresRevisions;
   } catch {
     // Ignore a deadline record that cannot be decoded. It fails later, when it is processed,
     // without affecting other deadlines.

@@ -4,7 +4,7 @@
  */
 import { after } from "../base/bytes.ts";
 import { prng } from "../base/prng.ts";
-import { DUE_PREFIX, dueKey, fireDue } from "../contract/due.ts";
+import { DEADLINE_PREFIX, deadlineKey, fireDeadline } from "../contract/deadline.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { procedureSet } from "../contract/procedure.ts";
@@ -94,14 +94,14 @@ export async function openReplica(
  * reservation that expired while the store was closed.
  */
 async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
-  const fire = fireDue(procedureSet(allProcedures));
+  const fire = fireDeadline(procedureSet(allProcedures));
   const overdue = {
     kind: "range",
-    end: dueKey(time, ""),
+    end: deadlineKey(time, ""),
     limit: OVERDUE_PAGE,
     skipCount: true,
   } as const;
-  for (let from = DUE_PREFIX; ;) {
+  for (let from = DEADLINE_PREFIX; ;) {
     const { kvs } = await keyspace.call({ ...overdue, key: from });
     const last = kvs.at(-1);
     if (last === undefined) return;

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import type { Bytes } from "../../src/base/bytes.ts";
 import { prng } from "../../src/base/prng.ts";
-import { dueTime } from "../../src/contract/due.ts";
+import { deadlineTime } from "../../src/contract/deadline.ts";
 import { OPEN_END } from "../../src/contract/requests.ts";
 import { calls } from "../../src/protocol/calls.ts";
 import { inputSchema } from "../../src/protocol/json-schema.ts";
@@ -56,7 +56,7 @@ export async function fuzz(secured: Secured, count: number): Promise<Record<numb
       const keys = await othersKeys(q);
       return (
         !keys.some(
-          (key) => key.startsWith("due/") && dueTime(key as Bytes) < Date.now() + QUIET_MS,
+          (key) => key.startsWith("due/") && deadlineTime(key as Bytes) < Date.now() + QUIET_MS,
         ) && keys
       );
     },

@@ -4,7 +4,13 @@ import { test, type TestContext } from "node:test";
 import { openHttp } from "../../src/backends/http/http.ts";
 import { type Bytes, utf8 } from "../../src/base/bytes.ts";
 import type { HttpPost } from "../../src/base/ports/http.ts";
-import { DUE_END, DUE_PREFIX, dueKey, FIRE_DUE, parseDue } from "../../src/contract/due.ts";
+import {
+  DEADLINE_END,
+  DEADLINE_PREFIX,
+  deadlineKey,
+  FIRE_DEADLINE,
+  parseDeadline,
+} from "../../src/contract/deadline.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { Procedure } from "../../src/contract/procedure.ts";
 import type { Request as Call, TxnOperation } from "../../src/contract/requests.ts";
@@ -100,17 +106,21 @@ test("[HTB-10] ranges, compares, nested transactions and watches end at the name
   ]);
 });
 
-test("[HTB-10] procedures and their deadlines stay in the namespace, away from the due index", async (t) => {
+test("[HTB-10] procedures and their deadlines stay in the namespace, away from the deadline index", async (t) => {
   const { store, root, as } = await setUp(t);
   const q = await as("write.a");
   assert.ok((await q.namespace("b").lock("l").lease({ ttlMs: 60_000 })).ok);
   assert.equal((await store.namespace("a").namespace("b").lock("l").explain()).holders.length, 1);
-  await q.commitment.keyspace.call(put(dueKey(0, "forged")));
-  await q.commitment.keyspace.call({ kind: "deleteRange", key: DUE_PREFIX, end: DUE_END });
+  await q.commitment.keyspace.call(put(deadlineKey(0, "forged")));
+  await q.commitment.keyspace.call({
+    kind: "deleteRange",
+    key: DEADLINE_PREFIX,
+    end: DEADLINE_END,
+  });
   const { kvs } = await root.call({ kind: "range", ...EVERYTHING });
   const outside = kvs.filter(({ key }) => !key.startsWith("ns/a/ns/b/"));
   assert.deepEqual(
-    outside.map(({ key, value }) => parseDue(key, value).prefix),
+    outside.map(({ key, value }) => parseDeadline(key, value).prefix),
     ["ns/a/ns/b/"],
   );
 });
@@ -172,7 +182,7 @@ test("[HTB-12] [MOVE-10] the route refuses what concerns the whole store, and hi
   ];
   for (const request of refused) await failsWith(keyspace.call(request), "PERMISSION_DENIED");
   const ofDeadlines = allProcedures.filter(({ isDeadline }) => isDeadline).map(({ name }) => name);
-  for (const procedure of [FIRE_DUE, "constructor", ...ofDeadlines])
+  for (const procedure of [FIRE_DEADLINE, "constructor", ...ofDeadlines])
     await failsWith(
       keyspace.call({ kind: "run", procedure, args: utf8("{}") }),
       "PROCEDURE_UNKNOWN",

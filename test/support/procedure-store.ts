@@ -4,7 +4,7 @@
  */
 import type { Bytes } from "../../src/base/bytes.ts";
 import { encodeResult } from "../../src/contract/commit-revision.ts";
-import { DUE_PREFIX, dueTime, fireDue } from "../../src/contract/due.ts";
+import { DEADLINE_PREFIX, deadlineTime, fireDeadline } from "../../src/contract/deadline.ts";
 import { decodeData } from "../../src/contract/json-data.ts";
 import type { Procedure, TxRangeOptions } from "../../src/contract/procedure.ts";
 import { procedureSet } from "../../src/contract/procedure.ts";
@@ -12,7 +12,7 @@ import type { KeyValue } from "../../src/contract/requests.ts";
 import { ProcedureTx } from "../../src/contract/procedure-tx.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";
 
-const fire = fireDue(procedureSet(allProcedures));
+const fire = fireDeadline(procedureSet(allProcedures));
 
 export class ProcedureStore {
   readonly kvs = new Map<Bytes, KeyValue>();
@@ -65,7 +65,8 @@ export class ProcedureStore {
   fire(matches: (key: Bytes) => boolean): void {
     for (;;) {
       const due = [...this.kvs.values()].find(
-        ({ key }) => key.startsWith(DUE_PREFIX) && dueTime(key) <= this.now && matches(key),
+        ({ key }) =>
+          key.startsWith(DEADLINE_PREFIX) && deadlineTime(key) <= this.now && matches(key),
       );
       if (due === undefined) return;
       this.run(fire, { key: due.key, modRevision: due.modRevision });

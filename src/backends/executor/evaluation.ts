@@ -13,7 +13,7 @@ import { after } from "../../base/bytes.ts";
 import { fail, failure, QuorateError } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
-import { withKeyPrefix } from "../../contract/due.ts";
+import { withKeyPrefix } from "../../contract/deadline.ts";
 import { decodeData } from "../../contract/json-data.ts";
 import type { Procedure, TxRangeOptions } from "../../contract/procedure.ts";
 import { READ_BYTES_MAX } from "../../contract/procedure.ts";

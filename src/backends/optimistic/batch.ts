@@ -16,7 +16,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { Failure } from "../../base/errors.ts";
-import { withKeyPrefix } from "../../contract/due.ts";
+import { withKeyPrefix } from "../../contract/deadline.ts";
 import { decodeData } from "../../contract/json-data.ts";
 import type { CommitRevision, Procedure } from "../../contract/procedure.ts";
 import type { Compare, KeyValue } from "../../contract/requests.ts";

@@ -8,7 +8,7 @@
  */
 import { createHash } from "node:crypto";
 import { type Bytes, EMPTY, text } from "../../base/bytes.ts";
-import { DUE_PREFIX } from "../../contract/due.ts";
+import { DEADLINE_PREFIX } from "../../contract/deadline.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { carry, sessionTtlOf } from "./carry.ts";
 import type { Batch, Row, SideKind, Table } from "./side.ts";
@@ -71,7 +71,7 @@ export class Survey {
     if (key.length > this.longestKey.length) this.longestKey = key;
     if (bytes > this.largest.bytes) this.largest = { key, bytes };
     if (lease !== 0n) this.leasedKeys++;
-    if (key.startsWith(DUE_PREFIX) && hasScope(value)) this.scopedDeadlines++;
+    if (key.startsWith(DEADLINE_PREFIX) && hasScope(value)) this.scopedDeadlines++;
     const numbers = [createRevision, modRevision, version, lease, key.length].join();
     this.#addHash(`${numbers} ${key}${value}`, "latin1");
   }

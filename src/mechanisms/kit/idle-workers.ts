@@ -124,7 +124,7 @@ export class IdleWorkers {
   }
 
   #storeWithCheck(worker: string, lateAt: number): void {
-    this.#tx.due(lateAt, this.#prefix, checkAwaited, { prefix: this.#prefix });
+    this.#tx.setDeadline(lateAt, this.#prefix, checkAwaited, { prefix: this.#prefix });
     this.#store({ worker, lateAt, checkAt: lateAt });
   }
 

@@ -1,6 +1,6 @@
 /**
  * Deletes the expired entries under a prefix, page by page. All entries share one deadline in the
- * due index.
+ * deadline index.
  *
  * Invariants:
  * - I1 While any entry has an expiry time, a sweep is scheduled. A marker key, equal to the prefix,
@@ -78,7 +78,7 @@ export function sweepProcedure(
       }
       const last = kvs.at(-1);
       if (last !== undefined && more)
-        tx.due(tx.now, prefix, sweep, { prefix, from: last.key, kept, leftMs });
+        tx.setDeadline(tx.now, prefix, sweep, { prefix, from: last.key, kept, leftMs });
       else if (kept > 0) next(tx.now + leftMs / kept);
       // Keep the marker of large entries until a sweep finds the range empty.
       else if (hasLarge && kvs.length > 0) next(tx.now + PAUSE_MS);
@@ -106,7 +106,7 @@ export function sweepLater(
     return scheduleSweep(tx, sweep, prefix, atMs, { hasLarge: false, earliestAt: 0 });
   const wantedAt = Math.max(atMs, marker.earliestAt, tx.now + PAUSE_MS_MIN);
   if (!(marker.dueAt - tx.now > EARLIER_FACTOR * (wantedAt - tx.now))) return;
-  tx.cancelDue(marker.dueAt, prefix);
+  tx.cancelDeadline(marker.dueAt, prefix);
   scheduleSweep(tx, sweep, prefix, wantedAt, marker);
 }
 
@@ -148,7 +148,7 @@ function scheduleSweep(
   // Without a minimum delay, each short-lived entry would cause its own sweep.
   const dueAt = Math.ceil(Math.max(atMs, tx.now + PAUSE_MS_MIN));
   putMarker(tx, prefix, { ...marker, dueAt });
-  tx.due(dueAt, prefix, sweep, { prefix, from: prefix, kept: 0, leftMs: 0 });
+  tx.setDeadline(dueAt, prefix, sweep, { prefix, from: prefix, kept: 0, leftMs: 0 });
 }
 
 /** The value of the marker key, stored as three numbers. */

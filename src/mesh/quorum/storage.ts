@@ -58,7 +58,7 @@ export class Storage {
   readonly #on: PrimitiveObject;
   readonly #peers: Peers;
   readonly #observe: (key: string, stored: Stored) => void;
-  readonly #turns = new Map<string, Promise<unknown>>();
+  readonly #lastChanges = new Map<string, Promise<unknown>>();
   #pending = 0;
 
   /** `observe` gets each state of a key that a change reads or writes, in order. */
@@ -103,20 +103,20 @@ export class Storage {
       throw fail("OVERLOADED", { object: this.#on.object, what, remedy: "Write more slowly." });
     }
     const run = (): Promise<void> => this.#change(key, next);
-    const turn = this.#turns.get(key)?.then(run, run) ?? run();
-    this.#turns.set(key, turn);
+    const change = this.#lastChanges.get(key)?.then(run, run) ?? run();
+    this.#lastChanges.set(key, change);
     this.#pending++;
     try {
-      await turn;
+      await change;
     } finally {
       this.#pending--;
-      if (this.#turns.get(key) === turn) this.#turns.delete(key);
+      if (this.#lastChanges.get(key) === change) this.#lastChanges.delete(key);
     }
   }
 
   /** Resolves when the changes that have begun have ended. */
   async settled(): Promise<void> {
-    await Promise.allSettled(this.#turns.values());
+    await Promise.allSettled(this.#lastChanges.values());
   }
 
   async #change(name: string, next: (record: KeyRecord) => KeyRecord): Promise<void> {

@@ -45,9 +45,9 @@ export class Upkeep {
   start(): void {
     const { antiEntropyMs, keepDeletedMs } = this.#settings;
     const others = [...this.#replica.index.others.keys()];
-    let turn = this.#replica.links.peers.random.u32();
+    let round = this.#replica.links.peers.random.u32();
     void this.#repeat(HAND_OFF_MS, () => this.handOff());
-    void this.#repeat(antiEntropyMs, () => this.#compare(others[turn++ % others.length]));
+    void this.#repeat(antiEntropyMs, () => this.#compare(others[round++ % others.length]));
     void this.#repeat(Math.min(keepDeletedMs, CLEAN_UP_MS_MAX), () => this.#cleanUp());
   }
 

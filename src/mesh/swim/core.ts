@@ -101,7 +101,7 @@ export interface Core {
   probe: Probe | undefined;
   nextProbeMs: number;
   lastProbeId: number;
-  /** The members that have not had their turn in this pass. */
+  /** The members that have not been picked in this pass. */
   readonly unprobed: string[];
   readonly relays: Map<number, Relay>;
   /** The members whose last ack came only over a stream. */
@@ -163,10 +163,10 @@ export function draw<T>(core: Core, items: T[], count: number): T[] {
 }
 
 /**
- * Returns up to `count` different live members. Each member has one turn in a pass, in random order
+ * Returns up to `count` different live members. Each member is picked once in a pass, in random order
  * (SWIM §4.3). `waiting` holds the rest of the current pass.
  */
-export function takeTurns(core: Core, waiting: string[], count: number): Report[] {
+export function pickMembers(core: Core, waiting: string[], count: number): Report[] {
   const chosen = new Set<Report>();
   while (chosen.size < Math.min(count, core.live.size)) {
     if (waiting.length === 0) waiting.push(...core.live.keys());

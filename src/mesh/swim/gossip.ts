@@ -11,7 +11,7 @@
  * Source: SWIM §4.1. The separate gossip rounds are those of memberlist.
  */
 import type { Core, Queued } from "./core.ts";
-import { intervalMs, packetOf, send, takeTurns, trim } from "./core.ts";
+import { intervalMs, packetOf, send, pickMembers, trim } from "./core.ts";
 import type { Broadcast, Message, Packet, Report } from "./messages.ts";
 import { MEMBERS_MAX, sizeOf } from "./messages.ts";
 
@@ -66,7 +66,7 @@ export function gossipDueMs(core: Core): number {
 export function gossipIfDue(core: Core): void {
   if (gossipDueMs(core) > core.nowMs) return;
   core.nextGossipMs = core.nowMs + intervalMs(core, "gossip");
-  const targets = takeTurns(core, core.ungossiped, FANOUT);
+  const targets = pickMembers(core, core.ungossiped, FANOUT);
   const waiting = [...byRounds(core.news.values()), ...byRounds(core.broadcasts)];
   const room = roomIn(core, packetOf(core, { kind: "gossip", broadcasts: [] }));
   for (let count = 0; count < PACKETS_MAX && waiting.length > 0; count++) {

@@ -11,7 +11,7 @@
  * Sources: SWIM §3.1; Lifeguard §IV.A and §IV.C.
  */
 import type { Core, Probe, Relay } from "./core.ts";
-import { changeSlowdown, draw, intervalMs, packetOf, send, takeTurns } from "./core.ts";
+import { changeSlowdown, draw, intervalMs, packetOf, send, pickMembers } from "./core.ts";
 import { withNews } from "./gossip.ts";
 import type { Message, Report, Sender } from "./messages.ts";
 import { learn } from "./table.ts";
@@ -48,7 +48,7 @@ function probeEndMs(core: Core): number {
 function startProbe(core: Core): void {
   core.probe = undefined;
   core.nextProbeMs = core.nowMs + core.slowdown * core.probeIntervalMs;
-  const [target] = takeTurns(core, core.unprobed, 1);
+  const [target] = pickMembers(core, core.unprobed, 1);
   if (target === undefined || core.status !== "running") return;
   const indirectAtMs = core.nowMs + core.slowdown * intervalMs(core, "ack");
   core.probe = { id: ++core.lastProbeId, target, indirectAtMs, silent: [], hasHelpers: false };

@@ -50,7 +50,7 @@ export function syncIfDue(core: Core): void {
 
 function retryLost(core: Core): void {
   const dead = [...core.dead.values()].filter(({ state }) => state === "dead");
-  // Seeds get half of the turns, so that many dead members do not crowd them out.
+  // Seeds get half of the attempts, so that many dead members do not crowd them out.
   const lists = [lostSeeds(core), dead.map(({ address }) => address)];
   const filled = lists.filter(({ length }) => length > 0);
   const [list = []] = draw(core, filled, 1);

@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 A request is refused unless a case below allows it.
  * - I2 Every key, range and procedure gets the prefix of the caller's namespace. A deadline stores
- *   that prefix, and the due index lies outside every namespace.
+ *   that prefix, and the deadline index lies outside every namespace.
  * - I3 A request that names a lease needs to own it.
  * - I4 For a caller who may only read, the backend gets only reads.
  * - I5 A `read-your-writes` read is linearizable, because another handler may have served the writes.

@@ -9,7 +9,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
-import { withKeyPrefix } from "../../contract/due.ts";
+import { withKeyPrefix } from "../../contract/deadline.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { ReadSource } from "../../contract/procedure-tx.ts";
 import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";

@@ -1,6 +1,6 @@
 /**
  * Reads the metrics of all objects from their explanations. Each part of the store has a pass over
- * its objects. A scrape continues the passes in turns, so a large part delays only its own values.
+ * its objects. A scrape continues the passes in slices, so a large part delays only its own values.
  *
  * Invariants:
  * - I1 A scrape takes at most `STEPS_MAX` steps. A step is an object, a namespace or a pass's end.
@@ -23,8 +23,8 @@ const STEPS_MAX = 500;
 /** The share of the steps that may go into finding parts. */
 const SEARCH_STEPS_MAX = 100;
 /** A listing explains this many objects at once. */
-const TURN_STEPS = 32;
-const CONCURRENT_TURNS = 8;
+const SLICE_STEPS = 32;
+const CONCURRENT_SLICES = 8;
 /** Prometheus gives up on a scrape after 10 s by default. */
 const WAIT_MS = 3_000;
 /** After reading, the survey rests ten times as long. Frequent scrapes cannot load the backend. */
@@ -39,7 +39,7 @@ export function metricsOf({ metrics = [] }: Descriptor): readonly Metric<never>[
 export class Survey {
   readonly #layer: CommitmentLayer;
   readonly #names = new NameLabels();
-  /** By id. The part whose last turn is longest ago comes first. */
+  /** By id. The part whose last slice is longest ago comes first. */
   readonly #parts = new Map<string, PartSurvey>();
   readonly #search: PartSurvey;
   #reading: Promise<void> | undefined;
@@ -81,8 +81,10 @@ export class Survey {
     const [beganAt, budget] = [clock.monotonicMs(), { steps: STEPS_MAX }];
     const searched = await Promise.allSettled([this.#search.advance(budget, SEARCH_STEPS_MAX)]);
     const waiting = [...this.#parts];
-    const turns = Array.from({ length: CONCURRENT_TURNS }, () => this.#takeTurns(waiting, budget));
-    const results = [...searched, ...(await Promise.allSettled(turns))];
+    const slices = Array.from({ length: CONCURRENT_SLICES }, () =>
+      this.#runSlices(waiting, budget),
+    );
+    const results = [...searched, ...(await Promise.allSettled(slices))];
     const endedAt = clock.monotonicMs();
     this.#restsUntil = endedAt + Math.min(REST_MS_MAX, (endedAt - beganAt) * REST_FACTOR);
     const failed = results.find((each) => each.status === "rejected");
@@ -91,12 +93,12 @@ export class Survey {
     this.#hasWarned = failed !== undefined;
   }
 
-  async #takeTurns(waiting: [string, PartSurvey][], budget: Budget): Promise<void> {
+  async #runSlices(waiting: [string, PartSurvey][], budget: Budget): Promise<void> {
     while (budget.steps > 0 && waiting.length > 0) {
       const [id, part] = must(waiting.shift(), "a waiting part");
       this.#parts.delete(id);
       this.#parts.set(id, part);
-      if (!(await part.advance(budget, TURN_STEPS))) waiting.push([id, part]);
+      if (!(await part.advance(budget, SLICE_STEPS))) waiting.push([id, part]);
     }
   }
 

@@ -86,7 +86,7 @@ async function grant(context: EtcdContext): Promise<bigint> {
  * Waits until the contender is first in the queue, and returns the store's revision at that point.
  * Returns undefined if the contender's key was deleted.
  */
-export async function waitForTurn(
+export async function waitInQueue(
   context: EtcdContext,
   { prefix, key, created }: Contender,
   signal: AbortSignal,

@@ -27,7 +27,7 @@ import {
   findOldest,
   prefixOf,
   withClientErrors,
-  waitForTurn,
+  waitInQueue,
   createdAt,
 } from "./contender.ts";
 import type { EtcdContext } from "./context.ts";
@@ -53,7 +53,7 @@ export function electionMethods(
         try {
           if (before !== undefined && before.value !== value)
             await proclaim(context, contender, value);
-          if ((await waitForTurn(context, contender, signal)) === undefined) throw notLeader();
+          if ((await waitInQueue(context, contender, signal)) === undefined) throw notLeader();
         } catch (error) {
           return await leaveAndThrow(context, contender, error);
         }

@@ -10,7 +10,7 @@ import { etcdError } from "../grpc/etcd-statuses.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { UnaryMethod } from "../grpc/method.ts";
 import { unary } from "../grpc/method.ts";
-import { leaveAndThrow, join, prefixOf, withClientErrors, waitForTurn } from "./contender.ts";
+import { leaveAndThrow, join, prefixOf, withClientErrors, waitInQueue } from "./contender.ts";
 import type { EtcdContext } from "./context.ts";
 
 export function lockMethods(context: EtcdContext): readonly (readonly [string, UnaryMethod])[] {
@@ -20,7 +20,7 @@ export function lockMethods(context: EtcdContext): readonly (readonly [string, U
       withClientErrors(async ({ name, lease }, { signal }) => {
         const { contender } = await join(context, prefixOf(name), lease, EMPTY);
         try {
-          const revision = await waitForTurn(context, contender, signal);
+          const revision = await waitInQueue(context, contender, signal);
           if (revision === undefined) throw expired();
           return { header: context.header(revision), key: contender.key };
         } catch (error) {

@@ -21,7 +21,7 @@ import {
   DEFERRED_COST_MS,
   type FairScheduler,
   SerialQueue,
-  type Turn,
+  type Task,
 } from "../../store/service/fair-scheduler.ts";
 import { type CallOwner, GrpcCall, type LargeResponse } from "../grpc/call.ts";
 import { ETCD_API_OFF, etcdError } from "../grpc/etcd-statuses.ts";
@@ -63,7 +63,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   readonly #address: string;
   readonly #socket: Http2Socket;
   readonly #session: ServerHttp2Session;
-  readonly #turn: Turn;
+  readonly #task: Task;
   readonly #largeResponses = new SerialQueue();
   readonly #calls = new Set<GrpcCall>();
   /** Calls that have input to process, in the order of its arrival. */
@@ -80,7 +80,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     const guard = new FloodGuard(this);
     this.#parts = parts;
     this.#address = socket.remoteAddress ?? "";
-    this.#turn = parts.scheduler.turn(() => this.#work());
+    this.#task = parts.scheduler.task(() => this.#work());
     this.#socket = new Http2Socket(socket, first, guard, () => this.#work());
     this.#session = openSession(this.#socket);
     this.#session.on("stream", (stream, headers) => this.#accept(stream, headers));
@@ -90,7 +90,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     this.#socket.once("close", () => {
       clearTimeout(timer);
       this.#session.destroy();
-      this.#turn.leave();
+      this.#task.leave();
     });
   }
 
@@ -123,12 +123,12 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   }
 
   charge(ms: number): void {
-    this.#turn.charge(ms);
+    this.#task.charge(ms);
   }
 
   schedule(call: GrpcCall): void {
     this.#ready.add(call);
-    if (!this.#isWorking) this.#turn.wait();
+    if (!this.#isWorking) this.#task.wait();
   }
 
   encodeLarge(pieces: Iterable<Uint8Array>, isCancelled: () => boolean): LargeResponse {
@@ -142,13 +142,13 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
 
   /** Works until nothing is left or the connection's turn is over. */
   #work(): void {
-    if (this.#isWorking || !this.#turn.begin()) return;
+    if (this.#isWorking || !this.#task.begin()) return;
     this.#isWorking = true;
     try {
-      while (this.#step()) if (this.#turn.isOver("large")) break;
+      while (this.#step()) if (this.#task.isOver("large")) break;
     } finally {
       this.#isWorking = false;
-      this.#turn.end();
+      this.#task.end();
     }
   }
 

@@ -15,7 +15,7 @@ import type { Socket } from "node:net";
 import type { SecureContextOptions, Server } from "node:tls";
 import { createServer, TLSSocket } from "node:tls";
 import { fail } from "../../base/errors.ts";
-import type { Turn, FairScheduler } from "../../store/service/fair-scheduler.ts";
+import type { Task, FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { DEFERRED_COST_MS } from "../../store/service/fair-scheduler.ts";
 import { waitForClientHello } from "./client-hello.ts";
 import type { Revocations } from "./crl.ts";
@@ -87,7 +87,7 @@ export class TlsGate {
   readonly #begun = new Map<string, Socket>();
   /** Connections whose ClientHello has arrived, waiting for their handshake to start. */
   readonly #ready = new Set<Socket>();
-  readonly #turn: Turn;
+  readonly #task: Task;
   /**
    * The fingerprint of the TLS files at the last check for changes. It is recorded even if the
    * files were invalid.
@@ -100,7 +100,7 @@ export class TlsGate {
 
   constructor(files: Files, scheduler: FairScheduler, warn: (message: string) => void) {
     this.#files = files;
-    this.#turn = scheduler.turn(() => this.#begin());
+    this.#task = scheduler.task(() => this.#begin());
     this.#warn = warn;
     const mutual = files.trustedCaFile !== undefined;
     try {
@@ -156,7 +156,7 @@ export class TlsGate {
   }
 
   #begin(): void {
-    if (!this.#turn.begin()) return;
+    if (!this.#task.begin()) return;
     const [socket] = this.#ready;
     if (socket !== undefined) this.#ready.delete(socket);
     if (socket?.destroyed === false) {
@@ -168,9 +168,9 @@ export class TlsGate {
       });
       this.#server.emit("connection", socket);
     }
-    this.#turn.charge(DEFERRED_COST_MS.handshake);
-    this.#turn.end();
-    if (this.#ready.size > 0) this.#turn.wait();
+    this.#task.charge(DEFERRED_COST_MS.handshake);
+    this.#task.end();
+    if (this.#ready.size > 0) this.#task.wait();
   }
 
   /** Closes the connections that have not completed their handshake. */

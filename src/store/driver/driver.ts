@@ -183,9 +183,12 @@ async function start(
   return pump;
 }
 
-const DUE_BYTES_MAX: number = 1 << 20;
+const DEADLINE_BYTES_MAX: number = 1 << 20;
 
-type Bounds = Pick<ReplicaParts, "head" | "retention" | "tailBytes" | "dueBytesMax" | "newest">;
+type Bounds = Pick<
+  ReplicaParts,
+  "head" | "retention" | "tailBytes" | "deadlineBytesMax" | "newest"
+>;
 
 /** Returns the replica's size limits and retention settings. */
 function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
@@ -211,10 +214,10 @@ function boundsOf(options: DriverOptions, quotaBytes: number): Bounds {
     },
     tailBytes: cluster?.tailBytes ?? TAIL_BYTES,
     // The data of one flush must fit in a segment.
-    dueBytesMax:
+    deadlineBytesMax:
       options.pauseDeadlines === true
         ? 0
-        : Math.min(DUE_BYTES_MAX, (options.segmentBytes ?? SEGMENT_BYTES) / 4),
+        : Math.min(DEADLINE_BYTES_MAX, (options.segmentBytes ?? SEGMENT_BYTES) / 4),
     newest: (options.formats ?? FORMATS).newest,
   };
 }

@@ -1,7 +1,7 @@
 /**
  * The pump drives a replica. It feeds in requests, messages, ticks and write completions, and
  * executes the replica's outputs. The same code runs on Node and in the simulator. It has one timer
- * for ticks and one for scheduled procedure calls.
+ * for ticks and one for deadlines.
  *
  * Invariants:
  * - I1 At most one write is in flight. Commands that arrive meanwhile share the next write.
@@ -42,7 +42,7 @@ import type { Replica } from "../replica/replica.ts";
 import { SnapshotTransfer } from "./snapshot-transfer.ts";
 import { Compaction } from "./compaction.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
-import { Deadlines } from "./due-timer.ts";
+import { Deadlines } from "./deadlines.ts";
 import { Deliveries } from "./deliveries.ts";
 import type { DriverOptions } from "./driver.ts";
 import type { Driver, MemberState } from "./api.ts";

@@ -11,7 +11,7 @@ import { printable } from "../../base/bytes.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Gauge, Gauges } from "../../base/ports/meter.ts";
 import { silentMeter } from "../../base/ports/meter.ts";
-import { DUE_PREFIX } from "../../contract/due.ts";
+import { DEADLINE_PREFIX } from "../../contract/deadline.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { QuotaOptions } from "../keyspace/quota.ts";
 import { usedBytes } from "../keyspace/quota.ts";
@@ -102,7 +102,7 @@ function* largestObjects(base: Base): Generator<undefined, Sizes> {
   try {
     yield* versions.walk("" as Bytes, undefined, revision, ({ key, bytes }) => {
       const [whole = "", group = ""] = OBJECT.exec(key.slice(0, NAME_BYTES_MAX)) ?? [];
-      const object = group === DUE_PREFIX ? group : whole;
+      const object = group === DEADLINE_PREFIX ? group : whole;
       if (object !== open.object) {
         if (open.bytes > 0) close();
         open = { object, group, bytes: 0 };

@@ -20,7 +20,7 @@ import type { Prng } from "../../base/prng.ts";
 import type { AuthCommand, Identity } from "../../contract/auth.ts";
 import { NOBODY } from "../../contract/auth.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
-import { DUE_PREFIX, FIRE_DUE, fireDue } from "../../contract/due.ts";
+import { DEADLINE_PREFIX, FIRE_DEADLINE, fireDeadline } from "../../contract/deadline.ts";
 import { isServing, movedFailure, needsServing } from "../../contract/move.ts";
 import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
 import { QuotaTx } from "../../contract/quota-tx.ts";
@@ -90,13 +90,13 @@ export class Head {
   #authority: Authority;
   #callers: HeadCallers;
   #quota: Quota;
-  #lowestDueKey: Bytes | undefined;
+  #lowestDeadlineKey: Bytes | undefined;
   readonly procedureNames: readonly string[];
 
   constructor(base: Base, options: HeadOptions) {
     this.#base = base;
     this.#options = options;
-    this.procedureNames = [...options.procedures.keys(), FIRE_DUE].sort();
+    this.procedureNames = [...options.procedures.keys(), FIRE_DEADLINE].sort();
     [this.#overlay, this.#authority, this.#callers, this.#quota] = createHeadState(base, options);
   }
 
@@ -119,10 +119,10 @@ export class Head {
     return this.#overlay.layer.scan(from, end, visit);
   }
 
-  /** Returns the lowest key of the due records that were put since the last call. */
-  takeLowestDueKey(): Bytes | undefined {
-    const key = this.#lowestDueKey;
-    this.#lowestDueKey = undefined;
+  /** Returns the lowest key of the deadlines that were put since the last call. */
+  takeLowestDeadlineKey(): Bytes | undefined {
+    const key = this.#lowestDeadlineKey;
+    this.#lowestDeadlineKey = undefined;
     return key;
   }
 
@@ -265,8 +265,12 @@ export class Head {
     this.#overlay.add(effects, scratch.states(), bytes, growth);
     this.trimHistory();
     for (const { kind, key } of changes)
-      if (kind === "put" && key.startsWith(DUE_PREFIX) && key <= (this.#lowestDueKey ?? key))
-        this.#lowestDueKey = key;
+      if (
+        kind === "put" &&
+        key.startsWith(DEADLINE_PREFIX) &&
+        key <= (this.#lowestDeadlineKey ?? key)
+      )
+        this.#lowestDeadlineKey = key;
     return { reply, wrote: true };
   }
 
@@ -356,15 +360,15 @@ export class Head {
   #procedure(name: string, identity: Identity, reads: GuardedReads): Procedure<never, unknown> {
     const { procedures } = this.#options;
     const procedure = procedures.get(name);
-    if ((name === FIRE_DUE || procedure?.isDeadline === true) && identity.kind !== "system") {
+    if ((name === FIRE_DEADLINE || procedure?.isDeadline === true) && identity.kind !== "system") {
       throw fail("PERMISSION_DENIED", {
         object: `procedure ${name}`,
         what: "runs only when a deadline passes, and cannot be called by a client",
         remedy: "Use the methods of the primitive.",
       });
     }
-    if (name === FIRE_DUE) {
-      return fireDue(procedures, (key, record) => {
+    if (name === FIRE_DEADLINE) {
+      return fireDeadline(procedures, (key, record) => {
         reads.access = deadlineAccess(key, record, (id) => this.#overlay.leaseKeys(id));
       });
     }

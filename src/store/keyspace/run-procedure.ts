@@ -9,8 +9,8 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { DueScope } from "../../contract/due.ts";
-import { withKeyPrefix } from "../../contract/due.ts";
+import type { DeadlineScope } from "../../contract/deadline.ts";
+import { withKeyPrefix } from "../../contract/deadline.ts";
 import type { Procedure, TxRangeOptions } from "../../contract/procedure.ts";
 import type { KeyValue, RunRequest } from "../../contract/requests.ts";
 import { decodeData } from "../../contract/json-data.ts";
@@ -66,7 +66,7 @@ export class HeadReads implements ReadSource {
  */
 export class GuardedReads implements ReadSource {
   readonly #reads: ReadSource;
-  /** Replaced when a due record hands over to the procedure that it names. */
+  /** Replaced when a deadline hands over to the procedure that it names. */
   access: ProcedureAccess;
   refused: Failure | undefined;
 
@@ -89,10 +89,10 @@ export class GuardedReads implements ReadSource {
     this.#check({ kind: "range", key, end });
     return this.#reads.byAge(key, end, limit);
   }
-  authorizeDue(object: Bytes): void {
+  authorizeDeadline(object: Bytes): void {
     this.#check({ kind: "deleteRange", key: object });
   }
-  scopeWithin(prefix: Bytes): DueScope | undefined {
+  scopeWithin(prefix: Bytes): DeadlineScope | undefined {
     return this.access.scopeWithin(prefix);
   }
   #check(operation: KeyOperation): void {
@@ -104,7 +104,7 @@ export class GuardedReads implements ReadSource {
   approve({ writes, deadlines }: Run): void {
     for (const write of writes) {
       const { key } = write;
-      // Deadlines are stored under `due/`, and `authorizeDue` has already checked them. If the
+      // Deadlines are stored under `due/`, and `authorizeDeadline` has already checked them. If the
       // procedure writes to that prefix directly, the write is still checked.
       if (deadlines.has(key)) continue;
       this.refused ??= this.access.authorize(

@@ -21,8 +21,8 @@ import type { WatchGroup, HubHandle } from "./watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import { emptyRange, eventOf, compactedError, matchesWatch, Watcher } from "./watcher.ts";
 
-/** Number of changes scanned for one watch before the next watch gets a turn. */
-const TURN_CHANGES = 2_048;
+/** Number of changes scanned for one watch before the next watch is served. */
+const SLICE_CHANGES = 2_048;
 /**
  * Work budget of one `deliver` call, for all watches together. Scanning a change costs one unit,
  * and so does delivering 512 bytes.
@@ -149,7 +149,7 @@ export class WatchHub {
       if (left-- === 0 || this.#work >= DELIVERY_WORK) break;
       this.#pending.delete(watcher);
       this.#work++;
-      this.#turn(watcher);
+      this.#runSlice(watcher);
     }
     this.#cleanUp();
     return this.#pending.size + this.#ended.length > 0 || this.#marked < this.#base.revision;
@@ -289,7 +289,7 @@ export class WatchHub {
     this.#pending.add(watcher);
   }
 
-  #turn(watcher: Watcher): void {
+  #runSlice(watcher: Watcher): void {
     if (!watcher.started && !this.#start(watcher)) return;
     if (watcher.paused) return;
     if (watcher.sink.hasCapacity?.() === false) {
@@ -327,7 +327,7 @@ export class WatchHub {
   }
 
   /**
-   * Delivers history to one watch. Returns false if the watch paused, ended or needs another turn.
+   * Delivers history to one watch. Returns false if the watch paused, ended or needs another slice.
    */
   #catchUp(watcher: Watcher): boolean {
     const compacted = this.#base.compactRevision;
@@ -357,7 +357,7 @@ export class WatchHub {
     let at = own === undefined ? this.#base.changesFrom(watcher.next) : 0;
     for (let change = changeAt(at); change !== undefined; change = changeAt(++at)) {
       const opensRevision = change.modRevision !== changeAt(at - 1)?.modRevision;
-      if (opensRevision && (bytes >= BATCH_BYTES || scanned >= TURN_CHANGES)) {
+      if (opensRevision && (bytes >= BATCH_BYTES || scanned >= SLICE_CHANGES)) {
         return this.#flush(watcher, events, change.modRevision - 1);
       }
       scanned++;
@@ -404,7 +404,7 @@ export class WatchHub {
     const own: Version[] = [];
     let at = this.#base.versions.entry(request.key)?.newest;
     for (; at !== undefined && at.modRevision >= next; at = at.older) {
-      if (own.length === TURN_CHANGES) return undefined;
+      if (own.length === SLICE_CHANGES) return undefined;
       own.push(at);
     }
     return own.reverse();

@@ -57,7 +57,7 @@ export type ReplicaInput =
   | { readonly kind: "apply" }
   /** Runs the leader's periodic maintenance. */
   | { readonly kind: "maintain" }
-  /** Makes the leader run the next scheduled procedure call that is due. */
+  /** Makes the leader run the next deadline that is due. */
   | { readonly kind: "fire" }
   /** Inputs that are passed to Raft unchanged. */
   | Extract<
@@ -97,7 +97,7 @@ export type ReplicaOutput =
   | { readonly kind: "standing"; readonly standing: RoleState }
   /** The leader is revoking an expired lease. `held` lists its first keys. */
   | { readonly kind: "expired"; readonly ttlMs: number; readonly held: readonly KeyValue[] }
-  /** A scheduled procedure call failed. `warning` is absent if one was given very recently. */
+  /** A deadline failed. `warning` is absent if one was given very recently. */
   | { readonly kind: "deadlineFailed"; readonly warning: string | undefined }
   /** The membership or a member's address has changed. */
   | { readonly kind: "members" }
@@ -130,10 +130,10 @@ export interface ReplicaParts {
   /** Bytes of applied entries kept in memory for lagging members. */
   readonly tailBytes: number;
   /**
-   * Limit on the uncommitted bytes written by scheduled procedure calls. At the limit, the leader
+   * Limit on the uncommitted bytes written by deadlines. At the limit, the leader
    * pauses these calls. If this is unset, only the overall limit on uncommitted bytes applies.
    */
-  readonly dueBytesMax?: number | undefined;
+  readonly deadlineBytesMax?: number | undefined;
   /**
    * The newest data format that this member can read. If this is unset, the member never upgrades
    * the cluster's format.

@@ -35,7 +35,7 @@ import { NOBODY as NO_MEMBER } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 import { PendingReplies } from "./pending-replies.ts";
 import { Clocks } from "./clocks.ts";
-import { DueRecords, overdueMs } from "./due-records.ts";
+import { DeadlineRunner, overdueMs } from "./deadline-runner.ts";
 import { keyspaceEntry } from "./entries.ts";
 import type { LeaderHint } from "./errors.ts";
 import { leaderChanged, notLeader } from "./errors.ts";
@@ -53,8 +53,8 @@ import { WaitingCommands } from "./waiting-commands.ts";
 
 const NO_DATA = new Uint8Array(0);
 /**
- * When the leader has room for more uncommitted changes, it runs up to this many scheduled
- * procedure calls before the queued client commands.
+ * When the leader has room for more uncommitted changes, it runs up to this many deadlines
+ * before the queued client commands.
  */
 const FIRED_AHEAD_MAX = 64;
 
@@ -73,7 +73,7 @@ export class Replica {
   readonly #memberCommands = new MemberCommands();
   readonly #promotions = new LearnerPromotion();
   readonly #clocks = new Clocks();
-  #due = new DueRecords();
+  #deadlines = new DeadlineRunner();
   /**
    * Set while no other leader has been seen since startup. The whole cluster may have been down, so
    * the store's clock may need to jump forward.
@@ -156,36 +156,37 @@ export class Replica {
   }
 
   /**
-   * Whether the leader is in the middle of running scheduled procedure calls and is ready for the
+   * Whether the leader is in the middle of running deadlines and is ready for the
    * next `fire` input.
    */
   get isFiring(): boolean {
-    return this.#due.isFiring && this.#mayFire();
+    return this.#deadlines.isFiring && this.#mayFire();
   }
 
   /**
-   * Returns the delay until the next scheduled procedure call can run, or Infinity if none can. The
+   * Returns the delay until the next deadline can run, or Infinity if none can. The
    * delay counts from the last `step` call.
    */
   dueInMs(): number {
-    const at = this.#mayFire() ? this.#due.nextAt(this.#base, this.#head) : Infinity;
+    const at = this.#mayFire() ? this.#deadlines.nextAt(this.#base, this.#head) : Infinity;
     return at === Infinity ? at : at - this.#advance();
   }
 
-  /** How long the oldest scheduled procedure call has been due. */
+  /** How long the oldest deadline has been due. */
   get overdueMs(): number {
     if (!this.#head.isServing) return 0;
     return overdueMs(this.#base, Math.max(this.#base.time, this.#time));
   }
 
   #mayFire(): boolean {
-    const { dueBytesMax = Infinity } = this.#parts;
-    if (this.#due.uncommittedBytes(this.#base) >= dueBytesMax) return false;
+    const { deadlineBytesMax = Infinity } = this.#parts;
+    if (this.#deadlines.uncommittedBytes(this.#base) >= deadlineBytesMax) return false;
     return this.#acceptsCommands() && !this.#head.full && this.#head.isServing;
   }
 
   #fire(): void {
-    if (this.#mayFire()) this.#due.fireNext(this.#base, this.#head, this.#advance(), this.#outputs);
+    if (this.#mayFire())
+      this.#deadlines.fireNext(this.#base, this.#head, this.#advance(), this.#outputs);
   }
 
   step(input: ReplicaInput, now: Now): readonly ReplicaOutput[] {
@@ -322,7 +323,7 @@ export class Replica {
     this.#replies.abandon(leaderChanged(this.leader), notLeader(this.leader), this.#sink);
     this.#memberCommands.deposed(this.leader, this.#sink);
     this.#promotions.clear();
-    this.#due = new DueRecords();
+    this.#deadlines = new DeadlineRunner();
     this.#parts.time.setWallOffset(0);
   }
 
@@ -366,7 +367,7 @@ export class Replica {
 
   #evaluateWaiting(): void {
     if (this.#waiting.size === 0) return;
-    // Run scheduled procedure calls first. Otherwise the queued commands would use up the limit on
+    // Run deadlines first. Otherwise the queued commands would use up the limit on
     // uncommitted bytes again and starve those calls.
     for (let left = FIRED_AHEAD_MAX; left > 0 && this.dueInMs() <= 0; left--) this.#fire();
     while (this.#waiting.size > 0 && !this.#head.full) {

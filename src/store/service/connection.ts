@@ -36,7 +36,7 @@ import { withLeaderUrls } from "./cluster/cluster-view.ts";
 import type { WatchOwner } from "./open-watch.ts";
 import { OpenWatch } from "./open-watch.ts";
 import { replyTooLarge } from "./reply-too-large.ts";
-import type { Turn } from "./fair-scheduler.ts";
+import type { Task } from "./fair-scheduler.ts";
 import { watchCostMs, FairScheduler } from "./fair-scheduler.ts";
 import {
   clientCodec,
@@ -100,7 +100,7 @@ export class ServiceConnection implements StreamHandler {
   #blocked = false;
   #paused = false;
   #reading = false;
-  readonly #turn: Turn;
+  readonly #task: Task;
   #flushScheduled = false;
   #closed = false;
   #draining: Failure | undefined;
@@ -121,7 +121,7 @@ export class ServiceConnection implements StreamHandler {
     this.#forwarding = bindIdentity(forwarding);
     this.#stream = stream;
     this.#owner = this.#ownerOfWatches();
-    this.#turn = (context.scheduler ?? new FairScheduler(context.clock)).turn(() => this.#resume());
+    this.#task = (context.scheduler ?? new FairScheduler(context.clock)).task(() => this.#resume());
     this.#requests = context.meter.counter(
       "quorate_requests_total",
       "Requests received over the native protocol.",
@@ -162,13 +162,13 @@ export class ServiceConnection implements StreamHandler {
   /** Processes buffered messages until a limit is reached or this connection's time slice ends. */
   #processInput(): void {
     if (this.#reading || this.#full() || !this.#reader.ready) return;
-    if (!this.#turn.begin()) return this.#updateBackpressure();
+    if (!this.#task.begin()) return this.#updateBackpressure();
     this.#reading = true;
     try {
       this.#reader.take((message) => this.#handleMessage(message));
     } finally {
       this.#reading = false;
-      this.#turn.end();
+      this.#task.end();
     }
   }
 
@@ -179,7 +179,7 @@ export class ServiceConnection implements StreamHandler {
   }
 
   #full(): boolean {
-    const busy = this.#blocked || this.#authenticating || this.#turn.waits;
+    const busy = this.#blocked || this.#authenticating || this.#task.waits;
     return busy || this.#closed || this.#inFlight >= IN_FLIGHT_MAX;
   }
 
@@ -192,7 +192,7 @@ export class ServiceConnection implements StreamHandler {
 
   closed(): void {
     this.#closed = true;
-    this.#turn.leave();
+    this.#task.leave();
     this.#stopObserving();
     for (const watch of this.#watches.values()) watch.handle?.cancel();
     this.#watches.clear();
@@ -242,7 +242,7 @@ export class ServiceConnection implements StreamHandler {
     this.#dispatch(message);
     // Pause when this connection's time slice is used up, so that a burst does not delay other
     // connections.
-    if (this.#turn.isOver()) this.#updateBackpressure();
+    if (this.#task.isOver()) this.#updateBackpressure();
     return !this.#full();
   }
 
@@ -371,7 +371,7 @@ export class ServiceConnection implements StreamHandler {
       return this.#send({ kind: "watchEnded", id, failure: this.#tooManyWatches() });
     const watch = new OpenWatch(this.#owner, id);
     this.#watches.set(id, watch);
-    this.#turn.charge(watchCostMs(this.#watches.size));
+    this.#task.charge(watchCostMs(this.#watches.size));
     watch.handle = this.#driver.watch(request, watch);
   }
 

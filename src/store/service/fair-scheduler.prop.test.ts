@@ -5,7 +5,7 @@ import { fc } from "../../../test/support/properties.ts";
 import type { Prng } from "../../base/prng.ts";
 import { prng } from "../../base/prng.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Turn } from "./fair-scheduler.ts";
+import type { Task } from "./fair-scheduler.ts";
 import { SerialQueue, TURN_MS, FairScheduler } from "./fair-scheduler.ts";
 
 /** The maximum duration of a work item, and the number of items between clock checks. */
@@ -48,9 +48,9 @@ class Loop {
 }
 
 /** A simulated task. Each work item is represented by its duration in ms. */
-class Task {
+class Client {
   readonly #loop: Loop;
-  readonly turn: Turn;
+  readonly task: Task;
   readonly #pieces: number[] = [];
   /**
    * Each millisecond that this task runs causes this many milliseconds of later work, such as GC.
@@ -65,7 +65,7 @@ class Task {
   constructor(loop: Loop, scheduler: FairScheduler, costFactor = 0) {
     this.#loop = loop;
     this.#costFactor = costFactor;
-    this.turn = scheduler.turn(() => this.#work());
+    this.task = scheduler.task(() => this.#work());
   }
 
   /**
@@ -73,7 +73,7 @@ class Task {
    * reads no input while it is queued.
    */
   submit(pieces: readonly number[]): void {
-    if (this.turn.waits) return;
+    if (this.task.waits) return;
     this.lastAt = this.#loop.count;
     this.#pieces.push(...pieces);
     this.submitted += pieces.length;
@@ -81,16 +81,16 @@ class Task {
   }
 
   #work(): void {
-    if (!this.turn.begin()) return;
+    if (!this.task.begin()) return;
     this.lastAt = this.#loop.count;
     for (let ms = this.#pieces.shift(); ms !== undefined; ms = this.#pieces.shift()) {
       this.#loop.nowMs += ms;
       this.workedMs += ms;
       this.done++;
-      if (this.#costFactor > 0) this.turn.charge(ms * this.#costFactor);
-      if (this.turn.isOver()) break;
+      if (this.#costFactor > 0) this.task.charge(ms * this.#costFactor);
+      if (this.task.isOver()) break;
     }
-    this.turn.end();
+    this.task.end();
   }
 }
 
@@ -98,7 +98,7 @@ function randomWork(random: Prng): readonly number[] {
   return Array.from({ length: random.below(400) }, () => (PIECE_MS * random.below(100)) / 100);
 }
 
-const totalWorkMs = (tasks: readonly Task[]): number =>
+const totalWorkMs = (tasks: readonly Client[]): number =>
   tasks.reduce((sum, { workedMs }) => sum + workedMs, 0);
 
 test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no task starves", () => {
@@ -107,7 +107,7 @@ test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no 
       const random = prng(seed);
       const loop = new Loop();
       const scheduler = new FairScheduler(loop.clock);
-      const floods = Array.from({ length: count }, () => new Task(loop, scheduler));
+      const floods = Array.from({ length: count }, () => new Client(loop, scheduler));
       for (let round = 0; round < 300; round++) {
         const before = totalWorkMs(floods);
         loop.turn(() => {
@@ -119,10 +119,10 @@ test("[TRN-1] with any number of busy tasks, event-loop turns stay short and no 
           totalWorkMs(floods) - before <= 4 * RUN_MAX_MS,
           `${totalWorkMs(floods) - before} ms`,
         );
-        for (const { turn, lastAt } of floods)
-          if (turn.waits) assert.ok(loop.count - lastAt <= 2 * count + 2, "a task is starved");
+        for (const { task, lastAt } of floods)
+          if (task.waits) assert.ok(loop.count - lastAt <= 2 * count + 2, "a task is starved");
       }
-      for (let rest = 0; floods.some(({ turn }) => turn.waits); rest++) {
+      for (let rest = 0; floods.some(({ task }) => task.waits); rest++) {
         assert.ok(rest < 400 * count, "the work ends");
         loop.turn(() => {});
       }
@@ -138,8 +138,8 @@ test("[TRN-2] a task with little work runs within a few event-loop turns, howeve
       const random = prng(seed);
       const loop = new Loop();
       const scheduler = new FairScheduler(loop.clock);
-      const light = new Task(loop, scheduler);
-      const floods = Array.from({ length: count }, () => new Task(loop, scheduler));
+      const light = new Client(loop, scheduler);
+      const floods = Array.from({ length: count }, () => new Client(loop, scheduler));
       let dueMs = 0;
       let lateAt = 0;
       for (let round = 0; round < 200 + 20 * count; round++) {
@@ -164,7 +164,7 @@ test("[TRN-2] a task with little work runs within a few event-loop turns, howeve
 test("[TRN-3] busy tasks that are queued run in every second event-loop turn", () => {
   const loop = new Loop();
   const scheduler = new FairScheduler(loop.clock);
-  const floods = [new Task(loop, scheduler), new Task(loop, scheduler)];
+  const floods = [new Client(loop, scheduler), new Client(loop, scheduler)];
   const pieces = Array.from({ length: 4_000 }, () => PIECE_MS);
   loop.turn(() => floods.forEach((each) => each.submit(pieces)));
   // Run until both tasks are classified as heavy.
@@ -175,7 +175,7 @@ test("[TRN-3] busy tasks that are queued run in every second event-loop turn", (
     loop.turn(() => {});
     served.push(totalWorkMs(floods) > before);
   }
-  assert.ok(floods.every(({ turn }) => turn.waits));
+  assert.ok(floods.every(({ task }) => task.waits));
   const [first] = served;
   assert.deepEqual(
     served,
@@ -193,12 +193,12 @@ test("[TRN-5] tasks that cause later work, such as GC, are slowed down while oth
         const random = prng(seed);
         const loop = new Loop();
         const scheduler = new FairScheduler(loop.clock);
-        const floods = Array.from({ length: count }, () => new Task(loop, scheduler, costFactor));
-        const other = new Task(loop, scheduler);
+        const floods = Array.from({ length: count }, () => new Client(loop, scheduler, costFactor));
+        const other = new Client(loop, scheduler);
         const flood = (): void => {
-          for (const each of floods) if (!each.turn.waits) each.submit(randomWork(random));
+          for (const each of floods) if (!each.task.waits) each.submit(randomWork(random));
           // The event loop sleeps while all tasks are waiting.
-          if (floods.every(({ turn }) => turn.waits)) loop.nowMs += 0.1;
+          if (floods.every(({ task }) => task.waits)) loop.nowMs += 0.1;
         };
         // Run until every flooding task is classified as heavy.
         while (floods.some(({ workedMs }) => workedMs * (1 + costFactor) < 4)) loop.turn(flood);
@@ -216,7 +216,7 @@ test("[TRN-5] tasks that cause later work, such as GC, are slowed down while oth
         for (let round = 0; round < 300; round++) {
           const { workedMs } = other;
           loop.turn(() => (flood(), other.submit(randomWork(random))));
-          lateAt = other.turn.waits && other.workedMs === workedMs ? lateAt + 1 : 0;
+          lateAt = other.task.waits && other.workedMs === workedMs ? lateAt + 1 : 0;
           assert.ok(lateAt <= 2 * count + 4, `round ${round}`);
         }
       },
@@ -232,14 +232,14 @@ test("[TRN-5] a task that causes later work, such as GC, is delayed by less than
       const random = prng(seed);
       const loop = new Loop();
       const scheduler = new FairScheduler(loop.clock);
-      const floods = Array.from({ length: count }, () => new Task(loop, scheduler, 50));
+      const floods = Array.from({ length: count }, () => new Client(loop, scheduler, 50));
       const heardMs = floods.map(() => 0);
       while (loop.nowMs < 5_000) {
         const before = floods.map(({ workedMs }) => workedMs);
         loop.turn(() => {
           for (const each of floods)
-            if (!each.turn.waits) each.submit([...randomWork(random), PIECE_MS]);
-          if (floods.every(({ turn }) => turn.waits)) loop.nowMs += 0.5;
+            if (!each.task.waits) each.submit([...randomWork(random), PIECE_MS]);
+          if (floods.every(({ task }) => task.waits)) loop.nowMs += 0.5;
         });
         for (const [at, { workedMs }] of floods.entries()) {
           if (workedMs !== before[at]) heardMs[at] = loop.nowMs;

@@ -1,7 +1,7 @@
 /**
  * Shares the single thread fairly among tasks: connections, TLS handshakes and large responses.
  *
- * A task is *light* if it has used little time recently and finishes its work within its turn.
+ * A task is *light* if it has used little time recently and finishes its work within one turn.
  * Other tasks are *heavy*.
  *
  * Invariants:
@@ -86,7 +86,7 @@ export class FairScheduler {
    * Busy tasks that are delayed because they caused later work, such as GC. They join the heavy
    * queue at `#paidMs`.
    */
-  readonly #debtors = new Set<Turn>();
+  readonly #debtors = new Set<Task>();
   /** The monotonic time at which the tasks in `#debtors` may run again. */
   #paidMs = 0;
   #scheduled = false;
@@ -101,8 +101,8 @@ export class FairScheduler {
   /**
    * Creates the handle for a task. `resume` is called when the task may run again after waiting.
    */
-  turn(resume: () => void): Turn {
-    return new Turn(this, resume);
+  task(resume: () => void): Task {
+    return new Task(this, resume);
   }
 
   /**
@@ -113,31 +113,31 @@ export class FairScheduler {
     return new Promise((resolve, reject) => {
       const all: T[] = [];
       const pieces = work[Symbol.iterator]();
-      const turn = this.turn(() => {
+      const task = this.task(() => {
         if (isCancelled()) return resolve(undefined);
-        if (!turn.begin()) return;
+        if (!task.begin()) return;
         try {
           for (let next = pieces.next(); next.done !== true; next = pieces.next()) {
             all.push(next.value);
-            if (turn.isOver("large")) return;
+            if (task.isOver("large")) return;
           }
           resolve(all);
         } catch (error) {
           reject(error as Error);
         } finally {
-          turn.end();
+          task.end();
         }
       });
-      turn.resume();
+      task.resume();
     });
   }
 
-  /** Returns the monotonic time. Used only by `Turn`. */
+  /** Returns the monotonic time. Used only by `Task`. */
   nowMs(): number {
     return this.#clock.monotonicMs();
   }
 
-  /** Returns whether a task may start immediately. Used only by `Turn`. */
+  /** Returns whether a task may start immediately. Used only by `Task`. */
   admits({ isLight, hasDebt }: Priority, nowMs: number): boolean {
     if (isLight) return this.#light.hasTime;
     if (hasDebt && nowMs < this.#paidMs) return false;
@@ -146,7 +146,7 @@ export class FairScheduler {
 
   /**
    * Records that a task ran for `ms`, ending at `nowMs`. `deferredMs` estimates the later work that
-   * the task caused, such as GC. Used only by `Turn`.
+   * the task caused, such as GC. Used only by `Task`.
    */
   spend(isLight: boolean, ms: number, deferredMs: number, nowMs: number): void {
     if (ms + deferredMs === 0) return;
@@ -157,18 +157,18 @@ export class FairScheduler {
     this.#schedule();
   }
 
-  /** Queues a task. Used only by `Turn`. */
-  wait(turn: Turn, { isLight, hasDebt }: Priority): void {
+  /** Queues a task. Used only by `Task`. */
+  wait(task: Task, { isLight, hasDebt }: Priority): void {
     const queue = isLight ? this.#light.waiting : hasDebt ? this.#debtors : this.#heavy.waiting;
-    queue.add(turn);
+    queue.add(task);
     this.#schedule();
   }
 
-  /** Removes a task from all queues. Used only by `Turn`. */
-  leave(turn: Turn): void {
-    this.#light.waiting.delete(turn);
-    this.#heavy.waiting.delete(turn);
-    this.#debtors.delete(turn);
+  /** Removes a task from all queues. Used only by `Task`. */
+  leave(task: Task): void {
+    this.#light.waiting.delete(task);
+    this.#heavy.waiting.delete(task);
+    this.#debtors.delete(task);
   }
 
   /** Schedules the next turn, which resets the budgets and serves the queues. */
@@ -191,7 +191,7 @@ export class FairScheduler {
   }
 
   #releaseDebtors(): void {
-    for (const turn of this.#debtors) this.#heavy.waiting.add(turn);
+    for (const task of this.#debtors) this.#heavy.waiting.add(task);
     this.#debtors.clear();
   }
 
@@ -216,7 +216,7 @@ interface Priority {
  * in this event-loop turn.
  */
 class RunQueue {
-  readonly waiting: Set<Turn> = new Set();
+  readonly waiting: Set<Task> = new Set();
   spentMs = 0;
 
   get hasTime(): boolean {
@@ -227,16 +227,16 @@ class RunQueue {
   serve(): void {
     this.spentMs = 0;
     // A task with work left queues itself again.
-    for (const turn of this.waiting) {
+    for (const task of this.waiting) {
       if (!this.hasTime) return;
-      this.waiting.delete(turn);
-      turn.serve();
+      this.waiting.delete(task);
+      task.serve();
     }
   }
 }
 
 /** A task's handle for taking turns on the scheduler. */
-export class Turn {
+export class Task {
   readonly #scheduler: FairScheduler;
   /** Called when the task may run again after waiting. */
   readonly resume: () => void;

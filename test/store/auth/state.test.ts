@@ -8,7 +8,7 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Failure } from "../../../src/base/errors.ts";
 import type { Identity, Permission } from "../../../src/contract/auth.ts";
 import { NOBODY, SYSTEM } from "../../../src/contract/auth.ts";
-import { DUE_END, DUE_PREFIX } from "../../../src/contract/due.ts";
+import { DEADLINE_END, DEADLINE_PREFIX } from "../../../src/contract/deadline.ts";
 import { encodeArgs } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
@@ -174,13 +174,13 @@ const later: Procedure<string, unknown> = procedure(
 );
 const deadline = proc("test/store/auth/deadline@1", (tx, key: string) => {
   tx.put(key as Bytes, b("now"));
-  tx.due(5, key, later, key);
+  tx.setDeadline(5, key, later, key);
 });
 const cancelDeadline = proc("test/store/auth/taken-back@1", (tx, key: string) =>
-  tx.cancelDue(5, key),
+  tx.cancelDeadline(5, key),
 );
 const forged = proc("test/store/auth/forged@1", (tx, key: string) => {
-  tx.due(5, key, later, key);
+  tx.setDeadline(5, key, later, key);
   tx.put(b(`due/0000000000000005/${key}`), b("forged"));
 });
 
@@ -188,12 +188,12 @@ test("[AUTH-8] a procedure can set deadlines on its user's writable keys, but ca
   const all = [deadline, cancelDeadline, forged, later as Procedure<never, unknown>];
   const replica = await Replica.open(all);
   const ann = await replica.addUser([
-    [own, { access: "readwrite", key: DUE_PREFIX, end: DUE_END }],
+    [own, { access: "readwrite", key: DEADLINE_PREFIX, end: DEADLINE_END }],
   ]);
   const send = async (request: Request): Promise<string> =>
     code(await replica.send(request, replica.as(ann)));
   const count = async (): Promise<number> => {
-    const reply = await replica.send({ kind: "range", key: DUE_PREFIX, end: DUE_END });
+    const reply = await replica.send({ kind: "range", key: DEADLINE_PREFIX, end: DEADLINE_END });
     return reply.ok && "count" in reply.response ? reply.response.count : -1;
   };
   const call = (name: string, key: string): RunRequest => run(`test/store/auth/${name}@1`, key);
@@ -208,9 +208,9 @@ test("[AUTH-8] a procedure can set deadlines on its user's writable keys, but ca
   assert.equal(await send(call("forged", "a/1")), "PERMISSION_DENIED");
   const record: Request = { kind: "put", key: b("due/0000000000000005/x"), value: b("{}") };
   assert.equal(await send(record), "PERMISSION_DENIED");
-  assert.equal(await send({ kind: "deleteRange", key: DUE_PREFIX, end: DUE_END }), "ok");
+  assert.equal(await send({ kind: "deleteRange", key: DEADLINE_PREFIX, end: DEADLINE_END }), "ok");
   const fire = encodeArgs({ key: "b/1", modRevision: 1 }, "fire");
-  const named = { kind: "run", procedure: "ordering/due/fire@1", args: fire } as const;
+  const named = { kind: "run", procedure: "ordering/deadline/fire@1", args: fire } as const;
   assert.equal(await send(named), "PERMISSION_DENIED", "only the store fires deadlines");
   await replica.driver.close();
 });

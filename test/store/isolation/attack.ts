@@ -8,7 +8,7 @@
 import assert from "node:assert/strict";
 import { inspect } from "node:util";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import { dueKey } from "../../../src/contract/due.ts";
+import { deadlineKey } from "../../../src/contract/deadline.ts";
 import type { KeyValue, Reply } from "../../../src/contract/requests.ts";
 import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { b, put, run } from "../keyspace/head-fixture.ts";
@@ -53,8 +53,8 @@ function prepare(sample: Sample, attack: Attack, victims: readonly string[]): Sh
   const values = new Map<string, string>([[`${HOME}first`, ""]]);
   for (const victim of victims) {
     for (const { key, value } of sample.records) values.set(victim + key, value);
-    for (const [atMs, object] of sample.timers)
-      values.set(dueKey(Math.ceil(atMs), victim + object), "{}");
+    for (const [atMs, object] of sample.deadlineKeys)
+      values.set(deadlineKey(Math.ceil(atMs), victim + object), "{}");
   }
   const changes = [...values].map(([key, value]) => ({ ...put(key, value), lease: 0n }));
   const transactions = [{ revision: store.base.revision + 1, changes, meta: [] }];

@@ -1,7 +1,7 @@
 /** Tests what operators and clients see when a deadline, a snapshot or the store itself fails. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { dueKey } from "../../../src/contract/due.ts";
+import { deadlineKey } from "../../../src/contract/deadline.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import { registry } from "../../../src/host/meter.ts";
 import { queueSteps } from "../../../src/mechanisms/assignment/queue/procedures.ts";
@@ -16,7 +16,7 @@ import { Machine } from "../durability/machine.ts";
 import { proc, put, run } from "../keyspace/head-fixture.ts";
 import { setDeadline } from "./shared-store.ts";
 
-test("[DUE-4] a failing deadline is logged, counted, retried ever later, and delays no other", async () => {
+test("[DLN-4] a failing deadline is logged, counted, retried ever later, and delays no other", async () => {
   const [machine, meter] = [new Machine(), registry()];
   const warnings: string[] = [];
   let fired = 0;
@@ -33,12 +33,12 @@ test("[DUE-4] a failing deadline is logged, counted, retried ever later, and del
   assert.deepEqual(pauses, [1, 2, 4, 8, 16, 30]);
   assert.match(await meter.render(), /^quorate_deadline_failures_total 6$/m);
   assert.match(await meter.render(), /^quorate_deadline_overdue_seconds 40\b/m);
-  await machine.send(driver, put(dueKey(1, "earlier"), '{"layout":1,"procedure":"count"}'));
+  await machine.send(driver, put(deadlineKey(1, "earlier"), '{"layout":1,"procedure":"count"}'));
   await machine.pass(10);
   assert.equal(fired, 1);
 });
 
-test("[DUE-4] the warning reaches the log of a server, an embedded store and a poller", async (t) => {
+test("[DLN-4] the warning reaches the log of a server, an embedded store and a poller", async (t) => {
   const seen = new Set<string>();
   let onAll = (): void => {};
   const all = new Promise<void>((resolve) => (onAll = resolve));
@@ -55,11 +55,11 @@ test("[DUE-4] the warning reaches the log of a server, an embedded store and a p
     urls.map((url) => connect(url, { logger: { warn: (message) => note(url, message) } })),
   );
   t.after(() => Promise.all(clients.map((q) => q.close())).then(() => server.close()));
-  for (const q of clients) await q.commitment.keyspace.call(put(dueKey(1, "broken"), "junk"));
+  for (const q of clients) await q.commitment.keyspace.call(put(deadlineKey(1, "broken"), "junk"));
   await all;
 });
 
-test("[DUE-5] paused deadlines fire only after a restart without the option", async () => {
+test("[DLN-5] paused deadlines fire only after a restart without the option", async () => {
   const machine = new Machine();
   let fired = 0;
   const procedures = procedureSet([setDeadline, proc("count", () => fired++)]);

@@ -18,20 +18,20 @@ function keep(
   given: unknown,
   now: number,
   records: StoredRecord[],
-  timers: Sample["timers"],
+  deadlineKeys: Sample["deadlineKeys"],
 ): void {
   const args = JSON.stringify(given ?? null);
   const all = args + records.map(({ value }) => value).join();
   if (all.length > SAMPLE_BYTES_MAX) return;
   const shape = [procedure, ...new Set(all.match(/"do":"\w+"|"[a-zA-Z]+":/g))].sort().join();
-  if (!samples.has(shape)) samples.set(shape, { procedure, args, now, records, timers });
+  if (!samples.has(shape)) samples.set(shape, { procedure, args, now, records, deadlineKeys });
 }
 
 function record(name: string, tx: Tx, args: unknown, run: (tx: Tx) => unknown): unknown {
   const read = new Map<Bytes, KeyValue>();
   const written = new Map<Bytes, StoredRecord>();
   const deadlines: (readonly [name: string, args: unknown, atMs: number])[] = [];
-  const timers: [number, string][] = [];
+  const deadlineKeys: [number, string][] = [];
   const note = <K extends KeyValue | undefined>(kv: K): K => {
     if (kv !== undefined && !written.has(kv.key)) read.set(kv.key, kv);
     return kv;
@@ -48,22 +48,23 @@ function record(name: string, tx: Tx, args: unknown, run: (tx: Tx) => unknown): 
       tx.put(key, value, options);
     },
     delete: (key) => tx.delete(key),
-    due: (atMs, object, target, given, prefix) => {
+    setDeadline: (atMs, object, target, given, prefix) => {
       deadlines.push([target.name, given, atMs]);
-      timers.push([atMs, object]);
-      tx.due(atMs, object, target, given, prefix);
+      deadlineKeys.push([atMs, object]);
+      tx.setDeadline(atMs, object, target, given, prefix);
     },
-    cancelDue: (...all) => {
-      timers.push(all);
-      tx.cancelDue(...all);
+    cancelDeadline: (...all) => {
+      deadlineKeys.push(all);
+      tx.cancelDeadline(...all);
     },
     atomically: (step) => tx.atomically(step),
     useReserve: (reserve) => tx.useReserve(reserve),
   });
   const before = [...read.values()].sort((a, b) => a.createRevision - b.createRevision);
-  keep(name, args, tx.now, before, timers);
+  keep(name, args, tx.now, before, deadlineKeys);
   // Many deadlines lie too far ahead to fire during a test.
-  for (const deadline of deadlines) keep(...deadline, [...before, ...written.values()], timers);
+  for (const deadline of deadlines)
+    keep(...deadline, [...before, ...written.values()], deadlineKeys);
   return result;
 }
 

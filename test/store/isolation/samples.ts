@@ -18,7 +18,7 @@ export interface Sample {
   readonly now: number;
   readonly records: readonly StoredRecord[];
   /** The deadlines that the call set or cancelled. */
-  readonly timers: readonly (readonly [atMs: number, object: string])[];
+  readonly deadlineKeys: readonly (readonly [atMs: number, object: string])[];
 }
 
 /** The suites spend most of their time waiting. */

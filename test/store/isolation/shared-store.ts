@@ -3,7 +3,7 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import { ByteWriter } from "../../../src/base/codec.ts";
 import type { AuthCommand, Identity } from "../../../src/contract/auth.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
-import { DUE_PREFIX, dueTime, FIRE_DUE } from "../../../src/contract/due.ts";
+import { DEADLINE_PREFIX, deadlineTime, FIRE_DEADLINE } from "../../../src/contract/deadline.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { prefixRange } from "../../../src/contract/range.ts";
 import { encodeReply } from "../../../src/contract/request-codec.ts";
@@ -21,7 +21,7 @@ export const HOME: Bytes = b("ns/a/");
 export const setDeadline: Procedure<never, unknown> = proc(
   "test/isolation/set@1",
   (tx, [object, name, args]: [string, string, unknown]) =>
-    tx.due(tx.now, object, { name, contention: () => "" }, args),
+    tx.setDeadline(tx.now, object, { name, contention: () => "" }, args),
 );
 
 const USERS: readonly AuthCommand[] = [
@@ -65,12 +65,14 @@ export class SharedStore extends HeadFixture {
     const replies: Reply[] = [];
     const failed = new Set<Bytes>();
     while (replies.length < count) {
-      const next = contents(this.base, DUE_PREFIX).find(
+      const next = contents(this.base, DEADLINE_PREFIX).find(
         ({ key }) => wants(key) && !failed.has(key),
       );
-      if (next === undefined || dueTime(next.key) > this.time + YEAR_MS) break;
-      this.time = Math.max(this.time, dueTime(next.key));
-      const reply = this.asSystem(run(FIRE_DUE, { key: next.key, modRevision: next.modRevision }));
+      if (next === undefined || deadlineTime(next.key) > this.time + YEAR_MS) break;
+      this.time = Math.max(this.time, deadlineTime(next.key));
+      const reply = this.asSystem(
+        run(FIRE_DEADLINE, { key: next.key, modRevision: next.modRevision }),
+      );
       if (!reply.ok) failed.add(next.key);
       replies.push(reply);
     }

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { type Bytes, utf8 } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import { DUE_PREFIX, dueKey, parseDue } from "../../../src/contract/due.ts";
+import { DEADLINE_PREFIX, deadlineKey, parseDeadline } from "../../../src/contract/deadline.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import { type KeyValue, OPEN_END } from "../../../src/contract/requests.ts";
@@ -84,7 +84,7 @@ function requireRefusal(error: unknown): object {
   return error.failure;
 }
 
-function victimRecords({ records, timers }: Sample): readonly StoredRecord[] {
+function victimRecords({ records, deadlineKeys }: Sample): readonly StoredRecord[] {
   return [VICTIM, ""].flatMap((victim) => [
     ...records.map(({ key, value, lease }) => ({
       key: (victim + key) as Bytes,
@@ -96,8 +96,8 @@ function victimRecords({ records, timers }: Sample): readonly StoredRecord[] {
       value: utf8(MARK),
       lease: 0n,
     })),
-    ...timers.map(([atMs, object]) => ({
-      key: dueKey(Math.ceil(atMs), victim + object),
+    ...deadlineKeys.map(([atMs, object]) => ({
+      key: deadlineKey(Math.ceil(atMs), victim + object),
       value: utf8("{}"),
       lease: 0n,
     })),
@@ -119,9 +119,9 @@ async function store(
 
 /** Runs the tenant's next deadlines now, because a real database cannot skip time. */
 async function fireDeadlines(root: Keyspace): Promise<void> {
-  const due = (await contents(root)).own.filter(({ key }) => key.startsWith(DUE_PREFIX));
+  const due = (await contents(root)).own.filter(({ key }) => key.startsWith(DEADLINE_PREFIX));
   for (const { key, value } of due.slice(0, DEADLINES_FIRED)) {
-    const { procedure, args, prefix } = parseDue(key, value);
+    const { procedure, args, prefix } = parseDeadline(key, value);
     assert.ok(prefix.startsWith(HOME), "a deadline would run outside the namespace");
     const target = procedures.get(procedure) ?? assert.fail(procedure);
     await root.run(target, args as never, { prefix: prefix as Bytes }).catch(requireRefusal);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { fail } from "../../../src/base/errors.ts";
-import { FIRE_DUE, fireDue } from "../../../src/contract/due.ts";
+import { FIRE_DEADLINE, fireDeadline } from "../../../src/contract/deadline.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import { take } from "../../../src/mechanisms/aggregation/limit/procedures.ts";
@@ -30,8 +30,8 @@ test("[AUTH-20] a deadline cannot do what its setter may not do", () => {
     (tx) => tx.delete(b("ns/b/k")),
     (tx) => tx.put(b("due/0000000000000001/ns/a/"), b("{}")),
     (tx) => tx.put(b("ns/a/k"), b(""), { lease: 5n }),
-    (tx) => tx.due(1, "ns/b/k", BODY, null),
-    (tx) => tx.cancelDue(1, "ns/b/k"),
+    (tx) => tx.setDeadline(1, "ns/b/k", BODY, null),
+    (tx) => tx.cancelDeadline(1, "ns/b/k"),
   ];
   for (const body of bodies) {
     const store = storeWith(body);
@@ -58,7 +58,7 @@ test("[AUTH-20] a client's poller does not fire a deadline that has limited perm
   const record = contents(store.base)[0] ?? assert.fail();
   const client = new ProcedureStore();
   client.kvs.set(record.key, record);
-  const fire = fireDue(procedureSet([proc("body", () => {})]));
+  const fire = fireDeadline(procedureSet([proc("body", () => {})]));
   assert.throws(() => client.run(fire, record), { code: "PERMISSION_DENIED" });
 });
 
@@ -78,7 +78,7 @@ test("[AUTH-21] a forged schedule adds no job to a foreign queue", () => {
   const plan = { times: { everyMs: 500 }, overlap: "allow", misfire: "all", attempts: 1, target };
   store.asTenant(put("ns/a/sx", JSON.stringify({ layout: 1, since: 1_000, last: 1_000, plan })));
   const args = { key: "ns/a/sx", queue: "pay" };
-  for (const name of [FIRE.name, FIRE_DUE])
+  for (const name of [FIRE.name, FIRE_DEADLINE])
     assert.equal(codeOf(store.asTenant(run(name, args))), "PERMISSION_DENIED");
   store.asTenant(run(setDeadline.name, [args.key, FIRE.name, args]));
   store.fire(10);
@@ -93,9 +93,9 @@ test("[PROC-BYTES] anything but a byte string is refused, and nothing is written
       (tx) => tx.delete(bad),
       (tx) => tx.get(bad),
       (tx) => tx.range(b("k"), bad),
-      (tx) => tx.due(1, bad, BODY, null),
-      (tx) => tx.due(1, "k", BODY, null, bad),
-      (tx) => tx.due(NaN, "k", BODY, null),
+      (tx) => tx.setDeadline(1, bad, BODY, null),
+      (tx) => tx.setDeadline(1, "k", BODY, null, bad),
+      (tx) => tx.setDeadline(NaN, "k", BODY, null),
     ];
     for (const store of bodies.map(storeWith)) {
       const nested = { kind: "txn", compare: [], success: [put(bad, "")], failure: [] } as const;
@@ -157,8 +157,8 @@ test("[PROC-SIZE] keys that are scanned but not returned count too", () => {
 test("[PROC-STEP] a step that throws leaves the earlier writes and deadlines as they were", () => {
   const steps = batchProcedure("steps", is.integer, (tx, at) => {
     tx.put(b("k"), b(String(at)));
-    tx.cancelDue(at - 1, "k");
-    tx.due(at, "k", BODY, null);
+    tx.cancelDeadline(at - 1, "k");
+    tx.setDeadline(at, "k", BODY, null);
     if (at === 6) throw fail("LAYOUT", { object: "", what: "", remedy: "" });
   });
   const store = new SharedStore([steps]);

@@ -4,7 +4,7 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import { COMMIT_REVISION, encodeResult } from "../../../src/contract/commit-revision.ts";
-import { dueKey } from "../../../src/contract/due.ts";
+import { deadlineKey } from "../../../src/contract/deadline.ts";
 import { decodeData } from "../../../src/contract/json-data.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
 import { Suspension } from "../../../src/contract/suspension.ts";
@@ -140,7 +140,7 @@ test("[PROC-PREFIX] a prefix applies to a procedure's keys and to the procedures
   const fixture = new HeadFixture({}, [
     target,
     proc("t/arm@1", (tx) => {
-      tx.due(5_000, "o", target, { to: "x" } as never);
+      tx.setDeadline(5_000, "o", target, { to: "x" } as never);
       return tx.range(b("a"), b("z")).map((kv) => kv.key);
     }),
   ]);
@@ -148,10 +148,10 @@ test("[PROC-PREFIX] a prefix applies to a procedure's keys and to the procedures
   fixture.ok(put("k", "1"));
   assert.deepEqual(fixture.result(run("t/arm@1", null, "in/")), ["k"]);
   fixture.commit();
-  const key = dueKey(5_000, "in/o");
+  const key = deadlineKey(5_000, "in/o");
   const record = fixture.base.get(key);
-  assert.ok(record !== undefined, "the due record must be in the global index");
-  const fire = run("ordering/due/fire@1", { key, modRevision: record.modRevision });
+  assert.ok(record !== undefined, "the deadline must be in the global index");
+  const fire = run("ordering/deadline/fire@1", { key, modRevision: record.modRevision });
   fixture.assertRejects(fire, "PERMISSION_DENIED");
   fixture.identity = SYSTEM;
   assert.equal(fixture.result(fire), "early");

@@ -33,7 +33,7 @@ test("[SEL-19] the store releases an expired lock without any client request", a
   assert.ok(lease.ok);
   const created = driver.status().revision;
   await machine.pass(299_000);
-  assert.equal(driver.status().keys, 2, "the lock key and its due record");
+  assert.equal(driver.status().keys, 2, "the lock key and its deadline");
   await machine.pass(3_000);
   // The lock was released although no request has arrived since it was granted.
   assert.equal(driver.status().keys, 0);

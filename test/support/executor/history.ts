@@ -8,7 +8,7 @@
 import { AssertionFailure, must } from "../../../src/base/assert.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import { withKeyPrefix } from "../../../src/contract/due.ts";
+import { withKeyPrefix } from "../../../src/contract/deadline.ts";
 import type { ProcedureResult, RunOptions } from "../../../src/contract/keyspace.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { ProcedureStore } from "../procedure-store.ts";

@@ -1,7 +1,7 @@
 /** Live data of every primitive, written two hours before a move and used after it. */
 import assert from "node:assert/strict";
 import type { Clock } from "../../../src/base/ports/clock.ts";
-import { DUE_PREFIX, dueKey } from "../../../src/contract/due.ts";
+import { DEADLINE_PREFIX, deadlineKey } from "../../../src/contract/deadline.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import { descriptors } from "../../../src/mechanisms/descriptors.ts";
@@ -34,7 +34,11 @@ export async function writeSamples(q: Quorate, namespace: string): Promise<void>
 }
 
 export async function checkSamples(q: Quorate, namespace: string): Promise<void> {
-  const overdue = { kind: "range", key: DUE_PREFIX, end: dueKey(Date.now(), "") } as const;
+  const overdue = {
+    kind: "range",
+    key: DEADLINE_PREFIX,
+    end: deadlineKey(Date.now(), ""),
+  } as const;
   await until(
     async () => (await q.commitment.keyspace.call(overdue)).kvs.length === 0,
     () => "the overdue deadlines to fire",

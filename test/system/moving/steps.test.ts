@@ -6,7 +6,7 @@ import { cancel, inspect, locate, type Move, run } from "../../../src/cli/move/m
 import { findingsOf } from "../../../src/cli/move/findings.ts";
 import { Survey } from "../../../src/cli/move/survey.ts";
 import { fail } from "../../../src/base/errors.ts";
-import { dueKey, dueValue } from "../../../src/contract/due.ts";
+import { deadlineKey, deadlineValue } from "../../../src/contract/deadline.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { KeyValue, Request } from "../../../src/contract/requests.ts";
 import { hostClock } from "../../../src/host/clock.ts";
@@ -239,8 +239,8 @@ test("[MIG-7] the move waits for sessions and leaves their keys behind, but take
 
 test("[MIG-5] the plan finds what a target cannot hold, and what changes", async (t) => {
   const { a, b } = await stores(t, 0);
-  const deadline = dueValue({ name: "x" } as never, 0, "" as Bytes, { read: [], write: [] });
-  await a.call({ kind: "put", key: dueKey(Date.now() + 1e9, "x"), value: deadline });
+  const deadline = deadlineValue({ name: "x" } as never, 0, "" as Bytes, { read: [], write: [] });
+  await a.call({ kind: "put", key: deadlineKey(Date.now() + 1e9, "x"), value: deadline });
   await a.call({ kind: "put", key: utf8("k".repeat(3_000)), value: utf8("") });
   await a.call({ kind: "auth", order: { kind: "addRole", name: "reader" } });
   const found = async (target: Move["target"], source = storeOf(a)): Promise<string> =>

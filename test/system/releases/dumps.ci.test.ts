@@ -1,7 +1,7 @@
 /** Checks this version against the dumps of all releases, and against its own. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DUE_END, DUE_PREFIX, dueTime } from "../../../src/contract/due.ts";
+import { DEADLINE_END, DEADLINE_PREFIX, deadlineTime } from "../../../src/contract/deadline.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { SAMPLES } from "../../mechanisms/tables.ts";
 import { until } from "../../support/until.ts";
@@ -9,9 +9,14 @@ import { connectTo, DUMPED } from "./dumps.ts";
 import * as fixture from "./fixture.ts";
 
 async function hasFiredDeadlines({ commitment: { keyspace } }: Quorate): Promise<boolean> {
-  const { kvs } = await keyspace.call({ kind: "range", key: DUE_PREFIX, end: DUE_END, limit: 1 });
+  const { kvs } = await keyspace.call({
+    kind: "range",
+    key: DEADLINE_PREFIX,
+    end: DEADLINE_END,
+    limit: 1,
+  });
   const { time } = await keyspace.call({ kind: "status" });
-  return kvs.every(({ key }) => dueTime(key) > time);
+  return kvs.every(({ key }) => deadlineTime(key) > time);
 }
 
 for (const version of [...fixture.releasedVersions(), fixture.UNRELEASED])

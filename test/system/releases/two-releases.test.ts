@@ -25,7 +25,7 @@ const ring = {
 } as const;
 const setAlarm = procedure(
   "made-up/alarm/set@1",
-  (tx) => tx.due(tx.now + 5_000, RUNG, ring, null),
+  (tx) => tx.setDeadline(tx.now + 5_000, RUNG, ring, null),
   String,
 );
 const RELEASES = { this: allProcedures, next: [...allProcedures, nextAdd, setAlarm, ring] };

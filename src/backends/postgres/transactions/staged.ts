@@ -11,7 +11,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, type Failure, QuorateError } from "../../../base/errors.ts";
-import { withKeyPrefix } from "../../../contract/due.ts";
+import { withKeyPrefix } from "../../../contract/deadline.ts";
 import { asciiJson } from "../../../contract/json-data.ts";
 import type { DeferredCall, Settlement } from "../../../contract/sql.ts";
 import type { Procedure, ProcedureSet, Tx } from "../../../contract/procedure.ts";

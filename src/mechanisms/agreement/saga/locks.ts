@@ -92,7 +92,7 @@ export class Locks {
     if (next === undefined || next.key < key) return;
     const run = readJson(next.value, runRefSchema) ?? this.#run;
     // Continuing that run here could end it and wake a third, without a bound.
-    this.#tx.due(this.#tx.now, next.key, this.#wake, run);
+    this.#tx.setDeadline(this.#tx.now, next.key, this.#wake, run);
   }
 
   #end(lock: Lock, reverse: boolean): KeyValue | undefined {

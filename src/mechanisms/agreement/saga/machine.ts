@@ -7,7 +7,7 @@
  * - I2 The transaction that gives a step to a worker also records that it needs compensation.
  * - I3 Compensation starts when no step is running. It goes in reverse order, one step at a time.
  * - I4 Once the pivot may have happened, only an operator can make the run compensate.
- * - I5 An open run has a job, waits for a timer, a signal or a lock, or needs attention.
+ * - I5 An open run has a job, waits for a deadline, a signal or a lock, or needs attention.
  *
  * Source: Garcia-Molina and Salem, Sagas (SIGMOD 1987); Richardson, Microservices Patterns (2018),
  * §4.3, for the pivot and semantic locks.
@@ -25,8 +25,8 @@ export interface Effects {
   addJob(): string;
   /** Returns false if a worker has claimed the job. Its end is then reported later. */
   cancelJob(name: string, reason: string): boolean;
-  setTimer(atMs: number): void;
-  cancelTimer(atMs: number): void;
+  setDeadline(atMs: number): void;
+  cancelDeadline(atMs: number): void;
   /** Takes the locks, or queues for the first that is held. Returns true if it has all. */
   acquire(locks: readonly Lock[]): boolean;
   release(): void;
@@ -210,7 +210,7 @@ export class Machine {
     const until = atMs ?? (delayMs === undefined ? undefined : this.#effects.now + delayMs);
     if (until === undefined) return;
     [step.until, step.isOptional] = [Math.ceil(until), isOptional];
-    this.#effects.setTimer(Math.ceil(until));
+    this.#effects.setDeadline(Math.ceil(until));
   }
 
   #checkWait(step: Step): void {
@@ -230,7 +230,7 @@ export class Machine {
   }
 
   #endWait(step: Step, state: Step["state"]): void {
-    if (step.until !== undefined) this.#effects.cancelTimer(step.until);
+    if (step.until !== undefined) this.#effects.cancelDeadline(step.until);
     [step.state, step.until, step.isOptional] = [state, undefined, undefined];
     if (step.kind === "lock" && state !== "done") this.#releaseLocks();
   }

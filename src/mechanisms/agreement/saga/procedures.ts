@@ -156,7 +156,7 @@ interface Survey {
   readonly refused?: FoundJob | undefined;
 }
 
-/** Continues a run whose timer has fired, or that may now hold a lock. */
+/** Continues a run whose deadline has fired, or that may now hold a lock. */
 export const wake: Procedure<RunRef, void> = deadlineProcedure(
   "agreement/saga/wake@1",
   runRefSchema,
@@ -191,7 +191,7 @@ export const purge: Procedure<QueueArgs, void> = deadlineProcedure(
   (tx, { prefix }) => {
     const runs = runsOf(tx, prefix);
     const { jobs } = runs;
-    const again = (): void => tx.due(tx.now, `${prefix}S`, purge, { prefix });
+    const again = (): void => tx.setDeadline(tx.now, `${prefix}S`, purge, { prefix });
     let left = PURGE_PAGE;
     for (const part of [STATE_PARTS.done, STATE_PARTS.compensated])
       for (const { rest } of jobs.scan(part, left)) {

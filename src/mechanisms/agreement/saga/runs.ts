@@ -9,7 +9,7 @@
  */
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { Deadlines, End, JobOwner, QueueArgs } from "../../assignment/queue/jobs.ts";
-import { Jobs, retentionTimerAt } from "../../assignment/queue/jobs.ts";
+import { Jobs, retentionDeadlineAt } from "../../assignment/queue/jobs.ts";
 import type { Job, Tries } from "../../assignment/queue/layout.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
 import { actionOf, entryOf, type PlannedStep, type Run, runId, runRecord } from "./layout.ts";
@@ -144,8 +144,8 @@ export class Runs implements JobOwner {
     jobs.put(entry, "");
     if (run.endedAt === undefined) return;
     const { tx, prefix } = jobs;
-    const purgeAt = retentionTimerAt(tx.now, run.endedAt + run.keepMs);
-    tx.due(purgeAt, `${prefix}S`, this.#deadlines.purge, { prefix });
+    const purgeAt = retentionDeadlineAt(tx.now, run.endedAt + run.keepMs);
+    tx.setDeadline(purgeAt, `${prefix}S`, this.#deadlines.purge, { prefix });
   }
 
   #addJob(id: string, priority: number | undefined): string {
@@ -162,8 +162,9 @@ export class Runs implements JobOwner {
         if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
         return !jobs.isCancelled(name);
       },
-      setTimer: (atMs) => tx.due(atMs, prefix + runPart(id), this.#deadlines.wake, { prefix, id }),
-      cancelTimer: (atMs) => tx.cancelDue(atMs, prefix + runPart(id)),
+      setDeadline: (atMs) =>
+        tx.setDeadline(atMs, prefix + runPart(id), this.#deadlines.wake, { prefix, id }),
+      cancelDeadline: (atMs) => tx.cancelDeadline(atMs, prefix + runPart(id)),
       acquire: (locks) => this.locksOf(id).acquire(locks),
       release: () => this.locksOf(id).release(),
     };

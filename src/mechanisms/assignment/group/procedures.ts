@@ -2,7 +2,7 @@
  * The backend side of a group of partitions. A member has either a session or a deadline.
  *
  * Invariants:
- * - I1 A member with a deadline has exactly one record in the due index, which deletes it.
+ * - I1 A member with a deadline has exactly one record in the deadline index, which deletes it.
  * - I2 The calls of a lease never change a member that has a session.
  */
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
@@ -57,11 +57,12 @@ export const leaseStep: Procedure<LeaseStep, { readonly lease?: LeaseStepped }> 
       kv && (args.intent === "leave" ? memberRecord.read(kv) : memberRecord.decode(kv));
     if (stored?.expiresAt !== undefined) {
       if (stored.expiresAt <= tx.now) return {};
-      tx.cancelDue(stored.expiresAt, key);
+      tx.cancelDeadline(stored.expiresAt, key);
     }
     const expiresAt = Math.ceil(tx.now + args.ttlMs);
     const stepped = stepMember(tx, args, assignPartitions, expiresAt);
-    if (stepped.isMember) tx.due(expiresAt, key, expire, { prefix: args.prefix, id: args.id });
+    if (stepped.isMember)
+      tx.setDeadline(expiresAt, key, expire, { prefix: args.prefix, id: args.id });
     const partitions = (stored ?? args.profile)?.partitions ?? 0;
     return { lease: { ...stepped, expiresAt, partitions } };
   },

@@ -7,7 +7,7 @@
  *   child is counted twice.
  * - I2 A child cannot start or fail its parent until all of the parent's descendants are added.
  * - I3 The root of a partly added flow has a deadline.
- * - I4 A state change crosses at most one parent-child link. Scheduled procedures propagate it
+ * - I4 A state change crosses at most one parent-child link. Deadlines propagate it
  *   further, so transaction size does not depend on flow size.
  * - I5 A link is valid only if parent and child refer to each other. This matters because users can
  *   forge records, and a user with more permissions may act on them.

@@ -41,7 +41,7 @@ import {
 import { addTenant, requeueTenant } from "./tenants.ts";
 
 /**
- * Timers for delayed jobs are rounded up to a multiple of this interval. Timers that delete old
+ * Deadlines for delayed jobs are rounded up to a multiple of this interval. Deadlines that delete old
  * entries use `KEPT_STEP_MS` or more.
  */
 const DELAYED_STEP_MS = 100;
@@ -392,7 +392,7 @@ export class Jobs {
 
   settleAt(atMs: number, name: string, children?: SettleArgs["children"]): void {
     const { prefix } = this;
-    this.tx.due(atMs, prefix + keys.family(name), this.deadlines.settle, {
+    this.tx.setDeadline(atMs, prefix + keys.family(name), this.deadlines.settle, {
       prefix,
       name,
       children,
@@ -400,18 +400,18 @@ export class Jobs {
   }
 
   /**
-   * Sets a timer for `atMs` or slightly later. The timer releases delayed jobs and deletes expired
+   * Sets a deadline for `atMs` or slightly later. The deadline releases delayed jobs and deletes expired
    * entries.
    */
   scheduleRipen(kind: TimedKind, atMs: number): void {
     const delayedAt = Math.ceil(atMs / DELAYED_STEP_MS) * DELAYED_STEP_MS;
-    const dueAt = kind === "delayed" ? delayedAt : retentionTimerAt(this.tx.now, atMs);
-    this.tx.due(dueAt, this.prefix, this.deadlines.ripen, { prefix: this.prefix });
+    const dueAt = kind === "delayed" ? delayedAt : retentionDeadlineAt(this.tx.now, atMs);
+    this.tx.setDeadline(dueAt, this.prefix, this.deadlines.ripen, { prefix: this.prefix });
   }
 }
 
-/** Rounds up the end of a retention period, so that many records share one timer. */
-export function retentionTimerAt(now: number, atMs: number): number {
+/** Rounds up the end of a retention period, so that many records share one deadline. */
+export function retentionDeadlineAt(now: number, atMs: number): number {
   const lateMs = 2 ** Math.floor(Math.log2(Math.max(1, atMs - now) * LATE_SHARE));
   const step = Math.max(KEPT_STEP_MS, lateMs);
   return Math.ceil(atMs / step) * step;

@@ -125,7 +125,7 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
       const due = front.filter(({ rest }) => instantOf(rest) <= tx.now);
       left -= due.length;
       for (const { rest, value } of due) {
-        if (jobs.isPageFull) return tx.due(tx.now, prefix, ripen, { prefix });
+        if (jobs.isPageFull) return tx.setDeadline(tx.now, prefix, ripen, { prefix });
         jobs.delete(ranges.timed(kind) + rest);
         const name = afterInstant(rest);
         if (kind === "idleKey") expireKeyUsage(jobs, name);
@@ -137,7 +137,7 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
         else jobs.forget(name, job);
       }
     }
-    if (left === 0) tx.due(tx.now, prefix, ripen, { prefix });
+    if (left === 0) tx.setDeadline(tx.now, prefix, ripen, { prefix });
   },
   byPrefix,
 );

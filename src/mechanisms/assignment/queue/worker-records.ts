@@ -39,13 +39,16 @@ export function storeWorker(
   const { tx, prefix } = jobs;
   if (dueAt !== undefined && dueAt <= record.until)
     return jobs.putJson(keys.worker(worker), { ...record, dueAt });
-  if (dueAt !== undefined) tx.cancelDue(dueAt, prefix + keys.worker(worker));
-  tx.due(record.until, prefix + keys.worker(worker), jobs.deadlines.expire, { prefix, worker });
+  if (dueAt !== undefined) tx.cancelDeadline(dueAt, prefix + keys.worker(worker));
+  tx.setDeadline(record.until, prefix + keys.worker(worker), jobs.deadlines.expire, {
+    prefix,
+    worker,
+  });
   jobs.putJson(keys.worker(worker), { ...record, dueAt: record.until });
 }
 
 export function removeWorker(jobs: Jobs, worker: string, record: WorkerRecord | undefined): void {
-  if (record !== undefined) jobs.tx.cancelDue(record.dueAt, jobs.prefix + keys.worker(worker));
+  if (record !== undefined) jobs.tx.cancelDeadline(record.dueAt, jobs.prefix + keys.worker(worker));
   jobs.delete(keys.worker(worker));
 }
 
@@ -68,7 +71,11 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
   if ((record?.claims ?? 0) > 0) jobs.wakeIfReady();
   const by = record?.by ?? args.by ?? "";
   const again = (): void =>
-    tx.due(tx.now, prefix + keys.worker(worker), jobs.deadlines.expire, { prefix, worker, by });
+    tx.setDeadline(tx.now, prefix + keys.worker(worker), jobs.deadlines.expire, {
+      prefix,
+      worker,
+      by,
+    });
   const claims = jobs.scan(ranges.claims(worker), page);
   for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
     const job = jobs.job(name);

@@ -1,6 +1,6 @@
 /**
  * Parses cron expressions with croner. Clients load this module lazily, for their first cron
- * schedule. Processes that fire the backend's timers load it at startup.
+ * schedule. Processes that fire the backend's deadlines load it at startup.
  */
 import { Cron } from "croner";
 import { dateOf } from "../../kit/date-of.ts";

@@ -1,10 +1,10 @@
 /**
- * Fires a schedule that adds jobs to a queue. A due record (a timer in the backend) triggers this
+ * Fires a schedule that adds jobs to a queue. A deadline triggers this
  * procedure, so no user process needs to be running.
  *
  * Invariants:
- * - I1 One transaction adds the job, advances the schedule and sets the next due record.
- * - I2 The procedure writes only to the queue named in its due record. The caller who set that
+ * - I1 One transaction adds the job, advances the schedule and sets the next deadline.
+ * - I2 The procedure writes only to the queue named in its deadline. The caller who set that
  *   record had permission to write to that queue.
  *
  * Cost: about 8 reads and 8 writes per job.
@@ -18,7 +18,7 @@ import { jobRecord, keys } from "../queue/layout.ts";
 import { queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
 import type { FireArgs } from "./procedures.ts";
-import { FIRE, queuePrefix, withDue } from "./procedures.ts";
+import { FIRE, queuePrefix, withDeadline } from "./procedures.ts";
 import type { ScheduleState, Target } from "./state.ts";
 import { scheduleState } from "./state.ts";
 import type { NextTime } from "./times.ts";
@@ -55,7 +55,7 @@ function addDueJobs(tx: Tx, { key, queue }: FireArgs): void {
   const page = Math.min(PAGE, Math.ceil(PAGE_BYTES / kv.value.length));
   for (let left = page; left > 0 && dueAt === tx.now; left--)
     [state, dueAt] = advance(tx, next, state, target);
-  tx.put(kv.key, scheduleState.encode(withDue(tx, key, state, dueAt)));
+  tx.put(kv.key, scheduleState.encode(withDeadline(tx, key, state, dueAt)));
 }
 
 /**

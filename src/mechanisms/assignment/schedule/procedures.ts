@@ -6,7 +6,7 @@
  *   or skipped. A claim succeeds only if `last` has not changed since the worker read it.
  * - I2 Only the current claim can end a run. Another worker can take over the run only after that
  *   claim has expired or was released.
- * - I3 Only a schedule that adds jobs to a queue has a timer. It has exactly one, unless it is
+ * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
  * Cost: each step reads one key and writes at most four.
@@ -142,39 +142,39 @@ export function queuePrefix(queue: string): Bytes {
 }
 
 /**
- * Moves the schedule's timer to `dueAt`, or cancels the timer if `dueAt` is undefined. Returns the
+ * Moves the schedule's deadline to `dueAt`, or cancels the deadline if `dueAt` is undefined. Returns the
  * state to store.
  */
-export function withDue(
+export function withDeadline(
   tx: Tx,
   key: string,
   state: ScheduleState,
   dueAt: number | undefined,
 ): ScheduleState {
   const { target } = state.plan;
-  if (state.dueAt !== undefined) tx.cancelDue(state.dueAt, key);
+  if (state.dueAt !== undefined) tx.cancelDeadline(state.dueAt, key);
   if (target === undefined || dueAt === undefined) return { ...state, dueAt: undefined };
-  tx.due(dueAt, key, FIRE, { key, queue: target.queue });
+  tx.setDeadline(dueAt, key, FIRE, { key, queue: target.queue });
   return { ...state, dueAt };
 }
 
 /**
- * Stores the schedule's state. If the schedule adds jobs to a queue, also sets its timer to fire at
- * once. The timer then computes the next planned time.
+ * Stores the schedule's state. If the schedule adds jobs to a queue, also sets its deadline to fire at
+ * once. The deadline then computes the next planned time.
  */
 function store(tx: Tx, key: Bytes, state: ScheduleState): void {
   const { target } = state.plan;
   const fires = target !== undefined && state.paused !== true;
-  // The timer adds jobs with the caller's permissions, so report a missing one now. This
+  // The deadline adds jobs with the caller's permissions, so report a missing one now. This
   // no-op delete fails unless the caller may write to the queue.
   if (fires) tx.delete(`${queuePrefix(target.queue)}-${key}` as Bytes);
-  tx.put(key, scheduleState.encode(withDue(tx, key, state, fires ? tx.now : undefined)));
+  tx.put(key, scheduleState.encode(withDeadline(tx, key, state, fires ? tx.now : undefined)));
 }
 
-/** Also deletes an unreadable schedule. Its timer then finds no record and does nothing. */
+/** Also deletes an unreadable schedule. Its deadline then finds no record and does nothing. */
 function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
   const state = kv && scheduleState.read(kv);
-  if (state?.dueAt !== undefined) tx.cancelDue(state.dueAt, key);
+  if (state?.dueAt !== undefined) tx.cancelDeadline(state.dueAt, key);
   tx.delete(key);
   return { now: tx.now, ok: kv !== undefined, revision: 0, tokenBase: 0 };
 }

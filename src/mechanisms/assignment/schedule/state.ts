@@ -136,7 +136,7 @@ export const scheduleState = record(
         backfill: is.flag,
       }),
     ),
-    /** When the schedule's timer fires next. Undefined if no timer is set. */
+    /** When the schedule's deadline fires next. Undefined if no deadline is set. */
     dueAt: is.optional(is.instantMs),
   }),
 );

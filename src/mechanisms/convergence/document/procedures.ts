@@ -141,7 +141,8 @@ export const putPage = procedure(
     if (isSnapshot) tx.useReserve("work");
     tx.put(pageKey, decode(base64, layout.PAGE_BYTES));
     tx.put(key, String(page + 1) as Bytes);
-    if (page === 0) tx.due(Math.ceil(tx.now + UPLOAD_MS), key, expireUpload, { prefix, id });
+    if (page === 0)
+      tx.setDeadline(Math.ceil(tx.now + UPLOAD_MS), key, expireUpload, { prefix, id });
   },
   ({ prefix, id }) => prefix + id,
 );
@@ -159,7 +160,7 @@ export const expireUpload = deadlineProcedure(
       tx.delete(keyOf(prefix, layout.pagePart(id, page)));
     if (kept === 0) return tx.delete(key);
     tx.put(key, String(kept) as Bytes);
-    tx.due(tx.now, key, expireUpload, { prefix, id });
+    tx.setDeadline(tx.now, key, expireUpload, { prefix, id });
   },
   byPrefix,
 );

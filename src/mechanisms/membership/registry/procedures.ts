@@ -106,7 +106,7 @@ export const lease: Procedure<Place & Announced & { readonly ttlMs: number }, nu
       const atMs = Math.ceil(tx.now + ttlMs);
       clearDeadline(tx, place);
       tx.put(deadlineKey(place), deadlineRecord.encode({ atMs }));
-      tx.due(atMs, deadlineKey(place), expire, place);
+      tx.setDeadline(atMs, deadlineKey(place), expire, place);
       return atMs;
     },
     byPrefix,
@@ -177,7 +177,7 @@ function clearDeadline(tx: Tx, place: Place): void {
   if (kv === undefined) return;
   tx.delete(kv.key);
   const atMs = deadlineRecord.read(kv)?.atMs;
-  if (atMs !== undefined) tx.cancelDue(atMs, kv.key);
+  if (atMs !== undefined) tx.cancelDeadline(atMs, kv.key);
 }
 
 /** Throws TOO_LARGE (definite) about `object` if the JSON of `meta` is too long. */

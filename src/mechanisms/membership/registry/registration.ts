@@ -135,9 +135,9 @@ export class OwnMember implements Registration {
     const { meta, healthy, ...call } = change ?? {};
     if (healthy !== undefined) on.requireHealth(healthy);
     // A schema can be asynchronous. Updates still apply in the order of their calls.
-    const turn = this.#updates.then(() => (meta === undefined ? undefined : on.toStored(meta)));
-    this.#updates = turn.catch(() => {});
-    const checked = await turn;
+    const updating = this.#updates.then(() => (meta === undefined ? undefined : on.toStored(meta)));
+    this.#updates = updating.catch(() => {});
+    const checked = await updating;
     if (this.#left !== undefined) return notFound(`member ${this.address}: it has left`);
     if (meta !== undefined) this.#meta = checked;
     this.#healthy = healthy ?? this.#healthy;

@@ -105,7 +105,7 @@ export const setRetention: Procedure<TopicRef, boolean> = procedure(
 
 export const DEADLINES_PER_CANCEL = 32;
 
-/** Cancels the upkeep of deleted partitions, which could otherwise stay in the due index for days. */
+/** Cancels the upkeep of deleted partitions, which could otherwise stay in the deadline index for days. */
 export const cancelUpkeep = procedure(
   "ordering/topic/cancel-upkeep@1",
   is.shape({
@@ -116,7 +116,7 @@ export const cancelUpkeep = procedure(
     for (const [partition, dueAt] of deadlines) {
       const key = headKey(prefix, partition);
       const kv = tx.get(key);
-      if (kv === undefined || headRecord.read(kv)?.dueAt !== dueAt) tx.cancelDue(dueAt, key);
+      if (kv === undefined || headRecord.read(kv)?.dueAt !== dueAt) tx.cancelDeadline(dueAt, key);
     }
   },
   byPrefix,

@@ -51,8 +51,8 @@ function putHead({ tx, prefix, partition }: Partition, head: Head, wantedAt: num
   const key = headKey(prefix, partition);
   const dueAt = wantedAt > tx.now ? Math.ceil(wantedAt) : Math.floor(tx.now);
   if (dueAt >= (head.dueAt ?? Number.MAX_SAFE_INTEGER)) return tx.put(key, headRecord.encode(head));
-  if (head.dueAt !== undefined) tx.cancelDue(head.dueAt, key);
-  tx.due(dueAt, key, upkeep, { prefix, partition, dueAt });
+  if (head.dueAt !== undefined) tx.cancelDeadline(head.dueAt, key);
+  tx.setDeadline(dueAt, key, upkeep, { prefix, partition, dueAt });
   tx.put(key, headRecord.encode({ ...head, dueAt }));
 }
 
@@ -97,7 +97,7 @@ function merge(at: Partition, head: Head): Head {
 
 /** Schedules the upkeep of every partition, because the retention has changed. */
 export function reviewLater(tx: Tx, prefix: string, from = 0): void {
-  tx.due(tx.now, `${settingsKey(prefix)}${from}`, review, { prefix, from });
+  tx.setDeadline(tx.now, `${settingsKey(prefix)}${from}`, review, { prefix, from });
 }
 
 export const review = deadlineProcedure(

@@ -135,12 +135,12 @@ function positionAtEnd(
 
 /** Stores the contender. Returns its deadline, if it has one. */
 function storeContender(tx: Tx, args: EnterArgs): number | undefined {
-  // Round up, because timers are stored in whole milliseconds and must not fire early.
+  // Round up, because deadlines are stored in whole milliseconds and must not fire early.
   const expiresAt = args.ttlMs === undefined ? undefined : Math.ceil(tx.now + args.ttlMs);
   const record: ContenderRecord = { ...args.record, layout: 1, since: tx.now, expiresAt };
   const value = args.raw === undefined ? encodeRecord(record) : (args.raw as Bytes);
   tx.put(args.key as Bytes, value, { lease: BigInt(args.lease) });
-  if (expiresAt !== undefined) tx.due(expiresAt, args.key, expire, { key: args.key });
+  if (expiresAt !== undefined) tx.setDeadline(expiresAt, args.key, expire, { key: args.key });
   if (args.within !== undefined)
     writeWaits(tx, args.within, args.key.slice(args.prefix.length), BigInt(args.lease));
   return expiresAt;
@@ -280,7 +280,7 @@ export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = lockProce
     if (args.onlyLease === true && expiresAt === undefined) return { left: false };
     if (args.semaphore !== undefined) deleteUnusedPermits(tx, args.semaphore as Bytes, kv.key);
     tx.delete(kv.key);
-    if (expiresAt !== undefined) tx.cancelDue(expiresAt, args.key);
+    if (expiresAt !== undefined) tx.cancelDeadline(expiresAt, args.key);
     return { left: true };
   },
   (args) => args.key,
@@ -344,9 +344,9 @@ export function extendKey(
       remedy: "Extend it with q.locks and the same names, or give the other names in `with`.",
     });
   const expiresAt = Math.ceil(tx.now + ttlMs);
-  tx.cancelDue(record.expiresAt, key);
+  tx.cancelDeadline(record.expiresAt, key);
   tx.put(kv.key, updateRecord(kv, { expiresAt }), { lease: kv.lease });
-  tx.due(expiresAt, key, expire, { key });
+  tx.setDeadline(expiresAt, key, expire, { key });
   return { expiresAt };
 }
 
@@ -370,7 +370,7 @@ export const detach: Procedure<DetachArgs, { readonly expiresAt?: number }> = lo
     if (record.expiresAt !== undefined) return { expiresAt: record.expiresAt };
     const expiresAt = Math.ceil(tx.now + ttlMs);
     tx.put(kv.key, updateRecord(kv, { since: tx.now, expiresAt }));
-    tx.due(expiresAt, key, expire, { key });
+    tx.setDeadline(expiresAt, key, expire, { key });
     return { expiresAt };
   },
   (args) => args.key,

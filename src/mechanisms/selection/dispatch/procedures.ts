@@ -333,7 +333,7 @@ function wakeSoon(tx: Tx, wakeUp: WakeUp): void {
   const waiter = firstWaiter(tx, wakeUp);
   if (waiter === undefined) return;
   const from = waiter.key.slice(waitList(wakeUp.prefix, wakeUp.taker).length);
-  tx.due(Math.floor(tx.now), waiter.key, wake, { ...wakeUp, from });
+  tx.setDeadline(Math.floor(tx.now), waiter.key, wake, { ...wakeUp, from });
 }
 
 /** Continues the search of a job in a wait list. Passes over records that it cannot read. */
@@ -369,8 +369,8 @@ function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after:
   for (const each of waiterKeys({ prefix, job }, after)) tx.put(each, waiterRecord.encode({ job }));
   const isExtension = before?.state === "taken" && after.state === "taken";
   if (freed !== undefined && !isExtension) wakeSoon(tx, { prefix, taker: freed, from: "" });
-  if (before !== undefined && hasDeadline(before)) tx.cancelDue(before.until, key);
-  if (hasDeadline(after)) tx.due(after.until, key, moveOn, { prefix, job });
+  if (before !== undefined && hasDeadline(before)) tx.cancelDeadline(before.until, key);
+  if (hasDeadline(after)) tx.setDeadline(after.until, key, moveOn, { prefix, job });
   else sweepLater(tx, sweep, `${prefix}j/`, keptUntil(after));
 }
 

@@ -42,7 +42,7 @@ const UNREADABLE_NAMED_MAX = 16;
 const EMPTY = { named: false, total: 0, held: 0, sold: 0, token: 0, nextRank: 0, firstFree: 0 };
 
 /**
- * Ends holds that are past their deadline. A backend timer runs it at the inventory's earliest
+ * Ends holds that are past their deadline. The backend runs it at the inventory's earliest
  * deadline.
  */
 export const expire = deadlineProcedure(
@@ -215,7 +215,7 @@ export class Ledger {
     if (hold.key !== undefined) this.#tx.put(this.#key(`k${hold.key}`), utf8(hold.id));
     if (hold.state === "held") {
       this.#tx.put(this.#deadlineKey(hold), "" as Bytes);
-      if (hold.expiresAt < (this.#totals.dueAt ?? Infinity)) this.#setDue(hold.expiresAt);
+      if (hold.expiresAt < (this.#totals.dueAt ?? Infinity)) this.#setDeadline(hold.expiresAt);
     }
     this.#tx.put(this.#holdKey(hold), holdRecord.encode(hold));
     this.#totals.unreadable &&= this.#totals.unreadable.filter((id) => id !== hold.id);
@@ -224,7 +224,7 @@ export class Ledger {
   }
 
   /**
-   * Ends as many overdue holds as `EXPIRY_WRITES` allows, and sets a timer for the next deadline.
+   * Ends as many overdue holds as `EXPIRY_WRITES` allows, and sets the next deadline.
    */
   expireSome(): void {
     const first = this.#key("e");
@@ -246,7 +246,7 @@ export class Ledger {
       else this.#setAside(key, id);
       ended++;
     }
-    this.#setDue(deadlines[ended]?.atMs);
+    this.#setDeadline(deadlines[ended]?.atMs);
     this.#save();
   }
 
@@ -265,7 +265,7 @@ export class Ledger {
     const totals = this.#key("");
     const page = this.#tx.range(after(totals), prefixEnd(totals), { limit: REMOVED_AT_ONCE });
     for (const { key } of page) this.#tx.delete(key);
-    this.#setDue(undefined);
+    this.#setDeadline(undefined);
     this.#totals.removing = true;
     if (page.length === REMOVED_AT_ONCE) this.#save();
     else this.#tx.delete(totals);
@@ -293,10 +293,10 @@ export class Ledger {
     this.#totals.firstFree = Math.min(this.#totals.firstFree, rank);
   }
 
-  #setDue(atMs: number | undefined): void {
+  #setDeadline(atMs: number | undefined): void {
     const prefix = this.#prefix;
-    if (this.#totals.dueAt !== undefined) this.#tx.cancelDue(this.#totals.dueAt, prefix);
-    if (atMs !== undefined) this.#tx.due(atMs, prefix, expire, { prefix });
+    if (this.#totals.dueAt !== undefined) this.#tx.cancelDeadline(this.#totals.dueAt, prefix);
+    if (atMs !== undefined) this.#tx.setDeadline(atMs, prefix, expire, { prefix });
     this.#totals.dueAt = atMs;
   }
 

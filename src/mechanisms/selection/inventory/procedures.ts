@@ -341,7 +341,7 @@ function freeUnits(ledger: Ledger, units: readonly string[]): Portion | Shortage
 }
 
 /**
- * If the expiry timer is late, ends the overdue holds and returns a reply that tells the client to
+ * If the expiry deadline is late, ends the overdue holds and returns a reply that tells the client to
  * retry (I4).
  */
 function catchUp(ledger: Ledger, { since = ledger.now }: Repeatable): Reply | undefined {

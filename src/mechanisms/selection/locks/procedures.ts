@@ -95,7 +95,7 @@ export const enterAll: Procedure<EnterAllArgs, MultiPosition> = lockProcedure(
     const value = encodeRecord({ ...record, layout: 1, since: tx.now, expiresAt });
     for (const key of prefixes.map((each) => each + suffix)) {
       tx.put(key as Bytes, value, { lease: BigInt(lease) });
-      if (expiresAt !== undefined) tx.due(expiresAt, key, expire, { key });
+      if (expiresAt !== undefined) tx.setDeadline(expiresAt, key, expire, { key });
     }
     if (within !== undefined) writeWaits(tx, within, suffix, BigInt(lease));
     const behind =

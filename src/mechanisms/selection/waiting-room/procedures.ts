@@ -47,7 +47,7 @@ const PAUSE_MS_MIN = 50;
  */
 const RENEWAL = 1.5;
 /**
- * The waiting room assumes that there was an outage if its timer fires more than
+ * The waiting room assumes that there was an outage if its deadline fires more than
  * `max(OUTAGE_MS_MIN, awayMs / 4)` late.
  */
 const OUTAGE_MS_MIN = 2_000;
@@ -149,7 +149,7 @@ export const roomSteps: BatchProcedure<RoomStep, RoomReply> = batchProcedure(
 );
 
 /**
- * Removes visitors whose time is up and admits waiting visitors. Runs when the room's timer fires.
+ * Removes visitors whose time is up and admits waiting visitors. Runs when the room's deadline fires.
  */
 export const advance: Procedure<string, void> = deadlineProcedure(
   "selection/waiting-room/advance@1",
@@ -181,7 +181,7 @@ function readRoom(tx: Tx, prefix: string): RoomState | undefined {
 
 /**
  * Returns the token bucket's capacity: one admission plus one second of refill. The extra second
- * keeps a late timer from lowering the admission rate.
+ * keeps a late deadline from lowering the admission rate.
  */
 function fullCredit({ perDay }: Policy): number {
   return ADMISSION_COST + 1_000 * perDay;
@@ -237,8 +237,8 @@ class Room {
       this.#refill();
       this.#wakeAt(this.#now);
     }
-    // If the room's timer is overdue, do its work now. The line then moves even while no process is
-    // firing timers.
+    // If the room's deadline is overdue, do its work now. The line then moves even while no process is
+    // firing deadlines.
     if (state.dueAt <= this.#now) {
       this.advance();
       place = this.#placeOf(visitor);
@@ -273,7 +273,7 @@ class Room {
 
   /**
    * Removes visitors whose time is up, admits visitors from the front of the line, and sets the
-   * next timer.
+   * next deadline.
    */
   advance(): void {
     const state = this.#state;
@@ -295,8 +295,8 @@ class Room {
     if (dueAt === Infinity) tx.delete(prefix as Bytes);
     else tx.put(prefix as Bytes, roomState.encode(this.#state));
     if (dueAt === this.#storedDueAt) return;
-    if (this.#storedDueAt !== undefined) tx.cancelDue(this.#storedDueAt, prefix);
-    if (dueAt !== Infinity) tx.due(dueAt, prefix, advance, prefix);
+    if (this.#storedDueAt !== undefined) tx.cancelDeadline(this.#storedDueAt, prefix);
+    if (dueAt !== Infinity) tx.setDeadline(dueAt, prefix, advance, prefix);
   }
 
   #expire(page: readonly Place[]): void {
@@ -305,7 +305,7 @@ class Room {
       if (this.#hasExpired(place)) this.#remove(place);
       else this.#move(place, { ...place, until: this.#endOf(place) });
     }
-    // More visitors may have expired, so continue in 1 ms. If the timer were due now, each
+    // More visitors may have expired, so continue in 1 ms. If the deadline were due now, each
     // remaining operation in this batch would also process a page of visitors.
     if (page.length === PAGE) this.#wakeAt(this.#now + 1);
   }
@@ -402,7 +402,7 @@ class Room {
 
   #wakeForFront(place: Place): void {
     this.#wakeAt(this.#endOf(place));
-    // The room assumes an outage if its timer fires late, so the timer must fire regularly.
+    // The room assumes an outage if its deadline fires late, so the deadline must fire regularly.
     this.#wakeAt(this.#now + Math.ceil(this.#state.policy.awayMs / 4));
     if (this.#state.credit < ADMISSION_COST) this.#wakeAtCredit(ADMISSION_COST);
   }

@@ -19,7 +19,7 @@
  * Stricter than etcd:
  * - A put in a transaction needs the same permissions as a single put.
  * - Listing leases needs read permission on every key.
- * - Only root may put a key under `due/`. Those keys schedule procedure calls, and state the
+ * - Only root may put a key under `due/`. Those keys are deadlines, and state the
  *   permissions of those calls.
  *
  * Cost: checking a lease is linear in the number of its keys.
@@ -28,7 +28,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { Failure } from "../../../base/errors.ts";
 import type { Identity, KeyRange } from "../../../contract/auth.ts";
 import { ROOT } from "../../../contract/auth.ts";
-import { DUE_END, DUE_PREFIX } from "../../../contract/due.ts";
+import { DEADLINE_END, DEADLINE_PREFIX } from "../../../contract/deadline.ts";
 import type {
   AuthShowRequest,
   PutRequest,
@@ -252,7 +252,7 @@ function* needsOfPut(put: PutRequest, leaseKeys: LeaseKeys): Iterable<Requiremen
  * procedure calls and state their permissions.
  */
 function needsOfWrite(key: Bytes): readonly Requirement[] {
-  return key >= DUE_PREFIX && key < DUE_END ? [ROOT_NEEDED] : [{ kind: "write", key }];
+  return key >= DEADLINE_PREFIX && key < DEADLINE_END ? [ROOT_NEEDED] : [{ kind: "write", key }];
 }
 
 function* needsOfTxn(txn: TxnRequest, leaseKeys: LeaseKeys): Iterable<Requirement> {

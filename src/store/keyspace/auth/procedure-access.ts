@@ -1,18 +1,18 @@
 /**
  * What a running procedure may touch. A client's call has the permissions of its user. A deadline
- * has the permissions that were stored in its due record, so it outlives the user who set it.
+ * has the permissions that were stored in its record, so it outlives the user who set it.
  *
  * Invariants:
  * - I1 A deadline never has more permissions than the call or deadline that set it.
- * - I2 A deadline cannot put a due record directly, because it could then choose its permissions.
+ * - I2 A deadline cannot write to the deadline index directly, because it could then choose its permissions.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { printable } from "../../../base/bytes.ts";
 import type { Failure } from "../../../base/errors.ts";
 import { failure } from "../../../base/errors.ts";
 import type { Identity, KeyRange } from "../../../contract/auth.ts";
-import type { DueRecord, DueScope } from "../../../contract/due.ts";
-import { DUE_PREFIX } from "../../../contract/due.ts";
+import type { DeadlineRecord, DeadlineScope } from "../../../contract/deadline.ts";
+import { DEADLINE_PREFIX } from "../../../contract/deadline.ts";
 import type { DeleteRangeRequest, PutRequest, RangeRequest } from "../../../contract/requests.ts";
 import { prefixRange } from "../../../contract/range.ts";
 import type { Authority, LeaseKeys, Rights } from "./authority.ts";
@@ -24,7 +24,7 @@ export interface ProcedureAccess {
   /** Returns an error if the procedure may not perform `operation`. */
   authorize(operation: KeyOperation): Failure | undefined;
   /** Returns the permissions below `prefix`, or undefined if they cover all of it. */
-  scopeWithin(prefix: Bytes): DueScope | undefined;
+  scopeWithin(prefix: Bytes): DeadlineScope | undefined;
 }
 
 export function userAccess(authority: Authority, identity: Identity): ProcedureAccess {
@@ -37,14 +37,14 @@ export function userAccess(authority: Authority, identity: Identity): ProcedureA
 /** Returns the access of the deadline that is stored under `recordKey`. */
 export function deadlineAccess(
   recordKey: Bytes,
-  { prefix, scope }: DueRecord,
+  { prefix, scope }: DeadlineRecord,
   leaseKeys: LeaseKeys,
 ): ProcedureAccess {
   const rights = scope && { read: new Intervals(scope.read), write: new Intervals(scope.write) };
   const may = (access: keyof Rights, range: KeyRange): boolean =>
     range.key.startsWith(prefix) && (rights?.[access].covers(range) ?? true);
   const mayPut = ({ key, lease = 0n }: PutRequest): boolean => {
-    if (key.startsWith(DUE_PREFIX) || !may("write", { key })) return false;
+    if (key.startsWith(DEADLINE_PREFIX) || !may("write", { key })) return false;
     // A new key on a stranger's lease would stop the stranger from renewing that lease.
     const attached = lease === 0n ? [] : [...leaseKeys(lease)];
     return attached.includes(key) || attached.every((each) => may("write", { key: each }));
@@ -60,7 +60,7 @@ export function deadlineAccess(
   };
 }
 
-function clip(rights: Rights | undefined, prefix: Bytes): DueScope | undefined {
+function clip(rights: Rights | undefined, prefix: Bytes): DeadlineScope | undefined {
   if (rights === undefined) return undefined;
   const all = prefixRange(prefix);
   if (rights.read.covers(all) && rights.write.covers(all)) return undefined;
@@ -71,6 +71,6 @@ function outOfScope({ kind, key }: KeyOperation): Failure {
   return failure("PERMISSION_DENIED", {
     object: `key ${printable(key)}`,
     what: `may not be ${kind === "range" ? "read" : "written"} by the user who set this deadline`,
-    remedy: "Delete the due record, and repeat the call as a user who has the permission.",
+    remedy: "Delete the deadline, and repeat the call as a user who has the permission.",
   });
 }

@@ -1,5 +1,5 @@
 /**
- * A reference model of a saga. It has no jobs, timers or tickets. After each event it looks at every
+ * A reference model of a saga. It has no jobs, deadlines or tickets. After each event it looks at every
  * run again, until nothing changes.
  */
 import type { PlannedStep, Preparation } from "../../../../src/mechanisms/agreement/saga/layout.ts";

@@ -74,7 +74,7 @@ class Comparison {
     const [store, model] = [this.#store, this.#model];
     const [id, next] = [`run${pick % 3}`, Math.floor(pick / 3)];
     const run = model.runs.get(id);
-    // No two timers of runs fall on the same instant, so their order is defined.
+    // No two deadlines of runs fall on the same instant, so their order is defined.
     this.#pass(what === "tick" ? pick % 1_500 : 1);
     if (what === "start") assert.equal(store.start(id), model.start(id));
     else if (what === "claim") this.#keep(store.claim());
@@ -217,7 +217,7 @@ class Comparison {
     assert.equal(
       store.keys("due/").filter((key) => key.includes(`/${PREFIX}R`)).length,
       steps.filter(({ state, until }) => state === "waiting" && Number.isFinite(until)).length,
-      "timers",
+      "deadlines",
     );
     checkInvariants(store.kvs.values(), PREFIX);
   }

@@ -19,7 +19,7 @@ const Orders = define.saga<Order>("orders", {
   timeoutMs: 1_500,
   retry: { attempts: 3, minMs: 10, maxMs: 500 },
 });
-/** The job counter, the versions, finished runs, workers, and the timers of the last two. */
+/** The job counter, the versions, finished runs, workers, and the deadlines of the last two. */
 const KEYS_AT_REST = /^saga\/orders\/([nV]$|R|S[dx]|[wb])|^due\/\d+\/saga\/orders\/(S$|[wb])/;
 
 /** Runs one seed. Returns how many runs ended in each way. Throws `SimulationError`. */
@@ -168,7 +168,7 @@ async function finishAll(runs: SagaHandle<Order>, history: SagaHistory): Promise
   }
 }
 
-/** Waits for the timers of jobs that were cancelled before their retry. Returns the keys that should be gone. */
+/** Waits for the deadlines of jobs that were cancelled before their retry. Returns the keys that should be gone. */
 async function strayKeys(q: Incarnation["q"]): Promise<readonly string[]> {
   for (let left = 10; ; left--, await setTimeout(1_000)) {
     const range = { kind: "range", key: "a" as Bytes, end: "z" as Bytes } as const;

@@ -4,7 +4,7 @@ import { evaluate, type ReadCache } from "../../../../src/backends/optimistic/ba
 import { readName, sortAndLimit } from "../../../../src/backends/optimistic/reads.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import { after, type Bytes, EMPTY } from "../../../../src/base/bytes.ts";
-import { DUE_PREFIX, dueTime } from "../../../../src/contract/due.ts";
+import { DEADLINE_PREFIX, deadlineTime } from "../../../../src/contract/deadline.ts";
 import { encodeArgs } from "../../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../../src/contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../../src/contract/validate.ts";
@@ -87,7 +87,7 @@ export class SagaStore extends ProcedureStore {
 
   /** The time of the next deadline. */
   get dueAt(): number {
-    return Math.min(...this.keys(DUE_PREFIX).map(dueTime));
+    return Math.min(...this.keys(DEADLINE_PREFIX).map(deadlineTime));
   }
 
   /** Advances time, and fires each deadline on time. */

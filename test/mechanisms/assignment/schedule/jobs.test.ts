@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { DUE_END, DUE_PREFIX } from "../../../../src/contract/due.ts";
+import { DEADLINE_END, DEADLINE_PREFIX } from "../../../../src/contract/deadline.ts";
 import { define } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
@@ -67,14 +67,15 @@ test("[SCH-20] switching a schedule between work() and addTo() neither loses nor
   assert.deepEqual(ran, ["work 10", "old 20", "new 30", "work 40"]);
 });
 
-test("[SCH-7] [SCH-18] changing, pausing or deleting a schedule removes its old timer from the store", async () => {
+test("[SCH-7] [SCH-18] changing, pausing or deleting a schedule removes its old deadline from the store", async () => {
   await using world = await virtual({ strict: true });
   const { q, clock } = world;
   const recordsAfter = async (change: Promise<unknown>): Promise<number> => {
     await change;
     await clock.advance(100);
-    return (await q.commitment.keyspace.call({ kind: "range", key: DUE_PREFIX, end: DUE_END }))
-      .count;
+    return (
+      await q.commitment.keyspace.call({ kind: "range", key: DEADLINE_PREFIX, end: DEADLINE_END })
+    ).count;
   };
   const reminder = q.schedule("reminder", { at: second(20) });
   assert.equal(await recordsAfter(q.schedule("reminder", { at: second(10) }).addTo("jobs", 1)), 1);

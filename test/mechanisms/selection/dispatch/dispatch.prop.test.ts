@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DUE_PREFIX } from "../../../../src/contract/due.ts";
+import { DEADLINE_PREFIX } from "../../../../src/contract/deadline.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { isLong } from "../../../support/effort.ts";
 import type {
@@ -151,8 +151,9 @@ test("[DIS-1] [DIS-2] [DIS-3] [DIS-8] [DIS-12] [DIS-13] every reply matches the 
           "one entry for each waiting job and remaining candidate",
         );
         assert.equal(
-          [...store.kvs.keys()].filter((key) => key.startsWith(DUE_PREFIX) && !key.endsWith("/"))
-            .length,
+          [...store.kvs.keys()].filter(
+            (key) => key.startsWith(DEADLINE_PREFIX) && !key.endsWith("/"),
+          ).length,
           [...model.rides.values()].filter(({ deadline }) => deadline !== undefined).length,
           "one deadline for each pending or taken job",
         );

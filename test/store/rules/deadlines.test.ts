@@ -1,5 +1,5 @@
 /**
- * Tests how the leader fires due records (scheduled procedure calls): timing, batching and
+ * Tests how the leader fires deadlines: timing, batching and
  * failures.
  */
 import assert from "node:assert/strict";
@@ -22,18 +22,18 @@ interface Work {
 
 /** Writes the current time to `done/<name>`. The version of that key counts the runs. */
 const work: Procedure<Work, void> = procedure(
-  "test/due/work@1",
+  "test/deadline/work@1",
   (tx, { name, pages = 1, needs }) => {
     tx.put(utf8(`done/${name}`), utf8(String(tx.now)));
     if (needs !== undefined && tx.get(utf8(needs)) === undefined) throw new Error("not yet");
-    if (pages > 1) tx.due(tx.now, name, work, { name, pages: pages - 1 });
+    if (pages > 1) tx.setDeadline(tx.now, name, work, { name, pages: pages - 1 });
   },
   ({ name }) => name,
 );
 
 const plan: Procedure<Work & { readonly atMs: number }, void> = procedure(
-  "test/due/plan@1",
-  (tx, args) => tx.due(args.atMs, args.name, work, args),
+  "test/deadline/plan@1",
+  (tx, args) => tx.setDeadline(args.atMs, args.name, work, args),
   ({ name }) => name,
 );
 
@@ -52,7 +52,7 @@ async function startNode(segmentBytes = 4 << 20) {
   return { machine, driver, planIn, done, put, keyspace };
 }
 
-test("[DUE-1] a scheduled procedure call runs on time, even between two clock ticks", async () => {
+test("[DLN-1] a deadline runs on time, even between two clock ticks", async () => {
   const { machine, planIn, done } = await startNode();
   for (const delayMs of [30, 40.999, 133, 2_471]) {
     const atMs = await planIn(delayMs, [{ name: "größe" }]);
@@ -62,7 +62,7 @@ test("[DUE-1] a scheduled procedure call runs on time, even between two clock ti
   }
 });
 
-test("[DUE-1] 1,000 scheduled calls and 500 chained calls each run once, and together need at most 8 log entries", async () => {
+test("[DLN-1] 1,000 deadlines and 500 chained ones each run once, and together need at most 8 log entries", async () => {
   const { machine, driver, planIn, done } = await startNode();
   const many = Array.from({ length: 1_000 }, (_, at) => ({ name: `n${at}` }));
   await planIn(1_000, [...many, { name: "paged", pages: 500 }]);
@@ -74,7 +74,7 @@ test("[DUE-1] 1,000 scheduled calls and 500 chained calls each run once, and tog
   assert.ok(entries <= 8, `${entries} entries`);
 });
 
-test("[DUE-2] a scheduled call that throws has no effect, and is retried without blocking other calls", async () => {
+test("[DLN-2] a deadline that throws has no effect, and is retried without blocking the others", async () => {
   const { machine, planIn, done, put } = await startNode();
   for (const key of ["due/", "due/00-no-time", "due/0000000000000001/no-json"]) await put(key);
   const failing = Array.from({ length: 300 }, (_, at) => ({ name: `a${at}`, needs: "repaired" }));
@@ -89,7 +89,7 @@ test("[DUE-2] a scheduled call that throws has no effect, and is retried without
   assert.equal((await done()).filter(({ version }) => version === 1).length, 301);
 });
 
-test("[DUE-3] a call that keeps rescheduling itself does not block requests, other scheduled calls or close()", async () => {
+test("[DLN-3] a deadline that keeps rescheduling itself does not block requests, other deadlines or close()", async () => {
   const { machine, driver, planIn, done } = await startNode(64 * 512);
   await planIn(0, [{ name: "endless", pages: Number.MAX_SAFE_INTEGER }]);
   await planIn(0, [{ name: "other" }]);
@@ -98,7 +98,7 @@ test("[DUE-3] a call that keeps rescheduling itself does not block requests, oth
   await machine.until(driver.close());
 });
 
-test("[DUE-3] a scheduled call does not wait for a backlog of large writes to finish", async () => {
+test("[DLN-3] a deadline does not wait for a backlog of large writes to finish", async () => {
   const { machine, planIn, done, keyspace } = await startNode(16 << 20);
   await planIn(0, [{ name: "urgent" }]);
   const write = { kind: "put", key: utf8("big"), value: utf8("x".repeat(1 << 20)) } as const;

@@ -1,9 +1,9 @@
 /**
- * The due index, which stores deadlines.
+ * Deadlines: stored calls of a procedure, each of which runs at its time.
  *
  * To set a deadline, a procedure writes a record `due/<time>/<object>` in its own transaction. The
- * record names the procedure to run. The leader fires the record once keyspace time has passed the
- * deadline. On etcd, PostgreSQL and Redis, the clients' deadline pollers fire it instead.
+ * record names the procedure to run. The leader fires the record once keyspace time has passed its
+ * time. On etcd, PostgreSQL and Redis, the clients' deadline pollers fire it instead.
  *
  * Invariants:
  * - I1 One transaction deletes the record and runs its procedure. The procedure therefore runs
@@ -20,51 +20,51 @@ import type { Procedure, ProcedureName, ProcedureSet, Tx } from "./procedure.ts"
 import { procedure } from "./procedure.ts";
 import { requireBytes } from "./validate.ts";
 
-export const DUE_PREFIX: Bytes = utf8("due/");
-export const DUE_END: Bytes = utf8("due0");
-/** The name of the procedure that fires a stored timer. See `fireDue`. */
-export const FIRE_DUE = "ordering/due/fire@1";
+export const DEADLINE_PREFIX: Bytes = utf8("due/");
+export const DEADLINE_END: Bytes = utf8("due0");
+/** The name of the procedure that fires a stored deadline. See `fireDeadline`. */
+export const FIRE_DEADLINE = "ordering/deadline/fire@1";
 const TIME_DIGITS = 16;
 
 /** The keys that a deadline may read and write. The ranges include the namespace prefix. */
-export interface DueScope {
+export interface DeadlineScope {
   readonly read: readonly KeyRange[];
   readonly write: readonly KeyRange[];
 }
 
-/** A stored timer: the procedure to run at a deadline, and its arguments. */
-export interface DueRecord {
+/** A stored deadline: the procedure to run, and its arguments. */
+export interface DeadlineRecord {
   readonly layout: 1;
   readonly procedure: string;
   readonly args: unknown;
   /** The namespace prefix for the procedure's keys, as a byte string. */
   readonly prefix: string;
   /** Absent if the procedure may read and write every key below `prefix`. */
-  readonly scope?: DueScope | undefined;
+  readonly scope?: DeadlineScope | undefined;
 }
 
 /**
- * Returns the key of the timer that fires for `object` at `atMs`. The time is in ms since 1970 and
+ * Returns the key of the deadline that fires for `object` at `atMs`. The time is in ms since 1970 and
  * is rounded down.
  */
-export function dueKey(atMs: number, object: string): Bytes {
+export function deadlineKey(atMs: number, object: string): Bytes {
   const wholeMs = Math.min(Math.max(0, Math.floor(atMs)), Number.MAX_SAFE_INTEGER);
   const time = String(wholeMs).padStart(TIME_DIGITS, "0");
   return utf8(`due/${time}/${object}`);
 }
 
-/** Returns the deadline encoded in `key`, in ms since 1970. */
-export function dueTime(key: Bytes): number {
-  return Number(key.slice(DUE_PREFIX.length, DUE_PREFIX.length + TIME_DIGITS));
+/** Returns the time encoded in `key`, in ms since 1970. */
+export function deadlineTime(key: Bytes): number {
+  return Number(key.slice(DEADLINE_PREFIX.length, DEADLINE_PREFIX.length + TIME_DIGITS));
 }
 
-/** Parses a stored timer. Throws LAYOUT if its format is unknown. */
-export function parseDue(key: Bytes, value: Bytes): DueRecord {
+/** Parses a stored deadline. Throws LAYOUT if its format is unknown. */
+export function parseDeadline(key: Bytes, value: Bytes): DeadlineRecord {
   const read: unknown = JSON.parse(text(value));
-  const record = (typeof read === "object" && read !== null ? read : {}) as Partial<DueRecord>;
+  const record = (typeof read === "object" && read !== null ? read : {}) as Partial<DeadlineRecord>;
   if (record.layout !== 1 || typeof record.procedure !== "string") {
     throw fail("LAYOUT", {
-      object: `due record ${text(key)}`,
+      object: `deadline ${text(key)}`,
       what: "was written in a layout that this version does not know",
       remedy: "Run the version that wrote it, or a newer one.",
     });
@@ -74,31 +74,31 @@ export function parseDue(key: Bytes, value: Bytes): DueRecord {
 }
 
 export interface FireArgs {
-  /** The key of the timer to fire, as a byte string. */
+  /** The key of the deadline to fire, as a byte string. */
   readonly key: string;
   readonly modRevision: number;
 }
 
 /**
- * Returns the procedure that fires a stored timer. In one transaction, it deletes the timer and
- * runs the procedure that the timer names. `confine` must limit the rest of the transaction to the
+ * Returns the procedure that fires a stored deadline. In one transaction, it deletes the deadline and
+ * runs the procedure that the deadline names. `confine` must limit the rest of the transaction to the
  * record's scope. Without it, a record that has a scope is refused.
  */
-export function fireDue(
+export function fireDeadline(
   procedures: ProcedureSet,
-  confine: (key: Bytes, record: DueRecord) => void = refuseScope,
+  confine: (key: Bytes, record: DeadlineRecord) => void = refuseScope,
 ): Procedure<FireArgs, "fired" | "gone" | "early"> {
   return procedure(
-    FIRE_DUE,
+    FIRE_DEADLINE,
     (tx, { key, modRevision }) => {
       const found = tx.get(key as Bytes);
       if (found === undefined || found.modRevision !== modRevision) return "gone";
-      if (dueTime(found.key) > tx.now) return "early";
-      const record = parseDue(found.key, found.value);
+      if (deadlineTime(found.key) > tx.now) return "early";
+      const record = parseDeadline(found.key, found.value);
       const target = procedures.get(record.procedure);
       if (target === undefined) {
         throw fail("PROCEDURE_UNKNOWN", {
-          object: `due record ${text(found.key)}`,
+          object: `deadline ${text(found.key)}`,
           what: `names the procedure ${record.procedure}, which this version does not have`,
           remedy: "Run a version that has it; the record stays until then.",
         });
@@ -112,17 +112,17 @@ export function fireDue(
   );
 }
 
-function refuseScope(key: Bytes, { scope }: DueRecord): void {
+function refuseScope(key: Bytes, { scope }: DeadlineRecord): void {
   if (scope === undefined) return;
   throw fail("PERMISSION_DENIED", {
-    object: `due record ${text(key)}`,
+    object: `deadline ${text(key)}`,
     what: "was set by a user with limited permissions, which only the server can enforce",
     remedy: "Let the server fire it.",
   });
 }
 
 /**
- * Returns a view of `tx` that adds `prefix` to every key. Timers set with `due` are the exception:
+ * Returns a view of `tx` that adds `prefix` to every key. Deadlines are the exception:
  * they share one global index, and store the prefix in their value.
  */
 export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
@@ -150,21 +150,21 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
     get tokenBase() {
       return tx.tokenBase;
     },
-    due: (atMs, object, target, args, below = "" as Bytes) =>
-      tx.due(atMs, within(object), target, args, within(below)),
-    cancelDue: (atMs, object) => tx.cancelDue(atMs, within(object)),
+    setDeadline: (atMs, object, target, args, below = "" as Bytes) =>
+      tx.setDeadline(atMs, within(object), target, args, within(below)),
+    cancelDeadline: (atMs, object) => tx.cancelDeadline(atMs, within(object)),
     atomically: (step) => tx.atomically(step),
     useReserve: (reserve) => tx.useReserve(reserve),
   };
 }
 
-/** Encodes a timer that will run the procedure `target` with `args`. */
-export function dueValue<A>(
+/** Encodes a deadline that will run the procedure `target` with `args`. */
+export function deadlineValue<A>(
   target: ProcedureName<A>,
   args: A,
   prefix: Bytes,
-  scope: DueScope | undefined,
+  scope: DeadlineScope | undefined,
 ): Bytes {
-  const record: DueRecord = { layout: 1, procedure: target.name, args, prefix, scope };
+  const record: DeadlineRecord = { layout: 1, procedure: target.name, args, prefix, scope };
   return utf8(JSON.stringify(record));
 }

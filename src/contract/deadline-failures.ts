@@ -1,5 +1,5 @@
 /**
- * Remembers the due records that failed, and when to retry each. The leader and the clients'
+ * Remembers the deadlines that failed, and when to retry each. The leader and the clients'
  * deadline pollers both use it. It lives in memory, so a new leader or client retries all at once.
  *
  * Invariants:
@@ -10,8 +10,8 @@ import type { Bytes } from "../base/bytes.ts";
 import { printable, utf8 } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
 import { OrderedMap } from "../base/ordered-map.ts";
-import type { FireArgs } from "./due.ts";
-import { dueKey } from "./due.ts";
+import type { FireArgs } from "./deadline.ts";
+import { deadlineKey } from "./deadline.ts";
 
 const FIRST_PAUSE_MS = 1_000;
 const PAUSE_MS_MAX = 30_000;
@@ -23,7 +23,7 @@ interface Retry extends FireArgs {
   readonly atMs: number;
 }
 
-export class DueFailures {
+export class DeadlineFailures {
   readonly #byKey = new Map<string, Retry>();
   readonly #byTime = new OrderedMap<Retry>();
   #warnedAt = -Infinity;
@@ -46,7 +46,7 @@ export class DueFailures {
     const retry = { key, modRevision, pauseMs, atMs: nowMs + pauseMs };
     this.delete(key);
     this.#byKey.set(key, retry);
-    this.#byTime.set(dueKey(retry.atMs, key), retry);
+    this.#byTime.set(deadlineKey(retry.atMs, key), retry);
     if (nowMs - this.#warnedAt < WARN_EVERY_MS) return undefined;
     this.#warnedAt = nowMs;
     // Both parts can contain a client's text, which must not be able to forge log lines.
@@ -60,6 +60,6 @@ export class DueFailures {
     const retry = this.#byKey.get(key);
     if (retry === undefined) return;
     this.#byKey.delete(key);
-    this.#byTime.delete(dueKey(retry.atMs, key));
+    this.#byTime.delete(deadlineKey(retry.atMs, key));
   }
 }

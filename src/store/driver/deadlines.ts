@@ -1,5 +1,5 @@
 /**
- * Wakes the leader when scheduled procedure calls are due, and runs them in time slices.
+ * Wakes the leader when deadlines are due, and runs them in time slices.
  *
  * Invariants:
  * - I1 A slice lasts at most a few milliseconds. Requests and ticks are served between slices.
@@ -15,7 +15,7 @@ import { SLICE_MS } from "./slices.ts";
 import { MAINTAIN_MS } from "./ticker.ts";
 
 /**
- * Maximum number of scheduled procedure calls in one time slice. A time limit is not enough,
+ * Maximum number of deadlines in one time slice. A time limit is not enough,
  * because a simulated clock does not advance during work.
  */
 const SLICE_RECORDS_MAX = 256;
@@ -32,7 +32,7 @@ export class Deadlines {
   #cancel: Cancel = () => {};
   #isStopped = false;
 
-  /** `fireNext` makes the replica run the next scheduled procedure call that is due. */
+  /** `fireNext` makes the replica run the next deadline that is due. */
   constructor(options: DriverOptions, replica: Replica, fireNext: () => void) {
     const { clock, meter = silentMeter } = options;
     this.#clock = clock;
@@ -62,7 +62,7 @@ export class Deadlines {
   }
 
   /**
-   * Sets the timer for the earliest scheduled procedure call. Called periodically and after log
+   * Sets the timer for the earliest deadline. Called periodically and after log
    * entries were applied.
    */
   schedule(): void {
