@@ -42,7 +42,7 @@ export type {
   WatchEnded,
   WatchRequested,
 } from "./checker/history/history.ts";
-export type { SagaDefinition, SignalSchemas } from "../mechanisms/agreement/saga/definition.ts";
+export type { NamedSchemas, SagaDefinition } from "../mechanisms/agreement/saga/definition.ts";
 export type { Quorate } from "../sdk/quorate.ts";
 export type { MeshEndpoint, MeshReceiver, MeshTransport } from "../mesh/transport.ts";
 export type {
