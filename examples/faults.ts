@@ -35,6 +35,11 @@ export class Faults {
     this.#waitsForRestarts = isLong || waitsForRestarts === true;
   }
 
+  /** True while a process of the example starts up. */
+  get isStarting(): boolean {
+    return !this.#processes.every(({ isReady }) => isReady);
+  }
+
   /** Injects the next fault. Returns false if it has to wait. */
   async inject(): Promise<boolean> {
     return !this.#isOver && (await (this.#injecting = this.#injectNext()));
@@ -45,7 +50,7 @@ export class Faults {
     const { servers, takeAway } = this.#backend;
     // `connect` fails during an outage, so no process may be starting then. Waiting before the other
     // faults too keeps a slow machine from spending a long run on startups.
-    if (this.#waitsForRestarts && !this.#processes.every(({ isReady }) => isReady)) return false;
+    if (this.#waitsForRestarts && this.isStarting) return false;
     const phase = (counts.kills + counts.pauses + counts.outages + counts.partitions) % 10;
     const victims = [...this.#processes, ...servers].filter((each) => each !== this.#paused);
     if (this.#network !== undefined && (phase === 0 || phase === 3 || phase === 6)) {

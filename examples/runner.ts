@@ -19,6 +19,7 @@ import { startBackend } from "./backend.ts";
 import { AWAY_MS, Faults } from "./faults.ts";
 import { LOSS, Network } from "./network.ts";
 import { Program } from "./program.ts";
+import { PATIENCE_FACTOR_MAX, waitWhileProgressing } from "./progress.ts";
 import { serve } from "./serve.ts";
 
 /** The definition of an example. It is the default export of `examples/NAME/index.ts`. */
@@ -75,6 +76,11 @@ export interface Outside {
    * at the end with `isOver` set.
    */
   violations(isOver: boolean): readonly string[];
+  /**
+   * Returns one line for each piece of work that is left after the last fault. An example needs this
+   * if `operations` does not show how that work proceeds. Work that may still end is no violation.
+   */
+  unfinished?(): readonly string[];
   /** Called between the kill of a process and its restart, with its index in `ports`. */
   whileDown?(at: number): void;
   /** Returns further fields for the result. */
@@ -82,7 +88,7 @@ export interface Outside {
   end(): Promise<void>;
 }
 
-/** The timeout for the first operation, including the startup of all processes. */
+/** The time allowed without progress before the first operation. */
 const START_MS = 60_000;
 /** A run of this length also has pauses and outages. */
 const LONG_RUN_S = 60;
@@ -107,7 +113,8 @@ An example on a mesh also loses ${LOSS * 100} % of its packets, and has one-way 
   --seconds N         duration of the load, default 30. From ${LONG_RUN_S} s on, processes are also paused,
                       and a backend that the runner started is taken away, each time for ${AWAY_MS / 1_000} s
   --kill-every-ms N   time between two faults, default 2000. With --trace, the default is no faults
-  --finish-seconds N  time allowed to finish after the last fault, default 10, or 600 with --input
+  --finish-seconds N  time allowed without progress after the last fault, default 10, or 600 with --input.
+                      A run that makes progress gets up to ${PATIENCE_FACTOR_MAX} times as long
   --unsafe            turns off the example's protection and stops at the first violation
   --json FILE         writes the result, which is also the last line of the output
   --input FILE        clicks only: replays the events of a CSV file, see examples/clicks/README.md
@@ -116,7 +123,8 @@ An example on a mesh also loses ${LOSS * 100} % of its packets, and has one-way 
   --serve             document only: stays up and serves an editor, without load or faults
   --trace FILE        document only: replays recorded typing to its end, see examples/document/README.md
 
-Exit code: 0 if the invariant held, 1 if not, 2 if the example could not run`;
+Exit code: 0 if the invariant held, 1 if it was violated, 2 if the example could not run,
+3 if it found no violation but is unfinished: work was lost or stuck, or the machine is too busy`;
 
 interface Settings {
   readonly name: string;
@@ -219,16 +227,18 @@ async function main(): Promise<number> {
   const faults: Faults = new Faults(processes, backend, network, pace);
   console.log(`${given.name}: ${example.invariant}${given.unsafe ? " (without protection)" : ""}`);
   const started = Date.now();
-  const found = await runWithFaults(given, outside, faults);
+  const { violations, unfinished } = await runWithFaults(given, outside, faults);
   const seconds = (Date.now() - started) / 1_000;
   for (const each of processes) await each.end();
   await backend.end?.();
   await outside.end();
-  for (const each of found.slice(0, 10)) console.log(`VIOLATION ${each}`);
+  for (const each of violations.slice(0, 10)) console.log(`VIOLATION ${each}`);
+  for (const each of unfinished.slice(0, 10)) console.log(`UNFINISHED ${each}`);
   const operations = outside.operations();
   const result = JSON.stringify({
     invariant: example.invariant,
-    violations: found.length,
+    violations: violations.length,
+    unfinished: unfinished.length > 0,
     operations,
     throughput: Math.round(operations / seconds),
     faults: faults.counts,
@@ -236,30 +246,50 @@ async function main(): Promise<number> {
   });
   console.log(result);
   if (given.json !== undefined) writeFileSync(given.json, `${result}\n`);
-  return found.length > 0 ? 1 : 0;
+  if (violations.length > 0) return 1;
+  return unfinished.length > 0 ? 3 : 0;
 }
 
-/** Injects faults while the load runs, waits for the load to finish, and returns the violations. */
+interface Outcome {
+  readonly violations: readonly string[];
+  /** Why the runner gave up, and the work that was left. */
+  readonly unfinished: readonly string[];
+}
+
+/** Injects faults while the load runs, and waits for the load to finish. */
 async function runWithFaults(
   { seconds, killEveryMs, finishSeconds, unsafe, trace }: Settings,
   outside: Outside,
   faults: Faults,
-): Promise<readonly string[]> {
+): Promise<Outcome> {
   const stop = new AbortController();
   let isLoadOver = false;
-  const load = outside.load(stop.signal).finally(() => (isLoadOver = true));
+  void outside.load(stop.signal).finally(() => (isLoadOver = true));
   let progress = { operations: 0, ms: 0 };
   const isOver = (ms: number): boolean => {
     if (trace === undefined) return ms >= seconds * 1_000;
     const operations = outside.operations();
     if (operations > progress.operations) progress = { operations, ms };
-    // A replay that is stuck is reported as not finished.
+    // A replay that is stuck is reported as unfinished.
     return isLoadOver || ms - progress.ms > START_MS;
   };
-  for (let ms = 0; outside.operations() === 0; ms += 50) {
-    if (ms > START_MS) return [`no operation within ${START_MS / 1_000} s`];
-    await sleep(50);
-  }
+  const left = (): readonly string[] => outside.unfinished?.() ?? [];
+  const waitFor = (isDone: () => boolean, patienceMs: number): Promise<string | undefined> =>
+    waitWhileProgressing(
+      () => ({
+        isDone: isDone(),
+        isStarting: faults.isStarting,
+        operations: outside.operations(),
+        unfinished: left(),
+      }),
+      patienceMs,
+    );
+  const giveUp = (why: string): Outcome => ({
+    violations: outside.violations(false),
+    unfinished: [why, ...left()],
+  });
+  const noStart = await waitFor(() => outside.operations() > 0, START_MS);
+  if (noStart !== undefined) return giveUp(`${noStart} before the first operation`);
   const started = Date.now();
   const countViolations = (): number => outside.violations(false).length;
   let [shown, faultMs, before] = [0, 0, 0];
@@ -281,11 +311,11 @@ async function runWithFaults(
   }
   stop.abort();
   // A run with `--unsafe` only needs to show one violation, so do not wait for the load to finish.
-  if (unsafe) return outside.violations(false);
+  if (unsafe) return { violations: outside.violations(false), unfinished: [] };
   await faults.end();
-  const finished = await Promise.race([load.then(() => true), sleep(finishSeconds * 1_000, false)]);
-  const late = finished ? [] : [`not finished ${finishSeconds} s after the last fault`];
-  return [...outside.violations(finished), ...late];
+  const noEnd = await waitFor(() => isLoadOver, finishSeconds * 1_000);
+  if (noEnd !== undefined) return giveUp(`${noEnd} after the last fault`);
+  return { violations: outside.violations(true), unfinished: left() };
 }
 
 // Exit on a signal, so that the exit handlers remove the processes and the directory.

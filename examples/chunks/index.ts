@@ -125,7 +125,7 @@ const chunks: Example = {
       },
     };
     const server = await listen(0, reports);
-    let [unfinished, isFinished] = [[] as string[], false];
+    let [unrepaired, unread, isFinished] = [[] as string[], new Set<string>(), false];
     return {
       environment: { OUTSIDE: String((server.address() as AddressInfo).port) },
       load: async (stop) => {
@@ -134,15 +134,20 @@ const chunks: Example = {
         await use(users, own, stop);
         // No user reads meanwhile, so the servers must find the last damage themselves.
         disks.damageUnread();
-        while ((unfinished = disks.problems()).length > 0) await sleep(500);
-        await forEach([...users.files.keys(), ...users.logs.keys()], (name) => users.check(name));
+        while ((unrepaired = disks.problems()).length > 0) await sleep(500);
+        unread = new Set([...users.files.keys(), ...users.logs.keys()]);
+        await forEach([...unread], async (name) => {
+          await users.check(name);
+          unread.delete(name);
+        });
         isFinished = true;
         if (input !== undefined)
           console.log(`Read back in both layouts: ${own.size} files of ${input}`);
       },
       whileDown: (at) => disks.deleteFolder(at),
       operations: () => users.operations,
-      violations: () => [...users.violations, ...unfinished],
+      violations: () => [...users.violations],
+      unfinished: () => [...unrepaired, ...[...unread].map((name) => `${name} is not read back`)],
       counts: () => ({
         files: users.files.size,
         ...disks.counts,

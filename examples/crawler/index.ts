@@ -71,6 +71,7 @@ const crawler: Example = {
           .filter(([, { size }]) => size > 1)
           .map(([page]) => `${page} was stored twice`),
       ],
+      unfinished: () => missing().map((page) => `${page} is not stored`),
       end: async () => void (await Promise.all([sites.close(), archive.close()])),
     };
   },

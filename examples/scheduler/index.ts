@@ -63,7 +63,8 @@ const scheduler: Example = {
         while (log.missing(from, to).length > 0) await sleep(100);
       },
       operations: () => log.attempts.size,
-      violations: () => [...log.violations, ...log.missing(from, to)],
+      violations: () => log.violations,
+      unfinished: () => log.missing(from, to),
       end: receiver.close,
     };
   },

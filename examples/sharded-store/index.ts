@@ -18,6 +18,8 @@ class Records {
   /** For each key, the highest version that a client has seen. */
   readonly seen = new Map<string, number>();
   readonly wrongTotals: string[] = [];
+  /** The keys on whose history the latest check gave up. */
+  readonly undecided = new Set<string>();
   readonly counts: Record<string, number> = { read: 0, write: 0, query: 0 };
   nextOp = 1;
 
@@ -90,12 +92,14 @@ async function operate(node: string, records: Records): Promise<void> {
   if (reply.ok) records.count(reply.value);
 }
 
-function findViolations({ histories, wrongTotals }: Records): readonly string[] {
+function findViolations({ histories, wrongTotals, undecided }: Records): readonly string[] {
+  undecided.clear();
   const found = [...histories].flatMap(([key, history]) => {
     // Without the result of a read, there is nothing to check.
     if (!history.some((event) => event.type === "answer" && "value" in event.answer)) return [];
     const { result, violations } = checkHistory(history);
-    return result === "valid" ? [] : [`${key}: ${violations[0] ?? "the check did not finish"}`];
+    if (result !== "valid" && violations.length === 0) undecided.add(key);
+    return violations.slice(0, 1).map((violation) => `${key}: ${violation}`);
   });
   return [...found, ...wrongTotals];
 }
@@ -133,6 +137,7 @@ const example: Example = {
       },
       operations: () => (counts["read"] ?? 0) + (counts["write"] ?? 0) + (counts["query"] ?? 0),
       violations: () => findViolations(records),
+      unfinished: () => [...records.undecided].map((key) => `${key}: the check did not finish`),
       end: () => storage.close(),
     };
   },

@@ -11,10 +11,15 @@ export const examples = readdirSync(folder).filter((name) =>
   existsSync(join(folder, name, "index.js")),
 );
 
+/** Imports a compiled file. The examples' project depends on this one, so its types are unknown. */
+export function importFromExamples(...path: readonly string[]): Promise<unknown> {
+  return import(pathToFileURL(join(folder, ...path)).href);
+}
+
 /** Returns the field `mesh` of an example's definition. */
 export async function meshOf(name: string): Promise<string | undefined> {
-  const definition = pathToFileURL(join(folder, name, "index.js")).href;
-  return ((await import(definition)) as { default: { mesh?: string } }).default.mesh;
+  const definition = await importFromExamples(name, "index.js");
+  return (definition as { default: { mesh?: string } }).default.mesh;
 }
 
 interface Run {
@@ -25,8 +30,13 @@ interface Run {
 
 export function run(...args: readonly string[]): Run {
   // Allow extra time to finish, because other test files share the machine.
-  const command = [join(folder, "runner.js"), ...args, "--finish-seconds", "60"];
-  const { status, stdout, stderr } = spawnSync(process.execPath, command, { encoding: "utf8" });
+  return runWith({}, [...args, "--finish-seconds", "60"]);
+}
+
+export function runWith(environment: NodeJS.ProcessEnv, args: readonly string[]): Run {
+  const command = [join(folder, "runner.js"), ...args];
+  const options = { encoding: "utf8", env: { ...process.env, ...environment } } as const;
+  const { status, stdout, stderr } = spawnSync(process.execPath, command, options);
   return { status, stdout, output: stdout + stderr };
 }
 
@@ -34,6 +44,7 @@ interface Result {
   /** The further counts of an example. */
   readonly [count: string]: unknown;
   readonly violations: number;
+  readonly unfinished: boolean;
   readonly operations: number;
   readonly faults: Readonly<Record<"kills" | "pauses" | "outages" | "partitions", number>>;
 }
