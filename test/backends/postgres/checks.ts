@@ -7,7 +7,7 @@ import type { Keyspace, WatchEvent } from "../../../src/contract/keyspace.ts";
 import { OPEN_END } from "../../../src/contract/requests.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { randomCommand } from "../../store/keyspace/keyspace-generators.ts";
-import { rounds, SEED } from "../../support/effort.ts";
+import { type Effort, rounds, SEED } from "../../support/effort.ts";
 import { ReferenceModel } from "../../support/reference-model.ts";
 import { until } from "../../support/until.ts";
 import { startLoadGenerator } from "./load-generator.ts";
@@ -35,9 +35,13 @@ const comparable = (value: unknown): unknown =>
   );
 
 /** Compares the responses to random commands, and their events, with the reference model. */
-export async function checkAgainstModel(keyspace: Keyspace): Promise<void> {
-  const [model, random, events] = [new ReferenceModel(1), prng(SEED), eventsOf(keyspace, true)];
-  for (const _ of rounds({ count: 600, ms: 1_000 })) {
+export async function checkAgainstModel(
+  keyspace: Keyspace,
+  seed = SEED,
+  effort: Effort = { count: 600, ms: 1_000 },
+): Promise<void> {
+  const [model, random, events] = [new ReferenceModel(1), prng(seed), eventsOf(keyspace, true)];
+  for (const _ of rounds(effort)) {
     for (let step = 0; step < 10; step++) {
       let command = randomCommand(random, model.revision);
       if (command.kind === "leaseGrant") command = { ...command, ttlMs: 3_600_000 };
@@ -106,6 +110,16 @@ export async function contend(
   });
   await Promise.all(adding);
   return added;
+}
+
+/** Checks that a contended counter has each increment exactly once. */
+export async function checkCounter(
+  clients: readonly Quorate[],
+  isEnough: (added: number) => boolean,
+): Promise<void> {
+  const added = await contend(clients, isEnough);
+  const value = await clients[0]?.counter("n").get();
+  assert.equal(value, added, `the counter is ${value} after ${added} increments`);
 }
 
 /** Checks that 64 callers in 8 processes contend for a lock, a limit and a queue, each for `ms`. */

@@ -15,7 +15,7 @@ import { utf8 } from "../../../src/base/bytes.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { CUTS } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
-import { contend, inFewTries } from "./checks.ts";
+import { checkCounter, contend, inFewTries } from "./checks.ts";
 import { withPooler } from "./pooler.ts";
 import type { Fixture } from "./fixture.ts";
 import { onPostgres } from "./fixture.ts";
@@ -99,8 +99,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
   }) => {
     const clients = await Promise.all([1, 2, 3].map(() => client(proxy.url)));
     proxy.cutAtRandom(COMMIT, 0.1);
-    const added = await contend(clients, () => proxy.cuts >= 20);
-    assert.equal(await clients[0]?.counter("n").get(), added);
+    await checkCounter(clients, () => proxy.cuts >= 20);
   });
 
   test("[PG-2] a commit with no reply throws an indefinite error, and a write queued behind it throws a definite error", async ({
@@ -174,8 +173,7 @@ onPostgres("connections to PostgreSQL", 12, (test) => {
       isSilent = true;
       return "swallow";
     };
-    const added = await contend(clients, () => isSilent);
-    assert.equal(await clients[0]?.counter("n").get(), added);
+    await checkCounter(clients, () => isSilent);
   });
 
   test("[PG-5] concurrent schema creation through a pooler leaks no lock, even if a process is killed", (fixture) =>

@@ -8,7 +8,12 @@ import { redisBackend } from "../../../src/sdk/redis/backend.ts";
 import { isLong, SEED } from "../../support/effort.ts";
 import { CUTS } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
-import { checkAgainstModel, checkOrderOfEvents, contend } from "../postgres/checks.ts";
+import {
+  checkAgainstModel,
+  checkOrderOfEvents,
+  checkCounter,
+  contend,
+} from "../postgres/checks.ts";
 import { ALWAYS } from "../postgres/executor-mode.ts";
 import { DURABLE, SCRIPT } from "./redis-process.ts";
 import { ACCEPT, refusal } from "./scene.ts";
@@ -46,8 +51,7 @@ onRedis("the Redis backend", (test) => {
       const op = /"op":"(round|post)"/.exec(text)?.[1] as keyof typeof cut | undefined;
       return op === undefined || Math.random() > 0.1 ? undefined : CUTS[cut[op]++ % CUTS.length];
     };
-    const added = await contend(clients, () => cut.round >= 12 && cut.post >= 6);
-    assert.equal(await clients[0]?.counter("n").get(), added);
+    await checkCounter(clients, () => cut.round >= 12 && cut.post >= 6);
   });
 
   test("[RED-3] a watch sees every change of 64 concurrent writers, in order", async (scene) => {

@@ -57,13 +57,23 @@ export async function openShifted(
   { port }: RedisProcess,
   login: object = {},
 ): Promise<Keyspace> {
+  const shift = (text: string): string => text.replace("call('TIME')", SHIFTED_TIME);
+  return scene.atEnd(await openEdited({ port, ...login }, shift), (keyspace) => keyspace.close());
+}
+
+/** Opens a keyspace that passes all text through `edit` before it sends it, including its script. */
+export async function openEdited(
+  node: { readonly port: number },
+  edit: (text: string) => string,
+  procedures: Parameters<typeof procedureSet>[0] = [],
+): Promise<Keyspace> {
   const openNode = await loadRedisDriver();
-  const shifted = (each: RedisArgument): RedisArgument =>
-    typeof each === "string" ? each.replace("call('TIME')", SHIFTED_TIME) : each;
+  const edited = (each: RedisArgument): RedisArgument =>
+    typeof each === "string" ? edit(each) : each;
   const connect: RedisConnect = async (events) => {
-    const socket = await openNode({ host: "127.0.0.1", port, ...login }, events);
+    const socket = await openNode({ host: "127.0.0.1", ...node }, events);
     return {
-      send: (name, args) => socket.send(name, args.map(shifted)),
+      send: (name, args) => socket.send(name, args.map(edited)),
       close: () => socket.close(),
     };
   };
@@ -74,7 +84,7 @@ export async function openShifted(
     fencing: "monotonic",
     watch: "resumable",
   } as const;
-  const keyspace = await openRedis({
+  return await openRedis({
     connect,
     prefix: PREFIX,
     creates: true,
@@ -82,9 +92,8 @@ export async function openShifted(
     label: "redis",
     clock: hostClock,
     entropy: hostEntropy,
-    procedures: procedureSet([]),
+    procedures: procedureSet(procedures),
     policy: NEVER,
     clientName: "test",
   });
-  return scene.atEnd(keyspace, () => keyspace.close());
 }

@@ -3,10 +3,6 @@ import { DamagedRun } from "../../support/cluster/corruption-run.ts";
 import type { Node } from "../../support/cluster/node.ts";
 import type { RunReport } from "../../support/cluster/run.ts";
 import { runCluster } from "../../support/cluster/run.ts";
-import type { Finding } from "../../system/injected-bugs/search.ts";
-import { searchForBug } from "../../system/injected-bugs/search.ts";
-import { SEEDS } from "../../system/injected-bugs/seeds.ts";
-import { INJECTED_BUGS } from "../../system/injected-bugs/table.ts";
 
 export async function simulateCluster(seed: number): Promise<RunReport> {
   return await withSeedInError(seed, () => runCluster({ seed }));
@@ -31,13 +27,6 @@ export async function simulateCorruption(seed: number): Promise<Repairs> {
 
 function wasRepaired({ disk }: Node): boolean {
   return disk.names().some((name) => name.endsWith(".damaged"));
-}
-
-/** Searches for the injected bug `id`, starting at its recorded seed. */
-export async function findBug(id: string, seedsMax: number): Promise<Finding | undefined> {
-  const bug = INJECTED_BUGS.find((each) => each.id === id);
-  if (bug === undefined) throw new Error(`there is no injected bug ${id}`);
-  return await searchForBug(bug, SEEDS[id] ?? 1, seedsMax);
 }
 
 /** Runs `work`. If it throws, wraps the error with the seed that reproduces it. */

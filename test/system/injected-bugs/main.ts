@@ -4,9 +4,9 @@
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { searchForBug } from "./search.ts";
+import { reasonToSkip, searchForBug, SERVER_SEEDS_MAX } from "./search.ts";
 import { SEEDS } from "./seeds.ts";
-import { INJECTED_BUGS } from "./table.ts";
+import { INJECTED_BUGS, type InjectedBug, isInModel } from "./table.ts";
 import {
   parseCommandLine,
   exitWithError,
@@ -20,7 +20,7 @@ Tries each bug's recorded seed. If that no longer finds the bug, searches from s
 updates ${SEEDS_FILE}.
 
   --only IDS    only these bugs, for example E1,G3
-  --seeds N     maximum number of seeds per bug; default 20000`;
+  --seeds N     maximum number of seeds per bug; default 20000, and at most ${SERVER_SEEDS_MAX} on PostgreSQL and Redis`;
 
 function record(seeds: Readonly<Record<string, number>>): void {
   const path = join(import.meta.dirname, "../../../..", SEEDS_FILE);
@@ -41,19 +41,27 @@ const bugs = (values.only?.split(",") ?? ids).map(
 );
 
 const seeds = { ...SEEDS };
-let found = 0;
+const found = new Set<InjectedBug>();
 for (const bug of bugs) {
+  console.log(`${bug.id}: ${bug.title}${isInModel(bug) ? " (in a model)" : ""}`);
+  const reason = reasonToSkip(bug);
+  if (reason !== false) {
+    console.log(`  not run: ${reason}`);
+    continue;
+  }
   const finding =
     (await searchForBug(bug, seeds[bug.id] ?? 1, 1)) ?? (await searchForBug(bug, 1, seedsMax));
-  console.log(`${bug.id}: ${bug.title}`);
   if (finding === undefined) {
-    console.log(`  not found in ${seedsMax} seeds`);
+    console.log("  not found");
     continue;
   }
   console.log(`  seed ${finding.seed}: ${finding.violation.slice(0, 160)}`);
-  found++;
+  found.add(bug);
   seeds[bug.id] = finding.seed;
   record(seeds);
 }
-console.log(`${found} of ${bugs.length} found`);
-process.exitCode = found === bugs.length ? 0 : 1;
+const tally = (some: readonly InjectedBug[]): string =>
+  `${some.filter((bug) => found.has(bug)).length} of ${some.length} found`;
+console.log(`in shipped code: ${tally(bugs.filter((bug) => !isInModel(bug)))}`);
+console.log(`in the tests' own models: ${tally(bugs.filter(isInModel))}`);
+process.exitCode = found.size === bugs.length ? 0 : 1;

@@ -90,4 +90,12 @@ export const SEEDS: Readonly<Record<string, number>> = {
   F1: 2,
   F2: 2,
   F3: 3,
+  LUA1: 1,
+  LUA2: 1,
+  LUA3: 1,
+  LUA4: 1,
+  SQL1: 1,
+  SQL2: 1,
+  SQL3: 2,
+  SQL4: 1,
 };

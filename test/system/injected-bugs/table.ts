@@ -1,15 +1,16 @@
 /**
- * Bugs that are known from systems like this one. The randomized simulations must find each of
+ * Bugs that are known from systems like this one. The general randomized checks must find each of
  * them.
  *
- * The letter of an id names the area: E elections, G log, M membership, N snapshots, R reads,
+ * The prefix of an id names the area: E elections, G log, M membership, N snapshots, R reads,
  * K leases and locks, W watches, D storage, X the executor, T `transact`, P two-phase commit,
  * S sagas, A groups, L topics, C their consumers, V windows, U documents, Q the quorum store,
- * F failure detection.
+ * F failure detection, SQL the PostgreSQL backend, LUA the Redis backend.
  */
 import type { SagaRules } from "../../../src/mechanisms/agreement/saga/machine.ts";
 import type { Rules as SwimRules } from "../../../src/mesh/swim/rules.ts";
 import type { Rules } from "../../../src/store/raft/rules.ts";
+import type { Edit, Server } from "../../backends/injected-bugs.ts";
 import type { Wrap } from "../../support/wrapped.ts";
 import type { Injection } from "../../support/cluster/injection.ts";
 import type { Safeguards } from "../../support/executor/store.ts";
@@ -33,7 +34,16 @@ export type InjectedBug = { readonly id: string; readonly title: string } & (
   | { readonly swarm: "sagas"; readonly rules: Partial<SagaRules> }
   | { readonly swarm: "groups" | "consumers" | "documents"; readonly wrap: Wrap }
   | { readonly swarm: "quorum"; readonly patch: PeersPatch }
+  | { readonly swarm: Server; readonly edit: Edit }
 );
+
+/**
+ * Reports whether the bug is in a model that the tests use in place of shipped code. Finding it
+ * shows that the check works, but says nothing about the code that the model stands for.
+ */
+export function isInModel(bug: InjectedBug): boolean {
+  return bug.swarm === "executors" || (bug.swarm === "clusters" && "clients" in bug.injection);
+}
 
 /** Defines a bug for the simulation of whole servers and their clients. */
 function inCluster(id: string, title: string, injection: Injection): InjectedBug {
@@ -88,6 +98,16 @@ function inWindows(id: string, title: string, wrap: Wrap): InjectedBug {
 /** Defines a bug in the state machine of a saga's run. */
 function inSaga(id: string, title: string, rules: Partial<SagaRules>): InjectedBug {
   return { id, title, swarm: "sagas", rules };
+}
+
+/** Defines a bug in the SQL functions of the PostgreSQL backend. */
+function inSql(id: string, title: string, edit: Edit): InjectedBug {
+  return { id, title, swarm: "postgres", edit };
+}
+
+/** Defines a bug in the script of the Redis backend. */
+function inLua(id: string, title: string, edit: Edit): InjectedBug {
+  return { id, title, swarm: "redis", edit };
 }
 
 export const INJECTED_BUGS: readonly InjectedBug[] = [
@@ -310,4 +330,36 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
     outranksOtherStarts: false,
   }),
   inSwim("F3", "a probe times out while the prober is blocked", { noticesStalls: false }),
+  inSql("SQL1", "a commit stores no reply, so its retry is executed again", [
+    "insert into replies values (sender, number, now_ms, reply);",
+    "null;",
+  ]),
+  inSql("SQL2", "a round commits although its reads are stale", [
+    " and holds(request->'reads')",
+    "",
+  ]),
+  inSql("SQL3", "the keys of a lease outlive it", [
+    "where lease = ended and lease <> 0",
+    "where false",
+  ]),
+  inSql("SQL4", "a request for a compacted revision is accepted", [
+    "between (select compacted from meta) and head",
+    "<= head",
+  ]),
+  inLua("LUA1", "a retry of the latest commit is executed again", [
+    "if sequence >= request.sequence then return cmsgpack",
+    "if sequence > request.sequence then return cmsgpack",
+  ]),
+  inLua("LUA2", "a round checks only that the keys it has read exist", [
+    " or select(2, parse(rows[key])) ~= expected.revisions[i]",
+    "",
+  ]),
+  inLua("LUA3", "a key is attached to a lease that does not exist", [
+    "return call('HEXISTS', LEASES, need.id) == 1",
+    "return true",
+  ]),
+  inLua("LUA4", "a read at a past revision undoes only the last change of a key", [
+    " and past[key] == nil and ",
+    " and ",
+  ]),
 ];
