@@ -11,7 +11,6 @@
 import { utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { encodeInstant } from "../../assignment/queue/layout.ts";
-import type { AttemptRecord } from "../../kit/attempt-history.ts";
 import { attemptFields } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
@@ -61,17 +60,6 @@ export const HISTORY_MAX = 32;
 /** The limit for each error and stack in a run, as JSON. The whole record then fits in 512 KiB. */
 const TEXT_BYTES_MAX = 1_024;
 
-/** What a run remembers of a step's code. Its functions and policies stay with the workers. */
-export interface PlannedStep {
-  readonly name: string;
-  /** Default: "step". */
-  readonly kind?: Exclude<StepKind, "step"> | undefined;
-  readonly hasCondition?: true | undefined;
-  readonly hasCompensation?: true | undefined;
-  /** Set if the step runs beside the one before it. */
-  readonly isParallel?: true | undefined;
-}
-
 export interface Step extends PlannedStep {
   state: StepState;
   /** Also set when a worker with a compensation claims the step. */
@@ -94,29 +82,10 @@ export interface Step extends PlannedStep {
   compensationEndedAt?: number | undefined;
 }
 
-/** The result of the action "prepare". */
-export interface Preparation {
-  readonly isSkipped?: boolean | undefined;
-  readonly atMs?: number | undefined;
-  readonly delayMs?: number | undefined;
-  readonly isOptional?: boolean | undefined;
-  readonly locks?: readonly string[] | undefined;
-}
-
-export interface StepAttempt extends AttemptRecord {
-  readonly step: string;
-  readonly action: StepAction;
-}
-
 /** A semantic lock of a run. It has a ticket once the run holds it or waits for it. */
 export interface Lock {
   readonly name: string;
   ticket?: number | undefined;
-}
-
-export interface Signal {
-  readonly name: string;
-  readonly value?: unknown;
 }
 
 export interface Run {
@@ -157,13 +126,17 @@ export const runId: is.Schema<string> = is.where(
 const lockName = is.where(runId, "1 to 512 bytes without /", (name) => !name.includes("/"));
 const isSet = is.optional(is.oneOf(true));
 
-const plannedFields: is.FieldsOf<PlannedStep> = {
+/** What a run remembers of a step's code. Its functions and policies stay with the workers. */
+const plannedFields = {
   name: stepName,
+  /** Default: "step". */
   kind: is.optional(is.oneOf("pivot", "sleep", "signal", "lock")),
   hasCondition: isSet,
   hasCompensation: isSet,
+  /** Set if the step runs beside the one before it. */
   isParallel: isSet,
 };
+export type PlannedStep = is.Shape<typeof plannedFields>;
 
 /** One transaction must start or cancel a whole stage, so a stage has at most 8 steps. */
 function stepsSchema<S extends PlannedStep>(step: is.Schema<S>): is.Schema<readonly S[]> {
@@ -177,7 +150,7 @@ function stepsSchema<S extends PlannedStep>(step: is.Schema<S>): is.Schema<reado
 }
 
 export const planSchema: is.Schema<readonly PlannedStep[]> = is.where(
-  stepsSchema(is.struct<PlannedStep>(plannedFields)),
+  stepsSchema(is.shape(plannedFields)),
   "at least one step",
   ({ length }) => length > 0,
 );
@@ -187,13 +160,15 @@ export const locksSchema: is.Schema<readonly Lock[]> = is.list(
   LOCKS_MAX,
 );
 
-export const preparationSchema: is.Schema<Preparation> = is.struct({
+/** The result of the action "prepare". */
+export const preparationSchema = is.shape({
   isSkipped: is.optional(is.flag),
   atMs: is.optional(is.instantMs),
   delayMs: is.optional(is.between(0, 1e13)),
   isOptional: is.optional(is.flag),
   locks: is.optional(is.list(lockName, LOCKS_MAX)),
 });
+export type Preparation = is.Read<typeof preparationSchema>;
 
 const stepSchema = is.struct<Step>({
   ...plannedFields,
@@ -211,11 +186,15 @@ const stepSchema = is.struct<Step>({
   compensationEndedAt: is.optional(is.instantMs),
 });
 
-const attemptSchema = is.struct<StepAttempt>({
+const attemptSchema = is.shape({
   ...attemptFields,
   step: stepName,
   action: is.oneOf("prepare", "run", "compensate"),
 });
+export type StepAttempt = is.Read<typeof attemptSchema>;
+
+const signalSchema = is.shape({ name: stepName, value: is.optional(is.json) });
+export type Signal = is.Read<typeof signalSchema>;
 
 export const runRecord: StoredRecord<Run> = record(
   "saga",
@@ -230,9 +209,7 @@ export const runRecord: StoredRecord<Run> = record(
     bytes: is.count,
     firstJob: is.optional(is.key),
     steps: stepsSchema(stepSchema),
-    signals: is.optional(
-      is.list(is.struct<Signal>({ name: stepName, value: is.optional(is.json) }), STEPS_MAX),
-    ),
+    signals: is.optional(is.list(signalSchema, STEPS_MAX)),
     locks: is.optional(locksSchema),
     cause: is.optional(is.shape({ step: is.optional(stepName), error: is.text })),
     history: is.optional(is.list(attemptSchema, HISTORY_MAX)),

@@ -19,12 +19,8 @@ import * as is from "../../kit/schema.ts";
 import { type Lock, locksSchema, runId, runPart } from "./layout.ts";
 
 /** Names a run of any saga. */
-export interface RunRef {
-  readonly prefix: string;
-  readonly id: string;
-}
-
-export const runRefSchema: is.Schema<RunRef> = is.struct({ prefix: is.prefix, id: runId });
+export const runRefSchema = is.shape({ prefix: is.prefix, id: runId });
+export type RunRef = is.Read<typeof runRefSchema>;
 
 /** The locks of one run. */
 export class Locks {

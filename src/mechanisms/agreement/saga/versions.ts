@@ -12,19 +12,13 @@ import { workersOf } from "../../assignment/queue/worker-records.ts";
 import * as is from "../../kit/schema.ts";
 import type { PlannedStep } from "./layout.ts";
 
-interface Version {
-  readonly number: number;
-  /** The names of the steps, separated by spaces. */
-  readonly steps: string;
-  /** Set after a rollback, so that older workers need not look for its workers in each turn. */
-  readonly isUnused?: boolean | undefined;
-}
-
 const VERSIONS_MAX = 8;
 const versionsSchema = is.list(
-  is.struct<Version>({
+  is.shape({
     number: is.integerBetween(0, 2 ** 32),
+    /** The names of the steps, separated by spaces. */
     steps: is.text,
+    /** Set after a rollback, so that older workers need not look for its workers in each turn. */
     isUnused: is.optional(is.flag),
   }),
   VERSIONS_MAX,

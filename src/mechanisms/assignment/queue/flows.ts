@@ -53,7 +53,14 @@ export interface Outcome {
   readonly error?: string | undefined;
 }
 
-export type ChildEntry = JobRef & Outcome & { readonly onFailure: ChildPolicy };
+export const childSchema = is.shape({
+  ...refFields,
+  onFailure: is.oneOf(...CHILD_POLICIES),
+  state: is.oneOf("pending", "done", "failed", "cancelled"),
+  result: is.optional(is.json),
+  error: is.optional(is.text),
+});
+export type ChildEntry = is.Read<typeof childSchema>;
 
 /** An item of a flattened job tree. Each parent is followed by its descendants, then by "end". */
 export type FlowPart =
@@ -68,14 +75,6 @@ const familySchema = is.struct<Family>({
   error: is.optional(is.text),
   openUntil: is.optional(is.number),
   runAt: is.number,
-});
-
-export const childSchema: is.Schema<ChildEntry> = is.struct({
-  ...refFields,
-  onFailure: is.oneOf(...CHILD_POLICIES),
-  state: is.oneOf("pending", "done", "failed", "cancelled"),
-  result: is.optional(is.json),
-  error: is.optional(is.text),
 });
 
 export const partSchema: is.Schema<FlowPart> = is.either(

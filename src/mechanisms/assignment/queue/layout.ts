@@ -103,10 +103,8 @@ export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"
 export type ChildPolicy = (typeof CHILD_POLICIES)[number];
 
 /** A reference to a job in any queue. */
-export interface JobRef {
-  readonly prefix: string;
-  readonly name: string;
-}
+export const refFields = { prefix: is.prefix, name: is.key };
+export type JobRef = is.Shape<typeof refFields>;
 
 export interface Job {
   readonly payload?: unknown;
@@ -152,7 +150,6 @@ type JobRequest = Omit<Job, "addedAt" | "parent" | "hasNotes" | "isUnreadable" |
 export const PRIORITY_MAX = 500;
 
 export const rateSchema: is.Schema<readonly number[]> = is.tuple(is.positive, is.positive);
-export const refFields: is.FieldsOf<JobRef> = { prefix: is.prefix, name: is.key };
 
 const requestFields: is.FieldsOf<JobRequest> = {
   payload: is.optional(is.json),
@@ -207,26 +204,21 @@ export function readJob(kv: { readonly value: Bytes }): Job {
   return { addedAt: 0, retry: [], keep: [], ...Object.fromEntries(valid), isUnreadable: true };
 }
 
+export const LOG_LINES_MAX = 100;
+
+export const linesSchema: is.Schema<readonly string[]> = is.list(is.text, LOG_LINES_MAX);
+
 /**
  * The progress and log of a job. `lines` is the log of the attempt that reported most recently.
  * Each report replaces `lines`, so a resent report adds no duplicates.
  */
-export interface Notes {
-  readonly claim: number;
-  readonly progress?: unknown;
-  readonly earlier: readonly string[];
-  readonly lines: readonly string[];
-}
-
-export const LOG_LINES_MAX = 100;
-
-export const linesSchema: is.Schema<readonly string[]> = is.list(is.text, LOG_LINES_MAX);
-export const notesSchema: is.Schema<Notes> = is.struct({
+export const notesSchema = is.shape({
   claim: is.count,
   progress: is.optional(is.json),
   earlier: linesSchema,
   lines: linesSchema,
 });
+export type Notes = is.Read<typeof notesSchema>;
 
 /** The attempts of a job. This is the value of the key that records the job's state. */
 export interface Tries {
@@ -310,30 +302,21 @@ export const workerId: is.Schema<string> = is.where(
 /** The maximum number of worker records that one operation reads. */
 export const WORKERS_MAX = 900;
 
-export interface WorkerRecord {
+const workerSchema = is.shape({
   /** The worker's process, such as `billing@pod-7`. */
-  readonly by: string;
-  /** The number of the worker's latest turn, and of the jobs that it holds. */
-  readonly turn: number;
-  readonly claims: number;
-  /** When the claims expire, and when the deadline that checks this fires next. */
-  readonly until: number;
-  readonly dueAt: number;
-  /** How long the claims are extended after an outage. 0 once that has happened. */
-  readonly graceMs: number;
-  /** Identifies the worker's code, for the owner of the jobs. */
-  readonly version?: number | undefined;
-}
-
-const workerSchema = is.struct<WorkerRecord>({
   by: is.shortText,
+  /** The number of the worker's latest turn, and of the jobs that it holds. */
   turn: is.count,
   claims: is.count,
+  /** When the claims expire, and when the deadline that checks this fires next. */
   until: is.number,
   dueAt: is.number,
+  /** How long the claims are extended after an outage. 0 once that has happened. */
   graceMs: is.durationMs,
+  /** Identifies the worker's code, for the owner of the jobs. */
   version: is.optional(is.count),
 });
+export type WorkerRecord = is.Read<typeof workerSchema>;
 
 /**
  * Callers of `claim` are stored as workers whose names start with these signs. Each job that they

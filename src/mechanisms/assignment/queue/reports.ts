@@ -8,7 +8,6 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import {
-  type Failure,
   failureFields,
   hasLostTooMany,
   LOST_ERROR,
@@ -42,23 +41,6 @@ export type Change =
 /** A transaction on etcd has room for this many added jobs, beside the end of one job. */
 export const CHANGES_MAX = 8;
 
-/** A worker's report on one of its jobs. `Outcome` in the kit explains the values of `is`. */
-export interface Report extends Failure {
-  readonly job: string;
-  /** The revision of the claim. */
-  readonly claim: number;
-  /** The worker's name when it claimed the job, if it has a new name now. */
-  readonly worker?: string | undefined;
-  readonly is: "done" | "failed" | "refused" | "lost" | "release" | "progress";
-  readonly isUnstarted?: boolean | undefined;
-  readonly value?: unknown;
-  readonly changes?: readonly Change[] | undefined;
-  /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
-  readonly retry?: readonly number[] | undefined;
-  /** The log of this attempt. Only in `progress` reports. */
-  readonly lines?: readonly string[] | undefined;
-}
-
 const changeSchema = is.variants<Change, "do">(
   "do",
   {},
@@ -68,18 +50,24 @@ const changeSchema = is.variants<Change, "do">(
   },
 );
 
-export const reportSchema: is.Schema<Report> = is.struct<Report>({
+/** A worker's report on one of its jobs. `Outcome` in the kit explains the values of `is`. */
+export const reportSchema = is.shape({
   job: is.bytes,
+  /** The revision of the claim. */
   claim: is.count,
+  /** The worker's name when it claimed the job, if it has a new name now. */
   worker: is.optional(workerId),
   is: is.oneOf("done", "failed", "refused", "lost", "release", "progress"),
   isUnstarted: is.optional(is.flag),
   value: is.optional(is.json),
   changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
+  /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
   retry: is.optional(is.list(is.durationMs, 3)),
+  /** The log of this attempt. Only in `progress` reports. */
   lines: is.optional(linesSchema),
   ...failureFields,
 });
+export type Report = is.Read<typeof reportSchema>;
 
 /**
  * Applies a report on a job that is still claimed. Returns whether the claim has ended. See `Tries`

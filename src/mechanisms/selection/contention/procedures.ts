@@ -31,51 +31,40 @@ import {
 } from "./layout.ts";
 import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
 import { type Contender, resizeRule, type Rule } from "./rules.ts";
-import { writeWaits, type Within } from "./wait-records.ts";
+import { writeWaits } from "./wait-records.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, ruleSchema, withinSchema } from "./schemas.ts";
 import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
 
-export interface EnterArgs {
-  readonly prefix: string;
-  readonly key: string;
+const enterArgs = is.shape({
+  prefix: is.prefix,
+  key: is.key,
   /** The session's lease id in decimal, or "0" for `lease`, which has no session. */
-  readonly lease: string;
-  readonly record: Omit<ContenderRecord, "since">;
-  readonly rule: Rule;
+  lease: is.leaseId,
+  record: newContender,
+  rule: ruleSchema,
   /** If false, the contender joins only if it gets the lock at once. */
-  readonly queue: boolean;
+  queue: is.flag,
   /** For `lease`: the time until the deadline. */
-  readonly ttlMs?: number | undefined;
+  ttlMs: is.optional(is.durationMs),
   /** The locks that the caller keeps while it waits. */
-  readonly within?: Within | undefined;
+  within: is.optional(withinSchema),
   /** If true, the stored number of permits applies even if `rule` has a different number. */
-  readonly settled?: boolean | undefined;
+  settled: is.optional(is.flag),
   /**
    * A plain value that etcd programs can read. It is stored at the caller's key instead of the
    * usual JSON record.
    */
-  readonly raw?: string | undefined;
+  raw: is.optional(is.bytes),
   /** If true, tokens are plain revisions, as etcd programs expect. */
-  readonly etcdName?: boolean | undefined;
-}
+  etcdName: is.optional(is.flag),
+});
+export type EnterArgs = is.Read<typeof enterArgs>;
 
 /** Adds a contender to the queue and returns its position. Idempotent. */
 export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
   "selection/contention/enter@4",
-  is.struct<EnterArgs>({
-    prefix: is.prefix,
-    key: is.key,
-    lease: is.leaseId,
-    record: newContender,
-    rule: ruleSchema,
-    queue: is.flag,
-    ttlMs: is.optional(is.durationMs),
-    within: is.optional(withinSchema),
-    settled: is.optional(is.flag),
-    raw: is.optional(is.bytes),
-    etcdName: is.optional(is.flag),
-  }),
+  enterArgs,
   (tx, args) => {
     const prefix = args.prefix as Bytes;
     const key = args.key as Bytes;
@@ -208,28 +197,19 @@ export function readRule(tx: Tx, prefix: Bytes, rule: Rule): Rule {
   return readPermits(tx, prefix) ?? rule;
 }
 
-export interface CheckArgs {
-  readonly prefix: string;
-  readonly key: string;
-  readonly created: number;
-  readonly rule: Rule;
-  /** The keys that the caller holds while it waits. Enables deadlock detection. */
-  readonly held?: readonly string[] | undefined;
-  readonly etcdName?: boolean | undefined;
-}
-
 /** Returns a contender's current position. Writes nothing. */
-export const check: Procedure<CheckArgs, QueuePosition> = lockProcedure(
+export const check = lockProcedure(
   "selection/contention/check@1",
-  is.struct<CheckArgs>({
+  is.shape({
     prefix: is.prefix,
     key: is.key,
     created: is.count,
     rule: ruleSchema,
+    /** The keys that the caller holds while it waits. Enables deadlock detection. */
     held: is.optional(keysSchema),
     etcdName: is.optional(is.flag),
   }),
-  (tx, args) => {
+  (tx, args): QueuePosition => {
     const queue = readQueue(tx, args.prefix as Bytes);
     const { present } = queue;
     const at = present.findIndex((kv) => kv.key === args.key && kv.createRevision === args.created);
@@ -246,31 +226,24 @@ export const check: Procedure<CheckArgs, QueuePosition> = lockProcedure(
   byPrefix,
 );
 
-export interface LeaveArgs {
-  readonly key: string;
-  /** The expected create revision of the key. 0 matches any revision. */
-  readonly created: number;
-  /** The keys of the caller's deadlock detection records, which are also deleted. */
-  readonly waits?: readonly string[] | undefined;
-  /**
-   * For a semaphore: its prefix. The last contender to leave deletes the stored number of permits.
-   */
-  readonly semaphore?: string | undefined;
-  /** If true, the key is deleted only if `lease` created it. */
-  readonly onlyLease?: boolean | undefined;
-}
-
 /** Removes a holder or waiter from the queue. Idempotent. */
-export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = lockProcedure(
+export const leave = lockProcedure(
   "selection/contention/leave@3",
-  is.struct<LeaveArgs>({
+  is.shape({
     key: is.key,
+    /** The expected create revision of the key. 0 matches any revision. */
     created: is.count,
+    /** The keys of the caller's deadlock detection records, which are also deleted. */
     waits: is.optional(keysSchema),
+    /**
+     * For a semaphore: its prefix. The last contender to leave deletes the stored number of
+     * permits.
+     */
     semaphore: is.optional(is.prefix),
+    /** If true, the key is deleted only if `lease` created it. */
     onlyLease: is.optional(is.flag),
   }),
-  (tx, args) => {
+  (tx, args): { readonly left: boolean } => {
     for (const each of args.waits ?? []) tx.delete(each as Bytes);
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined || (args.created !== 0 && kv.createRevision !== args.created))
@@ -286,15 +259,11 @@ export const leave: Procedure<LeaveArgs, { readonly left: boolean }> = lockProce
   (args) => args.key,
 );
 
-export interface ExpireArgs {
-  readonly key: string;
-}
-
 /** Deletes a lease whose deadline has passed. */
-export const expire: Procedure<ExpireArgs, { readonly ended: boolean }> = deadlineProcedure(
+export const expire = deadlineProcedure(
   "selection/contention/expire@1",
-  is.struct<ExpireArgs>({ key: is.key }),
-  (tx, args) => {
+  is.shape({ key: is.key }),
+  (tx, args): { readonly ended: boolean } => {
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined) return { ended: false };
     const { expiresAt, weight } = decodeRecord(kv);
@@ -308,17 +277,15 @@ export const expire: Procedure<ExpireArgs, { readonly ended: boolean }> = deadli
   (args) => args.key,
 );
 
-export interface ExtendArgs {
-  readonly key: string;
-  readonly ttlMs: number;
-}
+const extendArgs = is.shape({ key: is.key, ttlMs: is.durationMs });
+export type ExtendArgs = is.Read<typeof extendArgs>;
 
 /**
  * Moves a lease's deadline to `ttlMs` from now. Returns no `expiresAt` if the lease does not exist.
  */
 export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = lockProcedure(
   "selection/contention/extend@2",
-  is.struct<ExtendArgs>({ key: is.key, ttlMs: is.durationMs }),
+  extendArgs,
   (tx, args) => extendKey(tx, args, [args.key]),
   (args) => args.key,
 );
@@ -350,18 +317,14 @@ export function extendKey(
   return { expiresAt };
 }
 
-export interface DetachArgs extends ExtendArgs {
-  readonly created: number;
-}
-
 /**
  * Turns a holder into a lease: detaches its key from the session, and gives it a deadline. The key
  * keeps its create revision, and so its token. Returns no `expiresAt` if the key is gone.
  */
-export const detach: Procedure<DetachArgs, { readonly expiresAt?: number }> = lockProcedure(
+export const detach = lockProcedure(
   "selection/contention/detach@1",
-  is.struct<DetachArgs>({ key: is.key, created: is.count, ttlMs: is.durationMs }),
-  (tx, { key, created, ttlMs }) => {
+  is.shape({ key: is.key, created: is.count, ttlMs: is.durationMs }),
+  (tx, { key, created, ttlMs }): { readonly expiresAt?: number } => {
     const kv = tx.get(key as Bytes);
     if (kv === undefined || kv.createRevision !== created) return {};
     if (isNewer(kv)) throw newerLayoutError(`hold ${key}`);
@@ -376,18 +339,11 @@ export const detach: Procedure<DetachArgs, { readonly expiresAt?: number }> = lo
   (args) => args.key,
 );
 
-export interface ProclaimArgs {
-  readonly key: string;
-  readonly created: number;
-  readonly value: string;
-  readonly raw: boolean;
-}
-
 /** Changes a leader's published value. Returns `done: false` if the leader's key is gone. */
-export const proclaim: Procedure<ProclaimArgs, { readonly done: boolean }> = lockProcedure(
+export const proclaim = lockProcedure(
   "selection/contention/proclaim@1",
-  is.struct<ProclaimArgs>({ key: is.key, created: is.count, value: is.text, raw: is.flag }),
-  (tx, args) => {
+  is.shape({ key: is.key, created: is.count, value: is.text, raw: is.flag }),
+  (tx, args): { readonly done: boolean } => {
     const kv = tx.get(args.key as Bytes);
     if (kv === undefined || kv.createRevision !== args.created) return { done: false };
     const value = args.raw ? (args.value as Bytes) : updateRecord(kv, { value: args.value });
@@ -410,16 +366,10 @@ export interface Listing {
   }[];
 }
 
-export interface ListArgs {
-  readonly prefix: string;
-  readonly permits: boolean;
-  readonly etcdName?: boolean | undefined;
-}
-
-export const list: Procedure<ListArgs, Listing> = lockProcedure(
+export const list = lockProcedure(
   "selection/contention/list@3",
-  is.struct<ListArgs>({ prefix: is.prefix, permits: is.flag, etcdName: is.optional(is.flag) }),
-  (tx, args) => {
+  is.shape({ prefix: is.prefix, permits: is.flag, etcdName: is.optional(is.flag) }),
+  (tx, args): Listing => {
     const { present } = readQueue(tx, args.prefix as Bytes);
     return {
       tokenBase: tokenBase(tx, args.etcdName),
@@ -435,16 +385,11 @@ export const list: Procedure<ListArgs, Listing> = lockProcedure(
   byPrefix,
 );
 
-export interface ResizeArgs {
-  readonly prefix: string;
-  readonly permits: number;
-}
-
 /** Changes the number of permits. Current holders keep their permits. */
-export const resize: Procedure<ResizeArgs, null> = lockProcedure(
+export const resize = lockProcedure(
   "selection/contention/resize@3",
-  is.struct<ResizeArgs>({ prefix: is.prefix, permits: is.positive }),
-  (tx, { prefix, permits }) => {
+  is.shape({ prefix: is.prefix, permits: is.positive }),
+  (tx, { prefix, permits }): null => {
     const before = readPermits(tx, prefix as Bytes) ?? { kind: "permits", permits };
     const byAge = contendersOf(before, readQueue(tx, prefix as Bytes).present);
     if (before.permits !== permits)

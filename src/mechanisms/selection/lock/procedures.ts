@@ -4,19 +4,11 @@
  * Cost: reads one range and writes one key.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { Procedure } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { lockProcedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { READ_LIMIT } from "../contention/contenders.ts";
 import { decodeRecord, describe, isContender, updateRecord } from "../contention/layout.ts";
-
-export interface RevokeArgs {
-  readonly prefix: string;
-  readonly reason: string;
-  /** The caller, as `service@host`. */
-  readonly by: string;
-}
 
 export interface RevokeResult {
   readonly state: "asked" | "free" | "not-revocable";
@@ -24,10 +16,15 @@ export interface RevokeResult {
 }
 
 /** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
-export const markRevoked: Procedure<RevokeArgs, RevokeResult> = lockProcedure(
+export const markRevoked = lockProcedure(
   "selection/contention/revoke@1",
-  is.struct<RevokeArgs>({ prefix: is.prefix, reason: is.text, by: is.text }),
-  (tx, { prefix, reason, by }) => {
+  is.shape({
+    prefix: is.prefix,
+    reason: is.text,
+    /** The caller, as `service@host`. */
+    by: is.text,
+  }),
+  (tx, { prefix, reason, by }): RevokeResult => {
     const from = prefix as Bytes;
     const front = tx.byAge(from, prefixEnd(from), { limit: READ_LIMIT });
     const owner = front.find((kv) => isContender(from, kv.key));

@@ -21,8 +21,8 @@ import {
   readQueue,
 } from "../contention/contenders.ts";
 import { refuseDeadlock } from "../contention/deadlock.ts";
-import { type ContenderRecord, decodeRecord, encodeRecord } from "../contention/layout.ts";
-import { writeWaits, type Within } from "../contention/wait-records.ts";
+import { decodeRecord, encodeRecord } from "../contention/layout.ts";
+import { writeWaits } from "../contention/wait-records.ts";
 import { detach, expire, extendKey, leave } from "../contention/procedures.ts";
 import * as is from "../../kit/schema.ts";
 import { keysSchema, newContender, withinSchema } from "../contention/schemas.ts";
@@ -43,19 +43,6 @@ export interface MultiPosition extends QueuePosition {
   readonly at?: number | undefined;
 }
 
-export interface EnterAllArgs {
-  readonly prefixes: readonly string[];
-  /** The contender's key without the prefix. */
-  readonly suffix: string;
-  readonly lease: string;
-  readonly record: Omit<ContenderRecord, "since">;
-  readonly queue: boolean;
-  /** For `lease`: the time until the deadline. */
-  readonly ttlMs?: number | undefined;
-  /** The locks that the caller keeps while it waits. */
-  readonly within?: Within | undefined;
-}
-
 interface Queue {
   readonly present: readonly KeyValue[];
   /** The caller's index in `present`, or -1 if it has not joined. */
@@ -63,18 +50,21 @@ interface Queue {
   readonly all: boolean;
 }
 
-export const enterAll: Procedure<EnterAllArgs, MultiPosition> = lockProcedure(
+export const enterAll = lockProcedure(
   "selection/locks/enter@1",
-  is.struct<EnterAllArgs>({
+  is.shape({
     prefixes: prefixesSchema,
+    /** The contender's key without the prefix. */
     suffix: is.key,
     lease: is.leaseId,
     record: newContender,
     queue: is.flag,
+    /** For `lease`: the time until the deadline. */
     ttlMs: is.optional(is.durationMs),
+    /** The locks that the caller keeps while it waits. */
     within: is.optional(withinSchema),
   }),
-  (tx, { prefixes, suffix, lease, record, queue, ttlMs, within }) => {
+  (tx, { prefixes, suffix, lease, record, queue, ttlMs, within }): MultiPosition => {
     const limit = Math.floor(READ_LIMIT / prefixes.length);
     const queues = prefixes.map((each): Queue => {
       const key = (each + suffix) as Bytes;
@@ -132,23 +122,16 @@ function positionInAll(tx: Tx, queues: readonly Queue[]): MultiPosition {
   return { ...summarize(tx, queues, at), state, created, behind, expiresAt };
 }
 
-export interface CheckAllArgs {
-  readonly prefixes: readonly string[];
-  readonly suffix: string;
-  readonly created: number;
-  /** The keys that the caller holds while it waits. Enables deadlock detection. */
-  readonly held?: readonly string[] | undefined;
-}
-
-export const checkAll: Procedure<CheckAllArgs, MultiPosition> = lockProcedure(
+export const checkAll = lockProcedure(
   "selection/locks/check@1",
-  is.struct<CheckAllArgs>({
+  is.shape({
     prefixes: prefixesSchema,
     suffix: is.key,
     created: is.count,
+    /** The keys that the caller holds while it waits. Enables deadlock detection. */
     held: is.optional(keysSchema),
   }),
-  (tx, { prefixes, suffix, created, held }) => {
+  (tx, { prefixes, suffix, created, held }): MultiPosition => {
     const queues = prefixes.map((each): Queue => {
       const { present } = readQueue(tx, each as Bytes);
       const own = present.findIndex(
@@ -170,18 +153,16 @@ export const checkAll: Procedure<CheckAllArgs, MultiPosition> = lockProcedure(
   ({ prefixes }) => prefixes.join("\n"),
 );
 
-export interface LeaveAllArgs {
-  readonly keys: readonly string[];
-  /** The expected create revision of the keys. 0 matches any revision. */
-  readonly created: number;
-  /** The keys of the caller's deadlock detection records, which are also deleted. */
-  readonly waits: readonly string[];
-}
-
-export const leaveAll: Procedure<LeaveAllArgs, { readonly left: number }> = lockProcedure(
+export const leaveAll = lockProcedure(
   "selection/locks/leave@1",
-  is.struct<LeaveAllArgs>({ keys: keysSchema, created: is.count, waits: keysSchema }),
-  (tx, { keys, created, waits }) => {
+  is.shape({
+    keys: keysSchema,
+    /** The expected create revision of the keys. 0 matches any revision. */
+    created: is.count,
+    /** The keys of the caller's deadlock detection records, which are also deleted. */
+    waits: keysSchema,
+  }),
+  (tx, { keys, created, waits }): { readonly left: number } => {
     for (const each of waits) tx.delete(each as Bytes);
     const existing = keys
       .map((key) => tx.get(key as Bytes))
@@ -192,23 +173,20 @@ export const leaveAll: Procedure<LeaveAllArgs, { readonly left: number }> = lock
   ({ keys }) => keys.join("\n"),
 );
 
-export interface LeaseAllArgs {
-  readonly keys: readonly string[];
-  readonly ttlMs: number;
-  /** If set, the keys with this create revision are attached to a session, and become a lease. */
-  readonly created?: number | undefined;
-}
-
 const leaseKeys = is.list(is.key, NAMES_MAX);
+
+const leaseAllArgs = is.shape({
+  keys: leaseKeys,
+  ttlMs: is.durationMs,
+  /** If set, the keys with this create revision are attached to a session, and become a lease. */
+  created: is.optional(is.count),
+});
+export type LeaseAllArgs = is.Read<typeof leaseAllArgs>;
 
 /** Sets the deadline of all keys of a lease. Changes nothing if one of them is gone. */
 export const extendAll: Procedure<LeaseAllArgs, { readonly expiresAt?: number }> = lockProcedure(
   "selection/locks/extend@1",
-  is.struct<LeaseAllArgs>({
-    keys: leaseKeys,
-    ttlMs: is.durationMs,
-    created: is.optional(is.count),
-  }),
+  leaseAllArgs,
   (tx, { keys, ttlMs, created }) => {
     if (keys.some((key) => tx.get(key as Bytes) === undefined)) return {};
     const results = keys.map((key) =>
