@@ -64,14 +64,8 @@ export const open = procedure(
 );
 
 /** Identifies a commit. `token` and `epoch` are those of the run that `open` returned. */
-export interface Fence {
-  readonly prefix: string;
-  readonly token: number;
-  readonly epoch: number;
-  readonly sequence: number;
-}
-
 const fenceFields = { prefix: is.prefix, token: is.count, epoch: is.count, sequence: is.positive };
+export type Fence = is.Shape<typeof fenceFields>;
 
 /** Writes a page of a commit that has several. It counts only once that commit is applied. */
 export const stage = procedure(

@@ -1,7 +1,6 @@
 /** The stored record of a schedule. */
-import { type AttemptRecord, historySchema } from "../../kit/attempt-history.ts";
+import { historySchema } from "../../kit/attempt-history.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
-import type { NewJob } from "../queue/jobs.ts";
 import * as is from "../../kit/schema.ts";
 import { newJobSchema } from "../queue/layout.ts";
 
@@ -25,58 +24,27 @@ export const planSchema = is.shape({
   minMs: is.optional(is.durationMs),
   maxMs: is.optional(is.durationMs),
   /** Set by `addTo`. If absent, the schedule's own workers run the work. */
-  target: is.optional(is.shape({ queue: is.text, schedule: is.text, job: newJobSchema })),
+  target: is.optional(
+    is.shape({
+      queue: is.text,
+      /** The name of the schedule, for the ids of its jobs. */
+      schedule: is.text,
+      job: newJobSchema,
+    }),
+  ),
 });
 export type Plan = is.Read<typeof planSchema>;
 
 /** The job that the schedule adds to a queue at each planned time. */
-export interface Target {
-  readonly queue: string;
-  /** The name of the schedule, for the ids of its jobs. */
-  readonly schedule: string;
-  readonly job: NewJob;
-}
+export type Target = NonNullable<Plan["target"]>;
 
 /**
  * A range of past planned times to run, inclusive. The times up to `last` have been started. `to`
  * always runs, so `runNow` is the backfill of the instant `requestedAt`.
  */
-export interface Backfill {
-  readonly from: number;
-  readonly to: number;
-  readonly last: number;
-  readonly requestedAt: number;
-}
+export type Backfill = NonNullable<ScheduleState["backfill"]>;
 
-interface AddedJob {
-  /** The planned time. */
-  readonly at: number;
-  readonly queue: string;
-  /** The job's name in the queue's keys. */
-  readonly job: string;
-  readonly addedAt: number;
-  readonly backfill: boolean;
-}
-
-interface Run {
-  /** The planned time. */
-  readonly at: number;
-  /** The number of attempts started. `lost` counts those whose claim was lost. */
-  readonly attempt: number;
-  readonly lost?: number | undefined;
-  readonly history?: readonly AttemptRecord[] | undefined;
-  readonly by: string;
-  /** When the first attempt started. */
-  readonly startedAt: number;
-  readonly error?: string | undefined;
-  readonly backfill?: boolean | undefined;
-}
-
-export interface CurrentRun extends Run {
-  readonly claim: string;
-  readonly claimedAt: number;
-  readonly until: number;
-}
+export type CurrentRun = NonNullable<ScheduleState["run"]>;
 
 /** An inclusive range of planned times that were skipped, and the reason. */
 export const skippedSchema = is.shape({
@@ -87,11 +55,14 @@ export const skippedSchema = is.shape({
 export type Skipped = is.Read<typeof skippedSchema>;
 
 const run = {
+  /** The planned time. */
   at: is.instantMs,
+  /** The number of attempts started. `lost` counts those whose claim was lost. */
   attempt: is.count,
   lost: is.optional(is.count),
   history: is.optional(historySchema),
   by: is.shortText,
+  /** When the first attempt started. */
   startedAt: is.instantMs,
   error: is.optional(is.text),
   backfill: is.optional(is.flag),
@@ -129,8 +100,10 @@ export const scheduleState = record(
     /** The most recently added job. */
     added: is.optional(
       is.shape({
+        /** The planned time. */
         at: is.instantMs,
         queue: is.text,
+        /** The job's name in the queue's keys. */
         job: is.text,
         addedAt: is.instantMs,
         backfill: is.flag,

@@ -27,19 +27,9 @@ export const MAP = "map";
 export const SHARDS_MAX = 1_000;
 export const DRAINED_MAX = 1_000;
 
-export interface StoredShard {
-  readonly id: number;
-  readonly start: string;
-  /** The address that `move` has chosen. */
-  readonly pinnedTo?: string | undefined;
-}
+export type StoredShard = ShardMap["shards"][number];
 
 export interface Shard extends StoredShard, ShardRange {}
-
-/** A shard that was split or merged while a member held it. */
-export interface Retired extends ShardRange {
-  readonly id: number;
-}
 
 /** The ranges with which a map starts. */
 export interface ShardsLayout {
@@ -82,9 +72,15 @@ export const mapRecord = record(
       lastId: is.integerBetween(1, 2 ** 52),
       epoch: is.integerBetween(0, 2 ** 52),
       shards: is.list(
-        is.shape({ id: is.positive, start: is.shortText, pinnedTo: is.optional(addressSchema) }),
+        is.shape({
+          id: is.positive,
+          start: is.shortText,
+          /** The address that `move` has chosen. */
+          pinnedTo: is.optional(addressSchema),
+        }),
         SHARDS_MAX,
       ),
+      /** The shards that were split or merged while a member held them. */
       retired: is.list(is.shape({ id: is.positive, ...range })),
       served: is.list(servedSchema),
       /** The addresses that `drain` has named. */
