@@ -43,6 +43,8 @@ export type {
   WatchRequested,
 } from "./checker/history/history.ts";
 export type { NamedSchemas, SagaDefinition } from "../mechanisms/agreement/saga/definition.ts";
+export type { StepResults } from "../mechanisms/agreement/saga/run-info.ts";
+export type { InputOf } from "../mechanisms/kit/standard-schema.ts";
 export type { Quorate } from "../sdk/quorate.ts";
 export type { MeshEndpoint, MeshReceiver, MeshTransport } from "../mesh/transport.ts";
 export type {
