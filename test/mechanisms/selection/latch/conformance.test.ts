@@ -1,6 +1,5 @@
 /** Conformance tests for `q.latch`. */
 import assert from "node:assert/strict";
-import { setImmediate } from "node:timers/promises";
 import { latch } from "../../../../src/mechanisms/selection/latch/latch.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { observed } from "../../../support/observed.ts";
