@@ -33,7 +33,10 @@ export class Limiter {
 
   /** Calls `start` once it has a slot. If it must wait, returns a function that ends the wait. */
   request(start: () => void): Cancel | undefined {
-    if (this.#takeFree()) return void start();
+    if (this.#takeFree()) {
+      start();
+      return undefined;
+    }
     this.#waiting.add(start);
     return () => void this.#waiting.delete(start);
   }

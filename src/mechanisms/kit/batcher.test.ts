@@ -35,7 +35,7 @@ const REFUSED = fail("INVALID", { object: "x", what: "is refused", remedy: "" })
 class Pairs extends Batcher<string, string> {
   readonly clock: ManualClock;
   readonly #batches: Batch<string, string>[] = [];
-  #reply = (_: Reply): void => {};
+  #reply: (reply: Reply) => void = () => {};
 
   constructor(clock = new ManualClock()) {
     super({ clock, keyspace: {} } as unknown as CommitmentLayer, "x");
