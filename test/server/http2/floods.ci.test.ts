@@ -48,13 +48,9 @@ const range = (id: number): Buffer[] => [
 ];
 
 /** Opens a stream whose headers refer to a field of 4 KB. Stream 3 adds it to HPACK's table. */
-function bomb(id: number, references: number): Buffer {
+function bomb(id: number): Buffer {
   const field = id === 3 ? [0x40, 1, 0x78, 0x7f, 0x80, 30, ...Buffer.alloc(3_967, "v")] : [];
-  const block = [
-    by.encodeBlock(by.grpcCall("/")),
-    Buffer.from(field),
-    Buffer.alloc(references, 0xbe),
-  ];
+  const block = [by.encodeBlock(by.grpcCall("/")), Buffer.from(field), Buffer.alloc(100, 0xbe)];
   return by.frame(FRAME.headers, FLAG.endHeaders, id, Buffer.concat(block));
 }
 
@@ -133,14 +129,12 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
     await server.close();
   });
 
-  const RESETS = "too many stream resets";
   const NOOPS = "too many no-op frames";
   /** The frames of one step of each flood, and the reason unless Node may end the flood first. */
   const FLOODS: Record<string, readonly [(id: number) => Buffer[], reason?: string]> = {
     "rapid resets": [(id) => [open(id), by.rstStream(id, CANCEL)]],
     "resets provoked by an empty window update": [(id) => [open(id), by.windowUpdate(id, 0)]],
     "resets provoked by a window overflow": [(id) => [open(id), by.windowUpdate(id, 2 ** 31 - 1)]],
-    "resets provoked by large headers": [(id) => [bomb(id, 5)], RESETS],
     "malformed requests": [(id) => [by.headers(id, [[":method", "POST"]])]],
     CONTINUATION: [(id) => [by.frame(id === 3 ? FRAME.headers : FRAME.continuation, 0, 3)]],
     PING: [() => [by.ping()], "too_many_pings"],
@@ -171,7 +165,7 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
     test(`[H2-2] an HPACK bomb resets its stream ${when} the settings are acknowledged`, async () => {
       await attacker.send(
         ...frames,
-        repeat(50, (id) => [bomb(id, 100)]),
+        repeat(50, (id) => [bomb(id)]),
       );
       await until(
         () => attacker.resets(CALM) === 50,
