@@ -15,6 +15,7 @@ import { Duplex } from "node:stream";
 import { closeGracefully } from "../../host/graceful-close.ts";
 import { FRAME, FrameScanner } from "./http2-frames.ts";
 import type { FloodGuard } from "./http2-limits.ts";
+import { repairUrlAuthority } from "./url-authority.ts";
 
 const SLICE_BYTES: number = 2 << 10;
 const PREFACE_BYTES = 24;
@@ -28,6 +29,7 @@ export class Http2Socket extends Duplex {
   readonly #sent: FrameScanner;
   #input: Buffer;
   #wantsInput = false;
+  #hasRequest = false;
 
   /**
    * Takes over `socket`. `first` holds the bytes already read from it. `onInput` is called when
@@ -38,7 +40,10 @@ export class Http2Socket extends Duplex {
     this.#socket = socket;
     this.#input = first;
     this.#onInput = onInput;
-    this.#received = new FrameScanner(PREFACE_BYTES, (frame) => guard.received(frame));
+    this.#received = new FrameScanner(PREFACE_BYTES, (frame) => {
+      this.#hasRequest ||= frame.type === FRAME.headers;
+      guard.received(frame);
+    });
     this.#sent = new FrameScanner(0, (frame) => {
       guard.sent(frame);
       if (frame.type === FRAME.goAway && frame.errorCode !== 0) setImmediate(() => this.destroy());
@@ -55,8 +60,10 @@ export class Http2Socket extends Duplex {
   /** Passes one slice of input to the session. Returns false if that is not possible yet. */
   feed(): boolean {
     if (this.destroyed || !this.#wantsInput || this.#input.length === 0) return false;
+    const isOpening = !this.#hasRequest;
     const length = this.#received.scan(this.#input.subarray(0, SLICE_BYTES));
     const slice = this.#input.subarray(0, length);
+    if (isOpening) repairUrlAuthority(slice);
     this.#input = this.#input.subarray(length);
     if (this.#input.length === 0) this.#socket.resume();
     this.#wantsInput = this.push(slice);

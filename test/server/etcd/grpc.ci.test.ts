@@ -74,6 +74,21 @@ describe("gRPC API", { timeout: 240_000 }, () => {
     socket.destroy();
   });
 
+  test("[H2-10] a connection may have a URL as its authority, as etcd 3.4's Go client sends it", async (t) => {
+    for (const url of ["http://127.0.0.1:2379", "https://127.0.0.1:2379", "https://member:2379"]) {
+      const own = new RawClient(endpointOf(server));
+      t.after(() => own.close());
+      for (let call = 0; call < 2; call++) {
+        const { trailers } = await own.request(
+          HEALTH.check.path,
+          { ":authority": url },
+          EMPTY_MESSAGE,
+        );
+        assert.equal(trailers["grpc-status"], "0", url);
+      }
+    }
+  });
+
   test("[GRPC-2] an unknown method or service fails with UNIMPLEMENTED, and the message names it", async () => {
     const unknown = (path: string): Promise<unknown> =>
       client.expectError({ ...HEALTH.check, path }, {});
