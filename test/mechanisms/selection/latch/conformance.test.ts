@@ -70,7 +70,7 @@ for (const variant of variants) {
       const stop = new AbortController();
       const waiting = a.latch("abort", { count: 1 }).wait({ signal: stop.signal });
       const reason = new Error("enough");
-      setImmediate(() => stop.abort(reason));
+      void setImmediate().then(() => stop.abort(reason));
       await assert.rejects(waiting, { code: "ABORTED", outcome: "definite", cause: reason });
     });
 
