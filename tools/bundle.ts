@@ -7,14 +7,13 @@
  * times slower.
  *
  * Invariants:
- * - I1 The library imports only `node:` modules and the optional peer dependencies.
- * - I2 The package contains the libraries that it uses, with their licences.
+ * - I1 The package imports only `node:` modules and the libraries that `package.json` declares.
+ * - I2 Only the console's files for the browser contain libraries. The package has their licences.
  * - I3 Names are not minified, so stack traces stay readable.
  * - I4 The CommonJS build never calls `import()`, because jest rejects it.
- * - I5 The edge bundle imports nothing, and does not contain zod.
+ * - I5 The edge bundle imports only croner.
  */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { isBuiltin } from "node:module";
 import { dirname, join, relative, sep } from "node:path";
 import type { BuildOptions, Metafile, Plugin } from "esbuild";
 import { build } from "esbuild";
@@ -24,16 +23,11 @@ import { writeDeclarations } from "./declarations.ts";
 const root = join(import.meta.dirname, "..", "..");
 const compiled = join(root, "dist", "src");
 const target = join(root, "dist", "package");
-const PEERS = [
-  "@grpc/grpc-js",
-  "@hocuspocus/server",
-  "@opentelemetry/api",
-  "ioredis",
-  "pg",
-  "y-protocols/awareness",
-  "y-protocols/sync",
-  "yjs",
-];
+const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
+  readonly dependencies: object;
+  readonly peerDependencies: object;
+};
+const LIBRARIES = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
 /** Maps each subpath of the package to its compiled module. `index` is the main entry point. */
 const entryPoints = {
   index: join(compiled, "sdk", "index.js"),
@@ -78,7 +72,7 @@ const common = {
   format: "esm",
   platform: "node",
   target: "node20",
-  external: PEERS,
+  external: LIBRARIES,
   metafile: true,
   // Keep side-effect imports, which `sharedCorePlugin` relies on.
   ignoreAnnotations: true,
@@ -113,29 +107,6 @@ function sharedCorePlugin({ inputs, outputs }: Metafile): Plugin {
   };
 }
 
-/**
- * Lets bundled CommonJS code load Node's modules. An ES module has no `require`, so this plugin
- * turns each such call into an import.
- */
-const importBuiltinsPlugin: Plugin = {
-  name: "import-builtins",
-  setup: (bundler) => {
-    bundler.onResolve({ filter: /^[\w:]+$/ }, ({ kind, path }) =>
-      kind === "require-call" && isBuiltin(path) ? { path, namespace: "builtin" } : undefined,
-    );
-    bundler.onLoad({ filter: /./, namespace: "builtin" }, ({ path }) => ({
-      contents: `import all from "node:${path.replace("node:", "")}"; module.exports = all;`,
-    }));
-  },
-};
-
-/** Returns the bundle's external imports, except Node's modules and the peer dependencies. */
-function externalImports(metafile: Metafile): readonly string[] {
-  const imports = Object.values(metafile.outputs).flatMap((output) => output.imports);
-  const external = imports.filter((each) => each.external === true && !isBuiltin(each.path));
-  return [...new Set(external.map((each) => each.path))].filter((path) => !PEERS.includes(path));
-}
-
 /** Returns the names of the packages that the bundles contain. */
 function bundledPackages(...bundles: readonly Metafile[]): readonly string[] {
   const ofPackage = /(?:^|\/)node_modules\/((?:@[^/]+\/)?[^/]+)\//;
@@ -143,6 +114,11 @@ function bundledPackages(...bundles: readonly Metafile[]): readonly string[] {
     .flatMap(({ inputs }) => Object.keys(inputs))
     .map((path) => ofPackage.exec(path)?.[1]);
   return [...new Set(names.filter((name) => name !== undefined))].sort();
+}
+
+function requireNoLibraries(what: string, ...bundles: readonly Metafile[]): void {
+  const names = bundledPackages(...bundles);
+  if (names.length > 0) throw new Error(`${what} must not contain ${names.join(", ")}`);
 }
 
 function formatLicences(packages: readonly string[]): string {
@@ -155,20 +131,9 @@ function formatLicences(packages: readonly string[]): string {
         readonly version: string;
         readonly license: string;
       };
-      return `${name} ${version} (${license})\n\n${readLicence(folder)}`;
+      return `${name} ${version} (${license})\n\n${readFileSync(join(folder, "LICENSE"), "utf8")}`;
     })
     .join(`\n${"-".repeat(80)}\n\n`);
-}
-
-function readLicence(folder: string): string {
-  for (const file of ["LICENSE", "LICENSE.md", "LICENSE-MIT.txt", "license"]) {
-    try {
-      return readFileSync(join(folder, file), "utf8");
-    } catch {
-      // Try the next file name.
-    }
-  }
-  throw new Error(`${folder} has no licence file under a known name`);
 }
 
 /**
@@ -216,11 +181,12 @@ async function writeEdge(): Promise<void> {
     // On this platform, an import from `node:` fails the build.
     platform: "browser",
     target: "es2022",
+    external: ["croner"],
     plugins: [replacing],
     metafile: true,
     logLevel: "warning",
   });
-  if (bundledPackages(metafile).includes("zod")) throw new Error("the edge bundle contains zod");
+  requireNoLibraries("the edge bundle", metafile);
 }
 
 /** Returns the output files that the library's entry points load. The others belong to the CLI. */
@@ -240,7 +206,7 @@ async function main(): Promise<void> {
   const output = { ...common, outdir: target, chunkNames: "chunks/[name]-[hash]" };
   const together = { ...output, entryPoints: { ...entryPoints, "cli/main": COMMAND_LINE } };
   const draft = await build({ ...together, write: false });
-  const plugins = [sharedCorePlugin(draft.metafile), importBuiltinsPlugin];
+  const plugins = [sharedCorePlugin(draft.metafile)];
   const library = await build({ ...together, plugins });
   const separate = await build({ ...output, entryPoints: separateEntryPoints });
   const bundles = [library.metafile, separate.metafile];
@@ -251,10 +217,8 @@ async function main(): Promise<void> {
     target,
     entryPoints: { ...entryPoints, ...separateEntryPoints },
   });
-  const external = bundles.flatMap(externalImports);
-  if (external.length > 0)
-    throw new Error(`the package would need ${external.join(", ")} at run time`);
-  writeFileSync(join(target, "LICENSES.txt"), formatLicences(bundledPackages(...bundles, pages)));
+  requireNoLibraries("the bundles for Node", ...bundles);
+  writeFileSync(join(target, "LICENSES.txt"), formatLicences(bundledPackages(pages)));
   console.log("bundled into dist/package");
 }
 

@@ -1,6 +1,6 @@
 /** The metrics port, implemented with prom-client. */
+import * as prom from "prom-client";
 import type { Meter } from "../base/ports/meter.ts";
-import * as prom from "./prom-client.ts";
 
 export interface Registry extends Meter {
   /** Holds the instruments. Metrics that need more than the port offers are registered here. */

@@ -1,7 +1,7 @@
 /** `quorate/metrics` exports Prometheus metrics from the user's own process, on any backend. */
+import { Registry } from "prom-client";
 import { invalidValue, requireKnownOptions } from "../../contract/call-options.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
-import { Registry } from "../../host/prom-client.ts";
 import { registerObjects } from "./objects.ts";
 import { recordProcess } from "./process.ts";
 import { Survey } from "./survey.ts";

@@ -1,6 +1,6 @@
 /** Exports a survey of the objects as gauges, which read it whenever they are scraped. */
+import { Gauge, Registry } from "prom-client";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import { Gauge, Registry } from "../../host/prom-client.ts";
 import { EXPLAINABLE } from "../../mechanisms/explain.ts";
 import type { Metric } from "../../mechanisms/kit/metric.ts";
 import { metricsOf, Survey } from "./survey.ts";

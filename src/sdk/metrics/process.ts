@@ -1,7 +1,7 @@
 /** Turns the events on the diagnostics channels of this process into counters and histograms. */
+import { Counter, Gauge, Histogram, type Registry } from "prom-client";
 import type { DiagnosticEvents, DiagnosticSubject } from "../../contract/diagnostics.ts";
 import { hostChannels } from "../../host/diagnostics.ts";
-import { Counter, Gauge, Histogram, type Registry } from "../../host/prom-client.ts";
 import { NameLabels } from "./name-labels.ts";
 
 const BUCKETS = [0.001, 0.005, 0.025, 0.1, 0.25, 1, 2.5, 10, 30, 120, 600, 3_600];

@@ -2,7 +2,7 @@
  * Counts started and completed calls as go-grpc-prometheus does, for etcd's dashboards and alerts.
  * Unknown methods are not counted, so a client cannot create arbitrary labels.
  */
-import { Counter, type Registry } from "../../host/prom-client.ts";
+import { Counter, type Registry } from "prom-client";
 import type { Methods, StreamMethod, UnaryMethod } from "./method.ts";
 
 /** Status names, indexed by code. */

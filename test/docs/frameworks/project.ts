@@ -4,11 +4,12 @@
  * package that a user would not have.
  */
 import { execFile } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { connect } from "../../../src/sdk/index.ts";
+import { install as installPackage } from "../../sdk/package/installed.ts";
 import { Recipe } from "../guide/recipe.ts";
 
 const run = promisify(execFile);
@@ -40,10 +41,11 @@ export async function createProject(
 ): Promise<Recipe> {
   await install();
   const recipe = new Recipe(page, stubs, home);
-  const cwd = join(recipe.folder, "node_modules", "quorate");
-  mkdirSync(cwd, { recursive: true });
-  const pack = ["pack", "--ignore-scripts", "--silent", "--pack-destination", recipe.folder];
-  const archive = join(recipe.folder, (await run("npm", pack, { cwd: root })).stdout.trim());
-  await run("tar", ["-xzf", archive, "--strip-components=1"], { cwd });
+  const installed = installPackage();
+  cpSync(join(installed, "node_modules"), join(recipe.folder, "node_modules"), {
+    recursive: true,
+    verbatimSymlinks: true,
+  });
+  rmSync(installed, { recursive: true });
   return recipe;
 }

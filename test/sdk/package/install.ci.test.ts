@@ -5,9 +5,11 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { install } from "./installed.ts";
+import { buildSync } from "esbuild";
+import { install, LIBRARIES, npm, USES_LIBRARIES } from "./installed.ts";
 
 const HOLD = `
   const q = await connect("memory:");
@@ -29,11 +31,11 @@ describe("the installed package", { timeout: 480_000 }, () => {
   let folder = "";
   let installed = "";
 
-  /** Runs `source` in a project with the given module `type`, and returns its output. */
+  /** Runs `source` in the project as the given module `type`, and returns its output. */
   const run = (type: "module" | "commonjs", source: string): string => {
-    writeFileSync(join(folder, "package.json"), JSON.stringify({ type }));
-    writeFileSync(join(folder, "program.js"), source);
-    return execFileSync(process.execPath, ["program.js"], { cwd: folder, encoding: "utf8" });
+    const file = type === "module" ? "program.mjs" : "program.cjs";
+    writeFileSync(join(folder, file), source);
+    return execFileSync(process.execPath, [file], { cwd: folder, encoding: "utf8" });
   };
 
   before(() => {
@@ -47,6 +49,47 @@ describe("the installed package", { timeout: 480_000 }, () => {
     assert.equal(run("module", `import { connect } from "quorate";${HOLD}`), "held\n");
     const common = `const { connect } = require("quorate");(async () => {${HOLD}})();`;
     assert.equal(run("commonjs", common), "held\n");
+  });
+
+  test("[PKG-3] npm ls shows the libraries, so a user's audit and overrides reach them", () => {
+    const tree = npm(folder, "ls", "--depth=1");
+    for (const name of LIBRARIES) assert.match(tree, new RegExp(` ${name}@\\d`));
+  });
+
+  const program = `(async () => {${USES_LIBRARIES} console.log(outcome); })();`;
+
+  test("[PKG-10] the CommonJS build needs no library that is only an ES module", () => {
+    const args = [
+      "--no-experimental-require-module",
+      "-e",
+      program.replaceAll("await import", "require"),
+    ];
+    assert.equal(
+      execFileSync(process.execPath, args, { cwd: folder, encoding: "utf8" }),
+      "200 true true\n",
+    );
+  });
+
+  test("[PKG-6] a user's bundle runs without node_modules, in both formats", () => {
+    // prom-client is CommonJS, and esbuild gives it no `require` in an ES module.
+    const js = `import { createRequire } from "node:module"; const require = createRequire(import.meta.url);`;
+    for (const [type, options] of [
+      ["commonjs", { format: "cjs" }],
+      ["module", { format: "esm", banner: { js } }],
+    ] as const) {
+      const { outputFiles } = buildSync({
+        stdin: { contents: program, resolveDir: folder },
+        bundle: true,
+        platform: "node",
+        write: false,
+        ...options,
+      });
+      const elsewhere = { cwd: tmpdir(), input: outputFiles[0]?.text, encoding: "utf8" } as const;
+      assert.equal(
+        execFileSync(process.execPath, [`--input-type=${type}`], elsewhere),
+        "200 true true\n",
+      );
+    }
   });
 
   test("[PKG-7] the ES module and CommonJS builds recognise each other's errors", () => {

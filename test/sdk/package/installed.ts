@@ -6,6 +6,33 @@ import { join } from "node:path";
 
 export const root: string = join(import.meta.dirname, "../../../..");
 
+/** The dependencies of the package. */
+export const LIBRARIES: readonly string[] = [
+  "cli-table3",
+  "commander",
+  "croner",
+  "hono",
+  "prom-client",
+  "zod",
+];
+
+/** A program that needs croner, hono, prom-client and zod. Its `outcome` is "200 true true". */
+export const USES_LIBRARIES = `
+  const { connect } = await import("quorate");
+  const { collectMetrics } = await import("quorate/metrics");
+  const { protocolHandler } = await import("quorate/protocol");
+  const q = await connect("memory:");
+  const { fetch } = protocolHandler(q, { authorize: () => ({ access: "write" }) });
+  const headers = { "content-type": "application/json" };
+  const init = { method: "POST", headers, body: '{"name":"a","by":2}' };
+  const { status } = await fetch(new Request("http://localhost/v1/counter/add", init));
+  await q.schedule("report", { cron: "0 2 * * *" }).addTo("reports", {});
+  const explained = JSON.stringify(await q.explain("report"));
+  const metrics = await collectMetrics().text();
+  await q.close();
+  const outcome = [status, explained.includes("T02:00"), metrics.includes("quorate_")].join(" ");
+`;
+
 export function npm(cwd: string, ...args: readonly string[]): string {
   return execFileSync("npm", args, { cwd, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
 }
@@ -17,12 +44,12 @@ export function pack(): string {
   return join(folder, readdirSync(folder)[0] ?? "");
 }
 
-/** Returns a new temporary project whose only dependency is the package. */
-export function install(): string {
+/** Returns a new temporary project that has installed the package and `others`. */
+export function install(...others: readonly string[]): string {
   const archive = pack();
   const folder = join(archive, "..");
   writeFileSync(join(folder, "package.json"), "{}");
-  npm(folder, "install", "--offline", "--no-audit", archive);
+  npm(folder, "install", "--prefer-offline", "--no-audit", archive, ...others);
   return folder;
 }
 

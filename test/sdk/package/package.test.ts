@@ -1,14 +1,22 @@
 /** Tests the size, imports, types and CLI of the published package. */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { createRequire, isBuiltin } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { buildSync } from "esbuild";
+import { LIBRARIES, root } from "./installed.ts";
 
-const root = join(import.meta.dirname, "../../../..");
 const PACKED_BYTES_MAX = 5 << 20;
 const UNPACKED_BYTES_MAX = 15 << 20;
 
@@ -167,15 +175,33 @@ describe("the package", { timeout: 480_000 }, () => {
     );
   });
 
-  test("[PKG-3] the package declares no runtime dependencies and works when installed alone", () => {
+  test("[PKG-23] quorate/structures loads no connection code and no library", () => {
+    const { files, modules } = staticGraph(join(root, "dist", "package", "structures.js"));
+    const sources = [...files].flatMap(
+      (path) => readFileSync(path, "utf8").match(/(?<=^\/\/ dist\/src\/).*(?=\.js$)/gm) ?? [],
+    );
+    const others = sources.filter((path) => !/^(base|contract|(sdk\/)?structures)\//.test(path));
+    assert.deepEqual([...new Set(others)].sort(), [
+      "host/clock",
+      "host/entropy",
+      "mechanisms/kit/error-text",
+      "mesh/scatter",
+      "sdk/environment",
+    ]);
+    assert.deepEqual([...modules], ["node:crypto"]);
+  });
+
+  test("[PKG-3] the package declares its libraries, and works without any other", () => {
     const declared = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
-      readonly dependencies?: unknown;
+      readonly dependencies: object;
     };
-    assert.equal(declared.dependencies, undefined);
+    assert.deepEqual(Object.keys(declared.dependencies), LIBRARIES);
     // Copy the package out of the repository, so that it cannot use the repository's node_modules.
     const alone = mkdtempSync(join(tmpdir(), "quorate-alone-"));
     try {
       cpSync(join(folder, "node_modules"), join(alone, "node_modules"), { recursive: true });
+      for (const name of LIBRARIES)
+        symlinkSync(join(root, "node_modules", name), join(alone, "node_modules", name));
       const command = join(alone, "node_modules", "quorate", "dist", "package", "cli", "main.js");
       const version = execFileSync(process.execPath, [command, "version", "--output", "json"], {
         encoding: "utf8",
@@ -275,10 +301,8 @@ describe("the package", { timeout: 480_000 }, () => {
     assert.equal(output, "200 2\n".repeat(4));
   });
 
-  test("[PRO-21] the libraries of the protocol have their licences, and no declaration imports them", () => {
+  test("[PRO-21] no declaration imports the libraries of the protocol", () => {
     const built = join(root, "dist", "package");
-    const licences = readFileSync(join(built, "LICENSES.txt"), "utf8");
-    for (const name of ["hono", "zod"]) assert.match(licences, new RegExp(`^${name} \\d`, "m"));
     // `declare module "hono"` is no import: the compiler ignores it if Hono is not installed.
     const IMPORT = /(?<!declare module )"(zod|hono)["/]/;
     const importing = readdirSync(built, { recursive: true, encoding: "utf8" })
