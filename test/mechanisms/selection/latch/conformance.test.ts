@@ -70,7 +70,7 @@ for (const variant of variants) {
       const stop = new AbortController();
       const waiting = a.latch("abort", { count: 1 }).wait({ signal: stop.signal });
       const reason = new Error("enough");
-      void setImmediate().then(() => stop.abort(reason));
+      setImmediate(() => stop.abort(reason));
       await assert.rejects(waiting, { code: "ABORTED", outcome: "definite", cause: reason });
     });
 
