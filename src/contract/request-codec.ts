@@ -101,10 +101,10 @@ const rangeCodec: Codec<Body<RangeRequest>> = struct<Body<RangeRequest>>({
   ),
   keysOnly: optional(booleanCodec),
   countOnly: optional(booleanCodec),
-  minModRevision: optional(uintCodec),
-  maxModRevision: optional(uintCodec),
-  minCreateRevision: optional(uintCodec),
-  maxCreateRevision: optional(uintCodec),
+  minModRevision: optional(intCodec),
+  maxModRevision: optional(intCodec),
+  minCreateRevision: optional(intCodec),
+  maxCreateRevision: optional(intCodec),
   consistency: optional(oneOf(["linearizable", "serializable", "read-your-writes"])),
   skipCount: optional(booleanCodec),
 });
@@ -132,7 +132,7 @@ const deleteCodec: Codec<Body<DeleteRangeRequest>> = struct<Body<DeleteRangeRequ
   end: optional(bytesCodec),
   prevKv: optional(booleanCodec),
 });
-const number = struct<{ readonly value: number }>({ value: uintCodec });
+const number = struct<{ readonly value: number }>({ value: intCodec });
 const compareCodec: Codec<Compare> = struct<Compare>({
   key: bytesCodec,
   end: optional(bytesCodec),

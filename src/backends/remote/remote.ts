@@ -41,6 +41,7 @@ import type { Address, Network } from "../../base/ports/network.ts";
 import { changesState, awaitReply, closedError } from "../../contract/await-reply.ts";
 import type { CallState } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
+import { encodingError } from "../../wire/native/framing.ts";
 import type { ClientMessage, RequestTiming } from "../../wire/native/messages.ts";
 import { REQUEST_FRAME_BYTES_MAX } from "../../wire/native/messages.ts";
 import { CallerWindow, toWireStamp } from "./caller-window.ts";
@@ -336,7 +337,7 @@ class Remote implements Keyspace {
       const timing = timingOf(waiting, this.#options.clock.monotonicMs());
       sent = this.#link.send({ kind: "request", id, request, caller, forward, timing });
     } catch (error) {
-      return this.#failLocally(waiting, encodingError(request.kind, this.label, error));
+      return this.#failLocally(waiting, encodingError(`${request.kind} at ${this.label}`, error));
     }
     if (sent === "offline") return;
     if (sent === "tooLarge") return this.#failLocally(waiting, tooLarge(request.kind, this.label));
@@ -350,7 +351,7 @@ class Remote implements Keyspace {
     try {
       return this.#link.send(message) === "tooLarge" ? tooLarge("watch", this.label) : undefined;
     } catch (error) {
-      return encodingError("watch", this.label, error);
+      return encodingError(`watch at ${this.label}`, error);
     }
   }
 
@@ -546,14 +547,6 @@ function overloaded(label: string, waiting: number): QuorateError {
     object: label,
     what: `has ${waiting} pending requests and cannot accept more`,
     remedy: "Wait for pending calls to finish before you send more.",
-  });
-}
-
-function encodingError(kind: string, label: string, error: unknown): Failure {
-  return failure("INVALID", {
-    object: `${kind} at ${label}`,
-    what: `cannot be encoded: ${error instanceof Error ? error.message : String(error)}`,
-    remedy: "Check that each field has the declared type.",
   });
 }
 

@@ -7,6 +7,7 @@
  */
 import type { Codec } from "../../base/codec.ts";
 import { ByteReader, ByteWriter, Malformed, u32At } from "../../base/codec.ts";
+import { type Failure, failure } from "../../base/errors.ts";
 
 const LENGTH_BYTES = 4;
 /**
@@ -39,7 +40,10 @@ export class FrameWriter<T> {
   get full(): boolean {
     return this.#count >= BATCH_MESSAGES_MAX || this.large;
   }
-  /** Appends `message`. Returns false and appends nothing if it exceeds the maximum frame size. */
+  /**
+   * Appends `message`. Returns false if it exceeds the maximum frame size, and throws if it cannot
+   * be encoded. In both cases, it appends nothing.
+   */
   add(message: T): boolean {
     const start = this.#writer.length;
     this.#writer.u32(0);
@@ -66,6 +70,15 @@ export class FrameWriter<T> {
     this.#count = 0;
     return gathered;
   }
+}
+
+/** The error for a request on which `FrameWriter.add` has thrown `error`. */
+export function encodingError(object: string, error: unknown): Failure {
+  return failure("INVALID", {
+    object,
+    what: `cannot be encoded: ${error instanceof Error ? error.message : String(error)}`,
+    remedy: "Check that each field has the declared type.",
+  });
 }
 
 /**

@@ -14,6 +14,10 @@ import { hostClock } from "../../../src/host/clock.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import { peerDialler } from "../../../src/server/cluster/peer-sockets.ts";
 import { Forwarder } from "../../../src/store/service/peers/forwarder.ts";
+import { wrapDriver } from "../../../src/store/driver/wrap.ts";
+import { unauthenticated } from "../../../src/store/keyspace/auth/errors.ts";
+import { withForwarding } from "../../../src/store/service/cluster/forwarding.ts";
+import { memoryDriver } from "../../server/cut-network.ts";
 import { CLUSTER, SocketMember } from "./socket-member.ts";
 import { until } from "../../support/until.ts";
 
@@ -146,6 +150,46 @@ test("[FWD-1] a request reaches the leader with the client's identity, and the r
       world.forwarder.submitCommand({ kind: "list" }, resolve),
     );
     assert.deepEqual(ordered, { ok: true, answer: { members: [], leader: 2, term: 1, added: 0 } });
+  });
+});
+
+test("[FWD-5] a request that cannot be encoded fails alone, with and without an open connection", async () => {
+  await inWorld(async (world) => {
+    world.setLeader(1);
+    for (const count of [1, 2]) {
+      const bad: Promise<Reply> = world.submit({ ...GET, limit: Infinity });
+      const good: Promise<Reply> = world.submit(PUT);
+      const refused: Reply = await bad;
+      assert.ok(!refused.ok);
+      assert.deepEqual([refused.failure.code, refused.failure.outcome], ["INVALID", "definite"]);
+      (await world.waitForRequest(0, count)).done(ok);
+      assert.deepEqual(await good, ok);
+    }
+  });
+});
+
+test("[FWD-6] a request without credentials is forwarded only if the leader has disabled authentication", async (t) => {
+  const driver = await memoryDriver();
+  t.after(() => driver.close());
+  const denied = { ok: false, failure: unauthenticated("noUser") } as const;
+  const follower = wrapDriver(driver, {
+    submit: (_request, _caller, done) => done(notLeader),
+    authorize: () => denied.failure,
+  });
+  await inWorld(async (world) => {
+    world.setLeader(1);
+    const forwarding = withForwarding(follower, world.forwarder);
+    const put = () => new Promise((done) => forwarding.submit(PUT, undefined, done));
+    const refused = put();
+    (await world.waitForRequest(0, 1)).done(denied);
+    assert.deepEqual(await refused, denied);
+    assert.ok(world.received[0]?.every(({ request }) => request.kind !== "put"));
+
+    const served = put();
+    const disabled = { revision: 4, authRevision: 2, enabled: false, names: [], permissions: [] };
+    (await world.waitForRequest(0, 2)).done({ ok: true, response: disabled });
+    (await world.waitForRequest(0, 3)).done(ok);
+    assert.deepEqual(await served, ok);
   });
 });
 

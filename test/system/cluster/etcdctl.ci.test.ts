@@ -15,6 +15,34 @@ describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () 
 
   const first = (): Process => cluster.members[0] ?? assert.fail("expected three members");
 
+  // This test comes first, so that the followers have no forwarding connection yet.
+  test("[FWD-5] every member gives the same answer to negative and very large numbers", async () => {
+    const key = btoa("a");
+    const fields = ["min_mod", "max_mod", "min_create", "max_create"].map((f) => `${f}_revision`);
+    const targets = { VERSION: "version", CREATE: "create_revision", MOD: "mod_revision" };
+    const post = async ({ client }: Process, path: string, body: object): Promise<unknown> => {
+      const request = { method: "POST", body: JSON.stringify(body) };
+      const response = await fetch(`http://${client}/v3/${path}`, request);
+      return { ...((await response.json()) as object), header: response.status };
+    };
+    const leader = await cluster.leader();
+    const compare = async (path: string, body: object): Promise<void> => {
+      const expected = await post(leader, path, body);
+      for (const member of cluster.members)
+        assert.deepEqual(await post(member, path, body), expected, JSON.stringify(body));
+    };
+    await post(leader, "kv/put", { key, value: key });
+    for (const number of ["-1", "-9223372036854775808", "9223372036854775807"]) {
+      for (const field of [...fields, "limit", "revision"])
+        await compare("kv/range", { key, [field]: number });
+      for (const [target, field] of Object.entries(targets))
+        await compare("kv/txn", { compare: [{ key, target, result: "GREATER", [field]: number }] });
+      await compare("kv/put", { key, lease: number });
+      await compare("kv/compaction", { revision: number });
+      await compare("lease/timetolive", { ID: number });
+    }
+  });
+
   test("[CLS-6] a key written through any member can be read through every member", async () => {
     for (const [at, member] of cluster.members.entries()) {
       assert.equal((await etcdctl([member], "put", `k${at}`, "v")).out.trim(), "OK");

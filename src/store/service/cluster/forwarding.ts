@@ -12,9 +12,16 @@ export function withForwarding(driver: Driver, forwarder: Forwarder | undefined)
   if (forwarder === undefined) return driver;
   return wrapDriver(driver, {
     submit: (request, caller, done, identity = { kind: "nobody" }) => {
+      const forward = (): void => forwarder.submit({ request, caller, identity }, done);
       const onLocalReply = (reply: Reply): void => {
-        if (shouldForward(reply)) forwarder.submit({ request, caller, identity }, done);
-        else done(reply);
+        if (!shouldForward(reply)) return done(reply);
+        const refused = identity.kind === "nobody" && driver.authorize(request, identity);
+        if (!refused) return forward();
+        // The request lacks credentials, so it stays here. But this member may lag behind: ask the
+        // leader whether authentication is still enabled.
+        forwarder.submit({ request: { kind: "authShow", of: "state" }, identity }, (state) =>
+          state.ok ? forward() : done({ ok: false, failure: refused }),
+        );
       };
       driver.submit(request, caller, onLocalReply, identity);
     },

@@ -8,6 +8,7 @@
  * - I2 Every request completes within the timeout. A request that was not sent by then definitely
  *   did not run.
  * - I3 The number of pending requests is bounded.
+ * - I4 A request that cannot be encoded fails alone.
  */
 import type { Failure } from "../../../base/errors.ts";
 import { failure } from "../../../base/errors.ts";
@@ -20,7 +21,7 @@ import type { Cancel } from "../../../base/ports/clock.ts";
 import type { ClusterReply } from "../../../wire/native/member-commands.ts";
 import type { PeerReply, PeerRequest } from "./peer-requests.ts";
 import { peerReplyCodec, peerRequestCodec } from "./peer-requests.ts";
-import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
+import { encodingError, FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
 import { REPLY_FRAME_BYTES_MAX } from "../../../wire/native/messages.ts";
 import { withKeepalive } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
@@ -166,8 +167,8 @@ export class Forwarder {
     for (const [id, waiting] of this.#waiting) {
       if (waiting.isSent) continue;
       waiting.isSent = true;
-      if (this.#writer.add({ id, ...waiting.message } as PeerRequest)) continue;
-      this.#complete(id, { ok: false, failure: tooLarge() });
+      const refused = this.#encode({ id, ...waiting.message } as PeerRequest);
+      if (refused !== undefined) this.#complete(id, { ok: false, failure: refused });
     }
     if (this.#flushScheduled || this.#writer.length === 0) return;
     this.#flushScheduled = true;
@@ -175,6 +176,15 @@ export class Forwarder {
       this.#flushScheduled = false;
       if (this.#writer.length > 0) this.#dial?.write(this.#writer.take());
     });
+  }
+
+  /** Adds `request` to the next write, or returns the reason why it cannot be sent. */
+  #encode(request: PeerRequest): Failure | undefined {
+    try {
+      return this.#writer.add(request) ? undefined : tooLarge();
+    } catch (error) {
+      return encodingError(OBJECT, error);
+    }
   }
 
   #replied({ id, reply }: PeerReply): void {
