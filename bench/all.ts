@@ -13,8 +13,14 @@ import { isDeepStrictEqual } from "node:util";
 import { readTrace } from "../examples/document/trace.ts";
 import { exitWithError } from "../tools/command-line.ts";
 import { writePages } from "../tools/figures/pages.ts";
-import type { Outcome, Results, Setup } from "../tools/figures/results.ts";
-import { readResults, RESULTS_FILE, writeResults } from "../tools/figures/results.ts";
+import {
+  readResults,
+  RESULTS_FILE,
+  writeResults,
+  type Outcome,
+  type Results,
+  type Setup,
+} from "../tools/figures/results.ts";
 import type { Row } from "../tools/figures/rows.ts";
 import { BENCHMARKS } from "./catalog.ts";
 import type { Flags } from "./options.ts";

@@ -2,16 +2,14 @@
  * Runs a local three-member cluster of etcd or Quorate. Both programs get the same arguments, so
  * only the program differs. The data is stored under `.bench` in the working directory.
  */
-import type { ChildProcess } from "node:child_process";
-import { spawn } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { freePorts } from "../test/support/free-ports.ts";
 import { Links } from "../test/system/cluster/fault-proxy/links.ts";
-import type { BenchServer } from "./servers.ts";
-import { CLI, flushesOf, fetchText, scratchDirectory } from "./servers.ts";
+import { CLI, flushesOf, fetchText, scratchDirectory, type BenchServer } from "./servers.ts";
 
 const READY_MS = 60_000;
 const PAGE = 5_000;

@@ -6,8 +6,14 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import type { Trace } from "../examples/document/trace.ts";
-import type { Crdt, OtSubmission } from "../src/sdk/structures/index.ts";
-import { fugueSequence, orMap, orSet, otClient } from "../src/sdk/structures/index.ts";
+import {
+  fugueSequence,
+  orMap,
+  orSet,
+  otClient,
+  type Crdt,
+  type OtSubmission,
+} from "../src/sdk/structures/index.ts";
 import { exitWithError } from "../tools/command-line.ts";
 import { type BenchOptions, chosenRows } from "./options.ts";
 import { alternate, beside, pick, type Report } from "./rounds.ts";

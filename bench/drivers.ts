@@ -9,8 +9,7 @@ import { spawn } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { PreparedCall } from "./etcd-messages.ts";
-import type { BenchServer } from "./servers.ts";
-import { BENCH_DIRECTORY } from "./servers.ts";
+import { BENCH_DIRECTORY, type BenchServer } from "./servers.ts";
 
 /** How long a program may take to exit after it has printed a JSON result. */
 const EXIT_MS = 10_000;

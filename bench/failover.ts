@@ -12,10 +12,8 @@
  * waiting would.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import type { ClusterProgram } from "./cluster-servers.ts";
-import { ClusterServers } from "./cluster-servers.ts";
-import { etcdWriter, sdkWriter } from "./cluster-writers.ts";
-import type { Writer } from "./cluster-writers.ts";
+import { ClusterServers, type ClusterProgram } from "./cluster-servers.ts";
+import { etcdWriter, sdkWriter, type Writer } from "./cluster-writers.ts";
 import { type BenchOptions, chosenRows } from "./options.ts";
 import { requirePrograms } from "./programs.ts";
 import { alternate, beside, type Report } from "./rounds.ts";

@@ -10,8 +10,13 @@
  * and the client therefore get a high priority (which needs root), and the flood gets idle priority
  * (`chrt`). Without these priorities, the figures are upper bounds.
  */
-import type { ChildProcess, ForkOptions } from "node:child_process";
-import { execFileSync, fork, spawnSync } from "node:child_process";
+import {
+  execFileSync,
+  fork,
+  spawnSync,
+  type ChildProcess,
+  type ForkOptions,
+} from "node:child_process";
 import { readdirSync, rmSync } from "node:fs";
 import { availableParallelism, constants, setPriority } from "node:os";
 import { join } from "node:path";
@@ -24,8 +29,7 @@ import { type BenchOptions, chosenRows } from "./options.ts";
 import { endPhase } from "./probe-client.ts";
 import { cpuMs, residentBytes, stolenMs } from "./process-usage.ts";
 import { progress, type Report } from "./rounds.ts";
-import type { BenchServer } from "./servers.ts";
-import { scratchDirectory, startQuorate } from "./servers.ts";
+import { scratchDirectory, startQuorate, type BenchServer } from "./servers.ts";
 
 /** The highest acceptable p99 latency during a flood, as a multiple of the p99 without a flood. */
 const RATIO_MAX = 2;

@@ -6,8 +6,7 @@
 import { connect, define } from "../src/sdk/index.ts";
 import { startPostgres } from "../test/backends/postgres/postgres-process.ts";
 import { median } from "../tools/figures/rows.ts";
-import type { Shop, Wanted } from "./inventory-sql.ts";
-import { PER_CUSTOMER, sqlShop, STYLES } from "./inventory-sql.ts";
+import { PER_CUSTOMER, sqlShop, STYLES, type Shop, type Wanted } from "./inventory-sql.ts";
 import type { BenchOptions } from "./options.ts";
 import { requirePostgres } from "./programs.ts";
 import { alternate, beside, type Report } from "./rounds.ts";

@@ -5,11 +5,9 @@
 import { readdirSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { runClient } from "./drivers.ts";
-import type { ReportFigure } from "./keys-report.ts";
-import { reportLongestTask } from "./keys-report.ts";
+import { reportLongestTask, type ReportFigure } from "./keys-report.ts";
 import type { BenchOptions } from "./options.ts";
-import type { Phase } from "./probe-client.ts";
-import { memoryOf, measurePhase } from "./probe-client.ts";
+import { memoryOf, measurePhase, type Phase } from "./probe-client.ts";
 import { residentBytes } from "./process-usage.ts";
 import { progress } from "./rounds.ts";
 import type { BenchServer } from "./servers.ts";

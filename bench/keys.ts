@@ -10,15 +10,13 @@
 import { readdirSync, rmSync } from "node:fs";
 import { formatNumber } from "../tools/figures/rows.ts";
 import { runClient } from "./drivers.ts";
-import type { ReportFigure } from "./keys-report.ts";
-import { reportLongestTask } from "./keys-report.ts";
+import { reportLongestTask, type ReportFigure } from "./keys-report.ts";
 import { measureLongOperations } from "./keys-phases.ts";
 import { type BenchOptions, chosenRows } from "./options.ts";
 import { endPhase, memoryOf, measureShutdown } from "./probe-client.ts";
 import { cpuMs, mainThreadMs, residentBytes } from "./process-usage.ts";
 import { alternate, beside, medians, pick, progress, type Report } from "./rounds.ts";
-import type { BenchServer } from "./servers.ts";
-import { scratchDirectory, startQuorate } from "./servers.ts";
+import { scratchDirectory, startQuorate, type BenchServer } from "./servers.ts";
 
 const FEW = 10_000;
 const IN_FLIGHT = 256;

@@ -13,8 +13,7 @@
  * the result is written to the file named by PROBE_FILE.
  */
 import { openSync, readSync, writeFileSync } from "node:fs";
-import type { Profiler } from "node:inspector";
-import { Session } from "node:inspector";
+import { Session, type Profiler } from "node:inspector";
 
 /** A message from the parent process. */
 export type ProbeRequest = "begin" | "end" | "memory";

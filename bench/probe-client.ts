@@ -9,8 +9,7 @@ import type { Bytes } from "../src/base/bytes.ts";
 import { connect } from "../src/sdk/index.ts";
 import { quantile } from "./drivers.ts";
 import type { LongestTask, ProbeMemory, ProbeRequest } from "./loop-probe.ts";
-import type { BenchServer } from "./servers.ts";
-import { probeFile } from "./servers.ts";
+import { probeFile, type BenchServer } from "./servers.ts";
 
 /** The pause between two puts of the background client. */
 const PUT_EVERY_MS = 2;

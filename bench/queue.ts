@@ -11,8 +11,7 @@ import type { Command } from "./clients/queue.ts";
 import type { BenchOptions } from "./options.ts";
 import { memoryOf } from "./probe-client.ts";
 import { requirePrograms } from "./programs.ts";
-import type { ProductName } from "./queue-products.ts";
-import { CLAIM_MS, CONCURRENCY } from "./queue-products.ts";
+import { CLAIM_MS, CONCURRENCY, type ProductName } from "./queue-products.ts";
 import { alternate, beside, pick, type Report } from "./rounds.ts";
 import { startQuorate, startRedis } from "./servers.ts";
 

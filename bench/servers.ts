@@ -3,8 +3,7 @@
  * `.bench` in the working directory, so they use the same file system. Flush counts come from each
  * server's metrics.
  */
-import type { ChildProcess } from "node:child_process";
-import { spawn } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { connect } from "node:net";

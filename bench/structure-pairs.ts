@@ -2,12 +2,21 @@
  * The pairs of implementations that `npm run bench -- structures` compares. The competing npm
  * packages are imported on demand.
  */
-import { countMinSketch, ddSketch, hyperLogLog, topK } from "../src/sdk/structures/index.ts";
-import type { Placement } from "../src/sdk/structures/index.ts";
-import { hashRing, jumpHash, rendezvousHash } from "../src/sdk/structures/index.ts";
-import { hybridClock, ulid, uuidv7 } from "../src/sdk/structures/index.ts";
-import { policy } from "../src/sdk/structures/index.ts";
-import { bloomFilter } from "../src/sdk/structures/index.ts";
+import {
+  countMinSketch,
+  ddSketch,
+  hyperLogLog,
+  topK,
+  hashRing,
+  jumpHash,
+  rendezvousHash,
+  hybridClock,
+  ulid,
+  uuidv7,
+  policy,
+  bloomFilter,
+  type Placement,
+} from "../src/sdk/structures/index.ts";
 
 export type Operation = (key: string, index: number) => unknown;
 

@@ -2,8 +2,12 @@
  * Simulates SWIM in virtual time: the traffic of an idle member, how fast news spreads, and how often
  * healthy members are declared dead. The figures do not depend on the machine.
  */
-import { countFalseDeaths, measureIdle } from "../test/support/swim/experiments.ts";
-import { measureSpread, PLAIN } from "../test/support/swim/experiments.ts";
+import {
+  countFalseDeaths,
+  measureIdle,
+  measureSpread,
+  PLAIN,
+} from "../test/support/swim/experiments.ts";
 import { type BenchOptions, chosenRows } from "./options.ts";
 import { beside, type Report } from "./rounds.ts";
 

@@ -1,6 +1,5 @@
 /** A child process that can be killed, restarted and paused. Any other exit ends the run. */
-import type { ChildProcess } from "node:child_process";
-import { spawn } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { exitWithError } from "../tools/command-line.ts";

@@ -15,8 +15,7 @@
  */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, relative, sep } from "node:path";
-import type { BuildOptions, Metafile, Plugin } from "esbuild";
-import { build } from "esbuild";
+import { build, type BuildOptions, type Metafile, type Plugin } from "esbuild";
 import { buildConsole } from "./build-console.ts";
 import { writeDeclarations } from "./declarations.ts";
 

@@ -2,8 +2,7 @@
  * Command-line parsing for this repository's scripts. `--help` prints the usage. An invalid
  * argument prints an error and exits with code 2 before any work starts.
  */
-import type { ParseArgsConfig } from "node:util";
-import { parseArgs } from "node:util";
+import { parseArgs, type ParseArgsConfig } from "node:util";
 
 type Options = NonNullable<ParseArgsConfig["options"]>;
 type Parsed<O extends Options, P extends boolean> = ReturnType<

@@ -2,10 +2,15 @@
  * Generates load on an etcd server by sending prepared bodies over one connection of Node's HTTP/2
  * client. Unlike h2load, it can alternate between two calls, such as lock and unlock.
  */
-import type { ClientHttp2Session, ClientHttp2Stream } from "node:http2";
-import { connect, constants } from "node:http2";
-import type { PreparedCall } from "../etcd-messages.ts";
-import { leaseGrantCall, lockCall, putCall, unlockCall, watchCreate } from "../etcd-messages.ts";
+import { connect, constants, type ClientHttp2Session, type ClientHttp2Stream } from "node:http2";
+import {
+  leaseGrantCall,
+  lockCall,
+  putCall,
+  unlockCall,
+  watchCreate,
+  type PreparedCall,
+} from "../etcd-messages.ts";
 import { KEY, lockName, VALUE, WATCH_CONNECTIONS, WATCHERS } from "../workload.ts";
 import { closedLoop, parseJob } from "./closed-loop.ts";
 

@@ -3,19 +3,21 @@
  * process sends `begun` to its parent before the first connection, and `established` when the flood
  * is at full strength.
  */
-import type { Socket } from "node:net";
-import { connect } from "node:net";
+import { connect, type Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { connect as connectHttp2 } from "node:http2";
 import { connect as connectTls } from "node:tls";
-import { toArray } from "../../src/base/bytes.ts";
-import type { Bytes } from "../../src/base/bytes.ts";
+import { toArray, type Bytes } from "../../src/base/bytes.ts";
 import { connect as connectSdk } from "../../src/sdk/index.ts";
 import { METHODS } from "../../src/wire/etcd/messages.ts";
 import { frame } from "../../src/server/grpc/framing.ts";
 import { FrameWriter } from "../../src/wire/native/framing.ts";
-import type { ClientMessage } from "../../src/wire/native/messages.ts";
-import { clientCodec, MAGIC, REQUEST_FRAME_BYTES_MAX } from "../../src/wire/native/messages.ts";
+import {
+  clientCodec,
+  MAGIC,
+  REQUEST_FRAME_BYTES_MAX,
+  type ClientMessage,
+} from "../../src/wire/native/messages.ts";
 
 export type FloodKind =
   | "handshakes"

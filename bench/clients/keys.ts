@@ -10,8 +10,7 @@
  * - `attach:N` attaches the keys to a lease, and `revoke` revokes that lease.
  * - `delete:N` deletes the keys page by page.
  */
-import type { Bytes } from "../../src/base/bytes.ts";
-import { after } from "../../src/base/bytes.ts";
+import { after, type Bytes } from "../../src/base/bytes.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { KeyValue, RangeResponse } from "../../src/contract/requests.ts";
 import { connect } from "../../src/sdk/index.ts";

@@ -2,17 +2,15 @@
  * Opens many watchers of one key over the native protocol, without the SDK. As in the etcd client,
  * messages are counted but not decoded, because real watchers would each run in their own process.
  */
-import type { Socket } from "node:net";
-import { connect } from "node:net";
-import { toArray } from "../../src/base/bytes.ts";
-import type { Bytes } from "../../src/base/bytes.ts";
+import { connect, type Socket } from "node:net";
+import { toArray, type Bytes } from "../../src/base/bytes.ts";
 import { FrameWriter } from "../../src/wire/native/framing.ts";
-import type { ClientMessage } from "../../src/wire/native/messages.ts";
 import {
   clientCodec,
   MAGIC,
   REQUEST_FRAME_BYTES_MAX,
   WATCH_WINDOW,
+  type ClientMessage,
 } from "../../src/wire/native/messages.ts";
 import { KEY, WATCH_CONNECTIONS, WATCHERS } from "../workload.ts";
 import type { Job } from "./closed-loop.ts";

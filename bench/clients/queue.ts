@@ -4,8 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { median } from "../../tools/figures/rows.ts";
-import type { Payload, ProductName } from "../queue-products.ts";
-import { PRODUCTS } from "../queue-products.ts";
+import { PRODUCTS, type Payload, type ProductName } from "../queue-products.ts";
 import { VALUE } from "../workload.ts";
 
 export type Command =

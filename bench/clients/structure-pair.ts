@@ -4,8 +4,7 @@
  * round.
  */
 import { must } from "../../src/base/assert.ts";
-import type { Operation } from "../structure-pairs.ts";
-import { KEYS, PAIRS } from "../structure-pairs.ts";
+import { KEYS, PAIRS, type Operation } from "../structure-pairs.ts";
 
 const BATCH = 200;
 const [index = 0, rounds = 1, roundMs = 100] = process.argv.slice(2).map(Number);

@@ -2,8 +2,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { must } from "../../src/base/assert.ts";
 import { quantile } from "../drivers.ts";
-import { EVENT_BYTES, type Payload, type Product, type ProductName } from "../topic/products.ts";
-import { PRODUCTS } from "../topic/products.ts";
+import {
+  EVENT_BYTES,
+  type Payload,
+  type Product,
+  type ProductName,
+  PRODUCTS,
+} from "../topic/products.ts";
 
 /** Each caller publishes `atOnce` events per call, until `ms` have passed or all have `events`. */
 export interface Load {

@@ -4,8 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Example, Outside } from "../runner.ts";
-import type { Order } from "./protocol.ts";
-import { REPLICAS } from "./protocol.ts";
+import { REPLICAS, type Order } from "./protocol.ts";
 
 const CUSTOMERS = 10;
 const DEVICES = ["phone", "laptop"];

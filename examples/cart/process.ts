@@ -4,8 +4,7 @@ import { createServer } from "node:http";
 import { connect } from "quorate";
 import { quorumStore } from "quorate/mesh";
 import { joinMesh } from "../member.ts";
-import type { Order } from "./protocol.ts";
-import { REPLICAS } from "./protocol.ts";
+import { REPLICAS, type Order } from "./protocol.ts";
 
 const { PORT, DATA_DIR, UNSAFE } = process.env;
 const timeoutMs = 1_000;

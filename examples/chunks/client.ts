@@ -1,8 +1,7 @@
 /** The client library. It asks the master only where to go. Data travels to the chunk servers. */
 import { randomInt } from "node:crypto";
 import { retry } from "../rpc.ts";
-import type { Layout, NodeApi } from "./protocol.ts";
-import { CHUNK_BYTES, CODES, fetchPieces, nodeAt } from "./protocol.ts";
+import { CHUNK_BYTES, CODES, fetchPieces, nodeAt, type Layout, type NodeApi } from "./protocol.ts";
 
 type OnWritten = (id: string, layout: Layout, offset: number, bytes: Uint8Array) => void;
 

@@ -11,8 +11,18 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Quorate } from "quorate";
 import { rendezvousHash } from "quorate/structures";
-import type { Chunk, Located, MasterApi, OutsideApi, Piece } from "./protocol.ts";
-import { CODES, keyOf, nodeAt, RACKS, storeAt } from "./protocol.ts";
+import {
+  CODES,
+  keyOf,
+  nodeAt,
+  RACKS,
+  storeAt,
+  type Chunk,
+  type Located,
+  type MasterApi,
+  type OutsideApi,
+  type Piece,
+} from "./protocol.ts";
 
 const REPAIRS_AT_ONCE = 32;
 const PATROL_MS = 400;

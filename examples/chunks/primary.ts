@@ -10,8 +10,15 @@
  * - Therefore a piece with the recorded version, or a higher one, has every acknowledged write.
  */
 import type { Quorate, Held } from "quorate";
-import type { Layout, MasterApi, Piece, PrimaryApi } from "./protocol.ts";
-import { CODES, keyOf, storeAt } from "./protocol.ts";
+import {
+  CODES,
+  keyOf,
+  storeAt,
+  type Layout,
+  type MasterApi,
+  type Piece,
+  type PrimaryApi,
+} from "./protocol.ts";
 
 /** A primary gives its lease back after this time. If it dies, the lease ends with its session. */
 const LEASE_MS = 1_000;

@@ -1,6 +1,11 @@
 /** Records what the processes report, and compares it with a count of all clicks at once. */
-import { type Click, type LateReport, WINDOW_MS, type WindowReport } from "./protocol.ts";
-import { windowStart } from "./protocol.ts";
+import {
+  type Click,
+  type LateReport,
+  WINDOW_MS,
+  type WindowReport,
+  windowStart,
+} from "./protocol.ts";
 import type { Traffic } from "./traffic.ts";
 
 interface Batch {

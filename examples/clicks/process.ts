@@ -1,10 +1,14 @@
 /** Publishes the clicks of the web servers, counts them per page and second, and reports the counts. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, define } from "quorate";
-import type { OwnedPartition, TopicDefinition } from "quorate";
+import { connect, define, type OwnedPartition, type TopicDefinition } from "quorate";
 import { countInMemory } from "./in-memory.ts";
-import type { Click, Feed, LateReport, WindowReport } from "./protocol.ts";
-import { WINDOW_MS } from "./protocol.ts";
+import {
+  WINDOW_MS,
+  type Click,
+  type Feed,
+  type LateReport,
+  type WindowReport,
+} from "./protocol.ts";
 
 const { QUORATE_URL, SITE = "", SERVERS, DELAY_MS, UNSAFE } = process.env;
 const [partitions, delayMs] = [Number(SERVERS), Number(DELAY_MS)];

@@ -6,8 +6,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { exitWithError } from "../../tools/command-line.ts";
 import type { Context, Example, Outside } from "../runner.ts";
-import type { WordEdit } from "./ledger.ts";
-import { Ledger } from "./ledger.ts";
+import { Ledger, type WordEdit } from "./ledger.ts";
 import { computeEdits, readTrace, replay } from "./trace.ts";
 import { readAsNewClient, Writer } from "./writer.ts";
 

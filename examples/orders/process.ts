@@ -1,9 +1,7 @@
 /** A shop that reserves, charges and ships each order, or undoes what it has begun. */
 import express from "express";
-import { connect, define, JobError, steps } from "quorate";
-import type { StepContext } from "quorate";
-import type { Order, Outcome, Reply } from "./protocol.ts";
-import { STEP_TIMEOUT_MS } from "./protocol.ts";
+import { connect, define, JobError, steps, type StepContext } from "quorate";
+import { STEP_TIMEOUT_MS, type Order, type Outcome, type Reply } from "./protocol.ts";
 
 const { PORT, STOCK = "", PAYMENT = "", SHIPPING = "", UNSAFE } = process.env;
 

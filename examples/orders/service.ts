@@ -8,8 +8,7 @@ import type { AddressInfo } from "node:net";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "quorate";
-import type { Order, Reply } from "./protocol.ts";
-import { STEP_TIMEOUT_MS } from "./protocol.ts";
+import { STEP_TIMEOUT_MS, type Order, type Reply } from "./protocol.ts";
 
 const FAULTS = ["fails before", "fails after", "hangs after", "is late"] as const;
 /** The share of requests that have one of the faults. */

@@ -6,8 +6,7 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Context, Example, Outside } from "../runner.ts";
 import { BURST, LATE_S, RATE_PER_SECOND } from "./limits.ts";
-import type { Charge } from "./processor.ts";
-import { Processor } from "./processor.ts";
+import { Processor, type Charge } from "./processor.ts";
 
 const CUSTOMERS = 10;
 /**

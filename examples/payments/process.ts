@@ -3,11 +3,9 @@
  * restarts it after each kill.
  */
 import { randomUUID } from "node:crypto";
-import type { Response } from "express";
-import express from "express";
+import express, { type Response } from "express";
 import { connect } from "quorate";
-import type { OnceAttempt } from "quorate/express";
-import { idempotent, rateLimit } from "quorate/express";
+import { idempotent, rateLimit, type OnceAttempt } from "quorate/express";
 import { BURST, CHARGE_WITHIN_MS, RATE_PER_SECOND } from "./limits.ts";
 
 const { PORT, PROCESSOR = "", UNSAFE } = process.env;

@@ -3,8 +3,7 @@
  */
 import express from "express";
 import { connect, QuorateError } from "quorate";
-import type { Rides } from "./read-then-write.ts";
-import { readThenWrite } from "./read-then-write.ts";
+import { readThenWrite, type Rides } from "./read-then-write.ts";
 
 /** Real drivers would need 15 seconds to respond. The simulated drivers are faster. */
 const RESPOND_MS = 1_500;

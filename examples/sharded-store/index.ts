@@ -3,8 +3,18 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Route } from "quorate";
 import { checkHistory, type HistoryEvent } from "quorate/testing";
 import type { Example, Outside } from "../runner.ts";
-import type { Query, Range, Row, Totals } from "./protocol.ts";
-import { isIn, KEYS, keysIn, pick, post, regionOf } from "./protocol.ts";
+import {
+  isIn,
+  KEYS,
+  keysIn,
+  pick,
+  post,
+  regionOf,
+  type Query,
+  type Range,
+  type Row,
+  type Totals,
+} from "./protocol.ts";
 import { startStorage } from "./storage.ts";
 
 const CLIENTS = 16;

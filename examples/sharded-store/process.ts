@@ -2,10 +2,19 @@
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect, define } from "quorate";
-import type { ShardRequest } from "quorate";
-import type { Query, Reply, Row, Totals } from "./protocol.ts";
-import { keysIn, pick, post, REFUSED, regionOf, UNKNOWN } from "./protocol.ts";
+import { connect, define, type ShardRequest } from "quorate";
+import {
+  keysIn,
+  pick,
+  post,
+  REFUSED,
+  regionOf,
+  UNKNOWN,
+  type Query,
+  type Reply,
+  type Row,
+  type Totals,
+} from "./protocol.ts";
 
 const { PORT, STORAGE = "", NODES = "", UNSAFE } = process.env;
 const [SHARDS_MIN, SHARDS_MAX] = [4, 12];

@@ -1,6 +1,5 @@
 /** Padded base64, the encoding of bytes in JSON. Source: RFC 4648, section 4. */
-import type { Bytes } from "./bytes.ts";
-import { fromArray } from "./bytes.ts";
+import { fromArray, type Bytes } from "./bytes.ts";
 
 const ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 const PAD = 61;

@@ -2,9 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
-import type { Bytes } from "./bytes.ts";
-import { fromArray } from "./bytes.ts";
-import type { Codec } from "./codec.ts";
+import { fromArray, type Bytes } from "./bytes.ts";
 import {
   ByteReader,
   ByteWriter,
@@ -23,6 +21,7 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "./codec.ts";
 
 interface Sample {

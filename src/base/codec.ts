@@ -11,8 +11,7 @@
  *
  * Versioning is left to the enclosing frame.
  */
-import type { Bytes } from "./bytes.ts";
-import { fromArray, text, utf8, writeBytes } from "./bytes.ts";
+import { fromArray, text, utf8, writeBytes, type Bytes } from "./bytes.ts";
 
 /** Thrown when the input is not a valid encoding. */
 export class Malformed extends Error {

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
-import type { Bytes } from "./bytes.ts";
-import { fromArray } from "./bytes.ts";
+import { fromArray, type Bytes } from "./bytes.ts";
 import { crc32c, crc32cOf } from "./crc32c.ts";
 
 function bitwise(array: Uint8Array): number {

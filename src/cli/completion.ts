@@ -8,8 +8,7 @@
  * - I3 Both shells parse the line in the same way. zsh also shows descriptions.
  */
 import { ALARM_KINDS } from "../contract/requests.ts";
-import type { CommandSpec, FlagSpec } from "./catalogue/catalogue.ts";
-import { GROUPS } from "./catalogue/catalogue.ts";
+import { GROUPS, type CommandSpec, type FlagSpec } from "./catalogue/catalogue.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
 
 export type ShellName = "bash" | "zsh";

@@ -5,11 +5,9 @@
  * If a request that changes state has already been sent, an abort or timeout is indefinite: the
  * request may have taken effect. In all other cases, the error is definite.
  */
-import { fail } from "../base/errors.ts";
-import { QuorateError } from "../base/errors.ts";
+import { fail, QuorateError } from "../base/errors.ts";
 import { findInvalidCallOption } from "./call-options.ts";
-import type { CallOptions } from "./keyspace.ts";
-import { TIMEOUT_MS } from "./keyspace.ts";
+import { TIMEOUT_MS, type CallOptions } from "./keyspace.ts";
 import type { Reply, Request, ResponseOf } from "./requests.ts";
 import type { Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";

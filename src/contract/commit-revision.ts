@@ -3,8 +3,7 @@
  * before the commit, so a procedure may use the placeholder only in its result. The placeholder
  * throws if it is compared, stored or used in arithmetic.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { utf8 } from "../base/bytes.ts";
+import { utf8, type Bytes } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 import { DATA_DEPTH_MAX } from "./json-data.ts";
 import type { CommitRevision } from "./procedure.ts";

@@ -6,12 +6,10 @@
  * - I1 The pause before a retry starts at 1 s and doubles up to 30 s.
  * - I2 At most one failure per second produces a warning.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { printable, utf8 } from "../base/bytes.ts";
+import { printable, utf8, type Bytes } from "../base/bytes.ts";
 import type { Failure } from "../base/errors.ts";
 import { OrderedMap } from "../base/ordered-map.ts";
-import type { FireArgs } from "./deadline.ts";
-import { deadlineKey } from "./deadline.ts";
+import { deadlineKey, type FireArgs } from "./deadline.ts";
 
 const FIRST_PAUSE_MS = 1_000;
 const PAUSE_MS_MAX = 30_000;

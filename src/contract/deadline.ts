@@ -12,12 +12,16 @@
  * - I3 Each record stores its namespace, so one poller serves all namespaces.
  * - I4 Each record stores the permissions of its setter, unless they cover the whole namespace.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { text, utf8 } from "../base/bytes.ts";
+import { text, utf8, type Bytes } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 import type { KeyRange } from "./auth.ts";
-import type { Procedure, ProcedureName, ProcedureSet, Tx } from "./procedure.ts";
-import { procedure } from "./procedure.ts";
+import {
+  procedure,
+  type Procedure,
+  type ProcedureName,
+  type ProcedureSet,
+  type Tx,
+} from "./procedure.ts";
 import { requireBytes } from "./validate.ts";
 
 export const DEADLINE_PREFIX: Bytes = utf8("due/");

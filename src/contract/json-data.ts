@@ -2,8 +2,7 @@
  * Encodes procedure arguments and results as UTF-8 JSON. A value is encoded once, and then sent and
  * stored as text. Each reader parses its own copy. The empty string represents undefined.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { EMPTY, text, utf8 } from "../base/bytes.ts";
+import { EMPTY, text, utf8, type Bytes } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 
 /** Encodes the arguments of the procedure `name`. Throws INVALID if JSON cannot represent them. */

@@ -16,10 +16,8 @@
  * - I4 The keys of a closed store do not change. Only on etcd, leases still expire with their keys.
  * - I5 A target keeps the revisions and the token base of the source, and continues above both.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { isBytes } from "../base/bytes.ts";
-import type { Failure } from "../base/errors.ts";
-import { fail, failure } from "../base/errors.ts";
+import { isBytes, type Bytes } from "../base/bytes.ts";
+import { fail, failure, type Failure } from "../base/errors.ts";
 import type { KeyValue, Request } from "./requests.ts";
 
 /** A page ends with the key that reaches one of these limits. `load` accepts any page of `read`. */

@@ -13,24 +13,20 @@
  * - I6 A transaction that exceeded a limit fails, even if the procedure catches the error.
  */
 import type { Bytes } from "../base/bytes.ts";
-import type { Failure } from "../base/errors.ts";
-import { fail, failure, QuorateError } from "../base/errors.ts";
+import { fail, failure, QuorateError, type Failure } from "../base/errors.ts";
 import { COMMIT_REVISION } from "./commit-revision.ts";
-import type { DeadlineScope } from "./deadline.ts";
-import { deadlineKey, deadlineValue } from "./deadline.ts";
-import type {
-  CommitRevision,
-  Procedure,
-  ProcedureName,
-  Reserve,
-  Tx,
-  TxRangeOptions,
-} from "./procedure.ts";
+import { deadlineKey, deadlineValue, type DeadlineScope } from "./deadline.ts";
 import {
   BATCH_KEYS_MAX,
   PROCEDURE_KEYS_MAX,
   READ_BYTES_MAX,
   WRITE_BYTES_MAX,
+  type CommitRevision,
+  type Procedure,
+  type ProcedureName,
+  type Reserve,
+  type Tx,
+  type TxRangeOptions,
 } from "./procedure.ts";
 import type { KeyValue } from "./requests.ts";
 import { Suspension } from "./suspension.ts";

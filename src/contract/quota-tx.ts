@@ -1,7 +1,6 @@
 /** The transaction of a procedure on a nearly full store. It refuses each step that does not fit. */
 import type { Bytes } from "../base/bytes.ts";
-import type { ReadSource, Write } from "./procedure-tx.ts";
-import { ProcedureTx } from "./procedure-tx.ts";
+import { ProcedureTx, type ReadSource, type Write } from "./procedure-tx.ts";
 import type { Procedure, Reserve } from "./procedure.ts";
 
 export type Purpose = "data" | Reserve;

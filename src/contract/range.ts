@@ -8,14 +8,10 @@
  * - `count` ignores the limit and the filters, so the whole range is read unless `skipCount` is set.
  * - A sort without an order is ascending.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { EMPTY } from "../base/bytes.ts";
-import type { Failure } from "../base/errors.ts";
-import { failure } from "../base/errors.ts";
-import { printable } from "../base/bytes.ts";
+import { EMPTY, printable, type Bytes } from "../base/bytes.ts";
+import { failure, type Failure } from "../base/errors.ts";
 import { sortWork } from "../base/incremental-sort.ts";
-import type { KeyValue, RangeRequest, RangeResponse } from "./requests.ts";
-import { OPEN_END } from "./requests.ts";
+import { OPEN_END, type KeyValue, type RangeRequest, type RangeResponse } from "./requests.ts";
 
 /** A range read pauses for other work each time it has converted this many results. */
 const RESULTS_PER_STEP = 1_024;

@@ -8,7 +8,6 @@
  * `struct`, the loop over field names was the server's main cost for a put.
  */
 import { must } from "../base/assert.ts";
-import type { Codec } from "../base/codec.ts";
 import {
   Malformed,
   booleanCodec,
@@ -25,36 +24,41 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "../base/codec.ts";
-import type { ErrorCode, Failure } from "../base/errors.ts";
-import { ERROR_CODES } from "../base/errors.ts";
+import { ERROR_CODES, type ErrorCode, type Failure } from "../base/errors.ts";
 import type { AuthCommand, KeyRange, Permission } from "./auth.ts";
-import type { MovedLease, MoveResponse, MoveState, MoveStep } from "./move.ts";
-import { MOVE_PHASES } from "./move.ts";
-import type {
-  AlarmKind,
-  AuthShowResponse,
-  CallerStamp,
-  Compare,
-  DeleteRangeRequest,
-  DeleteRangeResponse,
-  KeyValue,
-  PutRequest,
-  PutResponse,
-  RangeRequest,
-  RangeResponse,
-  Reply,
-  Request,
-  Response,
-  ResponseOf,
-  RunResponse,
-  StatusResponse,
-  TxnOperation,
-  TxnOperationResponse,
-  TxnRequest,
-  TxnResponse,
+import {
+  MOVE_PHASES,
+  type MovedLease,
+  type MoveResponse,
+  type MoveState,
+  type MoveStep,
+} from "./move.ts";
+import {
+  ALARM_KINDS,
+  type AlarmKind,
+  type AuthShowResponse,
+  type CallerStamp,
+  type Compare,
+  type DeleteRangeRequest,
+  type DeleteRangeResponse,
+  type KeyValue,
+  type PutRequest,
+  type PutResponse,
+  type RangeRequest,
+  type RangeResponse,
+  type Reply,
+  type Request,
+  type Response,
+  type ResponseOf,
+  type RunResponse,
+  type StatusResponse,
+  type TxnOperation,
+  type TxnOperationResponse,
+  type TxnRequest,
+  type TxnResponse,
 } from "./requests.ts";
-import { ALARM_KINDS } from "./requests.ts";
 
 export const requestKindCodec: Codec<Request["kind"]> = oneOf<Request["kind"]>([
   "put",

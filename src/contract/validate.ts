@@ -4,10 +4,8 @@
  *
  * Source: etcd v3 `api/v3rpc/key.go`, for the rules on operation counts and duplicate keys.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { isBytes, printable } from "../base/bytes.ts";
-import type { Failure } from "../base/errors.ts";
-import { fail, failure, QuorateError } from "../base/errors.ts";
+import { isBytes, printable, type Bytes } from "../base/bytes.ts";
+import { fail, failure, QuorateError, type Failure } from "../base/errors.ts";
 import type { AuthCommand, KeyRange } from "./auth.ts";
 import type { Command, PutRequest, RangeRequest, TxnOperation, TxnRequest } from "./requests.ts";
 import { validateMove } from "./move.ts";

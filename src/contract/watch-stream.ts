@@ -5,8 +5,7 @@
  * its position, so no event is dropped. If that position is compacted meanwhile, the source ends
  * the watch with an error.
  */
-import type { Failure } from "../base/errors.ts";
-import { fail, QuorateError } from "../base/errors.ts";
+import { fail, QuorateError, type Failure } from "../base/errors.ts";
 import { requireCallOptions } from "./call-options.ts";
 import type { Watch, WatchBatch } from "./keyspace.ts";
 import { onAbort } from "../base/ports/on-abort.ts";

@@ -4,8 +4,7 @@
  * The time and timer functions are captured at import. A test runner's fake timers therefore cannot
  * stall Quorate or move its clock backwards.
  */
-import type { Clock } from "../base/ports/clock.ts";
-import { idle } from "../base/ports/clock.ts";
+import { idle, type Clock } from "../base/ports/clock.ts";
 
 /** The maximum delay that Node's timers accept. */
 const DELAY_MAX_MS = 0x7fff_ffff;

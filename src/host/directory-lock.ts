@@ -24,10 +24,18 @@
  * links are not supported.
  */
 import type { Stats } from "node:fs";
-import type { FileHandle } from "node:fs/promises";
-import { chmod, link, lstat, open, readdir, readFile, rm, writeFile } from "node:fs/promises";
-import type { Server, Socket } from "node:net";
-import { connect, createServer } from "node:net";
+import {
+  chmod,
+  link,
+  lstat,
+  open,
+  readdir,
+  readFile,
+  rm,
+  writeFile,
+  type FileHandle,
+} from "node:fs/promises";
+import { connect, createServer, type Server, type Socket } from "node:net";
 import { join, relative } from "node:path";
 import { fail } from "../base/errors.ts";
 import type { DirectoryHolder, DirectoryLock } from "../base/ports/disk.ts";

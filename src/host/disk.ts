@@ -7,12 +7,10 @@
  * Durable writes use O_DSYNC if available, and otherwise call fdatasync after each write.
  */
 import { constants } from "node:fs";
-import type { FileHandle } from "node:fs/promises";
-import { open, readdir, rename, rm } from "node:fs/promises";
+import { open, readdir, rename, rm, type FileHandle } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { Disk, DiskFile, OpenOptions } from "../base/ports/disk.ts";
-import type { HeldDirectory } from "./directory-lock.ts";
-import { lockDirectory } from "./directory-lock.ts";
+import { lockDirectory, type HeldDirectory } from "./directory-lock.ts";
 
 /** On macOS, O_DSYNC leaves the data in the drive's cache. Node's `datasync` flushes that cache. */
 const O_DSYNC: number | undefined = process.platform === "darwin" ? undefined : constants.O_DSYNC;

@@ -1,6 +1,5 @@
 /** Explains why the driver of a backend, which is an optional package, could not be imported. */
-import type { QuorateError } from "../base/errors.ts";
-import { fail } from "../base/errors.ts";
+import { fail, type QuorateError } from "../base/errors.ts";
 
 /** Returns the BACKEND_MISSING error for an import of the package `name` that threw `cause`. */
 export function driverError(object: string, name: string, cause: unknown): QuorateError {

@@ -1,6 +1,5 @@
 /** Implements the HTTP port with `fetch`, which Node and the edge runtimes all have. */
-import type { HttpPost } from "../base/ports/http.ts";
-import { HttpFault } from "../base/ports/http.ts";
+import { HttpFault, type HttpPost } from "../base/ports/http.ts";
 
 /** The codes of errors that occur before a connection exists. The last is Bun's. */
 const NOT_CONNECTED =

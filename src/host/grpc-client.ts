@@ -8,8 +8,12 @@
 import type * as grpcJs from "@grpc/grpc-js";
 import type { ChannelCredentials, ChannelOptions, Client, ServiceError } from "@grpc/grpc-js";
 import { driverError } from "./driver-error.ts";
-import type { GrpcStream, GrpcStreamHandler, GrpcClient } from "../base/ports/grpc.ts";
-import { GrpcStatus } from "../base/ports/grpc.ts";
+import {
+  GrpcStatus,
+  type GrpcStream,
+  type GrpcStreamHandler,
+  type GrpcClient,
+} from "../base/ports/grpc.ts";
 import { isLoopback } from "../base/ports/network.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 

@@ -6,8 +6,7 @@
  * algorithm is accepted, regardless of the token's header. A token from another issuer may also
  * have `nbf`. Decision 0027 explains why this file uses no JWT library.
  */
-import type { KeyObject } from "node:crypto";
-import { constants, createHmac, sign, timingSafeEqual, verify } from "node:crypto";
+import { constants, createHmac, sign, timingSafeEqual, verify, type KeyObject } from "node:crypto";
 import type { Clock } from "../base/ports/clock.ts";
 import type { Claim, Tokens } from "../base/ports/tokens.ts";
 

@@ -7,8 +7,14 @@ import { networkInterfaces } from "node:os";
 import { must } from "../base/assert.ts";
 import { fail } from "../base/errors.ts";
 import type { ByteStream, StreamHandler } from "../base/ports/network.ts";
-import type { HostPort, MeshEndpoint, MeshReceiver, MeshTransport } from "../mesh/transport.ts";
-import { formatHostPort, parseHostPort } from "../mesh/transport.ts";
+import {
+  formatHostPort,
+  parseHostPort,
+  type HostPort,
+  type MeshEndpoint,
+  type MeshReceiver,
+  type MeshTransport,
+} from "../mesh/transport.ts";
 import { hostClock } from "./clock.ts";
 import { plainArray } from "./mesh-cipher.ts";
 import { streamOf } from "./network.ts";

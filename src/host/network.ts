@@ -1,9 +1,12 @@
 /** Implements the `Network` interface on Node, for TCP and local sockets. */
-import type { Socket } from "node:net";
-import { connect } from "node:net";
+import { connect, type Socket } from "node:net";
 import { fail } from "../base/errors.ts";
-import type { ByteStream, Network, StreamHandler } from "../base/ports/network.ts";
-import { addressText } from "../base/ports/network.ts";
+import {
+  addressText,
+  type ByteStream,
+  type Network,
+  type StreamHandler,
+} from "../base/ports/network.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { closeGracefully } from "./graceful-close.ts";
 

@@ -6,8 +6,7 @@
  */
 import { randomBytes, scrypt, timingSafeEqual } from "node:crypto";
 import { fail } from "../base/errors.ts";
-import type { Passwords } from "../base/ports/passwords.ts";
-import { parsePasswordHash } from "../base/ports/passwords.ts";
+import { parsePasswordHash, type Passwords } from "../base/ports/passwords.ts";
 
 const LOG_N = 14;
 const SALT_BYTES = 16;

@@ -7,13 +7,13 @@
  * - An error of `ioredis` is never passed on, because it holds the arguments of its command.
  */
 import type { Socket } from "node:net";
-import type {
-  RedisArgument,
-  RedisConnection,
-  RedisEvents,
-  RedisReply,
+import {
+  RedisError,
+  type RedisArgument,
+  type RedisConnection,
+  type RedisEvents,
+  type RedisReply,
 } from "../base/ports/redis.ts";
-import { RedisError } from "../base/ports/redis.ts";
 import { driverError } from "./driver-error.ts";
 
 /** Options of `ioredis` that say where a server is and how to log in. */

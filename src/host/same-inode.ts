@@ -2,8 +2,7 @@
  * Detects when a path no longer refers to the same file. The file must stay open, so that its inode
  * cannot be reused.
  */
-import type { FSWatcher, Stats } from "node:fs";
-import { watch } from "node:fs";
+import { watch, type FSWatcher, type Stats } from "node:fs";
 import { lstat } from "node:fs/promises";
 import { idleClock } from "./clock.ts";
 

@@ -7,11 +7,15 @@
  */
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
-import type { TLSSocket } from "node:tls";
-import { connect } from "node:tls";
+import { connect, type TLSSocket } from "node:tls";
 import { fail, QuorateError } from "../base/errors.ts";
-import type { Address, ByteStream, Network, StreamHandler } from "../base/ports/network.ts";
-import { addressText } from "../base/ports/network.ts";
+import {
+  addressText,
+  type Address,
+  type ByteStream,
+  type Network,
+  type StreamHandler,
+} from "../base/ports/network.ts";
 import { awaitStream } from "./network.ts";
 
 const PEM = "-----BEGIN ";

@@ -1,8 +1,14 @@
 /** Validates a protocol and the options of a run, and fills in the defaults. */
 import { fail } from "../base/errors.ts";
 import type { Algorithm } from "./algorithm.ts";
-import type { Command, Fault, Protocol, Self, Timing } from "./protocol.ts";
-import { FAULTS } from "./protocol.ts";
+import {
+  FAULTS,
+  type Command,
+  type Fault,
+  type Protocol,
+  type Self,
+  type Timing,
+} from "./protocol.ts";
 
 const NODES_MAX = 100;
 const FIELDS = Object.keys({

@@ -5,8 +5,16 @@
  * figure 1.
  */
 import { arrowGroup, escape, GREY, Legend, RED, text, widthOf, wrap } from "./svg-marks.ts";
-import type { Line, Run, RunEvent } from "./trace.ts";
-import { conditionsOf, lineAfter, requireRun, titleOf, verdictOf } from "./trace.ts";
+import {
+  conditionsOf,
+  lineAfter,
+  requireRun,
+  titleOf,
+  verdictOf,
+  type Line,
+  type Run,
+  type RunEvent,
+} from "./trace.ts";
 
 const TOP = 100;
 const ROW = 21;

@@ -1,6 +1,14 @@
 /** Draws a run for a terminal: one column per node, one row per event, time going down. */
-import type { Line, Run, RunEvent } from "./trace.ts";
-import { conditionsOf, lineAfter, requireRun, titleOf, verdictOf } from "./trace.ts";
+import {
+  conditionsOf,
+  lineAfter,
+  requireRun,
+  titleOf,
+  verdictOf,
+  type Line,
+  type Run,
+  type RunEvent,
+} from "./trace.ts";
 
 const LINES: Readonly<Record<Line, string>> = {
   running: "│",

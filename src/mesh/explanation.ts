@@ -1,6 +1,5 @@
 /** What a member says about itself, to its own program and to a process that asks it. */
-import type { Codec } from "../base/codec.ts";
-import { listOf, oneOf, struct, textCodec, uintCodec } from "../base/codec.ts";
+import { listOf, oneOf, struct, textCodec, uintCodec, type Codec } from "../base/codec.ts";
 import type { MeshMember, MeshView } from "./member.ts";
 import type { MeshDropped } from "./net/wire.ts";
 

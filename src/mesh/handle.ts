@@ -12,14 +12,27 @@ import type { ReplicaPlacement } from "../structures/assignment/nodes.ts";
 import { hashRing } from "../structures/assignment/ring.ts";
 import { hashKey, type Key } from "../structures/hash.ts";
 import type { PhiAccrualOptions } from "../structures/membership/phi-accrual.ts";
-import { decodeJson, encodeJson, type MeshKey } from "./arguments.ts";
-import { requireDefinition, requireKeys, requireName, requireTags } from "./arguments.ts";
+import {
+  decodeJson,
+  encodeJson,
+  type MeshKey,
+  requireDefinition,
+  requireKeys,
+  requireName,
+  requireTags,
+} from "./arguments.ts";
 import type { Discovery, MeshJoined } from "./discovery.ts";
 import { EXPLAIN, explanationCodec, type MeshExplanation } from "./explanation.ts";
 import type { LocalMember } from "./local-member.ts";
 import type { MeshMember, MeshView } from "./member.ts";
-import type { Mesh, MeshBroadcast, MeshLoopOptions } from "./mesh.ts";
-import type { MeshRequest, MeshRequestContext, MeshTopic } from "./mesh.ts";
+import type {
+  Mesh,
+  MeshBroadcast,
+  MeshLoopOptions,
+  MeshRequest,
+  MeshRequestContext,
+  MeshTopic,
+} from "./mesh.ts";
 import { HEARTBEAT, type MeshMonitor, monitor } from "./monitor.ts";
 import { encode } from "./codec.ts";
 import type { DropReason } from "./net/wire.ts";

@@ -4,14 +4,12 @@
  */
 import { fail } from "../base/errors.ts";
 import { ID_LENGTH_MAX } from "../mechanisms/kit/arguments.ts";
-import type { Name } from "../mechanisms/kit/name.ts";
-import { nameText } from "../mechanisms/kit/name.ts";
+import { nameText, type Name } from "../mechanisms/kit/name.ts";
 import { invalid } from "../structures/arguments.ts";
 import type { Snapshots } from "./objects/snapshots.ts";
 import { ObjectTable } from "./objects/table.ts";
 import type { ObjectKey } from "./objects/object-key.ts";
-import type { HasPeers, Peers } from "./peers.ts";
-import { PEERS } from "./peers.ts";
+import { PEERS, type HasPeers, type Peers } from "./peers.ts";
 import { PresenceTable } from "./presence/table.ts";
 
 export interface Replication {

@@ -5,8 +5,14 @@
 import { Malformed } from "../base/codec.ts";
 import { fail } from "../base/errors.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
-import type { ClientMessage, ServerMessage } from "../wire/http/messages.ts";
-import { CALL_MS_MAX, decodeBody, encodeEvent, EVENT_STREAM } from "../wire/http/messages.ts";
+import {
+  CALL_MS_MAX,
+  decodeBody,
+  encodeEvent,
+  EVENT_STREAM,
+  type ClientMessage,
+  type ServerMessage,
+} from "../wire/http/messages.ts";
 import type { Exchange } from "./exchange.ts";
 import { ConfinedCall } from "./keyspace/call.ts";
 import { watchMessages } from "./keyspace/watch.ts";

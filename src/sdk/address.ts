@@ -1,9 +1,7 @@
 /** Parses server URLs into addresses and credentials. Messages never include a URL's password. */
-import type { QuorateError } from "../base/errors.ts";
-import { fail } from "../base/errors.ts";
+import { fail, type QuorateError } from "../base/errors.ts";
 import type { Address } from "../base/ports/network.ts";
-import type { Guarantee } from "../contract/guarantee.ts";
-import { CONSISTENCY } from "../contract/guarantee.ts";
+import { CONSISTENCY, type Guarantee } from "../contract/guarantee.ts";
 
 const DEFAULT_PORT = 2379;
 

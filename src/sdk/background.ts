@@ -11,8 +11,7 @@
 import { sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { findInvalidCallOption } from "../contract/call-options.ts";
-import type { CallOptions, Keyspace, Watch } from "../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../contract/keyspace.ts";
+import { TIMEOUT_MS, type CallOptions, type Keyspace, type Watch } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { SqlSupport } from "../contract/sql.ts";
 import { hostClock, idleClock } from "../host/clock.ts";

@@ -6,17 +6,14 @@
  */
 import { fail } from "../base/errors.ts";
 import type { Tracer } from "../contract/diagnostics.ts";
-import type { Guarantee, Requirement } from "../contract/guarantee.ts";
-import { unmetRequirements } from "../contract/guarantee.ts";
+import { unmetRequirements, type Guarantee, type Requirement } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostChannels } from "../host/diagnostics.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
 import { requireGuarantee } from "../mechanisms/kit/object.ts";
-import type { UserCredentials } from "./address.ts";
-import { acceptedIn, isHttpUrl, missingUrlError } from "./address.ts";
+import { acceptedIn, isHttpUrl, missingUrlError, type UserCredentials } from "./address.ts";
 import type { Backend } from "./backend.ts";
-import type { LazyKeyspace } from "./lazy.ts";
-import { lazyKeyspace } from "./lazy.ts";
+import { lazyKeyspace, type LazyKeyspace } from "./lazy.ts";
 import { logOutages } from "./log-outages.ts";
 import { requireOptions, requireTarget } from "./options.ts";
 import { platform } from "./platform.ts";

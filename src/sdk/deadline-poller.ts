@@ -16,22 +16,20 @@
  *
  * Cost: about two reads per second for each active client.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { after } from "../base/bytes.ts";
+import { after, type Bytes } from "../base/bytes.ts";
 import { asFailure, QuorateError } from "../base/errors.ts";
 import { DeadlineFailures } from "../contract/deadline-failures.ts";
-import type { FireArgs } from "../contract/deadline.ts";
 import {
   DEADLINE_END,
   DEADLINE_PREFIX,
   deadlineTime,
   fireDeadline,
   parseDeadline,
+  type FireArgs,
 } from "../contract/deadline.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
-import type { Procedure } from "../contract/procedure.ts";
-import { procedure, procedureSet } from "../contract/procedure.ts";
+import { procedure, procedureSet, type Procedure } from "../contract/procedure.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { idleClock } from "../host/clock.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";

@@ -5,8 +5,7 @@
  */
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Environment } from "../base/ports/environment.ts";
-import { SIMULATED } from "../base/ports/environment.ts";
+import { SIMULATED, type Environment } from "../base/ports/environment.ts";
 import { invalid } from "../structures/arguments.ts";
 import type { ClockOptions, CurrentEnvironment } from "../structures/process-state.ts";
 

@@ -9,8 +9,7 @@
 import { executeOn } from "../backends/postgres/transactions/libraries.ts";
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
-import type { Owner } from "../mechanisms/selection/guard/guard.ts";
-import { accepts, ownerOf, staleToken } from "../mechanisms/selection/guard/guard.ts";
+import { accepts, ownerOf, staleToken, type Owner } from "../mechanisms/selection/guard/guard.ts";
 
 type Columns = Readonly<Record<string, unknown>>;
 

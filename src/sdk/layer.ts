@@ -5,21 +5,18 @@
 import { fail, QuorateError } from "../base/errors.ts";
 import type { Bytes } from "../base/bytes.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
-import type { Keyspace } from "../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../contract/keyspace.ts";
+import { TIMEOUT_MS, type Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer, Identity, Session } from "../contract/layer.ts";
 import { causeSuffix } from "../contract/await-reply.ts";
 import { allowManyListeners } from "../host/abort-listeners.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Cancel, Clock } from "../base/ports/clock.ts";
-import { sleep } from "../base/ports/clock.ts";
+import { sleep, type Cancel, type Clock } from "../base/ports/clock.ts";
 import type { Entropy } from "../base/ports/entropy.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { waitBounded } from "../mechanisms/kit/retry-release.ts";
-import type { OwnedSession } from "../mechanisms/membership/session/session.ts";
-import { openSession } from "../mechanisms/membership/session/session.ts";
+import { openSession, type OwnedSession } from "../mechanisms/membership/session/session.ts";
 import { endWhenUnused } from "./unused-session.ts";
 import { safeLogger } from "./user-code.ts";
 

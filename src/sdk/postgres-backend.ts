@@ -4,8 +4,7 @@ import { procedureSet } from "../contract/procedure.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Backend } from "./backend.ts";
-import type { PostgresOptions } from "./postgres-options.ts";
-import { postgresTarget } from "./postgres-options.ts";
+import { postgresTarget, type PostgresOptions } from "./postgres-options.ts";
 
 /**
  * Unless `createsSchema` is true, opening the backend throws CONFIG if the schema is missing.

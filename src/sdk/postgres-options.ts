@@ -1,8 +1,7 @@
 /** Validates the options of `postgres()`. Does no I/O. */
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
-import type { PgPool } from "../host/postgres.ts";
-import { fromPool, fromUrl } from "../host/postgres.ts";
+import { fromPool, fromUrl, type PgPool } from "../host/postgres.ts";
 import type { SqlConnect } from "../base/ports/sql.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { fingerprint } from "../mechanisms/kit/fingerprint.ts";

@@ -20,8 +20,11 @@ import {
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
-import type { CounterHandle, CounterOptions } from "../mechanisms/aggregation/counter/counter.ts";
-import { counter } from "../mechanisms/aggregation/counter/counter.ts";
+import {
+  counter,
+  type CounterHandle,
+  type CounterOptions,
+} from "../mechanisms/aggregation/counter/counter.ts";
 import type {
   AggregatesByName,
   WindowsDefinition,
@@ -34,23 +37,24 @@ import type {
   ConfigOptions,
   OptionsWithSchema,
 } from "../mechanisms/agreement/config/definition.ts";
-import type { LimitHandle } from "../mechanisms/aggregation/limit/limit.ts";
-import { limit } from "../mechanisms/aggregation/limit/limit.ts";
+import { limit, type LimitHandle } from "../mechanisms/aggregation/limit/limit.ts";
 import type { LimitOptions } from "../mechanisms/aggregation/limit/policy.ts";
-import type { Transacted, TransactOptions } from "../mechanisms/agreement/transact/transact.ts";
-import { transact } from "../mechanisms/agreement/transact/transact.ts";
+import {
+  transact,
+  type Transacted,
+  type TransactOptions,
+} from "../mechanisms/agreement/transact/transact.ts";
 import type { Transaction } from "../mechanisms/agreement/transact/transaction.ts";
 import type { Participants } from "../mechanisms/agreement/two-phase/participant.ts";
-import type {
-  TwoPhaseHandle,
-  TwoPhaseOptions,
+import {
+  twoPhase,
+  type TwoPhaseHandle,
+  type TwoPhaseOptions,
 } from "../mechanisms/agreement/two-phase/two-phase.ts";
-import { twoPhase } from "../mechanisms/agreement/two-phase/two-phase.ts";
 import type { GroupDefinition, GroupOptions } from "../mechanisms/assignment/group/definition.ts";
 import { group, type GroupHandle } from "../mechanisms/assignment/group/group.ts";
 import type { ScheduleOptions } from "../mechanisms/assignment/schedule/plan.ts";
-import type { ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
-import { schedule } from "../mechanisms/assignment/schedule/schedule.ts";
+import { schedule, type ScheduleHandle } from "../mechanisms/assignment/schedule/schedule.ts";
 import type {
   ShardsDefinition,
   ShardsOptions,
@@ -63,8 +67,7 @@ import type {
   QueueOptionsFor,
   QueueSchemas,
 } from "../mechanisms/assignment/queue/definition.ts";
-import type { QueueHandle } from "../mechanisms/assignment/queue/queue.ts";
-import { queue } from "../mechanisms/assignment/queue/queue.ts";
+import { queue, type QueueHandle } from "../mechanisms/assignment/queue/queue.ts";
 import type {
   InventoryDefinition,
   InventoryOptions,
@@ -76,8 +79,7 @@ import type { Listed } from "../mechanisms/kit/list.ts";
 import type { ListObjectsOptions } from "../mechanisms/list-objects.ts";
 import { document } from "../mechanisms/convergence/document/document.ts";
 import type { DocumentHandle } from "../mechanisms/convergence/document/handle.ts";
-import type { Kv } from "../mechanisms/kv/kv.ts";
-import { kv } from "../mechanisms/kv/kv.ts";
+import { kv, type Kv } from "../mechanisms/kv/kv.ts";
 import type { TopicDefinition, TopicOptions } from "../mechanisms/ordering/topic/definition.ts";
 import { topic, type TopicHandle } from "../mechanisms/ordering/topic/topic.ts";
 import type {
@@ -100,37 +102,42 @@ import {
   type SnowflakeOptions,
   type SnowflakeHandle,
 } from "../mechanisms/ordering/snowflake/snowflake.ts";
-import { barrier } from "../mechanisms/selection/barrier/barrier.ts";
-import type { BarrierHandle } from "../mechanisms/selection/barrier/barrier.ts";
+import { barrier, type BarrierHandle } from "../mechanisms/selection/barrier/barrier.ts";
 import type { BarrierOptions } from "../mechanisms/selection/barrier/arrival.ts";
-import type { DispatchHandle, DispatchOptions } from "../mechanisms/selection/dispatch/dispatch.ts";
-import { dispatch } from "../mechanisms/selection/dispatch/dispatch.ts";
-import type { DoubleBarrierHandle } from "../mechanisms/selection/double-barrier/double-barrier.ts";
-import { doubleBarrier } from "../mechanisms/selection/double-barrier/double-barrier.ts";
-import type { ElectionHandle, ElectionOptions } from "../mechanisms/selection/election/election.ts";
-import { election } from "../mechanisms/selection/election/election.ts";
-import type { GuardHandle } from "../mechanisms/selection/guard/stored-guard.ts";
-import { storedGuard } from "../mechanisms/selection/guard/stored-guard.ts";
-import type { LatchHandle, LatchOptions } from "../mechanisms/selection/latch/latch.ts";
-import { latch } from "../mechanisms/selection/latch/latch.ts";
-import type { LockHandle, LockOptions } from "../mechanisms/selection/lock/lock.ts";
-import { lock } from "../mechanisms/selection/lock/lock.ts";
-import type { LocksHandle, LocksOptions } from "../mechanisms/selection/locks/locks.ts";
-import { locks } from "../mechanisms/selection/locks/locks.ts";
-import type { RwLockHandle, RwLockOptions } from "../mechanisms/selection/rwlock/rwlock.ts";
-import { rwlock } from "../mechanisms/selection/rwlock/rwlock.ts";
-import type {
-  SemaphoreHandle,
-  SemaphoreOptions,
+import {
+  dispatch,
+  type DispatchHandle,
+  type DispatchOptions,
+} from "../mechanisms/selection/dispatch/dispatch.ts";
+import {
+  doubleBarrier,
+  type DoubleBarrierHandle,
+} from "../mechanisms/selection/double-barrier/double-barrier.ts";
+import {
+  election,
+  type ElectionHandle,
+  type ElectionOptions,
+} from "../mechanisms/selection/election/election.ts";
+import { storedGuard, type GuardHandle } from "../mechanisms/selection/guard/stored-guard.ts";
+import { latch, type LatchHandle, type LatchOptions } from "../mechanisms/selection/latch/latch.ts";
+import { lock, type LockHandle, type LockOptions } from "../mechanisms/selection/lock/lock.ts";
+import { locks, type LocksHandle, type LocksOptions } from "../mechanisms/selection/locks/locks.ts";
+import {
+  rwlock,
+  type RwLockHandle,
+  type RwLockOptions,
+} from "../mechanisms/selection/rwlock/rwlock.ts";
+import {
+  semaphore,
+  type SemaphoreHandle,
+  type SemaphoreOptions,
 } from "../mechanisms/selection/semaphore/semaphore.ts";
-import { semaphore } from "../mechanisms/selection/semaphore/semaphore.ts";
-import type {
-  WaitingRoomHandle,
-  WaitingRoomOptions,
+import {
+  waitingRoom,
+  type WaitingRoomHandle,
+  type WaitingRoomOptions,
 } from "../mechanisms/selection/waiting-room/waiting-room.ts";
-import { waitingRoom } from "../mechanisms/selection/waiting-room/waiting-room.ts";
-import type { OnceHandle, OnceOptions } from "../mechanisms/suppression/once/once.ts";
-import { once } from "../mechanisms/suppression/once/once.ts";
+import { once, type OnceHandle, type OnceOptions } from "../mechanisms/suppression/once/once.ts";
 import {
   inbox,
   type InboxHandle,
@@ -142,12 +149,9 @@ import type {
   OutboxOptions,
 } from "../mechanisms/suppression/outbox/definition.ts";
 import { loadExplain } from "./load-explain.ts";
-import type { OwnedLayer, LayerOptions } from "./layer.ts";
-import { commitmentLayer } from "./layer.ts";
-import type { ConnectionState } from "./states.ts";
-import { states } from "./states.ts";
-import type { Name } from "../mechanisms/kit/name.ts";
-import { NAMESPACES, nameText, prefixOf } from "../mechanisms/kit/name.ts";
+import { commitmentLayer, type OwnedLayer, type LayerOptions } from "./layer.ts";
+import { states, type ConnectionState } from "./states.ts";
+import { NAMESPACES, nameText, prefixOf, type Name } from "../mechanisms/kit/name.ts";
 import type { StandardSchema } from "../mechanisms/kit/standard-schema.ts";
 import type { HasSchema } from "../mechanisms/kit/typed-values.ts";
 

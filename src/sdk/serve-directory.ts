@@ -14,8 +14,7 @@ import { hostDisk } from "../host/disk.ts";
 import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
-import type { LocalOptions } from "./embedded.ts";
-import { openReplica } from "./embedded.ts";
+import { openReplica, type LocalOptions } from "./embedded.ts";
 
 /** Opens and serves `directory`. Throws DATA_DIR_IN_USE if another process has it open. */
 export async function serveDirectory(directory: string, options: LocalOptions): Promise<Keyspace> {

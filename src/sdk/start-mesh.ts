@@ -25,8 +25,13 @@ import { Outbound } from "../mesh/net/outbound.ts";
 import { Wire } from "../mesh/net/wire.ts";
 import { startReplication } from "../mesh/replication.ts";
 import { awaitAnswer } from "../mesh/requests.ts";
-import type { HostPort, MeshEndpoint, MeshTransport } from "../mesh/transport.ts";
-import { formatHostPort, parseHostPort } from "../mesh/transport.ts";
+import {
+  formatHostPort,
+  parseHostPort,
+  type HostPort,
+  type MeshEndpoint,
+  type MeshTransport,
+} from "../mesh/transport.ts";
 import { invalid, requireInteger } from "../structures/arguments.ts";
 import type { Logger } from "./connect.ts";
 import { simulatedBy } from "./environment.ts";

@@ -2,15 +2,12 @@
  * Creates the server's token provider from etcd's `--auth-token` flag: `simple`, or `jwt` with
  * options.
  */
-import type { KeyObject } from "node:crypto";
-import { createPrivateKey, createPublicKey, createSecretKey } from "node:crypto";
+import { createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from "node:crypto";
 import { readFile } from "node:fs/promises";
-import type { QuorateError } from "../base/errors.ts";
-import { fail } from "../base/errors.ts";
+import { fail, type QuorateError } from "../base/errors.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import type { Signing } from "../host/jwt.ts";
-import { isAlgorithm, jwtTokens } from "../host/jwt.ts";
+import { isAlgorithm, jwtTokens, type Signing } from "../host/jwt.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
 import { simpleTokens } from "../store/service/auth/simple-tokens.ts";
 

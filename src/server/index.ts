@@ -13,15 +13,13 @@
 import type { Server, Socket } from "node:net";
 import type { Failure } from "../base/errors.ts";
 import { OPEN_END } from "../contract/requests.ts";
-import type { AuthCommand } from "../contract/auth.ts";
-import { SYSTEM } from "../contract/auth.ts";
+import { SYSTEM, type AuthCommand } from "../contract/auth.ts";
 import { FORMATS } from "../contract/formats.ts";
 import { openDriver } from "../store/driver/driver.ts";
 import type { Driver } from "../store/driver/api.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
-import type { Registry } from "../host/meter.ts";
-import { registry } from "../host/meter.ts";
+import { registry, type Registry } from "../host/meter.ts";
 import { streamOf } from "../host/network.ts";
 import { hostPasswords } from "../host/passwords.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
@@ -29,36 +27,41 @@ import { isLoopback, type StreamHandler } from "../base/ports/network.ts";
 import { requireOrigins } from "../protocol/browsers.ts";
 import { Acceptor, DRAIN_MS } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
-import type { Credentials } from "../store/service/auth/authenticator.ts";
-import { Authenticator } from "../store/service/auth/authenticator.ts";
+import { Authenticator, type Credentials } from "../store/service/auth/authenticator.ts";
 import { sharedTokens } from "../store/service/auth/shared-tokens.ts";
 import { requireAuth } from "../store/service/auth/require-auth.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
-import type { EtcdSettings } from "./etcd/context.ts";
-import { EtcdContext } from "./etcd/context.ts";
+import { EtcdContext, type EtcdSettings } from "./etcd/context.ts";
 import { etcdMethods } from "./etcd/services.ts";
 import { withForwarding } from "../store/service/cluster/forwarding.ts";
 import type { Methods, MethodsFor } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
 import { ResetLimiter } from "./http/reset-limiter.ts";
-import type { Address, Bound } from "./net/addresses.ts";
-import { bindAll, parseListen, authRequiredError, addressNeedingAuth } from "./net/addresses.ts";
+import {
+  bindAll,
+  parseListen,
+  authRequiredError,
+  addressNeedingAuth,
+  type Address,
+  type Bound,
+} from "./net/addresses.ts";
 import { TOKEN_TTL_S, tokensFor } from "./auth-tokens.ts";
-import type { MemberContext } from "./cluster/member.ts";
-import { Member } from "./cluster/member.ts";
+import { Member, type MemberContext } from "./cluster/member.ts";
 import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { Http2Connection } from "./http/http2-connection.ts";
 import { HttpRouter } from "./http/router.ts";
 import { type Caller, isReady, type PageSource } from "./http/status-pages.ts";
-import type { Connections } from "./metrics.ts";
-import { leaderChangeCounter, ServerMetrics } from "./metrics.ts";
+import { leaderChangeCounter, ServerMetrics, type Connections } from "./metrics.ts";
 import { OperatorLog } from "./operator-log.ts";
-import type { ServerOptions, VersionedOptions } from "./options.ts";
-import { driverOptions, ETCD_VERSION } from "./options.ts";
+import {
+  driverOptions,
+  ETCD_VERSION,
+  type ServerOptions,
+  type VersionedOptions,
+} from "./options.ts";
 import { RpcMetrics } from "./grpc/metrics.ts";
-import type { TlsGate } from "./net/tls.ts";
-import { peerNameOf, tlsGate } from "./net/tls.ts";
+import { peerNameOf, tlsGate, type TlsGate } from "./net/tls.ts";
 
 export interface RunningServer {
   /** The URL to pass to `connect()`. */

@@ -16,8 +16,7 @@ import type { PeerAddress } from "../store/driver/peers.ts";
 import { fieldsOf, stringIn } from "../mechanisms/kit/fields.ts";
 import { locateKey } from "../mechanisms/list-objects.ts";
 import { decodeRecord, describe } from "../mechanisms/selection/contention/layout.ts";
-import type { Bytes } from "../base/bytes.ts";
-import { text } from "../base/bytes.ts";
+import { text, type Bytes } from "../base/bytes.ts";
 import type { Meter } from "../base/ports/meter.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
 

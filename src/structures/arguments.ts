@@ -2,8 +2,7 @@
  * Run-time argument checks, for callers without type checking. Each check throws INVALID
  * (definite).
  */
-import type { QuorateError } from "../base/errors.ts";
-import { fail } from "../base/errors.ts";
+import { fail, type QuorateError } from "../base/errors.ts";
 import { formatValue } from "../contract/call-options.ts";
 
 /** The maximum size of the array that backs a data structure: 256 MiB. */

@@ -4,12 +4,10 @@
  */
 import type { Identity } from "../contract/layer.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import type { RemoteOptions } from "../backends/remote/remote.ts";
-import { openRemote, REMOTE_GUARANTEE } from "../backends/remote/remote.ts";
+import { openRemote, REMOTE_GUARANTEE, type RemoteOptions } from "../backends/remote/remote.ts";
 import { Quorate } from "../sdk/quorate.ts";
 import type { Machine } from "./simulator/machine.ts";
-import type { SimNetwork } from "./simulator/network.ts";
-import { CLIENT_PORT } from "./simulator/network.ts";
+import { CLIENT_PORT, type SimNetwork } from "./simulator/network.ts";
 
 /** The same default as in `connect`. */
 export const SESSION_TTL_MS = 10_000;

@@ -8,8 +8,12 @@ import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import { hostTransport } from "../host/mesh-transport.ts";
 import { claimedAddress } from "../mesh/net/channel.ts";
-import type { MeshEndpoint, MeshReceiver, MeshTransport } from "../mesh/transport.ts";
-import { parseHostPort } from "../mesh/transport.ts";
+import {
+  parseHostPort,
+  type MeshEndpoint,
+  type MeshReceiver,
+  type MeshTransport,
+} from "../mesh/transport.ts";
 import { simulatedBy } from "../sdk/environment.ts";
 import { invalid, requireNumber } from "../structures/arguments.ts";
 import { RETRANSMIT_MS } from "./mesh-network.ts";

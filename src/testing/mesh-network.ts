@@ -9,8 +9,12 @@ import { SIMULATED } from "../base/ports/environment.ts";
 import { type Prng, prng } from "../base/prng.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Mesh } from "../mesh/mesh.ts";
-import type { MeshEndpoint, MeshReceiver, MeshTransport } from "../mesh/transport.ts";
-import { parseHostPort } from "../mesh/transport.ts";
+import {
+  parseHostPort,
+  type MeshEndpoint,
+  type MeshReceiver,
+  type MeshTransport,
+} from "../mesh/transport.ts";
 import { environmentOf } from "../sdk/environment.ts";
 import { mesh, type MeshOptions } from "../sdk/start-mesh.ts";
 import { invalid, requireNumber } from "../structures/arguments.ts";

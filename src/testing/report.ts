@@ -4,8 +4,7 @@
  */
 import { relative } from "node:path";
 import { plural } from "../base/plural.ts";
-import type { Plan, PlanSpace } from "./simulator/plan.ts";
-import { planText } from "./simulator/plan.ts";
+import { planText, type Plan, type PlanSpace } from "./simulator/plan.ts";
 import { seconds, timelineText } from "./simulator/timeline.ts";
 import type { Outcome } from "./run.ts";
 

@@ -9,15 +9,19 @@ import { WRITE_BYTES_MAX } from "../contract/procedure.ts";
 import { minimise } from "./simulator/minimise.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
 import { loadExplain } from "../sdk/load-explain.ts";
-import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
-import { FAULT_KINDS, parsePlan, SERVERS_MAX } from "./simulator/plan.ts";
+import {
+  FAULT_KINDS,
+  parsePlan,
+  SERVERS_MAX,
+  type FaultKind,
+  type Plan,
+  type PlanSpace,
+} from "./simulator/plan.ts";
 import type { Recorder } from "./simulator/recorder.ts";
 import type { Violation } from "./simulator/violation.ts";
 import { Trace } from "./simulator/trace.ts";
-import type { SimulationError } from "./report.ts";
-import { createSimulationError } from "./report.ts";
-import type { Outcome, RunOptions, Scenario } from "./run.ts";
-import { runPlan } from "./run.ts";
+import { createSimulationError, type SimulationError } from "./report.ts";
+import { runPlan, type Outcome, type RunOptions, type Scenario } from "./run.ts";
 import { outsideSimulation } from "./scheduler.ts";
 
 /** Options for `simulate()`. */

@@ -3,8 +3,7 @@
  * batch of seeds. A result depends only on its seed.
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
-import type { SeedResult, SwarmOptions } from "./swarm.ts";
-import { runSeed } from "./swarm.ts";
+import { runSeed, type SeedResult, type SwarmOptions } from "./swarm.ts";
 
 /** Seeds per batch. */
 const BATCH = 4;

@@ -5,13 +5,11 @@
  * take effect. With several servers, the run must also include a leader change. A run that falls
  * short counts as a violation.
  */
-import type { FaultKind, Plan, PlanSpace } from "./simulator/plan.ts";
-import { parsePlan } from "./simulator/plan.ts";
+import { parsePlan, type FaultKind, type Plan, type PlanSpace } from "./simulator/plan.ts";
 import { timelineText } from "./simulator/timeline.ts";
 import { Trace } from "./simulator/trace.ts";
 import { writeHistory } from "./history-files.ts";
-import type { Outcome, RunOptions } from "./run.ts";
-import { runPlan } from "./run.ts";
+import { runPlan, type Outcome, type RunOptions } from "./run.ts";
 import { minimiseFailure, runOptions, spaceOf } from "./simulate.ts";
 import { HISTORY_HEADER, OPERATIONS_MIN, workload } from "./workload.ts";
 

@@ -9,8 +9,7 @@
  * - WL-3 A watch delivers each version of each counter once and in order, across reconnects and
  *   restarts. The watch is allowed to skip only compacted versions.
  */
-import { utf8 } from "../base/bytes.ts";
-import type { Bytes } from "../base/bytes.ts";
+import { utf8, type Bytes } from "../base/bytes.ts";
 import { QuorateError } from "../base/errors.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { KeyValue } from "../contract/requests.ts";

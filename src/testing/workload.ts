@@ -11,8 +11,7 @@ import type { Resource } from "./simulator/resource.ts";
 import { withRecordedHold } from "./record-hold.ts";
 import { pause } from "./sleep.ts";
 import type { Incarnation, Process, World } from "./world.ts";
-import type { Resources } from "./workload-contention.ts";
-import { CONTENTION, createResources, writeRows } from "./workload-contention.ts";
+import { CONTENTION, createResources, writeRows, type Resources } from "./workload-contention.ts";
 import {
   writeEndKey,
   Counters,

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fc } from "../../test/support/properties.ts";
-import type { Bytes } from "../base/bytes.ts";
-import { toArray } from "../base/bytes.ts";
+import { toArray, type Bytes } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";
 import { prng } from "../base/prng.ts";
 import {

@@ -11,8 +11,7 @@
  *
  * Source: the Protocol Buffers encoding specification.
  */
-import type { Bytes } from "../base/bytes.ts";
-import { EMPTY, fromArray, text, utf8, writeBytes } from "../base/bytes.ts";
+import { EMPTY, fromArray, text, utf8, writeBytes, type Bytes } from "../base/bytes.ts";
 import { Malformed } from "../base/codec.ts";
 
 const VARINT = 0;

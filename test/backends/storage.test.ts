@@ -6,8 +6,11 @@ import { utf8 } from "../../src/base/bytes.ts";
 import type { QuorateError } from "../../src/base/errors.ts";
 import { Fixture, failsWith } from "../../src/conformance/keyspace/fixture.ts";
 import { connect } from "../../src/sdk/index.ts";
-import type { Storage, StorageTransaction } from "../../src/sdk/own-backend.ts";
-import { storageBackend } from "../../src/sdk/own-backend.ts";
+import {
+  storageBackend,
+  type Storage,
+  type StorageTransaction,
+} from "../../src/sdk/own-backend.ts";
 import { memoryStorage } from "../support/memory-storage.ts";
 import { until } from "../support/until.ts";
 

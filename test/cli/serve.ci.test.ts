@@ -3,14 +3,17 @@ import assert from "node:assert/strict";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import type { AddressInfo } from "node:net";
-import { createConnection, createServer } from "node:net";
-import type { Bytes } from "../../src/base/bytes.ts";
-import { toArray, utf8 } from "../../src/base/bytes.ts";
+import { createConnection, createServer, type AddressInfo } from "node:net";
+import { toArray, utf8, type Bytes } from "../../src/base/bytes.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { FrameWriter } from "../../src/wire/native/framing.ts";
-import type { ClientMessage, ServerMessage } from "../../src/wire/native/messages.ts";
-import { clientCodec, MAGIC, serverCodec } from "../../src/wire/native/messages.ts";
+import {
+  clientCodec,
+  MAGIC,
+  serverCodec,
+  type ClientMessage,
+  type ServerMessage,
+} from "../../src/wire/native/messages.ts";
 import { Shell } from "./shell.ts";
 
 describe("quorate serve", () => {

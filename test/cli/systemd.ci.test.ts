@@ -6,8 +6,7 @@ import { hostname } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import type { Running } from "./shell.ts";
-import { Shell } from "./shell.ts";
+import { Shell, type Running } from "./shell.ts";
 
 const UNIT = ["/lib/systemd/system/etcd.service", "/usr/lib/systemd/system/etcd.service"].find(
   (path) => existsSync(path),

@@ -6,7 +6,6 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseCommandLine, exitWithError } from "../../tools/command-line.ts";
-import type { Variant } from "./variants.ts";
 import {
   etcdVariant,
   fileVariant,
@@ -15,6 +14,7 @@ import {
   redisVariant,
   serverVariant,
   strictVariant,
+  type Variant,
 } from "./variants.ts";
 
 const BACKENDS: Readonly<Record<string, Variant>> = {

@@ -8,10 +8,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { OpenVariant, Variant } from "../../src/conformance/variant.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
-import type { ConnectOptions } from "../../src/sdk/index.ts";
-import { connect } from "../../src/sdk/index.ts";
-import type { RedisClient } from "../../src/sdk/redis/index.ts";
-import { redis } from "../../src/sdk/redis/index.ts";
+import { connect, type ConnectOptions } from "../../src/sdk/index.ts";
+import { redis, type RedisClient } from "../../src/sdk/redis/index.ts";
 import { Quorate } from "../../src/sdk/quorate.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
@@ -20,11 +18,19 @@ import { memoryStorage } from "../support/memory-storage.ts";
 import { optimisticKeyspace } from "../support/optimistic-keyspace.ts";
 import { etcdMissing, startEtcd } from "../backends/etcd/etcd-process.ts";
 import { handling, listen } from "../backends/http/gateway.ts";
-import type { Clients, ExecutorMode } from "../backends/postgres/executor-mode.ts";
-import { clientsIn, EXECUTOR_MODE } from "../backends/postgres/executor-mode.ts";
+import {
+  clientsIn,
+  EXECUTOR_MODE,
+  type Clients,
+  type ExecutorMode,
+} from "../backends/postgres/executor-mode.ts";
 import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
-import type { RedisProcess } from "../backends/redis/redis-process.ts";
-import { programMissing, redisMissing, startRedis } from "../backends/redis/redis-process.ts";
+import {
+  programMissing,
+  redisMissing,
+  startRedis,
+  type RedisProcess,
+} from "../backends/redis/redis-process.ts";
 import { keysOf, startCluster } from "../backends/redis/topologies.ts";
 import { move } from "./keyspace/move-steps.ts";
 import { TIER } from "../support/effort.ts";

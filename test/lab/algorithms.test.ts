@@ -6,8 +6,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EFFORT_FACTOR, isLong, SEED } from "../support/effort.ts";
 import { raft } from "../../src/lab/algorithms/raft.ts";
-import type { Algorithm, Run } from "../../src/lab/index.ts";
-import { algorithm, algorithms, check, explore, run } from "../../src/lab/index.ts";
+import {
+  algorithm,
+  algorithms,
+  check,
+  explore,
+  run,
+  type Algorithm,
+  type Run,
+} from "../../src/lab/index.ts";
 import { countMessages } from "./message-counts.ts";
 
 /** The events that each algorithm's example scenario must produce when its safeguard is enabled. */

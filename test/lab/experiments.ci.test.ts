@@ -3,8 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { cristian, cristianErrors } from "../../src/lab/algorithms/cristian.ts";
 import { measureClocks } from "../../src/lab/experiments/clocks.ts";
-import type { Protocol } from "../../src/lab/index.ts";
-import { algorithm, check, explore, measure, note, run } from "../../src/lab/index.ts";
+import {
+  algorithm,
+  check,
+  explore,
+  measure,
+  note,
+  run,
+  type Protocol,
+} from "../../src/lab/index.ts";
 import { EFFORT_FACTOR } from "../support/effort.ts";
 
 /** Returns the cells of each table, for figures that agree with the theory. */

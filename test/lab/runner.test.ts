@@ -1,7 +1,6 @@
 /** Tests the lab's network, faults and searches with small protocols whose outcomes are known. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ExploreOptions, Fault, Protocol, Run } from "../../src/lab/index.ts";
 import {
   algorithm,
   check,
@@ -14,6 +13,10 @@ import {
   setTimer,
   toSvg,
   toText,
+  type ExploreOptions,
+  type Fault,
+  type Protocol,
+  type Run,
 } from "../../src/lab/index.ts";
 
 type Probe = Protocol<{ got: number[] }, { kind: "number"; value: number }>;

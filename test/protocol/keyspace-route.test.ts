@@ -13,8 +13,7 @@ import {
 } from "../../src/contract/deadline.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import type { Procedure } from "../../src/contract/procedure.ts";
-import type { Request as Call, TxnOperation } from "../../src/contract/requests.ts";
-import { OPEN_END } from "../../src/contract/requests.ts";
+import { OPEN_END, type Request as Call, type TxnOperation } from "../../src/contract/requests.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";

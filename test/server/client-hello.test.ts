@@ -1,8 +1,7 @@
 /** Tests that the server waits for a complete first record before it starts the TLS handshake. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import type { Socket } from "node:net";
-import { connect, createServer } from "node:net";
+import { connect, createServer, type Socket } from "node:net";
 import { test } from "node:test";
 import { waitForClientHello } from "../../src/server/net/client-hello.ts";
 

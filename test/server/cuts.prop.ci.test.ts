@@ -4,8 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { utf8 } from "../../src/base/bytes.ts";
-import type { Bytes } from "../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../src/base/bytes.ts";
 import { prng } from "../../src/base/prng.ts";
 import type { Keyspace } from "../../src/contract/keyspace.ts";
 import { seeds } from "../support/effort.ts";

@@ -2,8 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { KvReadOptions } from "../../src/sdk/index.ts";
-import { type CheckedHistory, checkHistory, recordHistory } from "../../src/testing/index.ts";
-import { simulate } from "../../src/testing/index.ts";
+import {
+  type CheckedHistory,
+  checkHistory,
+  recordHistory,
+  simulate,
+} from "../../src/testing/index.ts";
 import { seeds } from "../support/effort.ts";
 
 async function run(seed: number, options: KvReadOptions, faults?: []): Promise<CheckedHistory> {

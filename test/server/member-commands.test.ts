@@ -6,8 +6,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { failure, QuorateError } from "../../src/base/errors.ts";
 import type { ClusterResponse } from "../../src/contract/cluster.ts";
-import { sendMemberCommand } from "../../src/backends/remote/administration.ts";
-import type { MemberCommandResult } from "../../src/backends/remote/administration.ts";
+import {
+  sendMemberCommand,
+  type MemberCommandResult,
+} from "../../src/backends/remote/administration.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import type { ServiceConnection } from "../../src/store/service/connection.ts";
 import { cutNetwork, flushNetwork, memoryDriver } from "./cut-network.ts";

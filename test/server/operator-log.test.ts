@@ -7,8 +7,7 @@ import type { MemberState } from "../../src/store/driver/api.ts";
 import type { PeerAddress } from "../../src/store/driver/peers.ts";
 import { registry } from "../../src/host/meter.ts";
 import { connect } from "../../src/sdk/index.ts";
-import type { ServerEvent } from "../../src/server/index.ts";
-import { startServer } from "../../src/server/index.ts";
+import { startServer, type ServerEvent } from "../../src/server/index.ts";
 import { OperatorLog } from "../../src/server/operator-log.ts";
 import { until } from "../support/until.ts";
 

@@ -9,8 +9,7 @@ import { describe, test } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import type { StatusResponse } from "../../src/contract/requests.ts";
-import type { Quorate } from "../../src/sdk/index.ts";
-import { connect } from "../../src/sdk/index.ts";
+import { connect, type Quorate } from "../../src/sdk/index.ts";
 import { startServer } from "../../src/server/index.ts";
 import { Shell } from "../cli/shell.ts";
 

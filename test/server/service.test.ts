@@ -1,8 +1,7 @@
 /** Tests the backpressure, fairness and limits of one service connection. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Bytes } from "../../src/base/bytes.ts";
-import { toArray, utf8 } from "../../src/base/bytes.ts";
+import { toArray, utf8, type Bytes } from "../../src/base/bytes.ts";
 import type { Driver } from "../../src/store/driver/api.ts";
 import { addFrames } from "../../src/store/driver/snapshot-files.ts";
 import { wrapDriver } from "../../src/store/driver/wrap.ts";
@@ -14,12 +13,13 @@ import type { ByteStream } from "../../src/base/ports/network.ts";
 import { ServiceConnection } from "../../src/store/service/connection.ts";
 import { FairScheduler } from "../../src/store/service/fair-scheduler.ts";
 import { FrameReader, FrameWriter } from "../../src/wire/native/framing.ts";
-import type { ClientMessage, ServerMessage } from "../../src/wire/native/messages.ts";
 import {
   clientCodec,
   MAGIC,
   REPLY_FRAME_BYTES_MAX,
   serverCodec,
+  type ClientMessage,
+  type ServerMessage,
 } from "../../src/wire/native/messages.ts";
 import { flushNetwork, memoryDriver } from "./cut-network.ts";
 

@@ -14,19 +14,16 @@ import {
 } from "node:fs";
 import { connect as connectHttp2 } from "node:http2";
 import { get as httpsGet } from "node:https";
-import type { Socket } from "node:net";
-import { connect as connectTcp } from "node:net";
+import { connect as connectTcp, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
-import type { ConnectOptions } from "../../src/sdk/index.ts";
-import { connect } from "../../src/sdk/index.ts";
+import { connect, type ConnectOptions } from "../../src/sdk/index.ts";
 import type { Quorate } from "../../src/sdk/quorate.ts";
-import type { RunningServer, ServerOptions } from "../../src/server/index.ts";
-import { startServer } from "../../src/server/index.ts";
+import { startServer, type RunningServer, type ServerOptions } from "../../src/server/index.ts";
 import { until } from "../support/until.ts";
 import { Authority, noOpenssl } from "./authority.ts";
 

@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../support/properties.ts";
-import { hashKey, murmur3 } from "../../src/structures/hash.ts";
-import type { Hash } from "../../src/structures/hash.ts";
+import { hashKey, murmur3, type Hash } from "../../src/structures/hash.ts";
 import { bloomFilter } from "../../src/structures/suppression/bloom.ts";
 import { assertNear, check, names } from "./samples.ts";
 

@@ -15,9 +15,10 @@ import {
   ulid,
   uuidv7,
   vectorClock,
+  policy,
+  type DottedState,
+  type Vector,
 } from "../../src/sdk/structures/index.ts";
-import type { DottedState, Vector } from "../../src/sdk/structures/index.ts";
-import { policy } from "../../src/sdk/structures/index.ts";
 import { createHybridClock } from "../../src/structures/ordering/hybrid.ts";
 import { nextUlid, nextUuidV7 } from "../../src/structures/ordering/ids.ts";
 import { createIntervalClock } from "../../src/structures/ordering/interval.ts";

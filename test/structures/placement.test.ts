@@ -4,8 +4,7 @@ import { fc } from "../support/properties.ts";
 import { jump, jumpHash } from "../../src/structures/assignment/jump.ts";
 import type { Placement } from "../../src/structures/assignment/nodes.ts";
 import { rendezvousHash } from "../../src/structures/assignment/rendezvous.ts";
-import { boundedLoadRing, hashRing } from "../../src/structures/assignment/ring.ts";
-import type { NodeLoad } from "../../src/structures/assignment/ring.ts";
+import { boundedLoadRing, hashRing, type NodeLoad } from "../../src/structures/assignment/ring.ts";
 import { hashKey, mix } from "../../src/structures/hash.ts";
 import { assertNear, check, mean, names, tally } from "./samples.ts";
 

@@ -2,11 +2,9 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { getEventListeners } from "node:events";
 import { after, test } from "node:test";
-import { fail, QuorateError } from "../../src/base/errors.ts";
-import type { ErrorCode } from "../../src/base/errors.ts";
+import { fail, QuorateError, type ErrorCode } from "../../src/base/errors.ts";
 import { fc } from "../support/properties.ts";
-import { policy } from "../../src/sdk/structures/index.ts";
-import type { Policy, PolicyOptions } from "../../src/sdk/structures/index.ts";
+import { policy, type Policy, type PolicyOptions } from "../../src/sdk/structures/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { assertNear, check, distributions } from "./samples.ts";
 

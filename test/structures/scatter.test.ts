@@ -2,8 +2,12 @@ import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import { after, test } from "node:test";
 import { fail, QuorateError } from "../../src/base/errors.ts";
-import { policy, scatter } from "../../src/sdk/structures/index.ts";
-import type { PolicyOptions, ScatterReplica } from "../../src/sdk/structures/index.ts";
+import {
+  policy,
+  scatter,
+  type PolicyOptions,
+  type ScatterReplica,
+} from "../../src/sdk/structures/index.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { assertAsync, fc } from "../support/properties.ts";
 

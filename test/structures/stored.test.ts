@@ -4,17 +4,20 @@ import { intCodec, numberCodec } from "../../src/base/codec.ts";
 import { crc32cOf } from "../../src/base/crc32c.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import { fc } from "../support/properties.ts";
-import { countMinSketch, ddSketch, hyperLogLog, topK } from "../../src/sdk/structures/index.ts";
 import {
+  countMinSketch,
+  ddSketch,
+  hyperLogLog,
+  topK,
   boundedLoadRing,
   hashRing,
   jumpHash,
   rendezvousHash,
+  policy,
+  bloomFilter,
 } from "../../src/sdk/structures/index.ts";
 import * as crdts from "../../src/sdk/structures/convergence.ts";
 import * as ordering from "../../src/sdk/structures/ordering.ts";
-import { policy } from "../../src/sdk/structures/index.ts";
-import { bloomFilter } from "../../src/sdk/structures/index.ts";
 import { LwwRegister } from "../../src/structures/convergence/registers.ts";
 import { store } from "../../src/structures/stored.ts";
 import { check, names } from "./samples.ts";

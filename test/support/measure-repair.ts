@@ -3,8 +3,11 @@ import { assert, must } from "../../src/base/assert.ts";
 import { fromArray, toArray, utf8 } from "../../src/base/bytes.ts";
 import type { Service } from "../../src/mesh/peers.ts";
 import { MerkleTree } from "../../src/mesh/anti-entropy/merkle-tree.ts";
-import type { Reconcilable } from "../../src/mesh/anti-entropy/reconcile.ts";
-import { reconcile, serveReconcile } from "../../src/mesh/anti-entropy/reconcile.ts";
+import {
+  reconcile,
+  serveReconcile,
+  type Reconcilable,
+} from "../../src/mesh/anti-entropy/reconcile.ts";
 
 export interface RepairCost {
   readonly keys: number;

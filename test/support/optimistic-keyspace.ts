@@ -8,11 +8,9 @@
 import { fail } from "../../src/base/errors.ts";
 import type { CallOptions, Keyspace } from "../../src/contract/keyspace.ts";
 import type { Request, ResponseOf } from "../../src/contract/requests.ts";
-import type { Evaluate } from "../../src/backends/optimistic/pump.ts";
-import { optimistic } from "../../src/backends/optimistic/pump.ts";
+import { optimistic, type Evaluate } from "../../src/backends/optimistic/pump.ts";
 import { keyspaceTime } from "./keyspace-time.ts";
-import type { Clock } from "../../src/base/ports/clock.ts";
-import { sleep } from "../../src/base/ports/clock.ts";
+import { sleep, type Clock } from "../../src/base/ports/clock.ts";
 import type { Entropy } from "../../src/base/ports/entropy.ts";
 
 export interface OptimisticKeyspaceOptions {

@@ -11,10 +11,8 @@
  * Cost: one round trip per call. Concurrent calls share a round trip. For procedures, see
  * `executor/runner.ts`.
  */
-import type { Failure } from "../../base/errors.ts";
-import { asFailure, failure, QuorateError } from "../../base/errors.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { idle, sleep } from "../../base/ports/clock.ts";
+import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
+import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply, changesState, closedError } from "../../contract/await-reply.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
@@ -26,15 +24,12 @@ import type * as contract from "../../contract/requests.ts";
 import { requestBytes, validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import type { Runner } from "../executor/runner.ts";
-import type { Executed, Reader, Result } from "./commands.ts";
-import { addPage, Command } from "./commands.ts";
+import { addPage, Command, type Executed, type Reader, type Result } from "./commands.ts";
 import type { Dialect, Faults } from "./dialect.ts";
 import type { Dialer } from "./dialer.ts";
-import type { Entry, LaneOptions } from "./lane.ts";
-import { Lane } from "./lane.ts";
+import { Lane, type Entry, type LaneOptions } from "./lane.ts";
 import { type MoveLink, performMove } from "./moves.ts";
-import type { Notice } from "./notices.ts";
-import { parseNotice } from "./notices.ts";
+import { parseNotice, type Notice } from "./notices.ts";
 import { isPaged, readPaged } from "./paged-range.ts";
 import { addRequest, NO_CLUSTER } from "./requests.ts";
 import { StoreTime } from "./store-time.ts";

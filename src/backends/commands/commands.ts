@@ -9,15 +9,12 @@
  *
  * Consecutive single-key reads share one step. So do consecutive single-key writes.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { printable } from "../../base/bytes.ts";
-import type { Failure } from "../../base/errors.ts";
-import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { printable, type Bytes } from "../../base/bytes.ts";
+import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { checkRevision, selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { keyNotFound, keyTooLong, leaseNotFound } from "../../contract/validate.ts";
-import type { Dialect, Row } from "./dialect.ts";
-import { bounds, DELETED_MAX, keyValue } from "./dialect.ts";
+import { bounds, DELETED_MAX, keyValue, type Dialect, type Row } from "./dialect.ts";
 import type { Page } from "./paged-range.ts";
 
 /**

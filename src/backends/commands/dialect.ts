@@ -1,9 +1,7 @@
 /** What differs between the servers that execute commands: their encoding, limits and errors. */
-import type { Bytes } from "../../base/bytes.ts";
-import { after } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import type { Failure, Outcome } from "../../base/errors.ts";
-import type { KeyValue } from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
+import { OPEN_END, type KeyValue } from "../../contract/requests.ts";
 
 /** The maximum number of keys that one range deletion may remove. */
 export const DELETED_MAX = 10_000;

@@ -1,6 +1,5 @@
 /** Writes bytes as ASCII text, in PostgreSQL's `escape` format. */
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray } from "../../base/bytes.ts";
+import { fromArray, type Bytes } from "../../base/bytes.ts";
 
 const NEEDS_ESCAPE = /[^ -[\]-~]/;
 /** The text for each byte. */

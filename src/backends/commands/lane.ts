@@ -16,8 +16,7 @@ import { Backoff } from "../../base/ports/backoff.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Command, Result } from "./commands.ts";
-import type { Faults } from "./dialect.ts";
-import { SILENCE_MS, hasNotRun } from "./dialect.ts";
+import { SILENCE_MS, hasNotRun, type Faults } from "./dialect.ts";
 
 const COMMANDS_MAX = 256;
 /** No more commands are added to a batch once its keys and values reach this size. */

@@ -10,8 +10,15 @@ import { QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { awaitReply, type CallState } from "../../contract/await-reply.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
-import type { MoveChange, MoveRequest, MoveResponse, MoveState } from "../../contract/move.ts";
-import { requireOlder, stateAfter, targetHasData } from "../../contract/move.ts";
+import {
+  requireOlder,
+  stateAfter,
+  targetHasData,
+  type MoveChange,
+  type MoveRequest,
+  type MoveResponse,
+  type MoveState,
+} from "../../contract/move.ts";
 import type { Reply } from "../../contract/requests.ts";
 import { keyTooLong } from "../../contract/validate.ts";
 import type { ClientOptions } from "./client.ts";

@@ -4,8 +4,7 @@ import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { Write } from "../executor/port.ts";
-import type { Notice } from "./notices.ts";
-import { decodeNotice, summarize } from "./notices.ts";
+import { decodeNotice, summarize, type Notice } from "./notices.ts";
 
 /** PostgreSQL refuses a payload of this size. */
 const PAYLOAD_BYTES = 8_000;

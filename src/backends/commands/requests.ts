@@ -1,13 +1,10 @@
 /** Translates each Keyspace request into a command, and the command's result into a response. */
 import type { Bytes } from "../../base/bytes.ts";
-import { fail, failure } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { fail, failure, type Failure } from "../../base/errors.ts";
 import type * as contract from "../../contract/requests.ts";
 import { leaseNotFound } from "../../contract/validate.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
-import type { Command, Reader } from "./commands.ts";
-import { addTxn, int64 } from "./commands.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
+import { addTxn, int64, type Command, type Reader } from "./commands.ts";
 
 const EVERY_KEY = "*" as Bytes;
 

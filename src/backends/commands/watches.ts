@@ -11,20 +11,15 @@
  * changed keys, only puts whose values a watch wants need that read. If it names ranges of keys, only
  * the watches that overlap them do. Watches of single keys share one scan of the history.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after as following, EMPTY } from "../../base/bytes.ts";
-import type { Failure } from "../../base/errors.ts";
-import { asFailure } from "../../base/errors.ts";
+import { after as following, EMPTY, type Bytes } from "../../base/bytes.ts";
+import { asFailure, type Failure } from "../../base/errors.ts";
 import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Executed } from "./commands.ts";
-import { Command, int64 } from "./commands.ts";
-import type { Dialect, Row } from "./dialect.ts";
-import { bounds, keyValue } from "./dialect.ts";
-import type { Notice, Noticed } from "./notices.ts";
-import { decodeNotice } from "./notices.ts";
+import { Command, int64, type Executed } from "./commands.ts";
+import { bounds, keyValue, type Dialect, type Row } from "./dialect.ts";
+import { decodeNotice, type Notice, type Noticed } from "./notices.ts";
 
 /**
  * The number of recent revisions whose notifications are cached. The cache helps because a new

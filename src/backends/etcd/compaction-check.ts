@@ -3,8 +3,7 @@
  * even if it holds few keys. etcd does not report its settings, so this looks at the effect.
  */
 import { QuorateError } from "../../base/errors.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { sleep } from "../../base/ports/clock.ts";
+import { sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 

@@ -1,6 +1,5 @@
 /** Converts Keyspace requests to etcd messages, and etcd messages to Keyspace responses. */
-import type { Bytes } from "../../base/bytes.ts";
-import { EMPTY } from "../../base/bytes.ts";
+import { EMPTY, type Bytes } from "../../base/bytes.ts";
 import type * as contract from "../../contract/requests.ts";
 import type * as etcd from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";

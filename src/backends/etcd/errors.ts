@@ -4,8 +4,7 @@
  *
  * Source: etcd `api/v3rpc/rpctypes/error.go`.
  */
-import type { ErrorCode, Failure } from "../../base/errors.ts";
-import { fail, failure } from "../../base/errors.ts";
+import { fail, failure, type ErrorCode, type Failure } from "../../base/errors.ts";
 import type { GrpcStatus } from "../../base/ports/grpc.ts";
 
 const BY_MESSAGE: readonly (readonly [RegExp, ErrorCode, string])[] = [

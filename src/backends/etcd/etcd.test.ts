@@ -9,10 +9,8 @@ import type { Keyspace } from "../../contract/keyspace.ts";
 import { procedure } from "../../contract/procedure.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
-import type { GrpcClient } from "../../base/ports/grpc.ts";
-import { GrpcStatus } from "../../base/ports/grpc.ts";
-import type { WatchCreateRequest } from "../../wire/etcd/messages.ts";
-import { METHODS } from "../../wire/etcd/messages.ts";
+import { GrpcStatus, type GrpcClient } from "../../base/ports/grpc.ts";
+import { METHODS, type WatchCreateRequest } from "../../wire/etcd/messages.ts";
 import { openEtcd } from "./etcd.ts";
 
 /**

@@ -14,8 +14,7 @@
  *
  * Not supported: request deduplication, and alarm kinds that etcd does not have.
  */
-import { asFailure, fail, QuorateError } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { asFailure, fail, QuorateError, type Failure } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
@@ -27,22 +26,24 @@ import type {
 import type { Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { idle, sleep } from "../../base/ports/clock.ts";
+import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import type { Empty, LeaseId, LeaseKeepAliveResponse, Method } from "../../wire/etcd/messages.ts";
-import { METHODS } from "../../wire/etcd/messages.ts";
+import {
+  METHODS,
+  type Empty,
+  type LeaseId,
+  type LeaseKeepAliveResponse,
+  type Method,
+} from "../../wire/etcd/messages.ts";
 import type { Init } from "../../wire/protobuf.ts";
-import type { Evaluate } from "../optimistic/pump.ts";
-import { optimistic } from "../optimistic/pump.ts";
+import { optimistic, type Evaluate } from "../optimistic/pump.ts";
 import { changesState, awaitReply, closedError, connectStep } from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import * as convert from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
-import { GrpcStatus } from "../../base/ports/grpc.ts";
-import type { GrpcClient } from "../../base/ports/grpc.ts";
+import { GrpcStatus, type GrpcClient } from "../../base/ports/grpc.ts";
 import { CLOSED_KEY, Gate } from "./gate.ts";
 import { performMove, type Send } from "./moves.ts";
 import { readTokenBase } from "./token-base.ts";

@@ -12,8 +12,7 @@
  *
  * Cost: one of the 128 compares of a transaction, and one more round trip for a lease.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { text, utf8 } from "../../base/bytes.ts";
+import { text, utf8, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { GrpcStatus } from "../../base/ports/grpc.ts";
 import { changesState } from "../../contract/await-reply.ts";

@@ -4,8 +4,7 @@
  * A fencing token is the base plus a revision. The base is a timestamp, so a new store issues
  * higher tokens than an older store did.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { utf8 } from "../../base/bytes.ts";
+import { utf8, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";

@@ -7,15 +7,13 @@
  *   skips the events already delivered.
  * - I2 While the sink is full, the stream is paused. Flow control then slows etcd down.
  */
-import { asFailure, failure } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { asFailure, failure, type Failure } from "../../base/errors.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
-import type { WatchResponse } from "../../wire/etcd/messages.ts";
-import { METHODS } from "../../wire/etcd/messages.ts";
+import { METHODS, type WatchResponse } from "../../wire/etcd/messages.ts";
 import { batchEvents, revisionOf, watchCreate } from "./convert.ts";
 import { failureOf, decodeReply } from "./errors.ts";
 import type { GrpcStream, GrpcStatus, GrpcClient } from "../../base/ports/grpc.ts";

@@ -8,17 +8,18 @@
  *   on, so that one round trip can fetch or confirm all misses.
  * - I4 `end` restores the mirror.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after } from "../../base/bytes.ts";
-import { fail, failure, QuorateError } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
+import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { withKeyPrefix } from "../../contract/deadline.ts";
 import { decodeData } from "../../contract/json-data.ts";
-import type { Procedure, TxRangeOptions } from "../../contract/procedure.ts";
-import { READ_BYTES_MAX } from "../../contract/procedure.ts";
-import type { ReadSource, Write as TxWrite } from "../../contract/procedure-tx.ts";
-import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
+import { READ_BYTES_MAX, type Procedure, type TxRangeOptions } from "../../contract/procedure.ts";
+import {
+  ProcedureTx,
+  thrownBy,
+  type ReadSource,
+  type Write as TxWrite,
+} from "../../contract/procedure-tx.ts";
 import { QuotaTx } from "../../contract/quota-tx.ts";
 import type { KeyValue, Reply } from "../../contract/requests.ts";
 import { keyTooLong, leaseNotFound } from "../../contract/validate.ts";

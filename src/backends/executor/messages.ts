@@ -4,13 +4,11 @@
  * Invariant: a message is sent once. Its calls go into another message only after the backend has
  * refused it or it was withdrawn. So a call takes effect at most once.
  */
-import { asFailure, failure } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { asFailure, failure, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle } from "../../base/ports/clock.ts";
 import type { OwnCall } from "./calls.ts";
-import type { Message } from "./port.ts";
-import { Interrupted } from "./port.ts";
+import { Interrupted, type Message } from "./port.ts";
 import type { RunnerOptions } from "./runner.ts";
 
 /** These pauses can be short, because the backend limits its own connection attempts. */

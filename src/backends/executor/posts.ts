@@ -9,11 +9,9 @@
  * Cost: one round trip and one notification. A large answer takes another round trip.
  */
 import type { Cancel } from "../../base/ports/clock.ts";
-import type { OwnCall } from "./calls.ts";
-import { decodeAnswer, encodeCalls } from "./calls.ts";
+import { decodeAnswer, encodeCalls, type OwnCall } from "./calls.ts";
 import type { Messages } from "./messages.ts";
-import type { Post } from "./port.ts";
-import { Interrupted } from "./port.ts";
+import { Interrupted, type Post } from "./port.ts";
 import type { Role } from "./role.ts";
 import type { RunnerOptions } from "./runner.ts";
 

@@ -2,11 +2,9 @@
  * Chooses the scans that fetch an evaluation's misses. They fetch more than was asked for, so that
  * later calls find the neighbouring keys in the mirror.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
-import type { Read } from "./evaluation.ts";
-import { nameOf } from "./evaluation.ts";
+import { nameOf, type Read } from "./evaluation.ts";
 import type { Page, Scan } from "./port.ts";
 
 const EXTRA_KEYS_MIN = 4;

@@ -19,14 +19,20 @@
 import { asFailure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
-import type { Call, OwnCall } from "./calls.ts";
-import { decodeCalls, encodeAnswer } from "./calls.ts";
-import type { Outcome, Read } from "./evaluation.ts";
-import { Evaluation } from "./evaluation.ts";
+import { decodeCalls, encodeAnswer, type Call, type OwnCall } from "./calls.ts";
+import { Evaluation, type Outcome, type Read } from "./evaluation.ts";
 import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
-import type { Link, Post, Round, Snapshot, SyncRequest, Verdict, Write } from "./port.ts";
-import { Interrupted } from "./port.ts";
+import {
+  Interrupted,
+  type Link,
+  type Post,
+  type Round,
+  type Snapshot,
+  type SyncRequest,
+  type Verdict,
+  type Write,
+} from "./port.ts";
 import { canPost } from "./posts.ts";
 import { scansFor } from "./read-ahead.ts";
 import type { Role } from "./role.ts";

@@ -12,24 +12,19 @@
  * - I3 An executor without work does not keep the process alive.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { asFailure } from "../../base/errors.ts";
-import type { Failure, QuorateError } from "../../base/errors.ts";
+import { asFailure, type Failure, type QuorateError } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { idle } from "../../base/ports/clock.ts";
+import { idle, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply } from "../../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
-import type { ProcedureResult, RunOptions } from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
+import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
-import type { ExecutorBackend, Post } from "./port.ts";
-import { Interrupted } from "./port.ts";
+import { Interrupted, type ExecutorBackend, type Post } from "./port.ts";
 import { canPost, Posts } from "./posts.ts";
-import type { RolePolicy } from "./role.ts";
-import { Role } from "./role.ts";
+import { Role, type RolePolicy } from "./role.ts";
 import { Rounds } from "./rounds.ts";
 
 /** The maximum number of this client's calls in one message. */

@@ -6,10 +6,8 @@
  *   says that a gateway refused the request.
  * - I2 No message quotes a response that is not the handler's. A proxy may echo the credentials.
  */
-import type { ErrorCode, Failure } from "../../base/errors.ts";
-import { ERROR_CODES, failure } from "../../base/errors.ts";
-import type { HttpResponse } from "../../base/ports/http.ts";
-import { HttpFault } from "../../base/ports/http.ts";
+import { ERROR_CODES, failure, type ErrorCode, type Failure } from "../../base/errors.ts";
+import { HttpFault, type HttpResponse } from "../../base/ports/http.ts";
 
 const PROBLEM_BYTES_MAX = 65_536;
 const CHECK_PATH = "Check the address, the handler's base path, and the proxies in between.";

@@ -10,16 +10,15 @@
  *
  * Cost: one round trip per call, plus one to connect.
  */
-import type { Failure } from "../../base/errors.ts";
 import { Limiter } from "../../base/limiter.ts";
-import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import type { CallState } from "../../contract/await-reply.ts";
 import {
   awaitReply,
   changesState,
   connectAbortedError,
   closedError,
+  type CallState,
 } from "../../contract/await-reply.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
@@ -31,8 +30,7 @@ import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { BODY_BYTES_MAX, CALL_MS_MAX, encodeBody } from "../../wire/http/messages.ts";
 import { brokenRequest } from "./errors.ts";
-import type { LinkOptions, Received } from "./link.ts";
-import { Link } from "./link.ts";
+import { Link, type LinkOptions, type Received } from "./link.ts";
 import { HttpWatch } from "./watch.ts";
 
 export interface HttpOptions extends LinkOptions {

@@ -7,17 +7,19 @@
  * - I2 Callers share only plain data, never a timer or a promise. An edge runtime may drop a caller
  *   at any moment, together with its timers.
  */
-import type { Failure } from "../../base/errors.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { QuorateError, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { sleep } from "../../base/ports/clock.ts";
+import { sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { HttpPost } from "../../base/ports/http.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import type { WireState } from "../../contract/keyspace.ts";
-import type { ServerMessage } from "../../wire/http/messages.ts";
-import { decodeEvents, encodeBody, EVENT_STREAM } from "../../wire/http/messages.ts";
+import {
+  decodeEvents,
+  encodeBody,
+  EVENT_STREAM,
+  type ServerMessage,
+} from "../../wire/http/messages.ts";
 import { brokenRequest, unexpectedResponse } from "./errors.ts";
 
 const HELLO_MS = 5_000;

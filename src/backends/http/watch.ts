@@ -2,13 +2,11 @@
  * One watch of the HTTP backend. It is a series of requests, each of which starts at the first
  * revision that has not been delivered. The route never splits a revision, so none is repeated.
  */
-import { failure } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { closedError } from "../../contract/await-reply.ts";
-import type { WatchRequest } from "../../contract/keyspace.ts";
-import { hasMissedEvents } from "../../contract/keyspace.ts";
+import { hasMissedEvents, type WatchRequest } from "../../contract/keyspace.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import { encodeBody, PING_MS } from "../../wire/http/messages.ts";
 import type { Link, LinkOptions, Received } from "./link.ts";

@@ -14,17 +14,14 @@
  * - I4 The numbers of conditions, reads and writes stay within etcd's limit per transaction.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { fail } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { fail, type Failure } from "../../base/errors.ts";
 import { withKeyPrefix } from "../../contract/deadline.ts";
 import { decodeData } from "../../contract/json-data.ts";
 import type { CommitRevision, Procedure } from "../../contract/procedure.ts";
 import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
-import type { ReadSource, Write } from "../../contract/procedure-tx.ts";
-import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
+import { ProcedureTx, thrownBy, type ReadSource, type Write } from "../../contract/procedure-tx.ts";
 import { OPERATIONS_MAX } from "../../contract/validate.ts";
-import type { ReadResult, Read } from "./reads.ts";
 import {
   readConditions,
   isTruncated,
@@ -33,6 +30,8 @@ import {
   readName,
   writesWithin,
   applyPut,
+  type ReadResult,
+  type Read,
 } from "./reads.ts";
 
 /**

@@ -7,8 +7,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { ReadCache } from "./batch.ts";
-import type { Read } from "./reads.ts";
-import { readName } from "./reads.ts";
+import { readName, type Read } from "./reads.ts";
 
 const KEYS_MAX = 1_024;
 

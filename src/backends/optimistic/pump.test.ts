@@ -4,20 +4,22 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import type { Bytes } from "../../base/bytes.ts";
-import { utf8 } from "../../base/bytes.ts";
+import { utf8, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
-import { procedure } from "../../contract/procedure.ts";
-import type { CommitRevision, Procedure, Tx } from "../../contract/procedure.ts";
-import { procedureSet } from "../../contract/procedure.ts";
+import {
+  procedure,
+  procedureSet,
+  type CommitRevision,
+  type Procedure,
+  type Tx,
+} from "../../contract/procedure.ts";
 import type { Request } from "../../contract/requests.ts";
 import { openDriver } from "../../store/driver/driver.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import { embeddedKeyspace, MEMORY_GUARANTEE } from "../embedded/embedded.ts";
-import { optimistic } from "./pump.ts";
-import type { Evaluate } from "./pump.ts";
+import { optimistic, type Evaluate } from "./pump.ts";
 
 type Step = (request: Request) => Promise<void> | void;
 

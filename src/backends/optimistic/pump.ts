@@ -23,17 +23,16 @@
  * 1984).
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { asFailure, failure, QuorateError } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { encodeArgs, decodeData } from "../../contract/json-data.ts";
-import type {
-  CallOptions,
-  Keyspace,
-  ProcedureResult,
-  RunOptions,
+import {
+  TIMEOUT_MS,
+  type CallOptions,
+  type Keyspace,
+  type ProcedureResult,
+  type RunOptions,
 } from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, TxnOperation, TxnRequest, TxnResponse } from "../../contract/requests.ts";
 import type { Write } from "../../contract/procedure-tx.ts";
@@ -41,13 +40,17 @@ import { OPERATIONS_MAX } from "../../contract/validate.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import { awaitReply } from "../../contract/await-reply.ts";
-import type { CallState } from "../../contract/await-reply.ts";
-import type { Call, Evaluation, Outcome, ReadCache } from "./batch.ts";
-import { conditionsOf, evaluate } from "./batch.ts";
+import { awaitReply, type CallState } from "../../contract/await-reply.ts";
+import {
+  conditionsOf,
+  evaluate,
+  type Call,
+  type Evaluation,
+  type Outcome,
+  type ReadCache,
+} from "./batch.ts";
 import { LeasedKeys } from "./leased-keys.ts";
-import type { ReadResult, Read } from "./reads.ts";
-import { applyWrites, readName, rangeFor } from "./reads.ts";
+import { applyWrites, readName, rangeFor, type ReadResult, type Read } from "./reads.ts";
 
 /** A call fails with CONTENTION after this many conflicts. */
 const CONFLICTS_MAX = 64;

@@ -13,8 +13,7 @@
 import type { Clock } from "../../base/ports/clock.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../../base/ports/sql.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
-import type { Dialer } from "../commands/dialer.ts";
-import { withTimeout } from "../commands/dialer.ts";
+import { withTimeout, type Dialer } from "../commands/dialer.ts";
 import { isCancelled, isTransient } from "./errors.ts";
 
 const CONNECT_MS = 10_000;

@@ -3,8 +3,7 @@
  *
  * Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
  */
-import type { ErrorCode, Failure, Outcome } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
+import { failure, type ErrorCode, type Failure, type Outcome } from "../../base/errors.ts";
 import { movedFailure, type MovePhase } from "../../contract/move.ts";
 import type { Faults } from "../commands/dialect.ts";
 import { reasonOf } from "../commands/dialer.ts";

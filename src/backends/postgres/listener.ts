@@ -13,8 +13,7 @@
  * - I5 Only the payloads of trusted senders are passed on. See `senders.ts`.
  */
 import { Backoff } from "../../base/ports/backoff.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { idle, sleep } from "../../base/ports/clock.ts";
+import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { SqlConnect } from "../../base/ports/sql.ts";
 import { Connection } from "./connection.ts";

@@ -6,21 +6,17 @@
  * - I1 Each socket says `hello` before its first request, so that a new server is noticed first.
  * - I2 A request is sent again only after a reply which proves that it has not run.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { isAscii, toArray } from "../../base/bytes.ts";
+import { isAscii, toArray, type Bytes } from "../../base/bytes.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { RedisConnect, RedisConnection, RedisReply } from "../../base/ports/redis.ts";
 import type { Reply } from "../commands/client.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
-import type { Dialer } from "../commands/dialer.ts";
-import { withTimeout } from "../commands/dialer.ts";
+import { withTimeout, type Dialer } from "../commands/dialer.ts";
 import { parseNotice } from "../commands/notices.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { codeOf, isTransient, Postponed } from "./errors.ts";
-import type { Variant } from "./lua/script.ts";
-import { BODY, HEADERS } from "./lua/script.ts";
+import { BODY, HEADERS, type Variant } from "./lua/script.ts";
 import { KEY_NAMES } from "./lua/state.ts";
 import { bytesOf } from "./replies.ts";
 

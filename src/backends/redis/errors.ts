@@ -1,6 +1,11 @@
 /** Maps the errors of Redis and of the script to Quorate errors. */
-import type { ErrorCode, Failure, Outcome } from "../../base/errors.ts";
-import { failure, QuorateError } from "../../base/errors.ts";
+import {
+  failure,
+  QuorateError,
+  type ErrorCode,
+  type Failure,
+  type Outcome,
+} from "../../base/errors.ts";
 import { RedisError } from "../../base/ports/redis.ts";
 import { movedFailure, type MovePhase } from "../../contract/move.ts";
 import type { Faults } from "../commands/dialect.ts";

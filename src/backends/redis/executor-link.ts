@@ -1,7 +1,6 @@
 /** Implements `executor/port.ts` with the operations of `lua/rounds.ts` and `lua/callers.ts`. */
 import { must } from "../../base/assert.ts";
-import type { Bytes } from "../../base/bytes.ts";
-import { utf8 } from "../../base/bytes.ts";
+import { utf8, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { RedisReply } from "../../base/ports/redis.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -18,8 +17,7 @@ import type { Connection, Request } from "./connection.ts";
 import { failureOf, isCancelled, isTransient, noRoom } from "./errors.ts";
 import { Independence } from "./independence.ts";
 import { EMPTY_READ } from "./messages.ts";
-import type { List } from "./replies.ts";
-import { bytesOf, DIALECT, mapPairs, rowOf } from "./replies.ts";
+import { bytesOf, DIALECT, mapPairs, rowOf, type List } from "./replies.ts";
 
 interface LinkOptions {
   readonly label: string;

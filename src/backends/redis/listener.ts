@@ -11,8 +11,7 @@
  */
 import { fromArray, utf8 } from "../../base/bytes.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { idle, sleep } from "../../base/ports/clock.ts";
+import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { RedisConnect, RedisConnection } from "../../base/ports/redis.ts";
 import type { Subscriber } from "../commands/client.ts";

@@ -1,6 +1,5 @@
 /** Sends the batches of the lanes: plain reads and plain commits. */
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { RedisReply } from "../../base/ports/redis.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
 import type { Entry, Results, Send } from "../commands/lane.ts";
@@ -8,8 +7,7 @@ import type { StoreTime } from "../commands/store-time.ts";
 import type { Capacity } from "./capacity.ts";
 import type { CommitLock } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
-import type { List } from "./replies.ts";
-import { resultOf } from "./replies.ts";
+import { resultOf, type List } from "./replies.ts";
 
 /** These steps change no key, so they need not wait for the commit lock. */
 const LEASE_STEPS: ReadonlySet<unknown> = new Set(["grant", "renew"]);

@@ -1,8 +1,6 @@
 /** Decodes the results of the script (`lua/commands.ts`) for `commands/commands.ts`. */
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray, text } from "../../base/bytes.ts";
-import type { Failure } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
+import { fromArray, text, type Bytes } from "../../base/bytes.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import type { RedisReply } from "../../base/ports/redis.ts";
 import type { Command, Result } from "../commands/commands.ts";
 import type { Dialect, Row } from "../commands/dialect.ts";

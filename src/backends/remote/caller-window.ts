@@ -9,8 +9,7 @@
  */
 import type { Failure } from "../../base/errors.ts";
 import type { CallerStamp } from "../../contract/requests.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 
 /**
  * A deduplication identity. Issues sequence numbers and tracks the lowest one that still awaits a

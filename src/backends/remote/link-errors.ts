@@ -1,8 +1,6 @@
 /** Errors for connections to a server. Each names the address, the cause and a remedy. */
-import { fail, QuorateError } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
-import type { Address } from "../../base/ports/network.ts";
-import { addressText } from "../../base/ports/network.ts";
+import { fail, QuorateError, type Failure } from "../../base/errors.ts";
+import { addressText, type Address } from "../../base/ports/network.ts";
 import { PROTOCOL } from "../../wire/native/messages.ts";
 
 export function wrongProtocolError(address: Address, error: unknown): QuorateError {

@@ -18,16 +18,14 @@
  * - I8 Once a login has worked, a refused login is treated as a lost connection.
  */
 import { toArray } from "../../base/bytes.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { QuorateError, type Failure } from "../../base/errors.ts";
 import type { WireState } from "../../contract/keyspace.ts";
-import type { Failure } from "../../base/errors.ts";
 import type { Reply, Request } from "../../contract/requests.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import type { Address, ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { FrameReader, FrameWriter } from "../../wire/native/framing.ts";
-import type { ClientMessage, ServerMessage } from "../../wire/native/messages.ts";
 import {
   CLIENT_VERSION,
   clientCodec,
@@ -35,6 +33,8 @@ import {
   REPLY_FRAME_BYTES_MAX,
   REQUEST_FRAME_BYTES_MAX,
   serverCodec,
+  type ClientMessage,
+  type ServerMessage,
 } from "../../wire/native/messages.ts";
 import { connectAbortedError } from "../../contract/await-reply.ts";
 import { Endpoints } from "./endpoints.ts";

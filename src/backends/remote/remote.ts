@@ -20,35 +20,39 @@
  *
  * Source for I1: Lee et al., RIFL (SOSP 2015).
  */
-import { fail, failure } from "../../base/errors.ts";
+import { fail, failure, type Failure, type QuorateError } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
-import type { Failure, QuorateError } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
-import type {
-  CallOptions,
-  Keyspace,
-  ProcedureResult,
-  RunOptions,
-  WireState,
+import {
+  TIMEOUT_MS,
+  type CallOptions,
+  type Keyspace,
+  type ProcedureResult,
+  type RunOptions,
+  type WireState,
 } from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Reply, Request, ResponseOf, RunResponse } from "../../contract/requests.ts";
 import { encodeArgs, decodeData } from "../../contract/json-data.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Address, Network } from "../../base/ports/network.ts";
-import { changesState, awaitReply, closedError } from "../../contract/await-reply.ts";
-import type { CallState } from "../../contract/await-reply.ts";
+import {
+  changesState,
+  awaitReply,
+  closedError,
+  type CallState,
+} from "../../contract/await-reply.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
 import { encodingError } from "../../wire/native/framing.ts";
-import type { ClientMessage, RequestTiming } from "../../wire/native/messages.ts";
-import { REQUEST_FRAME_BYTES_MAX } from "../../wire/native/messages.ts";
-import { CallerWindow, toWireStamp } from "./caller-window.ts";
-import type { Stamp } from "./caller-window.ts";
+import {
+  REQUEST_FRAME_BYTES_MAX,
+  type ClientMessage,
+  type RequestTiming,
+} from "../../wire/native/messages.ts";
+import { CallerWindow, toWireStamp, type Stamp } from "./caller-window.ts";
 import { FollowerReads } from "./follower-reads.ts";
-import type { SendResult } from "./link.ts";
-import { Link } from "./link.ts";
+import { Link, type SendResult } from "./link.ts";
 import { RemoteWatches } from "./watches.ts";
 
 /** The maximum number of pending requests. Further calls fail with OVERLOADED. */

@@ -7,13 +7,11 @@
  * - I2 One poll runs at a time. It keeps the process alive only while it reads.
  */
 import type { Failure } from "../../base/errors.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { idle, sleep } from "../../base/ports/clock.ts";
+import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { checkRevision } from "../../contract/range.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
-import type { Rows } from "./rows.ts";
-import { covers } from "./rows.ts";
+import { covers, type Rows } from "./rows.ts";
 
 const PAUSE_MS_MIN = 5;
 const PAUSE_MS_MAX = 100;

@@ -10,8 +10,7 @@
  */
 import { asFailure, failure, QuorateError } from "../../base/errors.ts";
 import { Limiter } from "../../base/limiter.ts";
-import type { Clock } from "../../base/ports/clock.ts";
-import { idle, sleep } from "../../base/ports/clock.ts";
+import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply, changesState, closedError } from "../../contract/await-reply.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
@@ -25,8 +24,7 @@ import type {
 import type { Command, Reply, Request, ResponseOf } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
-import type { Evaluate } from "../optimistic/pump.ts";
-import { optimistic } from "../optimistic/pump.ts";
+import { optimistic, type Evaluate } from "../optimistic/pump.ts";
 import { Feed } from "./feed.ts";
 import type { Storage } from "./port.ts";
 import { execute, expireLease, overdueLeases } from "./requests.ts";

@@ -6,10 +6,8 @@
  */
 import { EMPTY, utf8 } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
-import type { Failure } from "../../base/errors.ts";
-import { fail, QuorateError } from "../../base/errors.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
+import { fail, QuorateError, type Failure } from "../../base/errors.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import { checkRevision, selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";

@@ -15,8 +15,7 @@
  * - I1 All changes of a transaction share one revision.
  * - I2 Every revision from `compactRevision` on has a row, except revision 1 of a new store.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after, EMPTY } from "../../base/bytes.ts";
+import { after, EMPTY, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { WatchEvent } from "../../contract/keyspace.ts";
 import { scanEnd } from "../../contract/range.ts";

@@ -3,8 +3,7 @@ import { ADVISE } from "./advise.ts";
 import { LAB } from "./lab.ts";
 import type { CommandSpec, FlagSpec } from "./catalogue.ts";
 import { MESH_KEY_FILE } from "./mesh.ts";
-import type { EtcdFlag } from "../etcd/flags.ts";
-import { ETCD_FLAGS } from "../etcd/flags.ts";
+import { ETCD_FLAGS, type EtcdFlag } from "../etcd/flags.ts";
 import { flagOf, SETTINGS, variableOf } from "../settings.ts";
 
 const serveFlags: readonly FlagSpec[] = [

@@ -6,11 +6,9 @@
 import { text } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { Access, AuthCommand } from "../../contract/auth.ts";
-import type { AuthShowRequest, AuthShowResponse } from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
+import { OPEN_END, type AuthShowRequest, type AuthShowResponse } from "../../contract/requests.ts";
 import { hostPasswords } from "../../host/passwords.ts";
-import type { Context, CommandHandler } from "../context.ts";
-import { callOptions, withKeyspace } from "../context.ts";
+import { callOptions, withKeyspace, type Context, type CommandHandler } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { keyRange } from "../key-range.ts";

@@ -5,8 +5,7 @@
  * - I1 The command leaves no files behind and changes nothing.
  * - I2 Timing checks run sequentially, so that they do not disturb each other.
  */
-import type { Check } from "../doctor/check.ts";
-import { printChecks } from "../doctor/check.ts";
+import { printChecks, type Check } from "../doctor/check.ts";
 import { checkPort } from "../doctor/port-check.ts";
 import {
   checkClock,

@@ -8,21 +8,18 @@
  */
 import { QuorateError } from "../../base/errors.ts";
 import { VERSION } from "../../store/driver/version.ts";
-import type { RunningServer, ServerEvent } from "../../server/index.ts";
-import { startServer } from "../../server/index.ts";
-import type { VersionedOptions } from "../../server/options.ts";
-import { ETCD_VERSION } from "../../server/options.ts";
+import { startServer, type RunningServer, type ServerEvent } from "../../server/index.ts";
+import { ETCD_VERSION, type VersionedOptions } from "../../server/options.ts";
 import type { Context } from "../context.ts";
 import { ETCD_FLAGS } from "../etcd/flags.ts";
-import type { EtcdLogger } from "../etcd/log.ts";
-import { etcdLog } from "../etcd/log.ts";
-import type { EtcdSettings } from "../etcd/settings.ts";
+import { etcdLog, type EtcdLogger } from "../etcd/log.ts";
 import {
   etcdSettings,
   memberOptions,
   minLeaseTtlS,
   retentionOf,
   unknownVariables,
+  type EtcdSettings,
 } from "../etcd/settings.ts";
 import { EXIT, type ExitCode, exitCodeOf } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";

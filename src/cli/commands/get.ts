@@ -7,8 +7,12 @@ import type { Flags } from "../flags.ts";
 import { type KeyRange, keyRange } from "../key-range.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
-import type { RangeRequest, RangeResponse, SortTarget } from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
+import {
+  OPEN_END,
+  type RangeRequest,
+  type RangeResponse,
+  type SortTarget,
+} from "../../contract/requests.ts";
 import { argumentBytes, hex, jsonBytes, jsonKeyValue, escapeBytes, table } from "../output.ts";
 import { callOptions, type Context, withKeyspace } from "../context.ts";
 

@@ -7,9 +7,8 @@
  * - I2 The lock or permit is released only after COMMAND has exited.
  */
 import { fail } from "../../base/errors.ts";
-import type { AcquireOptions } from "../../mechanisms/selection/contention/api.ts";
+import type { AcquireOptions, NotHeld } from "../../mechanisms/selection/contention/api.ts";
 import type { Held as Acquired } from "../../mechanisms/kit/session-hold.ts";
-import type { NotHeld } from "../../mechanisms/selection/contention/api.ts";
 import { withPrimitives, type Context, holderOptions } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";

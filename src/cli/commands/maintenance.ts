@@ -2,8 +2,7 @@
  * `quorate compact` and `quorate alarm list|clear`: the commands for recovering a running server
  * whose store is full.
  */
-import type { AlarmKind } from "../../contract/requests.ts";
-import { ALARM_KINDS } from "../../contract/requests.ts";
+import { ALARM_KINDS, type AlarmKind } from "../../contract/requests.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 import { type Flags, parseInteger } from "../flags.ts";

@@ -9,8 +9,7 @@ import { redactUrl } from "../../sdk/address.ts";
 import { isPostgresUrl, postgresTarget, schemaName } from "../../sdk/postgres-options.ts";
 import type { Context, CommandHandler } from "../context.ts";
 import { printChecks } from "../doctor/check.ts";
-import type { Database } from "../doctor/postgres-checks.ts";
-import { postgresChecks } from "../doctor/postgres-checks.ts";
+import { postgresChecks, type Database } from "../doctor/postgres-checks.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
 
 export const init: CommandHandler = async (context, _operands, flags) => {

@@ -15,7 +15,6 @@ import type { Context, CommandHandler } from "../context.ts";
 import { EXIT } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
 import { MemberProcess } from "../up/processes.ts";
-import type { MemberMetrics } from "../up/status.ts";
 import {
   formatLine,
   computeStatuses,
@@ -23,6 +22,7 @@ import {
   notReady,
   pollMembers,
   READY_TIMEOUT_MS,
+  type MemberMetrics,
 } from "../up/status.ts";
 import { NODES_MAX, clusterUrl, loadOrCreatePlan } from "../up/plan.ts";
 

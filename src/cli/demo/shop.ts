@@ -3,9 +3,7 @@
  * only the public API. Each service has its own connection, as if it were a process.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Build } from "../../sdk/index.ts";
-import { connect, define, type Quorate } from "../../sdk/index.ts";
-import type { RunningEvent } from "../../sdk/index.ts";
+import { connect, define, type Quorate, type Build, type RunningEvent } from "../../sdk/index.ts";
 import { placeOrder, workOnEmails, workOnOrders } from "./orders.ts";
 
 const DAY_MS = 86_400_000;

@@ -1,7 +1,6 @@
 /** The result of a `doctor` check, and the report that lists all results. */
 import { EXIT, type ExitCode } from "../exit-codes.ts";
-import type { Terminal } from "../output.ts";
-import { table } from "../output.ts";
+import { table, type Terminal } from "../output.ts";
 
 export type Verdict = "ok" | "warn" | "fail";
 

@@ -10,8 +10,7 @@ import { QuorateError } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import type { SqlConnect } from "../../base/ports/sql.ts";
-import type { Check, Verdict } from "./check.ts";
-import { pass } from "./check.ts";
+import { pass, type Check, type Verdict } from "./check.ts";
 
 /**
  * The check warns if a row has waited longer than this in the `staged` table. A connected client

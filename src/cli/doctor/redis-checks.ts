@@ -4,19 +4,19 @@ import { failureOf, isTransient } from "../../backends/redis/errors.ts";
 import { RedisError } from "../../base/ports/redis.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { hostClock } from "../../host/clock.ts";
-import type { Risk, ServerFacts } from "../../sdk/redis/inspection.ts";
 import {
   evictingPolicy,
   guaranteeOf,
   itemsOf,
   risksOf,
   textOf,
+  type Risk,
+  type ServerFacts,
 } from "../../sdk/redis/inspection.ts";
 import type { Primary } from "../../sdk/redis/locator.ts";
 import type { RedisTarget } from "../../sdk/redis/options.ts";
 import { formatSize } from "../commands/status.ts";
-import type { Check } from "./check.ts";
-import { pass } from "./check.ts";
+import { pass, type Check } from "./check.ts";
 
 /** The check warns if two clocks differ by more than this. */
 const CLOCK_SECONDS_MAX = 2;

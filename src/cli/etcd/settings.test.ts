@@ -4,8 +4,13 @@ import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { ETCD_FLAGS, variableOf } from "./flags.ts";
-import type { EtcdSources } from "./settings.ts";
-import { etcdSettings, minLeaseTtlS, retentionOf, unknownVariables } from "./settings.ts";
+import {
+  etcdSettings,
+  minLeaseTtlS,
+  retentionOf,
+  unknownVariables,
+  type EtcdSources,
+} from "./settings.ts";
 import { parseDuration } from "./values.ts";
 import { ParseError } from "../setting-values.ts";
 

@@ -5,14 +5,11 @@
  * - I1 An unsupported flag value fails with CONFIG and a reason before anything starts.
  * - I2 An unknown variable only causes a warning, as in etcd.
  */
-import type { QuorateError } from "../../base/errors.ts";
-import { fail } from "../../base/errors.ts";
+import { fail, type QuorateError } from "../../base/errors.ts";
 import { redactQuoted } from "../../sdk/address.ts";
-import type { EtcdFlag } from "./flags.ts";
-import { ETCD_FLAGS, variableOf } from "./flags.ts";
+import { ETCD_FLAGS, variableOf, type EtcdFlag } from "./flags.ts";
 import type { InitialMember, MemberOptions } from "../../server/cluster/membership.ts";
-import type { ListenConfig } from "./values.ts";
-import { parseDuration, parseInteger } from "./values.ts";
+import { parseDuration, parseInteger, type ListenConfig } from "./values.ts";
 import { ParseError } from "../setting-values.ts";
 
 export interface EtcdSettings {

@@ -14,8 +14,15 @@ import { must } from "../../base/assert.ts";
 import { fail } from "../../base/errors.ts";
 import { type MoveChange, type MoveState, NO_MOVE, stateAfter } from "../../contract/move.ts";
 import { damaged, encodeFrame, type Frame, type Header, MAGIC, readFrames } from "./frames.ts";
-import type { Batch, Facts, SideState, Source, Target } from "./side.ts";
-import { identityOf, sidesOf } from "./side.ts";
+import {
+  identityOf,
+  sidesOf,
+  type Batch,
+  type Facts,
+  type SideState,
+  type Source,
+  type Target,
+} from "./side.ts";
 
 const labelOf = (path: string): string => `the export file ${basename(path)}`;
 

@@ -9,8 +9,16 @@ import {
   type MoveResponse,
   type MoveStep,
 } from "../../contract/move.ts";
-import type { Batch, Facts, SideKind, SideState, Source, Target } from "./side.ts";
-import { clockFacts, identityOf } from "./side.ts";
+import {
+  clockFacts,
+  identityOf,
+  type Batch,
+  type Facts,
+  type SideKind,
+  type SideState,
+  type Source,
+  type Target,
+} from "./side.ts";
 import type { Tables } from "./tables.ts";
 
 export interface StoreOptions {

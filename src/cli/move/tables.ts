@@ -19,8 +19,15 @@ import { QuorateError } from "../../base/errors.ts";
 import { MOVE_PAGE_BYTES, MOVE_PAGE_KEYS } from "../../contract/move.ts";
 import { hostClock } from "../../host/clock.ts";
 import { postgresTarget } from "../../sdk/postgres-options.ts";
-import { type Batch, clockFacts, type Facts, identityOf, type Row } from "./side.ts";
-import { type Table, TABLES } from "./side.ts";
+import {
+  type Batch,
+  clockFacts,
+  type Facts,
+  identityOf,
+  type Row,
+  type Table,
+  TABLES,
+} from "./side.ts";
 
 /** A page of guards must also fit into a page of keys. */
 const PAGE_BYTES = MOVE_PAGE_BYTES / 2;

@@ -5,8 +5,7 @@
  * closes, which happens when this process exits. A paused member could not notice that, so a
  * watchdog process resumes it.
  */
-import type { ChildProcess } from "node:child_process";
-import { spawn } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { argumentsOf, type MemberPlan } from "./plan.ts";
 

@@ -1,11 +1,8 @@
 /** Keyspace contract tests for revisions, ranges, transactions and status. */
 import assert from "node:assert/strict";
-import type { Bytes } from "../../base/bytes.ts";
-import { utf8 } from "../../base/bytes.ts";
-import type { Compare, TxnOperation } from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
-import type { Case } from "./fixture.ts";
-import { failsWith } from "./fixture.ts";
+import { utf8, type Bytes } from "../../base/bytes.ts";
+import { OPEN_END, type Compare, type TxnOperation } from "../../contract/requests.ts";
+import { failsWith, type Case } from "./fixture.ts";
 
 export function dataCases(test: Case): void {
   test("[KS-1] a put sets the key's createRevision, modRevision and version, and a delete resets them", async ({

@@ -4,10 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import type { Bytes } from "../../base/bytes.ts";
-import { utf8 } from "../../base/bytes.ts";
-import type { ErrorCode, Outcome } from "../../base/errors.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { utf8, type Bytes } from "../../base/bytes.ts";
+import { QuorateError, type ErrorCode, type Outcome } from "../../base/errors.ts";
 import type { Keyspace, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import type { RangeRequest } from "../../contract/requests.ts";
 import type { Variant, OpenVariant } from "../variant.ts";

@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { utf8 } from "../../base/bytes.ts";
 import type { WatchBatch } from "../../contract/keyspace.ts";
 import { until } from "../until.ts";
-import type { Case } from "./fixture.ts";
-import { collectEvents, failsWith, formatEvent } from "./fixture.ts";
+import { collectEvents, failsWith, formatEvent, type Case } from "./fixture.ts";
 
 export function watchCases(test: Case): void {
   test("[KS-10] revoking a lease deletes all its keys in one revision", async ({

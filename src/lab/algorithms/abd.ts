@@ -7,8 +7,7 @@
  * majority before it returns. The whole state is on disk.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { clearTimer, note, record, send, setTimer } from "../protocol.ts";
+import { clearTimer, note, record, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const RESEND_MS = 70;
 

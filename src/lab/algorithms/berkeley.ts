@@ -13,10 +13,8 @@
  */
 import { must } from "../../base/assert.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { ClockError } from "../clock-error.ts";
-import { DELAY_MIN_MS, DRIFT, findExcess, formatMs } from "../clock-error.ts";
-import type { Effects, Self, View } from "../protocol.ts";
-import { note, send } from "../protocol.ts";
+import { DELAY_MIN_MS, DRIFT, findExcess, formatMs, type ClockError } from "../clock-error.ts";
+import { note, send, type Effects, type Self, type View } from "../protocol.ts";
 
 const ROUND_TRIP_MAX_MS = 21;
 const EPSILON_MS = ROUND_TRIP_MAX_MS / 2 - DELAY_MIN_MS * (1 - DRIFT);

@@ -8,8 +8,7 @@
  * crashed node cannot rejoin. It also omits the failure detector, so a command starts the election.
  */
 import { type Algorithm, formatNames } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import { clearTimer, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 /**
  * How long a node waits for an answer. It exceeds the longest round trip under synchronous timing,

@@ -10,8 +10,16 @@
  * write (CAP). Without a partition, the same choice is one between latency and consistency (PACELC).
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Input, Self } from "../protocol.ts";
-import { clearTimer, note, record, send, setTimer } from "../protocol.ts";
+import {
+  clearTimer,
+  note,
+  record,
+  send,
+  setTimer,
+  type Effects,
+  type Input,
+  type Self,
+} from "../protocol.ts";
 import { abd, type Message, type State } from "./abd.ts";
 
 const RESEND_MS = 70;

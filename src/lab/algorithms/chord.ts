@@ -12,8 +12,7 @@
  */
 import { must } from "../../base/assert.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { note, record, send } from "../protocol.ts";
+import { note, record, send, type Effects, type Self } from "../protocol.ts";
 
 const RING_SIZE = 256;
 const NEWCOMER_POSITION = RING_SIZE - 1;

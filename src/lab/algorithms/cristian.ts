@@ -9,10 +9,15 @@
  */
 import { must } from "../../base/assert.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { ClockError } from "../clock-error.ts";
-import { DELAY_MIN_MS, DRIFT, driftMs, findExcess, formatMs } from "../clock-error.ts";
-import type { View } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import {
+  DELAY_MIN_MS,
+  DRIFT,
+  driftMs,
+  findExcess,
+  formatMs,
+  type ClockError,
+} from "../clock-error.ts";
+import { clearTimer, note, send, setTimer, type View } from "../protocol.ts";
 
 /** 2U in the paper. */
 const ROUND_TRIP_MAX_MS = 20;

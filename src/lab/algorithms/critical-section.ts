@@ -1,7 +1,6 @@
 /** The application and the invariant that the three mutual exclusion algorithms share. */
 import { formatNames } from "../algorithm.ts";
-import type { Effects, Protocol } from "../protocol.ts";
-import { note, setTimer } from "../protocol.ts";
+import { note, setTimer, type Effects, type Protocol } from "../protocol.ts";
 
 const WORK_MS = 15;
 

@@ -9,8 +9,7 @@
  * side as siblings, and the cart is their union.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import { clearTimer, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const N = 3;
 const W = 2;

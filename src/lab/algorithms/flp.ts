@@ -12,8 +12,7 @@
  * node. Its order needs at least four nodes.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { note, send } from "../protocol.ts";
+import { note, send, type Effects, type Self } from "../protocol.ts";
 
 export const ROUND_MS = 7;
 

@@ -6,8 +6,7 @@
  * number of nodes. Here each node says which heartbeat is its last, so that a run ends.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import { clearTimer, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const BEATS = 3;
 const INTERVAL_MS = 20;

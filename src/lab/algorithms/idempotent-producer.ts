@@ -9,8 +9,15 @@
  * Not implemented: batches, and the epoch that fences an earlier run of a restarted producer.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Input, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import {
+  clearTimer,
+  note,
+  send,
+  setTimer,
+  type Effects,
+  type Input,
+  type Self,
+} from "../protocol.ts";
 
 const IN_FLIGHT_MAX = 5;
 const RESEND_MS = 40;

@@ -5,8 +5,7 @@
  * A request needs a reply from every node, so one crash or lost message blocks all nodes.
  */
 import { type Algorithm, byStamp, type Stamp } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { send } from "../protocol.ts";
+import { send, type Effects, type Self } from "../protocol.ts";
 import { type Contender, enter, leave, mutualExclusion } from "./critical-section.ts";
 
 interface State extends Contender {

@@ -11,8 +11,7 @@
  * Exclusion Algorithms", 1987). Links must be reliable and ordered.
  */
 import { type Algorithm, byStamp, type Stamp } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { note, send } from "../protocol.ts";
+import { note, send, type Effects, type Self } from "../protocol.ts";
 import { type Contender, enter, leave, mutualExclusion } from "./critical-section.ts";
 
 interface State extends Contender {

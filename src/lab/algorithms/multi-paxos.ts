@@ -9,8 +9,7 @@
  * slots.
  */
 import { type Algorithm, findDivergence } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { choose, note, send, setTimer } from "../protocol.ts";
+import { choose, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 import {
   chosenValues,
   highest,

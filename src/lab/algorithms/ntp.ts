@@ -13,8 +13,7 @@
 import { must } from "../../base/assert.ts";
 import { type Algorithm, formatNames } from "../algorithm.ts";
 import { type ClockError, DRIFT, driftMs, findExcess, formatMs } from "../clock-error.ts";
-import type { Effects, Self, View } from "../protocol.ts";
-import { note, send, setTimer } from "../protocol.ts";
+import { note, send, setTimer, type Effects, type Self, type View } from "../protocol.ts";
 
 const POLLS_MIN = 3;
 const POLL_MS = 25;

@@ -8,8 +8,7 @@
  * This version remembers each tag. `orSet` in `quorate/structures` stores ranges of tags instead.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import { clearTimer, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const RESEND_MS = 70;
 

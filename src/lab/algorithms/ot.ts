@@ -8,11 +8,22 @@
  *
  * Compare `sequence-crdt`, which needs no server, but an id for every character.
  */
-import type { TextOperation } from "../../structures/convergence/ot/text.ts";
-import { apply, compose, transform } from "../../structures/convergence/ot/text.ts";
+import {
+  apply,
+  compose,
+  transform,
+  type TextOperation,
+} from "../../structures/convergence/ot/text.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Input, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import {
+  clearTimer,
+  note,
+  send,
+  setTimer,
+  type Effects,
+  type Input,
+  type Self,
+} from "../protocol.ts";
 import { EDITS, FIRST_TEXT, findDifferentTexts, RESEND_MS } from "./shared-text.ts";
 
 interface Entry {

@@ -6,8 +6,7 @@
  */
 import { must } from "../../base/assert.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { choose, clearTimer, note, send, setTimer } from "../protocol.ts";
+import { choose, clearTimer, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 /** Longer than the two round trips of a proposal. */
 export const RETRY_MS = 60;

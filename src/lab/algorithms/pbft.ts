@@ -10,8 +10,16 @@
  * Replicas do not retransmit, so links must be reliable.
  */
 import { type Algorithm, findDivergence } from "../algorithm.ts";
-import type { Effect, Effects, Input, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import {
+  clearTimer,
+  note,
+  send,
+  setTimer,
+  type Effect,
+  type Effects,
+  type Input,
+  type Self,
+} from "../protocol.ts";
 
 const TIMEOUT_MS = 80;
 /** The no-op request. */

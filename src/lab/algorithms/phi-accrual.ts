@@ -7,8 +7,7 @@
  */
 import { PhiAccrual } from "../../structures/membership/phi-accrual.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { note, send, setTimer } from "../protocol.ts";
+import { note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const MONITOR = 1;
 /** The pause after each heartbeat but the last. */

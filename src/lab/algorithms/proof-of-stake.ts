@@ -12,8 +12,7 @@
  */
 import { mix } from "../../structures/hash.ts";
 import { type Algorithm, formatNames } from "../algorithm.ts";
-import type { Effects, Self, View } from "../protocol.ts";
-import { note, send, setTimer } from "../protocol.ts";
+import { note, send, setTimer, type Effects, type Self, type View } from "../protocol.ts";
 
 const GENESIS = "0";
 const SLOT_MS = 25;

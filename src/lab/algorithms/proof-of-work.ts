@@ -11,8 +11,7 @@
  */
 import { mix } from "../../structures/hash.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { choose, clearTimer, note, send, setTimer } from "../protocol.ts";
+import { choose, clearTimer, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const ATTACKER = 1;
 export const ATTACKER_SHARE = 0.3;

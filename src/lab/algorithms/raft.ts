@@ -11,8 +11,7 @@ import type { Message } from "../../store/raft/messages.ts";
 import { type Raft, startRaft } from "../../store/raft/raft.ts";
 import { RULES } from "../../store/raft/rules.ts";
 import { type Algorithm, findDivergence, formatNames } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { choose, note, send, setTimer } from "../protocol.ts";
+import { choose, note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const TICK_MS = 25;
 

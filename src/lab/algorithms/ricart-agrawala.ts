@@ -6,8 +6,7 @@
  * Links may reorder messages. One crash or lost message blocks all nodes.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { note, send } from "../protocol.ts";
+import { note, send, type Effects, type Self } from "../protocol.ts";
 import { type Contender, enter, leave, mutualExclusion } from "./critical-section.ts";
 
 interface State extends Contender {

@@ -9,8 +9,16 @@
  * can then arrive before its step. The whole state is on disk.
  */
 import { type Algorithm, formatNames } from "../algorithm.ts";
-import type { Effects, Input, Self } from "../protocol.ts";
-import { choose, clearTimer, note, send, setTimer } from "../protocol.ts";
+import {
+  choose,
+  clearTimer,
+  note,
+  send,
+  setTimer,
+  type Effects,
+  type Input,
+  type Self,
+} from "../protocol.ts";
 
 const ORCHESTRATOR = 1;
 const TIMEOUT_MS = 40;

@@ -10,8 +10,7 @@ import type { Packet } from "../../mesh/swim/messages.ts";
 import { RULES } from "../../mesh/swim/rules.ts";
 import { Swim } from "../../mesh/swim/swim.ts";
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { note, send, setTimer } from "../protocol.ts";
+import { note, send, setTimer, type Effects, type Self } from "../protocol.ts";
 
 const PROBE_MS = 200;
 const TICK_MS = PROBE_MS / 2;

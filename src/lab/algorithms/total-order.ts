@@ -8,8 +8,7 @@
  */
 import { must } from "../../base/assert.ts";
 import { type Algorithm, byStamp, findDivergence, type Stamp } from "../algorithm.ts";
-import type { Effects, Self } from "../protocol.ts";
-import { note, send } from "../protocol.ts";
+import { note, send, type Effects, type Self } from "../protocol.ts";
 
 interface State {
   readonly id: number;

@@ -12,8 +12,15 @@
 import { must } from "../../base/assert.ts";
 import type { Algorithm } from "../algorithm.ts";
 import { type ClockError, DRIFT, findExcess, formatMs } from "../clock-error.ts";
-import type { Effects, Input, Self, View } from "../protocol.ts";
-import { note, send, setTimer } from "../protocol.ts";
+import {
+  note,
+  send,
+  setTimer,
+  type Effects,
+  type Input,
+  type Self,
+  type View,
+} from "../protocol.ts";
 
 interface Reading {
   readonly timeMs: number;

@@ -10,8 +10,15 @@
  * write.
  */
 import type { Algorithm } from "../algorithm.ts";
-import type { Effects, Input, Self } from "../protocol.ts";
-import { clearTimer, note, send, setTimer } from "../protocol.ts";
+import {
+  clearTimer,
+  note,
+  send,
+  setTimer,
+  type Effects,
+  type Input,
+  type Self,
+} from "../protocol.ts";
 
 /** Long enough for a holder that is not paused, which needs five messages of at most 10 ms each. */
 const TTL_MS = 55;

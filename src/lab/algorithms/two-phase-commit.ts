@@ -6,8 +6,7 @@
  * `crash` some runs never finish. Votes and decisions are on disk before they are sent.
  */
 import { type Algorithm, formatNames } from "../algorithm.ts";
-import type { Effects, Input, Self } from "../protocol.ts";
-import { choose, note, send, setTimer } from "../protocol.ts";
+import { choose, note, send, setTimer, type Effects, type Input, type Self } from "../protocol.ts";
 
 const COORDINATOR = 1;
 const TIMEOUT_MS = 40;

@@ -6,8 +6,7 @@
  */
 import { fail, QuorateError } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
-import type { CallOptions } from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
+import { TIMEOUT_MS, type CallOptions } from "../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../kit/object.ts";
 
 type Named = Pick<PrimitiveObject, "layer" | "object">;

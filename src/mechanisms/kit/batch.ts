@@ -11,8 +11,7 @@
  * Cost: one round trip and one flush per batch.
  */
 import { must } from "../../base/assert.ts";
-import { asFailure, QuorateError } from "../../base/errors.ts";
-import type { Failure } from "../../base/errors.ts";
+import { asFailure, QuorateError, type Failure } from "../../base/errors.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";

@@ -2,10 +2,8 @@
  * Tracks the two time limits of a waiting call. When `waitMs` elapses, the call returns a result.
  * When `timeoutMs` elapses, the call throws.
  */
-import type { QuorateError } from "../../base/errors.ts";
-import { fail } from "../../base/errors.ts";
-import type { Keyspace } from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
+import { fail, type QuorateError } from "../../base/errors.ts";
+import { TIMEOUT_MS, type Keyspace } from "../../contract/keyspace.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 
 export interface TimeOptions {

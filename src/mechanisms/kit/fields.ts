@@ -1,8 +1,7 @@
 /**
  * Reads JSON that other programs may have written. A field of the wrong type is treated as missing.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { text } from "../../base/bytes.ts";
+import { text, type Bytes } from "../../base/bytes.ts";
 
 export type Fields = ReadonlyMap<string, unknown>;
 

@@ -10,8 +10,13 @@
 import { after, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { requireCallOptions } from "../../contract/call-options.ts";
-import type { CallOptions, WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
-import { hasMissedEvents } from "../../contract/keyspace.ts";
+import {
+  hasMissedEvents,
+  type CallOptions,
+  type WatchBatch,
+  type WatchEvent,
+  type WatchRequest,
+} from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { Backoff, retry } from "../../base/ports/backoff.ts";

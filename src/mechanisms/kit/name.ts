@@ -1,6 +1,5 @@
 /** Validates object names and encodes them in keys. */
-import type { Bytes } from "../../base/bytes.ts";
-import { utf8 } from "../../base/bytes.ts";
+import { utf8, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { formatValue } from "../../contract/call-options.ts";
 

@@ -4,21 +4,17 @@
  *
  * Every primitive builds on this class. Creating an instance does no I/O and acquires nothing.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { utf8 } from "../../base/bytes.ts";
+import { utf8, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { formatValue, invalidValue, requireCallOptions } from "../../contract/call-options.ts";
-import type { Requirement } from "../../contract/guarantee.ts";
-import { unmetRequirements } from "../../contract/guarantee.ts";
+import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
 import type { CallOptions, ProcedureResult } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
-import type { BatchProcedure } from "./batch.ts";
-import { batcherFor } from "./batch.ts";
-import type { Name } from "./name.ts";
-import { nameText, prefixEnd, prefixOf } from "./name.ts";
+import { batcherFor, type BatchProcedure } from "./batch.ts";
+import { nameText, prefixEnd, prefixOf, type Name } from "./name.ts";
 
 /** The static properties of a primitive that its handles need. */
 export interface Kind {

@@ -4,8 +4,7 @@
  * - A record with a newer layout is refused with LAYOUT, so that an old release cannot corrupt it.
  * - Unknown fields are preserved when a record is rewritten.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { text, utf8 } from "../../base/bytes.ts";
+import { text, utf8, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { describeMismatch, type Schema } from "./schema.ts";

@@ -144,9 +144,7 @@ export function optional<T>(of: Schema<T>): Schema<T> & { readonly optional: tru
 }
 
 /** Returns a schema for an object with these fields. Unknown fields are dropped. */
-export function shape<const F extends Fields>(
-  fields: F,
-): Schema<Shape<F>> {
+export function shape<const F extends Fields>(fields: F): Schema<Shape<F>> {
   const all = Object.entries(fields);
   // Schemas differ in their hidden classes. Copies with one class are faster to read in the loop.
   const readers = all.map(([name, each]) => ({

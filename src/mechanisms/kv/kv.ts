@@ -7,8 +7,7 @@
  *
  * Rules: PLAIN-1 to PLAIN-6.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after, text, utf8 } from "../../base/bytes.ts";
+import { after, text, utf8, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import {
   formatValue,
@@ -18,19 +17,18 @@ import {
 } from "../../contract/call-options.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
-import type {
-  Compare,
-  KeyValue,
-  RangeRequest,
-  TxnOperation,
-  TxnRequest,
-  TxnResponse,
+import {
+  OPEN_END,
+  type Compare,
+  type KeyValue,
+  type RangeRequest,
+  type TxnOperation,
+  type TxnRequest,
+  type TxnResponse,
 } from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
 import { keepingAlive } from "../kit/follow.ts";
 import { withObjectName } from "../kit/object.ts";
-import type { Name } from "../kit/name.ts";
-import { nameText, prefixEnd } from "../kit/name.ts";
+import { nameText, prefixEnd, type Name } from "../kit/name.ts";
 import { type Deleted, deleteResult } from "../kit/results.ts";
 
 /** A key with its value. */

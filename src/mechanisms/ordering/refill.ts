@@ -5,8 +5,7 @@
  * - I1 The callers on one connection share one refill. Each has its own `signal` and `timeoutMs`.
  * - I2 Every error is definite. A refill whose reply is lost wastes values, but hands out none.
  */
-import type { CallOptions } from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
+import { TIMEOUT_MS, type CallOptions } from "../../contract/keyspace.ts";
 import { asDefinite, TimeLimit } from "../agreement/time-limit.ts";
 import type { PrimitiveObject } from "../kit/object.ts";
 

@@ -1,5 +1,4 @@
 /** The request and the reply of anti-entropy. The member that answers keeps no state between them. */
-import type { Codec } from "../../base/codec.ts";
 import {
   arrayCodec,
   booleanCodec,
@@ -10,9 +9,9 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "../../base/codec.ts";
-import type { KeyDigest, Path } from "./merkle-tree.ts";
-import { DIGITS } from "./merkle-tree.ts";
+import { DIGITS, type KeyDigest, type Path } from "./merkle-tree.ts";
 
 /** The most items in one list of a message. */
 export const ITEMS_MAX = 512;

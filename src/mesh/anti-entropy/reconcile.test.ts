@@ -3,14 +3,12 @@ import { test } from "node:test";
 import { assertAsync, fc } from "../../../test/support/properties.ts";
 import { Malformed } from "../../base/codec.ts";
 import { prng } from "../../base/prng.ts";
-import type { Peers, Service } from "../peers.ts";
-import { REQUEST_BYTES_MAX } from "../peers.ts";
+import { REQUEST_BYTES_MAX, type Peers, type Service } from "../peers.ts";
 import { measureRepair } from "../../../test/support/measure-repair.ts";
 import { DIGITS, MerkleTree } from "./merkle-tree.ts";
 import { encode } from "../codec.ts";
 import { replyCodec } from "./messages.ts";
-import type { Reconcilable } from "./reconcile.ts";
-import { reconcile, serveReconcile } from "./reconcile.ts";
+import { reconcile, serveReconcile, type Reconcilable } from "./reconcile.ts";
 
 /** A set in which the longer value wins. It refuses the key `bad`. */
 function setOf(entries: Iterable<[string, number]>) {

@@ -13,11 +13,18 @@ import { Malformed } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import type { Peers } from "../peers.ts";
-import type { MerkleTree, Path } from "./merkle-tree.ts";
-import { DEPTH_MAX, DIGITS } from "./merkle-tree.ts";
-import type { Answer, Entry, Question, Reply, Request } from "./messages.ts";
+import { DEPTH_MAX, DIGITS, type MerkleTree, type Path } from "./merkle-tree.ts";
 import { decode, encode } from "../codec.ts";
-import { ITEMS_MAX, replyCodec, requestCodec } from "./messages.ts";
+import {
+  ITEMS_MAX,
+  replyCodec,
+  requestCodec,
+  type Answer,
+  type Entry,
+  type Question,
+  type Reply,
+  type Request,
+} from "./messages.ts";
 
 /** A set of keys that anti-entropy repairs. A key is well-formed text of at most 1,024 bytes. */
 export interface Reconcilable {

@@ -13,15 +13,13 @@
  */
 import { fail } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import type { Cancel } from "../../base/ports/clock.ts";
-import { sleep } from "../../base/ports/clock.ts";
+import { sleep, type Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import type { Refused } from "../../mechanisms/kit/object.ts";
 import type { Peers } from "../peers.ts";
 import type { Entry } from "./messages.ts";
-import type { Reconcilable } from "./reconcile.ts";
-import { give, reconcile, requestsToGive, serveReconcile } from "./reconcile.ts";
+import { give, reconcile, requestsToGive, serveReconcile, type Reconcilable } from "./reconcile.ts";
 
 const HAND_OVER_TRIES = 4;
 const HAND_OVER_PAUSE_MS = 250;

@@ -20,7 +20,7 @@ import type { MeshMember } from "../member.ts";
 import { REQUEST_BYTES_MAX } from "../peers.ts";
 import { decode, encode } from "../codec.ts";
 import { type Frame, frameCodec, helloCodec } from "./frames.ts";
-import { type DropReason, type Wire } from "./wire.ts";
+import type { DropReason, Wire } from "./wire.ts";
 
 const HANDSHAKE_BYTES_MAX = 2_048;
 const FRAME_BYTES_MAX = REQUEST_BYTES_MAX + 4_096;

@@ -1,6 +1,13 @@
 /** The messages on a connection between two members. */
-import type { Codec } from "../../base/codec.ts";
-import { arrayCodec, oneOf, struct, textCodec, uintCodec, union } from "../../base/codec.ts";
+import {
+  arrayCodec,
+  oneOf,
+  struct,
+  textCodec,
+  uintCodec,
+  union,
+  type Codec,
+} from "../../base/codec.ts";
 import type { ErrorCode, Outcome } from "../../base/errors.ts";
 import { type Label, labelCodec } from "./wire.ts";
 

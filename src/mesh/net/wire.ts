@@ -9,8 +9,14 @@
  *
  * Source: decision 0033.
  */
-import type { ByteReader, Codec } from "../../base/codec.ts";
-import { ByteWriter, Malformed, textCodec, u32At } from "../../base/codec.ts";
+import {
+  ByteWriter,
+  Malformed,
+  textCodec,
+  u32At,
+  type ByteReader,
+  type Codec,
+} from "../../base/codec.ts";
 import type { Cipher } from "../../base/ports/cipher.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { encode } from "../codec.ts";

@@ -11,22 +11,19 @@ import { requireCallOptions, requireKnownOptions } from "../../contract/call-opt
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import { YEAR_MS } from "../../mechanisms/kit/arguments.ts";
-import type { Explanation } from "../../mechanisms/kit/explanation.ts";
-import { explanationOf, joinFacts } from "../../mechanisms/kit/explanation.ts";
+import { explanationOf, joinFacts, type Explanation } from "../../mechanisms/kit/explanation.ts";
 import type { Name } from "../../mechanisms/kit/name.ts";
 import type { Accepted } from "../../mechanisms/kit/results.ts";
 import { invalid, requireInteger } from "../../structures/arguments.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";
 import type { Synced, SyncOptions } from "../anti-entropy/replicator.ts";
 import type { HasPeers } from "../peers.ts";
-import type { Replication } from "../replication.ts";
-import { replicationOf, shortName } from "../replication.ts";
+import { replicationOf, shortName, type Replication } from "../replication.ts";
 import { subscribe } from "../subscribe.ts";
 import { SnapshotStore } from "./snapshot-store.ts";
 import { Snapshots } from "./snapshots.ts";
 import { conflictText, DESTROYED, TOO_LARGE } from "./table.ts";
-import type { ObjectKey, TypeName } from "./object-key.ts";
-import { parseKey } from "./object-key.ts";
+import { parseKey, type ObjectKey, type TypeName } from "./object-key.ts";
 
 export interface ReplicatedOptions {
   /** A connection to a backend. The object is saved there, and restored from there. */

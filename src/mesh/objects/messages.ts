@@ -1,7 +1,6 @@
 /** What one member tells another about an object. Anti-entropy carries it under the object's key. */
 import { must } from "../../base/assert.ts";
-import type { Codec } from "../../base/codec.ts";
-import { arrayCodec, Malformed, oneOf, struct } from "../../base/codec.ts";
+import { arrayCodec, Malformed, oneOf, struct, type Codec } from "../../base/codec.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";
 import { DELTA_RUNS_MAX, SequenceState } from "../../structures/convergence/sequence-state.ts";
 import { Sequence } from "../../structures/convergence/sequence.ts";
@@ -9,8 +8,7 @@ import { readSummary } from "../../structures/convergence/summary.ts";
 import { restore, store } from "../../structures/stored.ts";
 import type { Entry } from "../anti-entropy/messages.ts";
 import { encode } from "../codec.ts";
-import type { ObjectKey } from "./object-key.ts";
-import { parseKey, storeOf, TYPES } from "./object-key.ts";
+import { parseKey, storeOf, TYPES, type ObjectKey } from "./object-key.ts";
 
 export interface Message {
   readonly kind: "delta" | "state" | "summary" | "destroyed";

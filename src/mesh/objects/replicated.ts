@@ -10,8 +10,7 @@ import type { OrSet } from "../../structures/convergence/or-set.ts";
 import type { LwwRegister, MvRegister } from "../../structures/convergence/registers.ts";
 import type { Sequence } from "../../structures/convergence/sequence.ts";
 import type { HasPeers } from "../peers.ts";
-import type { Access, Replicated, ReplicatedOptions } from "./handle.ts";
-import { handleOf } from "./handle.ts";
+import { handleOf, type Access, type Replicated, type ReplicatedOptions } from "./handle.ts";
 
 export interface ReplicatedGCounter extends Replicated<number> {
   /** Adds a whole number of at least 0. Default: 1. */

@@ -11,16 +11,14 @@
  * - I2 The chunks that the head names exist. The commit of a head deletes all other chunks.
  * - I3 A writer has the chunks of at most one unfinished attempt, apart from late requests.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray, text, toArray } from "../../base/bytes.ts";
+import { fromArray, text, toArray, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { id63 } from "../../base/ports/entropy.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { Compare, TxnOperation } from "../../contract/requests.ts";
 import { prefixEnd } from "../../mechanisms/kit/name.ts";
-import type { PrimitiveObject } from "../../mechanisms/kit/object.ts";
-import { objectOf, withObjectName } from "../../mechanisms/kit/object.ts";
+import { objectOf, withObjectName, type PrimitiveObject } from "../../mechanisms/kit/object.ts";
 import { record, type RecordOf } from "../../mechanisms/kit/record.ts";
 import * as is from "../../mechanisms/kit/schema.ts";
 import type { TypeName } from "./object-key.ts";

@@ -16,8 +16,7 @@ import type { CallOptions } from "../../contract/keyspace.ts";
 import { errorText } from "../../mechanisms/kit/error-text.ts";
 import type { Peers } from "../peers.ts";
 import type { Head, SnapshotStore } from "./snapshot-store.ts";
-import type { ObjectTable } from "./table.ts";
-import { conflictText, DESTROYED } from "./table.ts";
+import { conflictText, DESTROYED, type ObjectTable } from "./table.ts";
 import type { ObjectKey } from "./object-key.ts";
 
 const ATTEMPTS_MAX = 10;

@@ -20,10 +20,8 @@ import { MerkleTree } from "../anti-entropy/merkle-tree.ts";
 import type { Entry } from "../anti-entropy/messages.ts";
 import { decode } from "../codec.ts";
 import { ENTRY_BYTES_MAX, give, requestsToGive } from "../anti-entropy/reconcile.ts";
-import type { ReplicatedKeys } from "../anti-entropy/replicator.ts";
-import { Replicator } from "../anti-entropy/replicator.ts";
+import { Replicator, type ReplicatedKeys } from "../anti-entropy/replicator.ts";
 import type { Peers } from "../peers.ts";
-import type { Message } from "./messages.ts";
 import {
   deltasFor,
   isWhole,
@@ -32,9 +30,9 @@ import {
   messagesOf,
   readPart,
   summaryOf,
+  type Message,
 } from "./messages.ts";
-import type { ObjectKey, TypeName } from "./object-key.ts";
-import { parseKey, TYPES } from "./object-key.ts";
+import { parseKey, TYPES, type ObjectKey, type TypeName } from "./object-key.ts";
 
 export const DESTROYED = "destroyed";
 export type Held = Crdt | typeof DESTROYED;

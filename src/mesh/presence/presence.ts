@@ -11,25 +11,19 @@ import { fail } from "../../base/errors.ts";
 import type { Cancel } from "../../base/ports/clock.ts";
 import { plural } from "../../base/plural.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
-import type { JsonOf } from "../../contract/json-data.ts";
-import { JSON_REMEDY, toJsonData } from "../../contract/json-data.ts";
-import type { Explanation } from "../../mechanisms/kit/explanation.ts";
-import { explanationOf, joinFacts } from "../../mechanisms/kit/explanation.ts";
+import { JSON_REMEDY, toJsonData, type JsonOf } from "../../contract/json-data.ts";
+import { explanationOf, joinFacts, type Explanation } from "../../mechanisms/kit/explanation.ts";
 import type { Name } from "../../mechanisms/kit/name.ts";
 import type { Refused } from "../../mechanisms/kit/object.ts";
-import type { Accepted } from "../../mechanisms/kit/results.ts";
-import { notFound } from "../../mechanisms/kit/results.ts";
-import type { StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
-import { validateAtOnce } from "../../mechanisms/kit/standard-schema.ts";
+import { notFound, type Accepted } from "../../mechanisms/kit/results.ts";
+import { validateAtOnce, type StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { Synced, SyncOptions } from "../anti-entropy/replicator.ts";
 import { requireSchema } from "../arguments.ts";
 import type { HasPeers } from "../peers.ts";
-import type { Replication } from "../replication.ts";
-import { replicationOf, shortName } from "../replication.ts";
+import { replicationOf, shortName, type Replication } from "../replication.ts";
 import { subscribe } from "../subscribe.ts";
-import type { PresenceTable, Stored } from "./table.ts";
-import { META_LENGTH_MAX } from "./table.ts";
+import { META_LENGTH_MAX, type PresenceTable, type Stored } from "./table.ts";
 
 export interface PresenceOptions<In, Out> {
   /** A synchronous Standard Schema. An entry of another member that it refuses is left out. */

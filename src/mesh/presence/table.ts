@@ -12,14 +12,12 @@
  *
  * Source: the behaviour of Phoenix Tracker. Single-writer slots replace its OR-set.
  */
-import type { Codec } from "../../base/codec.ts";
-import { Malformed, optional, struct, textCodec, uintCodec } from "../../base/codec.ts";
+import { Malformed, optional, struct, textCodec, uintCodec, type Codec } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
 import { MerkleTree } from "../anti-entropy/merkle-tree.ts";
 import type { Entry } from "../anti-entropy/messages.ts";
 import { decode, encode } from "../codec.ts";
-import type { ReplicatedKeys } from "../anti-entropy/replicator.ts";
-import { Replicator } from "../anti-entropy/replicator.ts";
+import { Replicator, type ReplicatedKeys } from "../anti-entropy/replicator.ts";
 import type { MeshMember } from "../member.ts";
 import type { Peers } from "../peers.ts";
 

@@ -10,11 +10,9 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import type { Vector } from "../../structures/ordering/logical.ts";
-import type { Gathered, Links } from "./links.ts";
-import { BACKGROUND_TIMEOUT_MS, problemOf } from "./links.ts";
+import { BACKGROUND_TIMEOUT_MS, problemOf, type Gathered, type Links } from "./links.ts";
 import type { Quorum, Write } from "./messages.ts";
-import type { KeyRecord } from "./record.ts";
-import { merged, recordBytes, tooLarge, WRITTEN_BYTES_MAX } from "./record.ts";
+import { merged, recordBytes, tooLarge, WRITTEN_BYTES_MAX, type KeyRecord } from "./record.ts";
 
 /** The coordinator gets this share of the time, so that its error reaches the caller in time. */
 const COORDINATOR_SHARE = 0.9;

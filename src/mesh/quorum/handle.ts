@@ -1,8 +1,7 @@
 /** The handle of a quorum store. It checks each call, and runs this member's replica if it has one. */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { Cancel } from "../../base/ports/clock.ts";
-import { sleep } from "../../base/ports/clock.ts";
+import { sleep, type Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { plural } from "../../base/plural.ts";
 import {
@@ -27,12 +26,10 @@ import type {
 } from "./api.ts";
 import { readRecord, writeRecord } from "./client.ts";
 import { Links } from "./links.ts";
-import type { Quorum } from "./messages.ts";
-import { isKey } from "./messages.ts";
+import { isKey, type Quorum } from "./messages.ts";
 import { contextText, parseContext } from "./record.ts";
 import { Replica } from "./replica.ts";
-import type { Settings } from "./settings.ts";
-import { quorumOf } from "./settings.ts";
+import { quorumOf, type Settings } from "./settings.ts";
 import { UpdateSlots } from "./update-slots.ts";
 import { Upkeep } from "./upkeep.ts";
 import type { Values } from "./values.ts";

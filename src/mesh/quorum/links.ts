@@ -11,8 +11,7 @@ import { Malformed } from "../../base/codec.ts";
 import { asFailure, fail } from "../../base/errors.ts";
 import { decode, encode } from "../codec.ts";
 import type { Peers } from "../peers.ts";
-import type { Command, Quorum, Reply } from "./messages.ts";
-import { replyCodec, requestCodec } from "./messages.ts";
+import { replyCodec, requestCodec, type Command, type Quorum, type Reply } from "./messages.ts";
 import type { Placement } from "./placement.ts";
 import { tooLarge } from "./record.ts";
 

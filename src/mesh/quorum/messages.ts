@@ -1,6 +1,5 @@
 /** The requests that a replica of a quorum store answers, and its replies. */
 import type { Bytes } from "../../base/bytes.ts";
-import type { Codec } from "../../base/codec.ts";
 import {
   booleanCodec,
   bytesCodec,
@@ -10,11 +9,11 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "../../base/codec.ts";
 import type { Vector } from "../../structures/ordering/logical.ts";
 import { boundedList } from "../anti-entropy/messages.ts";
-import type { KeyRecord } from "./record.ts";
-import { recordCodec, vectorCodec } from "./record.ts";
+import { recordCodec, vectorCodec, type KeyRecord } from "./record.ts";
 
 export const REPLICAS_MAX = 1_000;
 export const TIMEOUT_MS_MAX = 3_600_000;

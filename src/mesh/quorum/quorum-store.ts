@@ -6,13 +6,11 @@
  * al., "Dotted Version Vectors: Logical Clocks for Optimistic Replication" (2010).
  */
 import type { JsonOf } from "../../contract/json-data.ts";
-import type { Name } from "../../mechanisms/kit/name.ts";
-import { nameText } from "../../mechanisms/kit/name.ts";
+import { nameText, type Name } from "../../mechanisms/kit/name.ts";
 import type { StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";
-import type { HasPeers } from "../peers.ts";
-import { PEERS } from "../peers.ts";
+import { PEERS, type HasPeers } from "../peers.ts";
 import type {
   CrdtQuorumStore,
   MergingQuorumStore,
@@ -21,8 +19,7 @@ import type {
 } from "./api.ts";
 import { Handle } from "./handle.ts";
 import { parseSettings } from "./settings.ts";
-import type { CreateCrdt, ValueOptions } from "./values.ts";
-import { valuesOf } from "./values.ts";
+import { valuesOf, type CreateCrdt, type ValueOptions } from "./values.ts";
 
 /**
  * Opens the quorum store `name` on this member. A replica first reads its storage, and then serves.

@@ -8,15 +8,11 @@
  * - I3 A context is accepted only for the store and the key that it was read from.
  */
 import { fromBase64, toBase64 } from "../../base/base64.ts";
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray, toArray, utf8 } from "../../base/bytes.ts";
-import type { Codec } from "../../base/codec.ts";
-import { bytesCodec, listOf, Malformed, struct, uintCodec } from "../../base/codec.ts";
-import type { QuorateError } from "../../base/errors.ts";
-import { fail } from "../../base/errors.ts";
+import { fromArray, toArray, utf8, type Bytes } from "../../base/bytes.ts";
+import { bytesCodec, listOf, Malformed, struct, uintCodec, type Codec } from "../../base/codec.ts";
+import { fail, type QuorateError } from "../../base/errors.ts";
 import { hashKey } from "../../structures/hash.ts";
-import type { DottedState } from "../../structures/ordering/dotted.ts";
-import { dottedVersions } from "../../structures/ordering/dotted.ts";
+import { dottedVersions, type DottedState } from "../../structures/ordering/dotted.ts";
 import type { Vector } from "../../structures/ordering/logical.ts";
 import { decode, encode } from "../codec.ts";
 

@@ -26,9 +26,15 @@ import { decode, encode } from "../codec.ts";
 import type { Reconcilable } from "../anti-entropy/reconcile.ts";
 import { KeyIndex } from "./key-index.ts";
 import type { Links } from "./links.ts";
-import type { Reply, Request, Write } from "./messages.ts";
-import { isKey, replyCodec, requestCodec, TIMEOUT_MS_MAX } from "./messages.ts";
-import type { KeyRecord } from "./record.ts";
+import {
+  isKey,
+  replyCodec,
+  requestCodec,
+  TIMEOUT_MS_MAX,
+  type Reply,
+  type Request,
+  type Write,
+} from "./messages.ts";
 import {
   counterOf,
   merged,
@@ -39,6 +45,7 @@ import {
   without,
   written,
   WRITTEN_BYTES_MAX,
+  type KeyRecord,
 } from "./record.ts";
 import { Storage } from "./storage.ts";
 

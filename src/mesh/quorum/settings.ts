@@ -1,15 +1,13 @@
 /** Checks the options of a quorum store and of its calls, and applies their defaults. */
 import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
-import type { CallOptions } from "../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../contract/keyspace.ts";
+import { TIMEOUT_MS, type CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import { YEAR_MS } from "../../mechanisms/kit/arguments.ts";
 import { invalid, requireInteger } from "../../structures/arguments.ts";
 import { parseNames } from "../../structures/assignment/nodes.ts";
 import type { QuorumOptions, QuorumStoreOptions } from "./api.ts";
-import type { Quorum } from "./messages.ts";
-import { REPLICAS_MAX, TIMEOUT_MS_MAX } from "./messages.ts";
+import { REPLICAS_MAX, TIMEOUT_MS_MAX, type Quorum } from "./messages.ts";
 import { Placement } from "./placement.ts";
 import type { UpkeepSettings } from "./upkeep.ts";
 import type { ValueOptions } from "./values.ts";

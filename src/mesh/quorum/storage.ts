@@ -9,19 +9,23 @@
  * - I4 A damaged record counts as missing. The other replicas then repair it.
  * - I5 A record of a newer release is neither answered nor overwritten.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray, text, toArray, utf8 } from "../../base/bytes.ts";
+import { fromArray, text, toArray, utf8, type Bytes } from "../../base/bytes.ts";
 import { listOf, struct, textCodec, uintCodec } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
 import type { KeyValue, TxnOperation } from "../../contract/requests.ts";
-import type { PrimitiveObject } from "../../mechanisms/kit/object.ts";
-import { objectOf } from "../../mechanisms/kit/object.ts";
+import { objectOf, type PrimitiveObject } from "../../mechanisms/kit/object.ts";
 import { readPages } from "../../mechanisms/kit/pages.ts";
 import { decode, encode } from "../codec.ts";
 import type { Peers } from "../peers.ts";
-import type { KeyRecord } from "./record.ts";
-import { NO_RECORD, RECORD_BYTES_MAX, recordBytes, recordCodec, retiredEntries } from "./record.ts";
+import {
+  NO_RECORD,
+  RECORD_BYTES_MAX,
+  recordBytes,
+  recordCodec,
+  retiredEntries,
+  type KeyRecord,
+} from "./record.ts";
 
 /** An entry of the vector without a value, and when this replica first stored it so. */
 export interface Retired {

@@ -5,14 +5,11 @@
  * contains every change that was made under that id. A read can be stale, and a CRDT that has missed
  * its own change would number the next one the same.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray, text, toArray, utf8 } from "../../base/bytes.ts";
+import { fromArray, text, toArray, utf8, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import { JSON_REMEDY, toJsonData } from "../../contract/json-data.ts";
-import type { StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
-import { validateWithSchema } from "../../mechanisms/kit/standard-schema.ts";
+import { validateWithSchema, type StandardSchema } from "../../mechanisms/kit/standard-schema.ts";
 import { invalid } from "../../structures/arguments.ts";
 import type { Crdt } from "../../structures/convergence/crdt.ts";
 import { requireSchema } from "../arguments.ts";

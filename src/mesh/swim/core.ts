@@ -6,8 +6,7 @@
  * - Every time is on the member's running clock, which stops while its process is blocked.
  * - Every interval is a multiple of the probe interval. The ratios are memberlist's for a LAN.
  */
-import type { Broadcast, Message, Packet, Report } from "./messages.ts";
-import { sizeOf } from "./messages.ts";
+import { sizeOf, type Broadcast, type Message, type Packet, type Report } from "./messages.ts";
 import type { Rules } from "./rules.ts";
 
 /** The intervals of the protocol, as multiples of the probe interval. */

@@ -10,10 +10,15 @@
  *
  * Source: SWIM §4.1. The separate gossip rounds are those of memberlist.
  */
-import type { Core, Queued } from "./core.ts";
-import { intervalMs, packetOf, send, pickMembers, trim } from "./core.ts";
-import type { Broadcast, Message, Packet, Report } from "./messages.ts";
-import { MEMBERS_MAX, sizeOf } from "./messages.ts";
+import { intervalMs, packetOf, send, pickMembers, trim, type Core, type Queued } from "./core.ts";
+import {
+  MEMBERS_MAX,
+  sizeOf,
+  type Broadcast,
+  type Message,
+  type Packet,
+  type Report,
+} from "./messages.ts";
 
 const FANOUT = 3;
 /** The most packets that one member gets in one round. */

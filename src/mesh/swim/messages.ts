@@ -6,7 +6,6 @@
  * - Every part of a decoded packet can be encoded again, so it can be passed on.
  */
 import { utf8 } from "../../base/bytes.ts";
-import type { Codec } from "../../base/codec.ts";
 import {
   arrayCodec,
   booleanCodec,
@@ -19,6 +18,7 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "../../base/codec.ts";
 
 /** The largest name, start id and address, in bytes of UTF-8. None may be empty. */

@@ -10,8 +10,17 @@
  *
  * Sources: SWIM §3.1; Lifeguard §IV.A and §IV.C.
  */
-import type { Core, Probe, Relay } from "./core.ts";
-import { changeSlowdown, draw, intervalMs, packetOf, send, pickMembers } from "./core.ts";
+import {
+  changeSlowdown,
+  draw,
+  intervalMs,
+  packetOf,
+  send,
+  pickMembers,
+  type Core,
+  type Probe,
+  type Relay,
+} from "./core.ts";
 import { withNews } from "./gossip.ts";
 import type { Message, Report, Sender } from "./messages.ts";
 import { learn } from "./table.ts";

@@ -13,12 +13,25 @@
  * The sources are in `rules.ts`, and the specification is `docs/internals/spec/swim.md`.
  */
 import { assert, unreachable } from "../../base/assert.ts";
-import type { Core, Output, Status } from "./core.ts";
-import { changeSlowdown, emptyOutput, intervalMs, reportOf, send } from "./core.ts";
-import { gossipDueMs, gossipIfDue, receiveBroadcast } from "./gossip.ts";
-import { spread, spreadBroadcast, withNews } from "./gossip.ts";
-import type { Packet, Report, Sender } from "./messages.ts";
-import { PAYLOAD_BYTES_MAX, tagsFit } from "./messages.ts";
+import {
+  changeSlowdown,
+  emptyOutput,
+  intervalMs,
+  reportOf,
+  send,
+  type Core,
+  type Output,
+  type Status,
+} from "./core.ts";
+import {
+  gossipDueMs,
+  gossipIfDue,
+  receiveBroadcast,
+  spread,
+  spreadBroadcast,
+  withNews,
+} from "./gossip.ts";
+import { PAYLOAD_BYTES_MAX, tagsFit, type Packet, type Report, type Sender } from "./messages.ts";
 import { probeDueMs, probeIfDue, receiveAck, receiveNack, receivePingRequest } from "./probe.ts";
 import { type Rules, RULES } from "./rules.ts";
 import { join, receiveDigest, receiveSync, startSync, syncDueMs, syncIfDue } from "./sync.ts";

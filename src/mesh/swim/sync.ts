@@ -10,11 +10,9 @@
  *
  * Source: Demers et al., "Epidemic Algorithms for Replicated Database Maintenance" (1987), §1.3.
  */
-import type { Core } from "./core.ts";
-import { draw, intervalMs, isLive, packetOf, reportOf, send } from "./core.ts";
+import { draw, intervalMs, isLive, packetOf, reportOf, send, type Core } from "./core.ts";
 import { spread } from "./gossip.ts";
-import type { Report } from "./messages.ts";
-import { MEMBERS_MAX } from "./messages.ts";
+import { MEMBERS_MAX, type Report } from "./messages.ts";
 import { hashOf, learn, outranks } from "./table.ts";
 
 /** The most seeds that get a sync at once. The retries reach the others. */

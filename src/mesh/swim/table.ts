@@ -11,11 +11,16 @@
  */
 import { must } from "../../base/assert.ts";
 import { hashKey } from "../../structures/hash.ts";
-import type { Core, Suspicion } from "./core.ts";
-import { changeSlowdown, isLive, reportOf, trim } from "./core.ts";
+import { changeSlowdown, isLive, reportOf, trim, type Core, type Suspicion } from "./core.ts";
 import { spread } from "./gossip.ts";
-import type { Report } from "./messages.ts";
-import { DEAD_MAX, INCARNATION_MAX, MEMBERS_MAX, STARTS_MAX, STATES } from "./messages.ts";
+import {
+  DEAD_MAX,
+  INCARNATION_MAX,
+  MEMBERS_MAX,
+  STARTS_MAX,
+  STATES,
+  type Report,
+} from "./messages.ts";
 
 /** The shortest suspicion in a small mesh, in probe intervals. */
 const SUSPICION_INTERVALS = 4;

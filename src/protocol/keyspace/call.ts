@@ -10,14 +10,12 @@
  * - I4 For a caller who may only read, the backend gets only reads.
  * - I5 A `read-your-writes` read is linearizable, because another handler may have served the writes.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after, EMPTY } from "../../base/bytes.ts";
+import { after, EMPTY, type Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
 import { changesState } from "../../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
-import type { Procedure } from "../../contract/procedure.ts";
-import { procedureSet } from "../../contract/procedure.ts";
+import { procedureSet, type Procedure } from "../../contract/procedure.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";

@@ -10,8 +10,7 @@
  *
  * Cost: one more write to grant a lease, and one more read for each request that names it.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { EMPTY } from "../../base/bytes.ts";
+import { EMPTY, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";

@@ -6,8 +6,12 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { KeyRange } from "../../contract/auth.ts";
 import type { WatchBatch } from "../../contract/keyspace.ts";
 import { prefixRange } from "../../contract/range.ts";
-import type { KeyValue, TxnOperation, TxnOperationResponse } from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
+import {
+  OPEN_END,
+  type KeyValue,
+  type TxnOperation,
+  type TxnOperationResponse,
+} from "../../contract/requests.ts";
 
 /** Moves a range into the namespace. An open range ends where the namespace ends. */
 export function rangeWithin<R extends KeyRange>(prefix: Bytes, range: R): R {

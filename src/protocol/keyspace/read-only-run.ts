@@ -11,8 +11,7 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { withKeyPrefix } from "../../contract/deadline.ts";
 import type { Procedure } from "../../contract/procedure.ts";
-import type { ReadSource } from "../../contract/procedure-tx.ts";
-import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
+import { ProcedureTx, thrownBy, type ReadSource } from "../../contract/procedure-tx.ts";
 import type * as contract from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
 

@@ -12,8 +12,7 @@ import { fail } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import type { ServerMessage } from "../../wire/http/messages.ts";
-import { PING_MS, RESPONSE_BYTES_MAX } from "../../wire/http/messages.ts";
+import { PING_MS, RESPONSE_BYTES_MAX, type ServerMessage } from "../../wire/http/messages.ts";
 import type { Exchange } from "../exchange.ts";
 import { Outgoing, rangeWithin } from "./namespace.ts";
 

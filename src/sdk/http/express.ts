@@ -7,15 +7,18 @@ import { createReadStream } from "node:fs";
 import { fail } from "../../base/errors.ts";
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import type { IdempotentOptions } from "./idempotency.ts";
-import { isSafe, attemptWithoutKey } from "./idempotency.ts";
+import { isSafe, attemptWithoutKey, type IdempotentOptions } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
-import type { Limit, RateLimitOptions } from "./rate-limit.ts";
-import { checkLimit } from "./rate-limit.ts";
-import type { NodeRequest, NodeResponse } from "./node-response.ts";
-import { addHeaders, handleNode, nodeRequest, sendNode } from "./node-response.ts";
-import type { WaitInLineOptions } from "./wait-in-line.ts";
-import { waitingResponse } from "./wait-in-line.ts";
+import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
+import {
+  addHeaders,
+  handleNode,
+  nodeRequest,
+  sendNode,
+  type NodeRequest,
+  type NodeResponse,
+} from "./node-response.ts";
+import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
 export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 export type { IdempotentOptions } from "./idempotency.ts";

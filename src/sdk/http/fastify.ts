@@ -4,15 +4,16 @@
  */
 import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import type { HttpResponse, IdempotentOptions } from "./idempotency.ts";
-import { isSafe, attemptWithoutKey } from "./idempotency.ts";
-import type { NodeRequest, NodeResponse } from "./node-response.ts";
-import { handleNode, nodeRequest } from "./node-response.ts";
+import {
+  isSafe,
+  attemptWithoutKey,
+  type HttpResponse,
+  type IdempotentOptions,
+} from "./idempotency.ts";
+import { handleNode, nodeRequest, type NodeRequest, type NodeResponse } from "./node-response.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
-import type { Limit, RateLimitOptions } from "./rate-limit.ts";
-import { checkLimit } from "./rate-limit.ts";
-import type { WaitInLineOptions } from "./wait-in-line.ts";
-import { waitingResponse } from "./wait-in-line.ts";
+import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
+import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
 export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 export type { IdempotentOptions } from "./idempotency.ts";

@@ -3,10 +3,8 @@
  * any framework.
  */
 import { QuorateError } from "../../base/errors.ts";
-import type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
-import { ownerOf } from "../../mechanisms/selection/guard/guard.ts";
-import type { HttpResponse } from "./idempotency.ts";
-import { isOutage, problem } from "./idempotency.ts";
+import { ownerOf, type Guarded, type Owner } from "../../mechanisms/selection/guard/guard.ts";
+import { isOutage, problem, type HttpResponse } from "./idempotency.ts";
 
 export const FENCING_TOKEN = "fencing-token";
 

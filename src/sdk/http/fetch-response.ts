@@ -1,7 +1,13 @@
 /** Adapts the Fetch API's `Request` and `Response` to the framework-independent HTTP code. */
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import type { HttpRequest, HttpResponse, StorageOptions } from "./idempotency.ts";
-import { BODY_BYTES_MAX, handleIdempotent, concatBytes } from "./idempotency.ts";
+import {
+  BODY_BYTES_MAX,
+  handleIdempotent,
+  concatBytes,
+  type HttpRequest,
+  type HttpResponse,
+  type StorageOptions,
+} from "./idempotency.ts";
 
 // Captured at import, so that fake timers in a user's tests do not affect this module.
 const { setTimeout } = globalThis;

@@ -7,13 +7,10 @@ import type { WaitingRoomHandle } from "../../mechanisms/selection/waiting-room/
 import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import { fetchRequest, fetchResponse, handleFetch } from "./fetch-response.ts";
-import type { IdempotentOptions } from "./idempotency.ts";
-import { isSafe, attemptWithoutKey } from "./idempotency.ts";
+import { isSafe, attemptWithoutKey, type IdempotentOptions } from "./idempotency.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
-import type { Limit, RateLimitOptions } from "./rate-limit.ts";
-import { checkLimit } from "./rate-limit.ts";
-import type { WaitInLineOptions } from "./wait-in-line.ts";
-import { waitingResponse } from "./wait-in-line.ts";
+import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
+import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
 export type { WaitInLineOptions } from "./wait-in-line.ts";
 export type { OnceAttempt, OnceHandle } from "../../mechanisms/suppression/once/once.ts";
 export type { IdempotentOptions } from "./idempotency.ts";

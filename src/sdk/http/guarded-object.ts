@@ -9,8 +9,13 @@
  */
 import { fail, type Outcome, type QuorateError } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
-import type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
-import { accepts, ownerOf, staleToken } from "../../mechanisms/selection/guard/guard.ts";
+import {
+  accepts,
+  ownerOf,
+  staleToken,
+  type Guarded,
+  type Owner,
+} from "../../mechanisms/selection/guard/guard.ts";
 import { redactUrl } from "../address.ts";
 
 export interface GuardedObjectOptions {

@@ -11,8 +11,7 @@
  *
  * Source: the IETF draft "The Idempotency-Key HTTP Header Field"; RFC 9457 for problem details.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray, toArray } from "../../base/bytes.ts";
+import { fromArray, toArray, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { formatSeconds } from "../../mechanisms/aggregation/limit/result.ts";
 import { nameText } from "../../mechanisms/kit/name.ts";

@@ -10,8 +10,15 @@
  *   ends it.
  */
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
-import type { HttpRequest, HttpResponse, StorageOptions } from "./idempotency.ts";
-import { BODY_BYTES_MAX, handleIdempotent, concatBytes, problem } from "./idempotency.ts";
+import {
+  BODY_BYTES_MAX,
+  handleIdempotent,
+  concatBytes,
+  problem,
+  type HttpRequest,
+  type HttpResponse,
+  type StorageOptions,
+} from "./idempotency.ts";
 
 type Method = (...args: never[]) => unknown;
 

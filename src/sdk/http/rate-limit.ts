@@ -1,8 +1,7 @@
 /** Applies a rate limit to HTTP requests, independently of any framework. */
 import { httpOf } from "../../mechanisms/aggregation/limit/result.ts";
 import type { Name } from "../../mechanisms/kit/name.ts";
-import type { HttpResponse } from "./idempotency.ts";
-import { problem } from "./idempotency.ts";
+import { problem, type HttpResponse } from "./idempotency.ts";
 
 type Fields = Readonly<Record<string, string>>;
 

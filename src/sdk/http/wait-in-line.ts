@@ -4,8 +4,7 @@ import type {
   PlaceInLine,
   WaitingRoomHandle,
 } from "../../mechanisms/selection/waiting-room/waiting-room.ts";
-import type { HttpResponse } from "./idempotency.ts";
-import { isOutage, problem } from "./idempotency.ts";
+import { isOutage, problem, type HttpResponse } from "./idempotency.ts";
 
 type Visitor = string | number | undefined;
 

@@ -1,6 +1,5 @@
 /** Creates the Redis backend, for `quorate/redis`, for URLs and for the CLI. */
-import type { RolePolicy } from "../../backends/executor/role.ts";
-import { WHEN_CONTENDED } from "../../backends/executor/role.ts";
+import { WHEN_CONTENDED, type RolePolicy } from "../../backends/executor/role.ts";
 import { procedureSet } from "../../contract/procedure.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
@@ -8,8 +7,7 @@ import { loadRedisDriver } from "../../host/redis.ts";
 import type { Backend } from "../backend.ts";
 import { Locator } from "./locator.ts";
 import { Monitor } from "./monitor.ts";
-import type { Login, RedisOptions } from "./options.ts";
-import { redisTarget } from "./options.ts";
+import { redisTarget, type Login, type RedisOptions } from "./options.ts";
 
 /** How the client behaves. An application needs none of this. */
 interface Role {

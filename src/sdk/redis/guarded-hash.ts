@@ -7,8 +7,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../contract/call-options.ts";
-import type { Owner } from "../../mechanisms/selection/guard/guard.ts";
-import { ownerOf, staleToken } from "../../mechanisms/selection/guard/guard.ts";
+import { ownerOf, staleToken, type Owner } from "../../mechanisms/selection/guard/guard.ts";
 
 /** The subset of an `ioredis` client that a guard uses. */
 export interface RedisScripting {

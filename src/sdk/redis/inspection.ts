@@ -8,8 +8,7 @@
  *
  * Source: the Redis manual, "Redis persistence", "Redis replication" and "Key eviction".
  */
-import type { RedisConnection, RedisReply } from "../../base/ports/redis.ts";
-import { RedisError } from "../../base/ports/redis.ts";
+import { RedisError, type RedisConnection, type RedisReply } from "../../base/ports/redis.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
 
 /** The fields of INFO and the values of `SETTINGS`. A hidden one is absent. */

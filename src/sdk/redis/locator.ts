@@ -11,14 +11,16 @@
  * Source: the Redis manual, "Sentinel client spec" and "Redis cluster specification".
  */
 import { fail } from "../../base/errors.ts";
-import type { RedisConnection, RedisEvents, RedisReply } from "../../base/ports/redis.ts";
-import { RedisError } from "../../base/ports/redis.ts";
+import {
+  RedisError,
+  type RedisConnection,
+  type RedisEvents,
+  type RedisReply,
+} from "../../base/ports/redis.ts";
 import { hostClock } from "../../host/clock.ts";
 import type { NodeOptions, OpenNode } from "../../host/redis.ts";
-import type { ServerFacts } from "./inspection.ts";
-import { itemsOf, readFacts, textOf } from "./inspection.ts";
-import type { Subscription } from "./sentinel.ts";
-import { SentinelWatch } from "./sentinel.ts";
+import { itemsOf, readFacts, textOf, type ServerFacts } from "./inspection.ts";
+import { SentinelWatch, type Subscription } from "./sentinel.ts";
 import type { NodeAddress } from "./url.ts";
 
 /** How to reach the servers. */

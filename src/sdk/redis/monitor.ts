@@ -13,8 +13,15 @@ import type { Clock } from "../../base/ports/clock.ts";
 import type { RedisConnect, RedisConnection } from "../../base/ports/redis.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
-import type { Risk, ServerFacts } from "./inspection.ts";
-import { evictingPolicy, guaranteeOf, readFacts, risksOf, shortfallOf } from "./inspection.ts";
+import {
+  evictingPolicy,
+  guaranteeOf,
+  readFacts,
+  risksOf,
+  shortfallOf,
+  type Risk,
+  type ServerFacts,
+} from "./inspection.ts";
 import type { Locator } from "./locator.ts";
 import type { RedisTarget } from "./options.ts";
 

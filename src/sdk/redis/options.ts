@@ -18,8 +18,7 @@ import { fingerprint } from "../../mechanisms/kit/fingerprint.ts";
 import { acceptedIn, redactUrl } from "../address.ts";
 import type { ConnectOptions } from "../connect.ts";
 import type { Route } from "./locator.ts";
-import type { NodeAddress } from "./url.ts";
-import { isRedisUrl, parseRedisUrl, REDIS_PORT, SENTINEL_PORT } from "./url.ts";
+import { isRedisUrl, parseRedisUrl, REDIS_PORT, SENTINEL_PORT, type NodeAddress } from "./url.ts";
 
 /** A `Redis` or a `Cluster` of `ioredis` 5 or 6. */
 export interface RedisClient {

@@ -6,8 +6,13 @@
  * - I2 No message contains a password.
  */
 import { fail } from "../../base/errors.ts";
-import type { UserCredentials } from "../address.ts";
-import { parseAddress, parseCredentials, redactUrl, requireEncodedPassword } from "../address.ts";
+import {
+  parseAddress,
+  parseCredentials,
+  redactUrl,
+  requireEncodedPassword,
+  type UserCredentials,
+} from "../address.ts";
 
 const PARAMETERS = [
   "accept",

@@ -3,15 +3,17 @@ import { id63, randomId } from "../../base/ports/entropy.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { requireInteger } from "../../structures/arguments.ts";
 import { GCounter, PNCounter } from "../../structures/convergence/counters.ts";
-import type { Replica } from "../../structures/convergence/crdt.ts";
-import { requireReplicaId } from "../../structures/convergence/crdt.ts";
+import { requireReplicaId, type Replica } from "../../structures/convergence/crdt.ts";
 import type { MapFieldType } from "../../structures/convergence/map-fields.ts";
 import { OpCounter, OpSequence, OpSet } from "../../structures/convergence/operations.ts";
 import { OrMap } from "../../structures/convergence/or-map.ts";
 import { OrSet } from "../../structures/convergence/or-set.ts";
 import { LwwRegister, MvRegister } from "../../structures/convergence/registers.ts";
-import type { OtState, OtSubmission } from "../../structures/convergence/ot/client.ts";
-import { OtClient } from "../../structures/convergence/ot/client.ts";
+import {
+  OtClient,
+  type OtState,
+  type OtSubmission,
+} from "../../structures/convergence/ot/client.ts";
 import { apply, compose, transform } from "../../structures/convergence/ot/text.ts";
 import { Sequence } from "../../structures/convergence/sequence.ts";
 import type { ClockOptions } from "../../structures/process-state.ts";

@@ -1,10 +1,12 @@
 /** Clocks and ids, on the time and randomness of the process. */
 import { requireKnownOptions } from "../../contract/call-options.ts";
-import type { HybridClockOptions } from "../../structures/ordering/hybrid.ts";
-import { createHybridClock } from "../../structures/ordering/hybrid.ts";
+import { createHybridClock, type HybridClockOptions } from "../../structures/ordering/hybrid.ts";
 import { nextUlid, nextUuidV7 } from "../../structures/ordering/ids.ts";
-import type { IntervalClock, IntervalClockOptions } from "../../structures/ordering/interval.ts";
-import { createIntervalClock } from "../../structures/ordering/interval.ts";
+import {
+  createIntervalClock,
+  type IntervalClock,
+  type IntervalClockOptions,
+} from "../../structures/ordering/interval.ts";
 import type { LogicalClock } from "../../structures/ordering/logical.ts";
 import type { ClockOptions } from "../../structures/process-state.ts";
 import { environmentOf } from "../environment.ts";

@@ -1,9 +1,14 @@
 /** `policy` and `scatter`, on the time and randomness of the process. */
-import type { Gathered, GatheredByKey, ScatterOptions, ScatterPart } from "../../mesh/scatter.ts";
-import { gather, partsOf } from "../../mesh/scatter.ts";
+import {
+  gather,
+  partsOf,
+  type Gathered,
+  type GatheredByKey,
+  type ScatterOptions,
+  type ScatterPart,
+} from "../../mesh/scatter.ts";
 import type { PolicyOptions } from "../../structures/resilience/options.ts";
-import type { Policy } from "../../structures/resilience/policy.ts";
-import { createPolicy } from "../../structures/resilience/policy.ts";
+import { createPolicy, type Policy } from "../../structures/resilience/policy.ts";
 import { environmentOf } from "../environment.ts";
 
 export type { PolicyAttempt } from "../../structures/resilience/call.ts";

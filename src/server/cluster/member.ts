@@ -2,8 +2,7 @@
  * Runs a server as a cluster member: the peer listener, the peer connections, and request
  * forwarding to the leader. Call `prepare` before the driver opens, and `begin` afterwards.
  */
-import type { Failure } from "../../base/errors.ts";
-import { fail, failure } from "../../base/errors.ts";
+import { fail, failure, type Failure } from "../../base/errors.ts";
 import type { Formats } from "../../contract/formats.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
@@ -19,10 +18,8 @@ import type { Self } from "../../store/service/peers/handshake.ts";
 import { PeerLinks } from "../../store/service/peers/peer-links.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import type { Refusal } from "../../store/service/peers/peer-handshake.ts";
-import { parseListen } from "../net/addresses.ts";
-import type { Bound } from "../net/addresses.ts";
-import type { MemberOptions, Membership } from "./membership.ts";
-import { isMember, resolveMembership } from "./membership.ts";
+import { parseListen, type Bound } from "../net/addresses.ts";
+import { isMember, resolveMembership, type MemberOptions, type Membership } from "./membership.ts";
 import { peerDialler, PeerListener } from "./peer-sockets.ts";
 
 /** Interval between attempts to update this member's entry in the cluster's member list. */

@@ -10,16 +10,13 @@ import type { Server, Socket } from "node:net";
 import { fail } from "../../base/errors.ts";
 import { hostNetwork, streamOf } from "../../host/network.ts";
 import { tlsNetwork } from "../../host/tls-network.ts";
-import type { StreamHandler } from "../../base/ports/network.ts";
-import { isLoopback } from "../../base/ports/network.ts";
+import { isLoopback, type StreamHandler } from "../../base/ports/network.ts";
 import type { PeerLinks } from "../../store/service/peers/peer-links.ts";
 import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
-import type { Address } from "../net/addresses.ts";
-import { bindAll } from "../net/addresses.ts";
+import { bindAll, type Address } from "../net/addresses.ts";
 import { detectProtocol } from "../net/detect-protocol.ts";
-import type { TlsGate } from "../net/tls.ts";
-import { peerNameOf, tlsGate } from "../net/tls.ts";
+import { peerNameOf, tlsGate, type TlsGate } from "../net/tls.ts";
 
 /**
  * TLS options for peer connections, with the same meaning as etcd's flags. Files are in PEM format.

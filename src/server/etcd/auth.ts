@@ -4,13 +4,11 @@
  */
 import type { AuthCommand, Permission } from "../../contract/auth.ts";
 import type { AuthShowRequest, AuthShowResponse } from "../../contract/requests.ts";
-import type { PermissionMessage } from "../../wire/etcd/auth.ts";
-import { AUTH } from "../../wire/etcd/auth.ts";
+import { AUTH, type PermissionMessage } from "../../wire/etcd/auth.ts";
 import type { WithHeader, Header, Method } from "../../wire/etcd/messages.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { Init } from "../../wire/protobuf.ts";
-import type { UnaryMethod } from "../grpc/method.ts";
-import { unary } from "../grpc/method.ts";
+import { unary, type UnaryMethod } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 import { endOf } from "./requests.ts";
 

@@ -5,13 +5,11 @@
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../contract/cluster.ts";
-import { CLUSTER } from "../../wire/etcd/cluster.ts";
-import type { Member } from "../../wire/etcd/cluster.ts";
+import { CLUSTER, type Member } from "../../wire/etcd/cluster.ts";
 import type { Header } from "../../wire/etcd/messages.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { Init } from "../../wire/protobuf.ts";
-import type { UnaryMethod } from "../grpc/method.ts";
-import { unary } from "../grpc/method.ts";
+import { unary, type UnaryMethod } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 
 export function clusterMethods(context: EtcdContext): readonly (readonly [string, UnaryMethod])[] {

@@ -10,15 +10,12 @@ import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { hasMissedEvents } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";
-import type { LeaderKey, LeaderResponse } from "../../wire/etcd/concurrency.ts";
-import { ELECTION } from "../../wire/etcd/concurrency.ts";
+import { ELECTION, type LeaderKey, type LeaderResponse } from "../../wire/etcd/concurrency.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { Init } from "../../wire/protobuf.ts";
-import type { StreamMethod, UnaryMethod } from "../grpc/method.ts";
-import { unary } from "../grpc/method.ts";
+import { unary, type StreamMethod, type UnaryMethod } from "../grpc/method.ts";
 import { serverStream } from "../grpc/server-stream.ts";
-import type { Contender } from "./contender.ts";
 import {
   waitForPut,
   leaveAndThrow,
@@ -29,6 +26,7 @@ import {
   withClientErrors,
   waitInQueue,
   createdAt,
+  type Contender,
 } from "./contender.ts";
 import type { EtcdContext } from "./context.ts";
 

@@ -14,11 +14,9 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { fromBase64, toBase64 } from "../../base/base64.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
-import type { LongList } from "../grpc/chunks.ts";
-import { splitList } from "../grpc/chunks.ts";
+import { splitList, type LongList } from "../grpc/chunks.ts";
 import type { Field, Message } from "../../wire/protobuf.ts";
-import type { FieldName } from "./names.ts";
-import { fieldName, fieldNames } from "./names.ts";
+import { fieldName, fieldNames, type FieldName } from "./names.ts";
 
 const DEPTH_MAX = 64;
 const INT64_MAX: bigint = (1n << 63n) - 1n;

@@ -2,8 +2,7 @@
 import { REQUEST_BYTES_MAX } from "../../contract/validate.ts";
 import { METHODS } from "../../wire/etcd/messages.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
-import type { Call, UnaryMethod } from "../grpc/method.ts";
-import { unary } from "../grpc/method.ts";
+import { unary, type Call, type UnaryMethod } from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 import { deleteOf, putOf, rangeOf, txnOf } from "./requests.ts";
 import { txnMessage } from "./responses.ts";

@@ -2,11 +2,16 @@
  * `etcdserverpb.Lease`, with TTLs in whole seconds. For a lease that no longer exists, KeepAlive
  * returns a TTL of 0 and TimeToLive returns -1. Neither fails.
  */
-import { METHODS } from "../../wire/etcd/messages.ts";
-import type { LeaseId, LeaseKeepAliveResponse } from "../../wire/etcd/messages.ts";
+import { METHODS, type LeaseId, type LeaseKeepAliveResponse } from "../../wire/etcd/messages.ts";
 import { statusOf } from "../grpc/etcd-statuses.ts";
-import type { Incoming, Outgoing, StreamMethod, UnaryMethod } from "../grpc/method.ts";
-import { stream, unary } from "../grpc/method.ts";
+import {
+  stream,
+  unary,
+  type Incoming,
+  type Outgoing,
+  type StreamMethod,
+  type UnaryMethod,
+} from "../grpc/method.ts";
 import type { EtcdContext } from "./context.ts";
 
 /** Rounds down, so that a client never overestimates the remaining time. */

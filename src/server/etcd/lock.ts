@@ -8,8 +8,7 @@ import { EMPTY } from "../../base/bytes.ts";
 import { LOCK } from "../../wire/etcd/concurrency.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
-import type { UnaryMethod } from "../grpc/method.ts";
-import { unary } from "../grpc/method.ts";
+import { unary, type UnaryMethod } from "../grpc/method.ts";
 import { leaveAndThrow, join, prefixOf, withClientErrors, waitInQueue } from "./contender.ts";
 import type { EtcdContext } from "./context.ts";
 

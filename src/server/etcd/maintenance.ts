@@ -11,14 +11,15 @@
  */
 import { fail } from "../../base/errors.ts";
 import type { AlarmKind } from "../../contract/requests.ts";
-import type { DowngradeRequest } from "../../wire/etcd/cluster.ts";
-import { MAINTENANCE } from "../../wire/etcd/cluster.ts";
-import type { AlarmMember, AlarmRequest, Header } from "../../wire/etcd/messages.ts";
-import { METHODS } from "../../wire/etcd/messages.ts";
-import type { EtcdErrorName } from "../grpc/etcd-statuses.ts";
-import { etcdError } from "../grpc/etcd-statuses.ts";
-import type { UnaryMethod } from "../grpc/method.ts";
-import { unary } from "../grpc/method.ts";
+import { MAINTENANCE, type DowngradeRequest } from "../../wire/etcd/cluster.ts";
+import {
+  METHODS,
+  type AlarmMember,
+  type AlarmRequest,
+  type Header,
+} from "../../wire/etcd/messages.ts";
+import { etcdError, type EtcdErrorName } from "../grpc/etcd-statuses.ts";
+import { unary, type UnaryMethod } from "../grpc/method.ts";
 import { moveLeader } from "./cluster.ts";
 import type { EtcdContext } from "./context.ts";
 

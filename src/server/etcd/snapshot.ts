@@ -11,8 +11,7 @@
  */
 import { fromArray } from "../../base/bytes.ts";
 import { trailerPadding } from "../../store/driver/snapshot-files.ts";
-import { MAINTENANCE } from "../../wire/etcd/cluster.ts";
-import type { SnapshotResponse } from "../../wire/etcd/cluster.ts";
+import { MAINTENANCE, type SnapshotResponse } from "../../wire/etcd/cluster.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { Init } from "../../wire/protobuf.ts";
 import type { StreamMethod } from "../grpc/method.ts";

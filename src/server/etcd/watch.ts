@@ -11,30 +11,26 @@
  * Source: etcd `api/v3rpc/watch.go`.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import type { ErrorCode, Failure } from "../../base/errors.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { QuorateError, type ErrorCode, type Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchEvent } from "../../contract/keyspace.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import type { HubHandle } from "../../store/keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
-import type {
-  Event,
-  WatchCreateRequest,
-  WatchRequest,
-  WatchResponse,
+import {
+  METHODS,
+  type Event,
+  type WatchCreateRequest,
+  type WatchRequest,
+  type WatchResponse,
 } from "../../wire/etcd/messages.ts";
-import { METHODS } from "../../wire/etcd/messages.ts";
 import { statusOf } from "../grpc/etcd-statuses.ts";
-import type { RpcStatus } from "../grpc/status.ts";
-import { GRPC } from "../grpc/status.ts";
+import { GRPC, type RpcStatus } from "../grpc/status.ts";
 import type { Init } from "../../wire/protobuf.ts";
-import type { Incoming, Outgoing, StreamMethod } from "../grpc/method.ts";
-import { stream } from "../grpc/method.ts";
+import { stream, type Incoming, type Outgoing, type StreamMethod } from "../grpc/method.ts";
 import { watchCostMs } from "../../store/service/fair-scheduler.ts";
 import type { EtcdContext } from "./context.ts";
 import { endOf } from "./requests.ts";
-import type { TrackedWatch } from "./watch-progress.ts";
-import { Progress } from "./watch-progress.ts";
+import { Progress, type TrackedWatch } from "./watch-progress.ts";
 
 /**
  * Number of paused watches to resume when the send buffer drains. Each resumed watch resumes

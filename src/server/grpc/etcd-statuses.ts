@@ -4,8 +4,7 @@
  *
  * Source: etcd `api/v3rpc/rpctypes/error.go` (3.4 to 3.6).
  */
-import type { ErrorCode, Failure } from "../../base/errors.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { QuorateError, type ErrorCode, type Failure } from "../../base/errors.ts";
 import { Malformed } from "../../base/codec.ts";
 import { GRPC, RpcStatus } from "./status.ts";
 

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
-import { fromArray, toArray } from "../../base/bytes.ts";
-import type { Bytes } from "../../base/bytes.ts";
+import { fromArray, toArray, type Bytes } from "../../base/bytes.ts";
 import type { Message } from "../../wire/protobuf.ts";
 import * as pb from "../../wire/protobuf.ts";
 import { frame, MessageReader } from "./framing.ts";

@@ -8,8 +8,7 @@
  * - I3 The buffer for an incomplete message grows with the bytes received, not with the declared
  *   length.
  */
-import type { Init, Message } from "../../wire/protobuf.ts";
-import { ProtoWriter } from "../../wire/protobuf.ts";
+import { ProtoWriter, type Init, type Message } from "../../wire/protobuf.ts";
 import { GRPC, RpcStatus } from "./status.ts";
 
 const HEAD_BYTES = 5;

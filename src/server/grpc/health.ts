@@ -6,8 +6,7 @@
  */
 import { HEALTH } from "./health-messages.ts";
 import { GRPC, RpcStatus } from "./status.ts";
-import type { StreamMethod, UnaryMethod } from "./method.ts";
-import { stream, unary } from "./method.ts";
+import { stream, unary, type StreamMethod, type UnaryMethod } from "./method.ts";
 
 const SERVING = 1;
 const NOT_SERVING = 2;

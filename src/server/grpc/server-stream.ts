@@ -8,8 +8,13 @@
 import { statusOf } from "./etcd-statuses.ts";
 import { GRPC, RpcStatus } from "./status.ts";
 import type { Init } from "../../wire/protobuf.ts";
-import type { Incoming, MethodShape, Outgoing, StreamMethod } from "./method.ts";
-import { stream } from "./method.ts";
+import {
+  stream,
+  type Incoming,
+  type MethodShape,
+  type Outgoing,
+  type StreamMethod,
+} from "./method.ts";
 
 export type Serve<Q extends object, S extends object> = (
   request: Q,

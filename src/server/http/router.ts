@@ -8,23 +8,20 @@
  * - I3 `drain` stops accepting requests, ends streaming calls, and resolves when the remaining
  *   calls have completed.
  */
-import type { Server, ServerResponse } from "node:http";
-import { createServer, STATUS_CODES } from "node:http";
+import { createServer, STATUS_CODES, type Server, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { gatewayRoutes, isGateway } from "../etcd/gateway-routes.ts";
 import type { MethodsFor, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { ETCD_API_OFF, etcdError } from "../grpc/etcd-statuses.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
-import type { JsonCall } from "./gateway.ts";
-import { sendError, serveJson } from "./gateway.ts";
+import { sendError, serveJson, type JsonCall } from "./gateway.ts";
 import type { ProtocolParts, ServeProtocol } from "./protocol.ts";
 import { peerNameOf } from "../net/tls.ts";
 import { asFailure } from "../../base/errors.ts";
 import { refuseForeignName } from "../../protocol/browsers.ts";
 import { HEADERS, PROBLEM_TYPE, problemOf } from "../../protocol/problem.ts";
-import type { PageSource } from "./status-pages.ts";
-import { pageAt } from "./status-pages.ts";
+import { pageAt, type PageSource } from "./status-pages.ts";
 
 /** Timeout for receiving the headers of the next request, including idle time. */
 const IDLE_TIMEOUT_MS = 10_000;

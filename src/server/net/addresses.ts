@@ -1,8 +1,6 @@
 /** Parses, checks and binds the server's listen addresses. */
-import type { Server } from "node:net";
-import { createServer } from "node:net";
-import type { QuorateError } from "../../base/errors.ts";
-import { fail } from "../../base/errors.ts";
+import { createServer, type Server } from "node:net";
+import { fail, type QuorateError } from "../../base/errors.ts";
 import { isLoopback } from "../../base/ports/network.ts";
 
 export interface Address {

@@ -12,14 +12,15 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
-import type { SecureContextOptions, Server } from "node:tls";
-import { createServer, TLSSocket } from "node:tls";
+import { createServer, TLSSocket, type SecureContextOptions, type Server } from "node:tls";
 import { fail } from "../../base/errors.ts";
-import type { Task, FairScheduler } from "../../store/service/fair-scheduler.ts";
-import { DEFERRED_COST_MS } from "../../store/service/fair-scheduler.ts";
+import {
+  DEFERRED_COST_MS,
+  type Task,
+  type FairScheduler,
+} from "../../store/service/fair-scheduler.ts";
 import { waitForClientHello } from "./client-hello.ts";
-import type { Revocations } from "./crl.ts";
-import { isRevoked, readRevocations } from "./crl.ts";
+import { isRevoked, readRevocations, type Revocations } from "./crl.ts";
 
 /** TLS options for client connections. Files are in PEM format. */
 export interface TlsOptions {

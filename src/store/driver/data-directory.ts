@@ -12,8 +12,7 @@
  */
 import { Malformed } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
-import type { Formats } from "../../contract/formats.ts";
-import { FORMATS } from "../../contract/formats.ts";
+import { FORMATS, type Formats } from "../../contract/formats.ts";
 import { Base } from "../keyspace/base.ts";
 import type { MemberRecord } from "../keyspace/members.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -21,14 +20,16 @@ import type { Disk, DirectoryLock } from "../../base/ports/disk.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { Durable } from "../raft/core.ts";
 import { decodeRecord } from "../replica/log-record.ts";
-import type { Recovered } from "../replica/recovery.ts";
-import { Contradiction, Recovery } from "../replica/recovery.ts";
+import { Contradiction, Recovery, type Recovered } from "../replica/recovery.ts";
 import { RESTORE, directoryUnusable } from "./errors.ts";
-import type { MemberIds, DirectoryIdentity } from "./identity.ts";
-import { raiseIdentityFormat, readIdentity } from "./identity.ts";
+import {
+  raiseIdentityFormat,
+  readIdentity,
+  type MemberIds,
+  type DirectoryIdentity,
+} from "./identity.ts";
 import { Log } from "./log.ts";
-import type { RepairMark } from "./repair.ts";
-import { beginRepair, laterOf, resumeRepair } from "./repair.ts";
+import { beginRepair, laterOf, resumeRepair, type RepairMark } from "./repair.ts";
 import { yieldToEventLoop } from "./slices.ts";
 import { readSnapshot, snapshotIndex, snapshotNames, writeSnapshot } from "./snapshot-files.ts";
 

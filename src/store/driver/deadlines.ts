@@ -7,8 +7,7 @@
  *   It does not keep the process alive.
  */
 import type { Cancel, Clock } from "../../base/ports/clock.ts";
-import type { Counter, Gauge } from "../../base/ports/meter.ts";
-import { silentMeter } from "../../base/ports/meter.ts";
+import { silentMeter, type Counter, type Gauge } from "../../base/ports/meter.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { DriverOptions } from "./driver.ts";
 import { SLICE_MS } from "./slices.ts";

@@ -7,8 +7,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { Formats } from "../../contract/formats.ts";
-import { FORMATS } from "../../contract/formats.ts";
+import { FORMATS, type Formats } from "../../contract/formats.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { ProcedureSet } from "../../contract/procedure.ts";
 import { Base } from "../keyspace/base.ts";
@@ -16,18 +15,14 @@ import { KeyspaceTime } from "../keyspace/keyspace-time.ts";
 import type { MemberRecord } from "../keyspace/members.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Disk } from "../../base/ports/disk.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { Meter } from "../../base/ports/meter.ts";
 import { NOBODY } from "../raft/messages.ts";
-import type { ReplicaParts } from "../replica/inputs.ts";
-import { readClocks } from "../replica/inputs.ts";
-import type { OpenedDirectory } from "./data-directory.ts";
-import { bootstrapStandalone, openDirectory } from "./data-directory.ts";
+import { readClocks, type ReplicaParts } from "../replica/inputs.ts";
+import { bootstrapStandalone, openDirectory, type OpenedDirectory } from "./data-directory.ts";
 import type { Driver } from "./api.ts";
 import { freshMemberId } from "./identity.ts";
-import type { Factories } from "./factories.ts";
-import { FACTORIES } from "./factories.ts";
+import { FACTORIES, type Factories } from "./factories.ts";
 import type { ClusterOptions, PeerAddress } from "./peers.ts";
 import { Pump } from "./pump.ts";
 

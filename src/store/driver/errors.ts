@@ -1,7 +1,6 @@
 /** Errors of a driver that cannot start or continue. */
 import { AssertionFailure } from "../../base/assert.ts";
-import type { Failure } from "../../base/errors.ts";
-import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import type { Disk } from "../../base/ports/disk.ts";
 
 /** The remedy for a corrupt directory when no other member has a copy of the data. */

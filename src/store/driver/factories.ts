@@ -4,8 +4,7 @@
  */
 import type { Durable } from "../raft/core.ts";
 import type { RaftOptions } from "../raft/options.ts";
-import type { Raft } from "../raft/raft.ts";
-import { startRaft } from "../raft/raft.ts";
+import { startRaft, type Raft } from "../raft/raft.ts";
 import type { ReplicaParts } from "../replica/inputs.ts";
 import { Replica } from "../replica/replica.ts";
 

@@ -10,11 +10,9 @@
  */
 import { fromArray, text, toArray, utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
-import type { Formats } from "../../contract/formats.ts";
-import { FORMATS } from "../../contract/formats.ts";
+import { FORMATS, type Formats } from "../../contract/formats.ts";
 import type { Disk } from "../../base/ports/disk.ts";
-import type { Entropy } from "../../base/ports/entropy.ts";
-import { id63 } from "../../base/ports/entropy.ts";
+import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { MemberId } from "../raft/messages.ts";
 import { directoryUnusable } from "./errors.ts";
 import { segmentNumbers } from "./log.ts";

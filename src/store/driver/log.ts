@@ -12,8 +12,15 @@
 import { assert, must } from "../../base/assert.ts";
 import { fail } from "../../base/errors.ts";
 import type { Disk, DiskFile } from "../../base/ports/disk.ts";
-import type { SegmentId, Position } from "../replica/log-format.ts";
-import { encodeBatch, isZero, readBatch, SECTOR_BYTES, sectorsFor } from "../replica/log-format.ts";
+import {
+  encodeBatch,
+  isZero,
+  readBatch,
+  SECTOR_BYTES,
+  sectorsFor,
+  type SegmentId,
+  type Position,
+} from "../replica/log-format.ts";
 import { RESTORE } from "./errors.ts";
 
 const SEGMENT_NAME = /^log-(\d{10})\.seg$/;

@@ -9,14 +9,11 @@
  * - I3 A slice of long-running work lasts at most a few milliseconds.
  * - I4 Elapsed ticks are processed before any other input.
  */
-import type { Failure } from "../../base/errors.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { QuorateError, type Failure } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
-import type { Identity } from "../../contract/auth.ts";
-import { NOBODY } from "../../contract/auth.ts";
+import { NOBODY, type Identity } from "../../contract/auth.ts";
 import type { WatchRequest } from "../../contract/keyspace.ts";
-import type { Formats } from "../../contract/formats.ts";
-import { FORMATS } from "../../contract/formats.ts";
+import { FORMATS, type Formats } from "../../contract/formats.ts";
 import type {
   CallerStamp,
   Query,
@@ -33,8 +30,7 @@ import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { silentMeter } from "../../base/ports/meter.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
-import type { Now, ReplicaInput, ReplicaOutput } from "../replica/inputs.ts";
-import { readClocks } from "../replica/inputs.ts";
+import { readClocks, type Now, type ReplicaInput, type ReplicaOutput } from "../replica/inputs.ts";
 import type { LogRecord } from "../replica/log-record.ts";
 import type { MemberCommand } from "../replica/members.ts";
 import { runQuery, stoppedError } from "../replica/queries.ts";

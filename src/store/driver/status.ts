@@ -1,7 +1,6 @@
 /** Builds a driver's status for clients and for the peer network. */
 import type { AlarmKind, StatusResponse } from "../../contract/requests.ts";
-import type { QuotaOptions } from "../keyspace/quota.ts";
-import { isFull } from "../keyspace/quota.ts";
+import { isFull, type QuotaOptions } from "../keyspace/quota.ts";
 import type { Replica } from "../replica/replica.ts";
 import type { MemberState } from "./api.ts";
 import { VERSION } from "./version.ts";

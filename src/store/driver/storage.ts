@@ -15,8 +15,13 @@ import type { Clock } from "../../base/ports/clock.ts";
 import type { Disk } from "../../base/ports/disk.ts";
 import type { Entry } from "../raft/messages.ts";
 import { PAYLOAD_BYTES, SECTOR_BYTES } from "../replica/log-format.ts";
-import type { LogRecord, LogPosition } from "../replica/log-record.ts";
-import { encodeRecord, RECORD_BYTES, recordedBytes } from "../replica/log-record.ts";
+import {
+  encodeRecord,
+  RECORD_BYTES,
+  recordedBytes,
+  type LogRecord,
+  type LogPosition,
+} from "../replica/log-record.ts";
 import type { OpenedDirectory } from "./data-directory.ts";
 import { removeSnapshots, writeSnapshot } from "./snapshot-files.ts";
 

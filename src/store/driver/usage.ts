@@ -6,15 +6,12 @@
  *   has fallen below 75 %.
  * - I2 Finding the largest objects reads every key, in time slices and with bounded memory.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { printable } from "../../base/bytes.ts";
+import { printable, type Bytes } from "../../base/bytes.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Gauge, Gauges } from "../../base/ports/meter.ts";
-import { silentMeter } from "../../base/ports/meter.ts";
+import { silentMeter, type Gauge, type Gauges } from "../../base/ports/meter.ts";
 import { DEADLINE_PREFIX } from "../../contract/deadline.ts";
 import type { Base } from "../keyspace/base.ts";
-import type { QuotaOptions } from "../keyspace/quota.ts";
-import { usedBytes } from "../keyspace/quota.ts";
+import { usedBytes, type QuotaOptions } from "../keyspace/quota.ts";
 import type { DriverOptions } from "./driver.ts";
 import { runInSlices } from "./slices.ts";
 

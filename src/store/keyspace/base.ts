@@ -16,8 +16,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { sortWork } from "../../base/incremental-sort.ts";
-import type { MoveState } from "../../contract/move.ts";
-import { isServing, NO_MOVE } from "../../contract/move.ts";
+import { isServing, NO_MOVE, type MoveState } from "../../contract/move.ts";
 import type {
   AlarmKind,
   HashResponse,
@@ -32,14 +31,11 @@ import { userHash } from "./auth/show.ts";
 import { Users } from "./auth/users.ts";
 import { Callers } from "./callers.ts";
 import type { Change, Effects, Entry, MetaChange, MoveMeta } from "./effects.ts";
-import type { Lease } from "./leases.ts";
-import { Leases } from "./leases.ts";
+import { Leases, type Lease } from "./leases.ts";
 import { Members } from "./members.ts";
-import type { RangeSource } from "../../contract/range.ts";
-import { rangeWork, checkRevision } from "../../contract/range.ts";
+import { rangeWork, checkRevision, type RangeSource } from "../../contract/range.ts";
 import { Timeline } from "./timeline.ts";
-import type { Version } from "./versions.ts";
-import { Versions, visibleAt, visibleWork } from "./versions.ts";
+import { Versions, visibleAt, visibleWork, type Version } from "./versions.ts";
 
 /** Bytes of storage quota charged for each lease and for each registered caller id. */
 export const LEASE_BYTES = 128;

@@ -3,8 +3,14 @@
  */
 import { must } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
-import type { ByteWriter } from "../../base/codec.ts";
-import { ByteReader, Malformed, listOf, oneOf, textCodec } from "../../base/codec.ts";
+import {
+  ByteReader,
+  Malformed,
+  listOf,
+  oneOf,
+  textCodec,
+  type ByteWriter,
+} from "../../base/codec.ts";
 import {
   decodeReply,
   encodeReply,

@@ -10,13 +10,11 @@
  *
  * Source: Lee et al., RIFL (SOSP 2015) §3–4.
  */
-import type { Failure } from "../../base/errors.ts";
-import { fail, failure } from "../../base/errors.ts";
+import { fail, failure, type Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { CallerStamp, Reply } from "../../contract/requests.ts";
 import { ReplyCache } from "./reply-cache.ts";
-import type { Authority } from "./auth/authority.ts";
-import { ownerOf } from "./auth/authority.ts";
+import { ownerOf, type Authority } from "./auth/authority.ts";
 import type { Base } from "./base.ts";
 import type { MetaChange } from "./effects.ts";
 import type { Overlay } from "./overlay.ts";

@@ -14,17 +14,14 @@
  * `head-callers.ts`.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import type { Failure } from "../../base/errors.ts";
-import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { AuthCommand, Identity } from "../../contract/auth.ts";
-import { NOBODY } from "../../contract/auth.ts";
+import { NOBODY, type AuthCommand, type Identity } from "../../contract/auth.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { DEADLINE_PREFIX, FIRE_DEADLINE, fireDeadline } from "../../contract/deadline.ts";
 import { isServing, movedFailure, needsServing } from "../../contract/move.ts";
-import { ProcedureTx, thrownBy } from "../../contract/procedure-tx.ts";
+import { ProcedureTx, thrownBy, type ReadSource } from "../../contract/procedure-tx.ts";
 import { QuotaTx } from "../../contract/quota-tx.ts";
-import type { ReadSource } from "../../contract/procedure-tx.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type {
   CallerStamp,
@@ -37,22 +34,24 @@ import type {
 import { Authority } from "./auth/authority.ts";
 import { evaluateAuthCommand } from "./auth/commands.ts";
 import { deadlineAccess, userAccess } from "./auth/procedure-access.ts";
-import type { Base } from "./base.ts";
-import { CALLER_BYTES, LEASE_BYTES } from "./base.ts";
+import { CALLER_BYTES, LEASE_BYTES, type Base } from "./base.ts";
 import type { Effects, MetaChange, Outcome } from "./effects.ts";
 import { HeadCallers } from "./head-callers.ts";
 import { runGuarded, GuardedReads, HeadReads, runProcedure } from "./run-procedure.ts";
-import type { GrantOptions } from "./meta-commands.ts";
-import { compact, grantLease, revokeLease, switchAlarm } from "./meta-commands.ts";
+import {
+  compact,
+  grantLease,
+  revokeLease,
+  switchAlarm,
+  type GrantOptions,
+} from "./meta-commands.ts";
 import { evaluateMove } from "./move.ts";
 import { metaBytes, Overlay, TRANSACTION_BYTES } from "./overlay.ts";
-import type { QuotaOptions } from "./quota.ts";
-import { isFull, Quota } from "./quota.ts";
+import { isFull, Quota, type QuotaOptions } from "./quota.ts";
 import type { RangeSource } from "../../contract/range.ts";
 import { REPLY_BYTES_MAX, replyBytes, shortened } from "./reply-bytes.ts";
 import { Scratch } from "./scratch.ts";
-import type { TransactionScope } from "./transaction.ts";
-import { evaluateDelete, evaluatePut, evaluateTxn } from "./transaction.ts";
+import { evaluateDelete, evaluatePut, evaluateTxn, type TransactionScope } from "./transaction.ts";
 import { leaseNotFound, validateRequest } from "../../contract/validate.ts";
 
 /** Limit on uncommitted bytes. Further commands wait, or are refused if too many are waiting. */

@@ -14,8 +14,7 @@
  * Raft tracks separately which configuration is in force. It uses a configuration as soon as it is
  * logged.
  */
-import type { Codec } from "../../base/codec.ts";
-import { listOf, struct, textCodec, uintCodec } from "../../base/codec.ts";
+import { listOf, struct, textCodec, uintCodec, type Codec } from "../../base/codec.ts";
 import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
 
 /** The Raft configuration. */

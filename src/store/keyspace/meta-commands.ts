@@ -3,8 +3,12 @@
  * returns the changes without applying them.
  */
 import { fail, QuorateError } from "../../base/errors.ts";
-import type { AlarmRequest, CompactRequest, LeaseGrantRequest } from "../../contract/requests.ts";
-import { ALARM_KINDS } from "../../contract/requests.ts";
+import {
+  ALARM_KINDS,
+  type AlarmRequest,
+  type CompactRequest,
+  type LeaseGrantRequest,
+} from "../../contract/requests.ts";
 import type { Outcome } from "./effects.ts";
 import type { Overlay } from "./overlay.ts";
 import type { Scratch } from "./scratch.ts";

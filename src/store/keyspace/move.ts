@@ -6,8 +6,7 @@
  * - I2 `begin` compacts the history up to a revision above the source's. Loaded keys are older than
  *   that, so they need no history.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after, EMPTY } from "../../base/bytes.ts";
+import { after, EMPTY, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { FORMAT_WITH_MOVES } from "../../contract/formats.ts";
 import type { MoveChange, MovePage, MoveState, MoveStep } from "../../contract/move.ts";

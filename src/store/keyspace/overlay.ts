@@ -11,8 +11,14 @@ import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import type { MoveState } from "../../contract/move.ts";
 import type { AlarmKind, KeyValue, Reply } from "../../contract/requests.ts";
-import type { AuthState, AuthView, Role, User } from "./auth/users.ts";
-import { roleBytes, userBytes } from "./auth/users.ts";
+import {
+  roleBytes,
+  userBytes,
+  type AuthState,
+  type AuthView,
+  type Role,
+  type User,
+} from "./auth/users.ts";
 import type { Base } from "./base.ts";
 import type { Change, Effects, MetaChange, MoveMeta } from "./effects.ts";
 import { Layer } from "./layer.ts";

@@ -14,8 +14,7 @@ import { WRITE_BYTES_MAX } from "../../contract/procedure.ts";
 import type { Purpose, Room } from "../../contract/quota-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
 import type { Base } from "./base.ts";
-import type { Overlay } from "./overlay.ts";
-import { changeBytes, liveBytes } from "./overlay.ts";
+import { changeBytes, liveBytes, type Overlay } from "./overlay.ts";
 
 /** The share of the quota up to which each purpose may make the live data grow. */
 const SHARES: Readonly<Record<Purpose, number>> = {

@@ -4,8 +4,7 @@ import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { prng } from "../../base/prng.ts";
-import type { Ranged } from "./range-watchers.ts";
-import { RangeWatchers } from "./range-watchers.ts";
+import { RangeWatchers, type Ranged } from "./range-watchers.ts";
 
 test("[WATCH-9] a lookup finds exactly the ranges that contain the key, after additions and removals", () => {
   fc.assert(

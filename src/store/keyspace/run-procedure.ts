@@ -6,11 +6,9 @@
  * twice and requires the same outcome.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import type { Failure } from "../../base/errors.ts";
-import { fail, QuorateError } from "../../base/errors.ts";
+import { fail, QuorateError, type Failure } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import type { DeadlineScope } from "../../contract/deadline.ts";
-import { withKeyPrefix } from "../../contract/deadline.ts";
+import { withKeyPrefix, type DeadlineScope } from "../../contract/deadline.ts";
 import type { Procedure, TxRangeOptions } from "../../contract/procedure.ts";
 import type { KeyValue, RunRequest } from "../../contract/requests.ts";
 import { decodeData } from "../../contract/json-data.ts";

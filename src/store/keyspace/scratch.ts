@@ -8,8 +8,7 @@
  * - I2 Each key gets the same create revision, mod revision and version that it will have once
  *   committed.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { printable } from "../../base/bytes.ts";
+import { printable, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { WRITE_BYTES_MAX } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";

@@ -9,10 +9,8 @@
  *
  * Unlike etcd, it limits what the ranges of one transaction return. See `ReadBudget`.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { printable } from "../../base/bytes.ts";
-import type { Failure } from "../../base/errors.ts";
-import { fail, failure, QuorateError } from "../../base/errors.ts";
+import { printable, type Bytes } from "../../base/bytes.ts";
+import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import type {
   Compare,
   DeleteRangeRequest,
@@ -27,17 +25,16 @@ import type {
   TxnRequest,
   TxnResponse,
 } from "../../contract/requests.ts";
-import type { RangeSource } from "../../contract/range.ts";
 import {
   runToCompletion,
   rangeWork,
   scanEnd,
   checkRevision,
   toKeyValue,
+  type RangeSource,
 } from "../../contract/range.ts";
 import { keyNotFound, leaseNotFound } from "../../contract/validate.ts";
-import type { Scratch } from "./scratch.ts";
-import { CHANGES_MAX } from "./scratch.ts";
+import { CHANGES_MAX, type Scratch } from "./scratch.ts";
 
 /** The parts of the leader's state that a transaction needs. */
 export interface TransactionScope {

@@ -6,15 +6,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import type { Bytes } from "../../base/bytes.ts";
-import type { Prng } from "../../base/prng.ts";
-import { prng } from "../../base/prng.ts";
-import type {
-  HashResponse,
-  KeyValue,
-  RangeRequest,
-  RangeResponse,
+import { prng, type Prng } from "../../base/prng.ts";
+import {
+  OPEN_END,
+  type HashResponse,
+  type KeyValue,
+  type RangeRequest,
+  type RangeResponse,
 } from "../../contract/requests.ts";
-import { OPEN_END } from "../../contract/requests.ts";
 import { Base } from "./base.ts";
 import type { Change, MetaChange } from "./effects.ts";
 import { runToCompletion } from "../../contract/range.ts";

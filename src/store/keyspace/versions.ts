@@ -16,11 +16,9 @@
  * Source: the data model of etcd v3 (mvcc).
  */
 import { assert } from "../../base/assert.ts";
-import type { Bytes } from "../../base/bytes.ts";
-import { after } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import { HashIndex } from "../../base/hash-index.ts";
-import type { AscendingBuilder } from "../../base/ordered-map.ts";
-import { OrderedMap } from "../../base/ordered-map.ts";
+import { OrderedMap, type AscendingBuilder } from "../../base/ordered-map.ts";
 import { Sequence } from "../../base/sequence.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 

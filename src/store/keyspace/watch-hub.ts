@@ -17,9 +17,16 @@ import type { WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspa
 import type { Base } from "./base.ts";
 import { RangeWatchers } from "./range-watchers.ts";
 import type { Version } from "./versions.ts";
-import type { WatchGroup, HubHandle } from "./watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
-import { emptyRange, eventOf, compactedError, matchesWatch, Watcher } from "./watcher.ts";
+import {
+  emptyRange,
+  eventOf,
+  compactedError,
+  matchesWatch,
+  Watcher,
+  type WatchGroup,
+  type HubHandle,
+} from "./watcher.ts";
 
 /** Number of changes scanned for one watch before the next watch is served. */
 const SLICE_CHANGES = 2_048;

@@ -2,10 +2,8 @@
  * The state of one watch: its request, its position and its sink. Scheduling and delivery are in
  * `watch-hub.ts`.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { printable } from "../../base/bytes.ts";
-import type { Failure } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
+import { printable, type Bytes } from "../../base/bytes.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { scanEnd, toKeyValue } from "../../contract/range.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";

@@ -9,8 +9,7 @@
  *
  * Source: Ongaro's dissertation §4.1, §4.2.
  */
-import type { Codec } from "../../base/codec.ts";
-import { ByteReader, ByteWriter, listOf, struct, uintCodec } from "../../base/codec.ts";
+import { ByteReader, ByteWriter, listOf, struct, uintCodec, type Codec } from "../../base/codec.ts";
 import type { Configuration, MemberId } from "./messages.ts";
 
 /** A membership change. Except for the founding members, every voter starts as a learner. */

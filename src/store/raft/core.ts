@@ -9,21 +9,20 @@
  *   leader.
  */
 import { assert } from "../../base/assert.ts";
-import type { Failure } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import { isQuorum, membersOf, quorumNumber } from "./configuration.ts";
 import type { ChunkRead, ChunkWrite, ReadConfirmed, Role } from "./inputs.ts";
 import { RaftLog } from "./log.ts";
-import type {
-  Configuration,
-  Entry,
-  HardState,
-  MemberId,
-  Message,
-  MessageBody,
-  SnapshotMeta,
+import {
+  NOBODY,
+  type Configuration,
+  type Entry,
+  type HardState,
+  type MemberId,
+  type Message,
+  type MessageBody,
+  type SnapshotMeta,
 } from "./messages.ts";
-import { NOBODY } from "./messages.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { Progress } from "./progress.ts";
 import { ReadQueue } from "./read-queue.ts";

@@ -19,8 +19,7 @@ import { assert } from "../../base/assert.ts";
 import { votersOf } from "./configuration.ts";
 import type { Core } from "./core.ts";
 import type { RaftLog } from "./log.ts";
-import type { MemberId, MessageOf } from "./messages.ts";
-import { NOBODY } from "./messages.ts";
+import { NOBODY, type MemberId, type MessageOf } from "./messages.ts";
 
 /**
  * Returns the members that may campaign, in priority order. Current voters come first. Removed

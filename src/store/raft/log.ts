@@ -14,8 +14,7 @@
  */
 import { assert, must } from "../../base/assert.ts";
 import { decodeConfiguration } from "./configuration.ts";
-import type { Configuration, Entry, SnapshotMeta } from "./messages.ts";
-import { entryBytes } from "./messages.ts";
+import { entryBytes, type Configuration, type Entry, type SnapshotMeta } from "./messages.ts";
 import type { LogEnd } from "./rules.ts";
 
 interface IndexedConfig {

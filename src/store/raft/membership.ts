@@ -12,14 +12,11 @@
  *
  * Source: Ongaro's dissertation §4, and his note on single-server changes (raft-dev, 2015).
  */
-import type { Failure } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
-import type { Change } from "./configuration.ts";
-import { applyChange, encodeConfiguration, isVoter } from "./configuration.ts";
+import { failure, type Failure } from "../../base/errors.ts";
+import { applyChange, encodeConfiguration, isVoter, type Change } from "./configuration.ts";
 import type { Core } from "./core.ts";
 import type { Admitted } from "./inputs.ts";
-import type { Configuration } from "./messages.ts";
-import { NOBODY } from "./messages.ts";
+import { NOBODY, type Configuration } from "./messages.ts";
 import { appendAsLeader } from "./replication.ts";
 
 export function proposeChange(core: Core, change: Change, context?: Uint8Array): Admitted {

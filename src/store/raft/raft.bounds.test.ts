@@ -6,8 +6,7 @@ import { test } from "node:test";
 import { QuorateError } from "../../base/errors.ts";
 import { ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
 import { emptyDisk } from "../../../test/support/raft/sim-member.ts";
-import type { Message } from "./messages.ts";
-import { entryBytes } from "./messages.ts";
+import { entryBytes, type Message } from "./messages.ts";
 import type { RaftOptions } from "./options.ts";
 import { startRaft } from "./raft.ts";
 

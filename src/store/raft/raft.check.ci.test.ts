@@ -5,14 +5,17 @@
  * noticed. With an injected bug, the same search must find a shortest counterexample.
  */
 import assert from "node:assert/strict";
-import type { TestContext } from "node:test";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { isLong } from "../../../test/support/effort.ts";
 import { explore } from "../../base/model-checker.ts";
-import type { RaftBug } from "../../../test/support/raft/injected-bugs.ts";
-import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
-import type { Action, Bounds, RaftState } from "../../../test/support/raft/raft-model.ts";
-import { actionText, RaftModel } from "../../../test/support/raft/raft-model.ts";
+import { rulesWithBug, type RaftBug } from "../../../test/support/raft/injected-bugs.ts";
+import {
+  actionText,
+  RaftModel,
+  type Action,
+  type Bounds,
+  type RaftState,
+} from "../../../test/support/raft/raft-model.ts";
 import { emptyDisk } from "../../../test/support/raft/sim-member.ts";
 import { encodeConfiguration } from "./configuration.ts";
 import type { Durable } from "./core.ts";

@@ -16,8 +16,7 @@ import { ManualCluster } from "../../../test/support/raft/manual-cluster.ts";
 import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
 import { emptyDisk } from "../../../test/support/raft/sim-member.ts";
 import type { Entry, MessageBody } from "./messages.ts";
-import type { Rules } from "./rules.ts";
-import { RULES } from "./rules.ts";
+import { RULES, type Rules } from "./rules.ts";
 
 describe("§5.1 Raft basics", () => {
   const THREE = [1, 2, 3];

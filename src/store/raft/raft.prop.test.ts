@@ -4,13 +4,14 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Effort } from "../../../test/support/effort.ts";
-import { seeds } from "../../../test/support/effort.ts";
+import { seeds, type Effort } from "../../../test/support/effort.ts";
 import { NO_TARGETED_FAULTS } from "../../../test/support/raft/faults.ts";
-import type { RaftBug } from "../../../test/support/raft/injected-bugs.ts";
-import { rulesWithBug } from "../../../test/support/raft/injected-bugs.ts";
-import type { SimOptions, SimReport } from "../../../test/support/raft/sim-cluster.ts";
-import { simulate } from "../../../test/support/raft/sim-cluster.ts";
+import { rulesWithBug, type RaftBug } from "../../../test/support/raft/injected-bugs.ts";
+import {
+  simulate,
+  type SimOptions,
+  type SimReport,
+} from "../../../test/support/raft/sim-cluster.ts";
 
 interface Total {
   readonly sum: SimReport;

@@ -9,8 +9,7 @@ import {
   onVote,
   onVoteReply,
 } from "./election.ts";
-import type { Message } from "./messages.ts";
-import { NOBODY } from "./messages.ts";
+import { NOBODY, type Message } from "./messages.ts";
 import { onRoundReply } from "./reads.ts";
 import {
   onAppend,

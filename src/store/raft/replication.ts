@@ -14,8 +14,7 @@
  */
 import { assert, must } from "../../base/assert.ts";
 import type { Core } from "./core.ts";
-import type { EntryKind, MemberId, MessageOf } from "./messages.ts";
-import { entryBytes } from "./messages.ts";
+import { entryBytes, type EntryKind, type MemberId, type MessageOf } from "./messages.ts";
 import type { Progress } from "./progress.ts";
 
 /** Appends an entry to the leader's log and returns its index. */

@@ -16,8 +16,7 @@
  */
 import type { Core } from "./core.ts";
 import type { RaftInput } from "./inputs.ts";
-import type { MemberId, MessageOf, SnapshotMeta } from "./messages.ts";
-import { NOBODY } from "./messages.ts";
+import { NOBODY, type MemberId, type MessageOf, type SnapshotMeta } from "./messages.ts";
 import type { Progress } from "./progress.ts";
 
 type InputOf<K extends RaftInput["kind"]> = Extract<RaftInput, { readonly kind: K }>;

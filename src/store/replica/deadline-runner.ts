@@ -13,13 +13,16 @@
  * - I4 The uncommitted writes of deadlines are limited in size, so they leave room for client
  *   commands.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { after } from "../../base/bytes.ts";
+import { after, type Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { SYSTEM } from "../../contract/auth.ts";
 import { DeadlineFailures } from "../../contract/deadline-failures.ts";
-import type { FireArgs } from "../../contract/deadline.ts";
-import { DEADLINE_PREFIX, deadlineTime, FIRE_DEADLINE } from "../../contract/deadline.ts";
+import {
+  DEADLINE_PREFIX,
+  deadlineTime,
+  FIRE_DEADLINE,
+  type FireArgs,
+} from "../../contract/deadline.ts";
 import { encodeArgs } from "../../contract/json-data.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";

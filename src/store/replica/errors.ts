@@ -1,9 +1,7 @@
 /** Errors of a replica that is not the leader. They include a hint about the current leader. */
-import type { Failure } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import type { MemberRecord } from "../keyspace/members.ts";
-import type { MemberId } from "../raft/messages.ts";
-import { NOBODY } from "../raft/messages.ts";
+import { NOBODY, type MemberId } from "../raft/messages.ts";
 
 /** The last known leader. */
 export interface LeaderHint {

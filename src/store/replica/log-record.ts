@@ -9,8 +9,7 @@
  * - I3 A record's commit index never points past the entries written so far, including the record's
  *   own.
  */
-import type { ByteWriter } from "../../base/codec.ts";
-import { ByteReader, Malformed } from "../../base/codec.ts";
+import { ByteReader, Malformed, type ByteWriter } from "../../base/codec.ts";
 import type { Entry, EntryKind, HardState } from "../raft/messages.ts";
 
 /** A position in the Raft log. */

@@ -4,8 +4,7 @@ import { test } from "node:test";
 import { ByteWriter } from "../../base/codec.ts";
 import { encodeBatch, SECTOR_BYTES } from "./log-format.ts";
 import { encodeRecord } from "./log-record.ts";
-import type { SalvagedState } from "./log-salvage.ts";
-import { LogSalvage } from "./log-salvage.ts";
+import { LogSalvage, type SalvagedState } from "./log-salvage.ts";
 
 const PLACE = { logId: 7, segment: 1 };
 const SECTORS = 16;

@@ -13,10 +13,8 @@
  */
 import { decodeConfiguration } from "../raft/configuration.ts";
 import type { Configuration, HardState } from "../raft/messages.ts";
-import type { SegmentId } from "./log-format.ts";
-import { readBatch, readSector, SECTOR_BYTES, stampOf } from "./log-format.ts";
-import type { LogRecord, LogPosition } from "./log-record.ts";
-import { decodeRecord } from "./log-record.ts";
+import { readBatch, readSector, SECTOR_BYTES, stampOf, type SegmentId } from "./log-format.ts";
+import { decodeRecord, type LogRecord, type LogPosition } from "./log-record.ts";
 
 export interface SalvagedState {
   readonly hardState: HardState;

@@ -7,8 +7,7 @@
  * - I2 More entries are kept during a snapshot transfer. Otherwise the receiver would need another
  *   snapshot right afterwards.
  */
-import type { Entry } from "../raft/messages.ts";
-import { entryBytes } from "../raft/messages.ts";
+import { entryBytes, type Entry } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 
 /** The size limit is multiplied by this factor during a snapshot transfer. */

@@ -7,8 +7,7 @@
  *   if the target does not take over in time.
  */
 import { unreachable } from "../../base/assert.ts";
-import type { Failure } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import { FORMAT_WITH_MEMBER_STATE } from "../../contract/formats.ts";
 import type { Reply } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -16,10 +15,8 @@ import type { MetaChange } from "../keyspace/effects.ts";
 import { type MemberId, NOBODY } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 import { memberContext } from "./entries.ts";
-import type { LeaderHint } from "./errors.ts";
-import { leaderChanged } from "./errors.ts";
-import type { MemberCommand } from "./members.ts";
-import { changeOf } from "./members.ts";
+import { leaderChanged, type LeaderHint } from "./errors.ts";
+import { changeOf, type MemberCommand } from "./members.ts";
 
 interface Replier {
   reply(id: number, reply: Reply): void;

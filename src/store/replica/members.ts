@@ -10,8 +10,7 @@
  */
 import type { Base } from "../keyspace/base.ts";
 import type { MetaChange } from "../keyspace/effects.ts";
-import type { MemberRecord } from "../keyspace/members.ts";
-import { hasMember } from "../keyspace/members.ts";
+import { hasMember, type MemberRecord } from "../keyspace/members.ts";
 import type { Change } from "../raft/configuration.ts";
 import type { MemberId } from "../raft/messages.ts";
 

@@ -2,8 +2,7 @@
  * Classifies and runs queries, the requests that are served from committed state without a log
  * entry.
  */
-import type { Failure } from "../../base/errors.ts";
-import { failure } from "../../base/errors.ts";
+import { failure, type Failure } from "../../base/errors.ts";
 import { isServing, movedFailure, needsServing } from "../../contract/move.ts";
 import type { Query, Request, Response } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";

@@ -7,8 +7,7 @@ import { encodeEntry } from "../keyspace/entry-codec.ts";
 import { encodeConfiguration } from "../raft/configuration.ts";
 import type { Configuration, Entry } from "../raft/messages.ts";
 import { startRaft } from "../raft/raft.ts";
-import type { LogRecord } from "./log-record.ts";
-import { decodeRecord, encodeRecord } from "./log-record.ts";
+import { decodeRecord, encodeRecord, type LogRecord } from "./log-record.ts";
 import { Contradiction, Recovery } from "./recovery.ts";
 
 const THREE: Configuration = { voters: [1, 2, 3], learners: [] };

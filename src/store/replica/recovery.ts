@@ -12,8 +12,15 @@
 import type { Base } from "../keyspace/base.ts";
 import type { Durable } from "../raft/core.ts";
 import { decodeConfiguration } from "../raft/configuration.ts";
-import type { Configuration, Entry, HardState, MemberId, SnapshotMeta } from "../raft/messages.ts";
-import { entryBytes, NOBODY } from "../raft/messages.ts";
+import {
+  entryBytes,
+  NOBODY,
+  type Configuration,
+  type Entry,
+  type HardState,
+  type MemberId,
+  type SnapshotMeta,
+} from "../raft/messages.ts";
 import { keyspaceEntry } from "./entries.ts";
 import type { LogRecord, LogPosition } from "./log-record.ts";
 

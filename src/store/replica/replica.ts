@@ -20,8 +20,7 @@
  */
 import { assert, must } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
-import type { Identity } from "../../contract/auth.ts";
-import { NOBODY } from "../../contract/auth.ts";
+import { NOBODY, type Identity } from "../../contract/auth.ts";
 import { FORMAT_WITH_TOKEN_BASE, FORMAT_WITH_CLOCKS } from "../../contract/formats.ts";
 import type { CallerStamp, Command, Query, Reply, Request } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -30,25 +29,26 @@ import { encodeEntry, loggedTime } from "../keyspace/entry-codec.ts";
 import { Head } from "../keyspace/head.ts";
 import { DISAGREEMENT_MS } from "../keyspace/keyspace-time.ts";
 import type { RaftInput, Ready, RoleState } from "../raft/inputs.ts";
-import type { Entry as RaftEntry, MemberId, Message } from "../raft/messages.ts";
-import { NOBODY as NO_MEMBER } from "../raft/messages.ts";
+import {
+  NOBODY as NO_MEMBER,
+  type Entry as RaftEntry,
+  type MemberId,
+  type Message,
+} from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
 import { PendingReplies } from "./pending-replies.ts";
 import { Clocks } from "./clocks.ts";
 import { DeadlineRunner, overdueMs } from "./deadline-runner.ts";
 import { keyspaceEntry } from "./entries.ts";
-import type { LeaderHint } from "./errors.ts";
-import { leaderChanged, notLeader } from "./errors.ts";
+import { leaderChanged, notLeader, type LeaderHint } from "./errors.ts";
 import type { Now, ReplicaInput, ReplicaOutput, ReplicaParts } from "./inputs.ts";
 import { LogTail } from "./log-tail.ts";
 import { maintain } from "./maintenance.ts";
-import type { MemberInfo } from "./members.ts";
-import { changeOf, commonFormat, memberRecordUpdates } from "./members.ts";
+import { changeOf, commonFormat, memberRecordUpdates, type MemberInfo } from "./members.ts";
 import { executeMemberCommand, MemberCommands } from "./member-commands.ts";
 import { LearnerPromotion } from "./learner-promotion.ts";
 import { isLocal, isQuery } from "./queries.ts";
-import type { ReplicaRules } from "./rules.ts";
-import { REPLICA_RULES } from "./rules.ts";
+import { REPLICA_RULES, type ReplicaRules } from "./rules.ts";
 import { WaitingCommands } from "./waiting-commands.ts";
 
 const NO_DATA = new Uint8Array(0);

@@ -10,8 +10,11 @@ import { describe, test } from "node:test";
 import type { Reply } from "../../contract/requests.ts";
 import { isLong } from "../../../test/support/effort.ts";
 import { explore } from "../../base/model-checker.ts";
-import type { Bounds, ReplicaWorld } from "../../../test/support/replica/model.ts";
-import { ReplicaModel } from "../../../test/support/replica/model.ts";
+import {
+  ReplicaModel,
+  type Bounds,
+  type ReplicaWorld,
+} from "../../../test/support/replica/model.ts";
 import type { ReplicaRules } from "./rules.ts";
 
 const STATES_MAX = 20_000;

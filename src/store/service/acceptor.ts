@@ -9,8 +9,7 @@
 import { failure } from "../../base/errors.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
-import type { ServiceContext } from "./connection.ts";
-import { ServiceConnection } from "./connection.ts";
+import { ServiceConnection, type ServiceContext } from "./connection.ts";
 import { FairScheduler } from "./fair-scheduler.ts";
 
 /** Maximum time that `drain` waits for requests in flight. */

@@ -14,8 +14,7 @@
  */
 import { fromArray } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";
-import type { Failure } from "../../base/errors.ts";
-import { QuorateError, asFailure, failure } from "../../base/errors.ts";
+import { QuorateError, asFailure, failure, type Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { Reply } from "../../contract/requests.ts";
@@ -25,19 +24,15 @@ import type { Meter } from "../../base/ports/meter.ts";
 import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
 import type { ClusterReply } from "../../wire/native/member-commands.ts";
 import { FrameReader, FrameWriter } from "../../wire/native/framing.ts";
-import type { ClientMessage, ServerMessage } from "../../wire/native/messages.ts";
 import { ClientClock } from "./client-clock.ts";
 import { asUser } from "./auth/as-user.ts";
 import { standaloneError } from "./cluster/command-checks.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
 import type { Cluster } from "./cluster/cluster.ts";
-import type { ClusterView } from "./cluster/cluster-view.ts";
-import { withLeaderUrls } from "./cluster/cluster-view.ts";
-import type { WatchOwner } from "./open-watch.ts";
-import { OpenWatch } from "./open-watch.ts";
+import { withLeaderUrls, type ClusterView } from "./cluster/cluster-view.ts";
+import { OpenWatch, type WatchOwner } from "./open-watch.ts";
 import { replyTooLarge } from "./reply-too-large.ts";
-import type { Task } from "./fair-scheduler.ts";
-import { watchCostMs, FairScheduler } from "./fair-scheduler.ts";
+import { watchCostMs, FairScheduler, type Task } from "./fair-scheduler.ts";
 import {
   clientCodec,
   MAGIC,
@@ -46,6 +41,8 @@ import {
   REPLY_FRAME_BYTES_MAX,
   REQUEST_FRAME_BYTES_MAX,
   serverCodec,
+  type ClientMessage,
+  type ServerMessage,
 } from "../../wire/native/messages.ts";
 
 const IN_FLIGHT_MAX = 8_192;

@@ -2,11 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
-import type { Prng } from "../../base/prng.ts";
-import { prng } from "../../base/prng.ts";
+import { prng, type Prng } from "../../base/prng.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import type { Task } from "./fair-scheduler.ts";
-import { SerialQueue, TURN_MS, FairScheduler } from "./fair-scheduler.ts";
+import { SerialQueue, TURN_MS, FairScheduler, type Task } from "./fair-scheduler.ts";
 
 /** The maximum duration of a work item, and the number of items between clock checks. */
 const PIECE_MS = 0.05;

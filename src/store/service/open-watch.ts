@@ -8,8 +8,7 @@ import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch } from "../../contract/keyspace.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
-import type { ServerMessage } from "../../wire/native/messages.ts";
-import { WATCH_WINDOW } from "../../wire/native/messages.ts";
+import { WATCH_WINDOW, type ServerMessage } from "../../wire/native/messages.ts";
 
 /** The connection operations that a watch uses. */
 export interface WatchOwner {

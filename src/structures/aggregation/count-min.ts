@@ -13,10 +13,8 @@
  */
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { requireInteger, requireMergeable, requireNumber, requireTotal } from "../arguments.ts";
-import type { Hash, Key } from "../hash.ts";
-import { hashKey, indexBelow, mix } from "../hash.ts";
-import type { Restorable } from "../stored.ts";
-import { readInteger, restorable, store } from "../stored.ts";
+import { hashKey, indexBelow, mix, type Hash, type Key } from "../hash.ts";
+import { readInteger, restorable, store, type Restorable } from "../stored.ts";
 
 export interface CountMinOptions {
   /** An estimate exceeds the true count by at most this fraction of `total`. Default 0.001. */

@@ -10,12 +10,10 @@
  * Source: Masson, Rim and Lee, "DDSketch" (2019). Not implemented: collapsing buckets, which would
  * break I1. Only buckets that are in use take memory.
  */
-import type { ByteReader } from "../../base/codec.ts";
-import { intCodec, Malformed, numberCodec } from "../../base/codec.ts";
+import { intCodec, Malformed, numberCodec, type ByteReader } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { requireInteger, requireMergeable, requireNumber, requireTotal } from "../arguments.ts";
-import type { Restorable } from "../stored.ts";
-import { readInteger, readNumber, restorable, store } from "../stored.ts";
+import { readInteger, readNumber, restorable, store, type Restorable } from "../stored.ts";
 
 export interface DdSketchOptions {
   /** The maximum relative error of a quantile. From 0.0001 to 0.5, default 0.01. */

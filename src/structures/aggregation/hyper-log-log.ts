@@ -12,10 +12,8 @@
 import { Malformed } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { requireInteger, requireMergeable } from "../arguments.ts";
-import type { Key } from "../hash.ts";
-import { hashKey } from "../hash.ts";
-import type { Restorable } from "../stored.ts";
-import { readInteger, restorable, store } from "../stored.ts";
+import { hashKey, type Key } from "../hash.ts";
+import { readInteger, restorable, store, type Restorable } from "../stored.ts";
 
 export interface HyperLogLogOptions {
   /**

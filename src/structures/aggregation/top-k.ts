@@ -17,8 +17,7 @@
 import { jsonCodec, Malformed } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { invalid, requireInteger, requireMergeable, requireTotal } from "../arguments.ts";
-import type { Restorable } from "../stored.ts";
-import { readInteger, restorable, store } from "../stored.ts";
+import { readInteger, restorable, store, type Restorable } from "../stored.ts";
 
 export interface TopKOptions {
   /**

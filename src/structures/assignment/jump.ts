@@ -5,8 +5,7 @@
  * Source: Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm" (2014).
  */
 import { requireInteger } from "../arguments.ts";
-import type { Key } from "../hash.ts";
-import { hashKey } from "../hash.ts";
+import { hashKey, type Key } from "../hash.ts";
 
 /**
  * Returns the bucket of a key, from 0 to `buckets` − 1. Only the last bucket can be removed. Takes

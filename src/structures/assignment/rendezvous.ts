@@ -7,10 +7,8 @@
  * weights: Schindelhauer and Schomaker, "Weighted Distributed Hash Tables" (2005).
  */
 import { requireInteger } from "../arguments.ts";
-import type { Hash } from "../hash.ts";
-import { hashKey, mix } from "../hash.ts";
-import type { Nodes, ReplicaPlacement } from "./nodes.ts";
-import { parseNodes } from "./nodes.ts";
+import { hashKey, mix, type Hash } from "../hash.ts";
+import { parseNodes, type Nodes, type ReplicaPlacement } from "./nodes.ts";
 
 const OBJECT = "rendezvousHash";
 

@@ -13,10 +13,8 @@
 import { must } from "../../base/assert.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { requireInteger, requireNumber } from "../arguments.ts";
-import type { Key } from "../hash.ts";
-import { hashKey, mix } from "../hash.ts";
-import type { Nodes, ReplicaPlacement } from "./nodes.ts";
-import { NODES_MAX, parseNodes } from "./nodes.ts";
+import { hashKey, mix, type Key } from "../hash.ts";
+import { NODES_MAX, parseNodes, type Nodes, type ReplicaPlacement } from "./nodes.ts";
 
 export interface HashRingOptions {
   /**

@@ -12,8 +12,7 @@
  * Source: Birman, Schiper and Stephenson, "Lightweight Causal and Atomic Group Multicast" (1991).
  */
 import { Totals } from "./counters.ts";
-import type { Dot } from "./dots.ts";
-import { DotMap } from "./dots.ts";
+import { DotMap, type Dot } from "./dots.ts";
 
 /** Its dot is the sender, and the number of this message among the sender's. */
 export interface Message<Operation> extends Dot {

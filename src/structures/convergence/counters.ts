@@ -8,13 +8,18 @@
  * Source: Shapiro, Preguiça, Baquero and Zawirski, "A Comprehensive Study of Convergent and
  * Commutative Replicated Data Types" (2011), §3.1.
  */
-import type { ByteReader, ByteWriter } from "../../base/codec.ts";
-import { textCodec } from "../../base/codec.ts";
+import { textCodec, type ByteReader, type ByteWriter } from "../../base/codec.ts";
 import { requireInteger } from "../arguments.ts";
 import { readInteger, restore, store } from "../stored.ts";
-import type { Crdt, Replica } from "./crdt.ts";
-import { readReplicaId, requireRoom, requireSameType, requireWriter } from "./crdt.ts";
-import { sortedEntries } from "./crdt.ts";
+import {
+  readReplicaId,
+  requireRoom,
+  requireSameType,
+  requireWriter,
+  sortedEntries,
+  type Crdt,
+  type Replica,
+} from "./crdt.ts";
 import { ShownAsValue } from "./shown.ts";
 
 /** A number for each replica, which only grows. */

@@ -10,10 +10,8 @@
  *
  * Source: Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018).
  */
-import type { ByteReader } from "../../base/codec.ts";
-import { Malformed, textCodec } from "../../base/codec.ts";
-import type { QuorateError } from "../../base/errors.ts";
-import { fail } from "../../base/errors.ts";
+import { Malformed, textCodec, type ByteReader } from "../../base/codec.ts";
+import { fail, type QuorateError } from "../../base/errors.ts";
 import { invalid } from "../arguments.ts";
 
 /**

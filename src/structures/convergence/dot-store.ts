@@ -11,15 +11,17 @@
  * Source: Almeida, Shoker and Baquero, "Delta State Replicated Data Types" (2018), causal δ-CRDTs.
  */
 import { must } from "../../base/assert.ts";
-import type { ByteReader, ByteWriter } from "../../base/codec.ts";
-import { intCodec, Malformed, textCodec } from "../../base/codec.ts";
-import type { Replica } from "./crdt.ts";
-import { DELTA_LENGTH, requireRoom, requireWriter, reusedReplicaId } from "./crdt.ts";
-import type { Dot } from "./dots.ts";
-import { DotMap, DotSet } from "./dots.ts";
+import {
+  intCodec,
+  Malformed,
+  textCodec,
+  type ByteReader,
+  type ByteWriter,
+} from "../../base/codec.ts";
+import { DELTA_LENGTH, requireRoom, requireWriter, reusedReplicaId, type Replica } from "./crdt.ts";
+import { DotMap, DotSet, type Dot } from "./dots.ts";
 import { readJson } from "./json.ts";
-import type { Summary } from "./summary.ts";
-import { BlockSums, writeSummary } from "./summary.ts";
+import { BlockSums, writeSummary, type Summary } from "./summary.ts";
 
 /** Only a map uses `key` and `number`. Elsewhere they are "" and 0. */
 export interface Content {

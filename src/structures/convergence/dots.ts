@@ -9,8 +9,7 @@
  * - I2 A few bytes can describe 2^53 dots, so no loop runs over a `DotSet` without another bound.
  */
 import { must } from "../../base/assert.ts";
-import type { ByteReader, ByteWriter } from "../../base/codec.ts";
-import { textCodec } from "../../base/codec.ts";
+import { textCodec, type ByteReader, type ByteWriter } from "../../base/codec.ts";
 import { readInteger } from "../stored.ts";
 import { readReplicaId, sortedEntries } from "./crdt.ts";
 

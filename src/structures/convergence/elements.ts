@@ -8,8 +8,7 @@
  * Most elements are typed right after the previous one of their replica. Their parent is not
  * stored, so an ASCII letter takes one byte.
  */
-import type { ByteReader, ByteWriter } from "../../base/codec.ts";
-import { Malformed, textCodec } from "../../base/codec.ts";
+import { Malformed, textCodec, type ByteReader, type ByteWriter } from "../../base/codec.ts";
 import { invalid } from "../arguments.ts";
 import { readInteger } from "../stored.ts";
 import { isWellFormed, readReplicaId } from "./crdt.ts";

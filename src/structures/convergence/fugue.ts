@@ -20,8 +20,7 @@
  */
 import { must } from "../../base/assert.ts";
 import { CountedList, Entry } from "./counted-list.ts";
-import type { Dot, Span } from "./dots.ts";
-import { DotMap } from "./dots.ts";
+import { DotMap, type Dot, type Span } from "./dots.ts";
 import type { Element, Item } from "./elements.ts";
 import { Run, SpanMap } from "./runs.ts";
 

@@ -2,8 +2,7 @@
  * The user's values inside a CRDT. They are kept as JSON text with sorted fields, so equal values
  * have equal text, and no caller can change a stored value.
  */
-import type { ByteReader } from "../../base/codec.ts";
-import { jsonCodec, Malformed } from "../../base/codec.ts";
+import { jsonCodec, Malformed, type ByteReader } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
 import { JSON_REMEDY, toJsonData } from "../../contract/json-data.ts";
 import { sortedEntries } from "./crdt.ts";

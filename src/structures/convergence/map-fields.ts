@@ -11,12 +11,10 @@
  */
 import type { JsonOf } from "../../contract/json-data.ts";
 import { requireInteger } from "../arguments.ts";
-import type { Replica } from "./crdt.ts";
-import { requireRoom } from "./crdt.ts";
+import { requireRoom, type Replica } from "./crdt.ts";
 import type { Content, Entry } from "./dot-store.ts";
 import { toJson } from "./json.ts";
-import type { Write } from "./registers.ts";
-import { later, UNWRITTEN, valueOf, writeAfter } from "./registers.ts";
+import { later, UNWRITTEN, valueOf, writeAfter, type Write } from "./registers.ts";
 
 /** The field of each type. Its mutators work as those of the type, and return a `Delta`. */
 export interface MapFields<T, Delta> {

@@ -10,13 +10,16 @@
  * Source: Shapiro, Preguiça, Baquero and Zawirski, "Conflict-free Replicated Data Types" (2011),
  * §2.4.
  */
-import type { ByteReader, ByteWriter, Codec } from "../../base/codec.ts";
-import { Malformed, textCodec } from "../../base/codec.ts";
+import {
+  Malformed,
+  textCodec,
+  type ByteReader,
+  type ByteWriter,
+  type Codec,
+} from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
-import type { Kind } from "../stored.ts";
-import { restore, store } from "../stored.ts";
-import type { Message } from "./causal-delivery.ts";
-import { CausalDelivery } from "./causal-delivery.ts";
+import { restore, store, type Kind } from "../stored.ts";
+import { CausalDelivery, type Message } from "./causal-delivery.ts";
 import { Totals } from "./counters.ts";
 import { readReplicaId, requireRoom, sortedEntries } from "./crdt.ts";
 import { ShownAsValue } from "./shown.ts";

@@ -6,8 +6,16 @@
  *
  * Source: Baquero, Almeida and Shoker, "Pure Operation-Based Replicated Data Types" (2017).
  */
-import type { ByteReader, ByteWriter, Codec } from "../../base/codec.ts";
-import { booleanCodec, intCodec, Malformed, struct, textCodec } from "../../base/codec.ts";
+import {
+  booleanCodec,
+  intCodec,
+  Malformed,
+  struct,
+  textCodec,
+  type ByteReader,
+  type ByteWriter,
+  type Codec,
+} from "../../base/codec.ts";
 import type { JsonOf } from "../../contract/json-data.ts";
 import { requireInteger } from "../arguments.ts";
 import type { Message } from "./causal-delivery.ts";

@@ -11,12 +11,9 @@
 import { oneOf } from "../../base/codec.ts";
 import { invalid } from "../arguments.ts";
 import { restore, store } from "../stored.ts";
-import type { Crdt, Replica } from "./crdt.ts";
-import { isWellFormed, requireSameType } from "./crdt.ts";
-import type { Content, Entry } from "./dot-store.ts";
-import { DotStore } from "./dot-store.ts";
-import type { MapFields, MapFieldType } from "./map-fields.ts";
-import { FIELDS } from "./map-fields.ts";
+import { isWellFormed, requireSameType, type Crdt, type Replica } from "./crdt.ts";
+import { DotStore, type Content, type Entry } from "./dot-store.ts";
+import { FIELDS, type MapFields, type MapFieldType } from "./map-fields.ts";
 import { ShownAsValue } from "./shown.ts";
 
 const OBJECT = "orMap";

@@ -8,10 +8,8 @@
  */
 import type { JsonOf } from "../../contract/json-data.ts";
 import { restore, store } from "../stored.ts";
-import type { Crdt, Replica } from "./crdt.ts";
-import { requireSameType } from "./crdt.ts";
-import type { Content, Entry } from "./dot-store.ts";
-import { DotStore } from "./dot-store.ts";
+import { requireSameType, type Crdt, type Replica } from "./crdt.ts";
+import { DotStore, type Content, type Entry } from "./dot-store.ts";
 import { toJson } from "./json.ts";
 import { ShownAsValue } from "./shown.ts";
 

@@ -13,8 +13,7 @@
 import { textCodec } from "../../base/codec.ts";
 import type { JsonOf } from "../../contract/json-data.ts";
 import { restore, store } from "../stored.ts";
-import type { Crdt, Replica } from "./crdt.ts";
-import { requireRoom, requireSameType, requireWriter } from "./crdt.ts";
+import { requireRoom, requireSameType, requireWriter, type Crdt, type Replica } from "./crdt.ts";
 import { DotStore } from "./dot-store.ts";
 import { readJson, toJson } from "./json.ts";
 import { ShownAsValue } from "./shown.ts";

@@ -12,13 +12,10 @@ import { must } from "../../base/assert.ts";
 import { ByteReader, ByteWriter, Malformed } from "../../base/codec.ts";
 import { invalid, requireInteger } from "../arguments.ts";
 import { DELTA_LENGTH, requireRoom } from "./crdt.ts";
-import type { Dot } from "./dots.ts";
-import { DotSet } from "./dots.ts";
-import type { Element } from "./elements.ts";
-import { fromItem, readElement, toItem, writeElement } from "./elements.ts";
+import { DotSet, type Dot } from "./dots.ts";
+import { fromItem, readElement, toItem, writeElement, type Element } from "./elements.ts";
 import { FugueTree } from "./fugue.ts";
-import type { Run } from "./runs.ts";
-import { runsOf, SpanMap } from "./runs.ts";
+import { runsOf, SpanMap, type Run } from "./runs.ts";
 
 /** What a run counts for in `DELTA_LENGTH`, apart from its items and replica ids. */
 const RUN_LENGTH = 16;

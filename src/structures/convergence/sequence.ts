@@ -1,8 +1,13 @@
 /** The state-based sequence. `sequence-state.ts` has its state, and `fugue.ts` its order. */
 import type { JsonOf } from "../../contract/json-data.ts";
 import { restore, store } from "../stored.ts";
-import type { Crdt, Replica } from "./crdt.ts";
-import { requireSameType, requireWriter, reusedReplicaId } from "./crdt.ts";
+import {
+  requireSameType,
+  requireWriter,
+  reusedReplicaId,
+  type Crdt,
+  type Replica,
+} from "./crdt.ts";
 import { SequenceState } from "./sequence-state.ts";
 import { ShownAsValue } from "./shown.ts";
 

@@ -14,8 +14,7 @@ import { ByteReader, ByteWriter, Malformed, textCodec } from "../../base/codec.t
 import { mix } from "../hash.ts";
 import { readInteger } from "../stored.ts";
 import { readReplicaId, sortedEntries } from "./crdt.ts";
-import type { Dot } from "./dots.ts";
-import { DotSet } from "./dots.ts";
+import { DotSet, type Dot } from "./dots.ts";
 
 export interface Summary {
   readonly context: DotSet;

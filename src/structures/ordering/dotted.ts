@@ -12,8 +12,7 @@
  * Tracking for Eventually Consistent Stores" (2014).
  */
 import { invalid, requireInteger, requireText } from "../arguments.ts";
-import type { Vector } from "./logical.ts";
-import { Counters } from "./logical.ts";
+import { Counters, type Vector } from "./logical.ts";
 
 export interface DottedVersion<T> {
   readonly replica: string;

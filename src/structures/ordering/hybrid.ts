@@ -17,8 +17,7 @@ import { fail } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { invalid, requireNumber } from "../arguments.ts";
-import type { ClockOptions, CurrentEnvironment } from "../process-state.ts";
-import { perProcess } from "../process-state.ts";
+import { perProcess, type ClockOptions, type CurrentEnvironment } from "../process-state.ts";
 import type { LogicalClock } from "./logical.ts";
 
 export interface HybridClockOptions extends ClockOptions {

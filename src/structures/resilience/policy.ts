@@ -4,16 +4,12 @@
  */
 import { requireCallOptions } from "../../contract/call-options.ts";
 import { invalid } from "../arguments.ts";
-import type { CurrentEnvironment } from "../process-state.ts";
-import { perProcess } from "../process-state.ts";
-import type { BreakerState } from "./breaker.ts";
-import { Breaker } from "./breaker.ts";
+import { perProcess, type CurrentEnvironment } from "../process-state.ts";
+import { Breaker, type BreakerState } from "./breaker.ts";
 import { Budget } from "./budget.ts";
 import { Bulkhead } from "./bulkhead.ts";
-import type { PolicyAttempt, Shared } from "./call.ts";
-import { Call } from "./call.ts";
-import type { PolicyOptions } from "./options.ts";
-import { parseSettings, parseTimeout } from "./options.ts";
+import { Call, type PolicyAttempt, type Shared } from "./call.ts";
+import { parseSettings, parseTimeout, type PolicyOptions } from "./options.ts";
 
 export interface Policy {
   /**

@@ -11,10 +11,8 @@
 import type { ByteReader } from "../../base/codec.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import { requireInteger, requireMergeable, requireNumber, requireTableSize } from "../arguments.ts";
-import type { Hash, Key } from "../hash.ts";
-import { hashKey, indexBelow, mix } from "../hash.ts";
-import type { Restorable } from "../stored.ts";
-import { readInteger, restorable, store } from "../stored.ts";
+import { hashKey, indexBelow, mix, type Hash, type Key } from "../hash.ts";
+import { readInteger, restorable, store, type Restorable } from "../stored.ts";
 
 export interface FilterOptions {
   /** The number of distinct keys that you will add. */

@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import { prng } from "../../base/prng.ts";
-import { EventQueue } from "./event-queue.ts";
-import type { ScheduledEvent } from "./event-queue.ts";
+import { EventQueue, type ScheduledEvent } from "./event-queue.ts";
 import { Machine } from "./machine.ts";
 
 /** Fires the events due by `untilMs`, as the runner would. */

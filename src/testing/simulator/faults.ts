@@ -8,8 +8,13 @@
  */
 import { SYSTEM } from "../../contract/auth.ts";
 import type { Machine } from "./machine.ts";
-import type { ClientFault, Fault, FaultKind, ServerFault } from "./plan.ts";
-import { CLIENT_FAULTS } from "./plan.ts";
+import {
+  CLIENT_FAULTS,
+  type ClientFault,
+  type Fault,
+  type FaultKind,
+  type ServerFault,
+} from "./plan.ts";
 import { replaceServer } from "./replacement.ts";
 import type { SimServer } from "./server.ts";
 import type { SimProcess } from "./process.ts";

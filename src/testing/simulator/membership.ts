@@ -10,15 +10,16 @@ import type { Prng } from "../../base/prng.ts";
 import type { Driver } from "../../store/driver/api.ts";
 import type { ClusterOptions, PeerAddress } from "../../store/driver/peers.ts";
 import { silentMeter } from "../../base/ports/meter.ts";
-import type { MemberRuntime } from "../../store/service/cluster/member-runtime.ts";
-import { startMemberRuntime } from "../../store/service/cluster/member-runtime.ts";
+import {
+  startMemberRuntime,
+  type MemberRuntime,
+} from "../../store/service/cluster/member-runtime.ts";
 import type { Cluster } from "../../store/service/cluster/cluster.ts";
 import type { PeerPorts } from "../../store/service/peers/peer-dial.ts";
 import { PeerLinks } from "../../store/service/peers/peer-links.ts";
 import type { Refusal } from "../../store/service/peers/peer-handshake.ts";
 import type { Machine } from "./machine.ts";
-import type { SimNetwork } from "./network.ts";
-import { CLIENT_PORT } from "./network.ts";
+import { CLIENT_PORT, type SimNetwork } from "./network.ts";
 
 const PEER_PORT = 2380;
 const CLUSTER_ID = 99n;

@@ -8,8 +8,7 @@
 import type { Prng } from "../../base/prng.ts";
 import type { ByteStream, Network, StreamHandler } from "../../base/ports/network.ts";
 import type { EventQueue } from "./event-queue.ts";
-import type { Transport } from "./connection.ts";
-import { Connection } from "./connection.ts";
+import { Connection, type Transport } from "./connection.ts";
 import type { Machine, MachineIncarnation } from "./machine.ts";
 import type { Trace } from "./trace.ts";
 

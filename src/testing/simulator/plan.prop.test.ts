@@ -6,8 +6,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import { minimise } from "./minimise.ts";
-import type { Plan, PlanSpace } from "./plan.ts";
-import { drawPlan, FAULT_KINDS, parsePlan, planText } from "./plan.ts";
+import { drawPlan, FAULT_KINDS, parsePlan, planText, type Plan, type PlanSpace } from "./plan.ts";
 
 const SPACE: PlanSpace = {
   kinds: FAULT_KINDS,

@@ -11,8 +11,7 @@
  * disables a random subset of the fault kinds, which makes rare combinations more likely.
  */
 import { fail } from "../../base/errors.ts";
-import type { Prng } from "../../base/prng.ts";
-import { prng } from "../../base/prng.ts";
+import { prng, type Prng } from "../../base/prng.ts";
 
 /** Faults of clients and their connections. */
 export const CLIENT_FAULTS = [

@@ -8,8 +8,7 @@
  * With `guard`, the resource checks fencing tokens (GRD-1 to GRD-3), so SIM-RES-1 always holds.
  * Without `guard`, it accepts every write.
  */
-import type { Guarded } from "../../mechanisms/selection/guard/guard.ts";
-import { accepts } from "../../mechanisms/selection/guard/guard.ts";
+import { accepts, type Guarded } from "../../mechanisms/selection/guard/guard.ts";
 import type { EventQueue } from "./event-queue.ts";
 import type { Machine, MachineIncarnation } from "./machine.ts";
 import type { RunHistory } from "./run-history.ts";

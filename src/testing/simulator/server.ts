@@ -21,8 +21,7 @@ import type { Cluster } from "../../store/service/cluster/cluster.ts";
 import { withForwarding } from "../../store/service/cluster/forwarding.ts";
 import type { SimDisk } from "./sim-disk.ts";
 import type { Machine } from "./machine.ts";
-import type { Membership } from "./membership.ts";
-import { memberNamed, SimMember } from "./membership.ts";
+import { memberNamed, SimMember, type Membership } from "./membership.ts";
 import type { SimNetwork } from "./network.ts";
 import type { DiskSpeed } from "./slow-disk.ts";
 

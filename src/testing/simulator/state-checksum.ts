@@ -2,8 +2,7 @@
  * Computes a checksum of a replica's state. Members that have applied the same entries have the
  * same checksum.
  */
-import type { Bytes } from "../../base/bytes.ts";
-import { fromArray, toArray } from "../../base/bytes.ts";
+import { fromArray, toArray, type Bytes } from "../../base/bytes.ts";
 import { crc32cOf } from "../../base/crc32c.ts";
 import type { Driver } from "../../store/driver/api.ts";
 

@@ -4,8 +4,7 @@
  */
 import type { Message } from "../protobuf.ts";
 import * as pb from "../protobuf.ts";
-import type { Method } from "./messages.ts";
-import { header, HeaderOnly, KeyValue } from "./messages.ts";
+import { header, HeaderOnly, KeyValue, type Method } from "./messages.ts";
 
 const LockRequest = pb.message({
   name: pb.bytes(1),

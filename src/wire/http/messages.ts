@@ -9,15 +9,32 @@
  */
 import { fromBase64, toBase64 } from "../../base/base64.ts";
 import { fromArray, toArray } from "../../base/bytes.ts";
-import type { Codec } from "../../base/codec.ts";
-import { ByteReader, ByteWriter, Malformed } from "../../base/codec.ts";
-import { oneOf, struct, uintCodec, union } from "../../base/codec.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  Malformed,
+  oneOf,
+  struct,
+  uintCodec,
+  union,
+  type Codec,
+} from "../../base/codec.ts";
 import type { Failure } from "../../base/errors.ts";
-import type { Guarantee } from "../../contract/guarantee.ts";
-import { CONSISTENCY, DURABILITY, FENCING, TIME, WATCH } from "../../contract/guarantee.ts";
+import {
+  CONSISTENCY,
+  DURABILITY,
+  FENCING,
+  TIME,
+  WATCH,
+  type Guarantee,
+} from "../../contract/guarantee.ts";
 import type { WatchBatch, WatchRequest } from "../../contract/keyspace.ts";
-import { failureCodec, requestCodec } from "../../contract/request-codec.ts";
-import { requestKindCodec, responseCodecs } from "../../contract/request-codec.ts";
+import {
+  failureCodec,
+  requestCodec,
+  requestKindCodec,
+  responseCodecs,
+} from "../../contract/request-codec.ts";
 import type { Request, Response } from "../../contract/requests.ts";
 import { watchBatchCodec, watchRequestCodec } from "../native/messages.ts";
 

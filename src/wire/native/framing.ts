@@ -5,8 +5,7 @@
  * Outgoing messages are batched into one write. An incoming chunk is decoded without copying if it
  * holds complete frames.
  */
-import type { Codec } from "../../base/codec.ts";
-import { ByteReader, ByteWriter, Malformed, u32At } from "../../base/codec.ts";
+import { ByteReader, ByteWriter, Malformed, u32At, type Codec } from "../../base/codec.ts";
 import { type Failure, failure } from "../../base/errors.ts";
 
 const LENGTH_BYTES = 4;

@@ -1,5 +1,4 @@
 /** Codecs for cluster membership commands and their replies. */
-import type { Codec } from "../../base/codec.ts";
 import {
   booleanCodec,
   listOf,
@@ -8,6 +7,7 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "../../base/codec.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../contract/cluster.ts";

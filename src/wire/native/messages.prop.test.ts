@@ -6,7 +6,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../test/support/properties.ts";
 import { fromArray } from "../../base/bytes.ts";
-import type { Codec } from "../../base/codec.ts";
 import {
   booleanCodec,
   ByteReader,
@@ -17,6 +16,7 @@ import {
   optional,
   struct,
   uintCodec,
+  type Codec,
 } from "../../base/codec.ts";
 import {
   callerStampCodec,

@@ -9,7 +9,6 @@
  * - NAT-3 The server sends at most `WATCH_WINDOW` unacknowledged batches per watch.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import type { Codec } from "../../base/codec.ts";
 import {
   booleanCodec,
   bytesCodec,
@@ -22,6 +21,7 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "../../base/codec.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
@@ -36,8 +36,7 @@ import {
 } from "../../contract/request-codec.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../contract/requests.ts";
-import type { ClusterReply } from "./member-commands.ts";
-import { clusterCommandCodec, clusterReplyCodec } from "./member-commands.ts";
+import { clusterCommandCodec, clusterReplyCodec, type ClusterReply } from "./member-commands.ts";
 
 /**
  * The protocol version, from 1 to 35. Increment it whenever a message changes, so that mismatched

@@ -3,16 +3,13 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { utf8 } from "../../../src/base/bytes.ts";
-import type { Bytes } from "../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
-import type { Quorate } from "../../../src/sdk/index.ts";
-import { connect } from "../../../src/sdk/index.ts";
+import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { etcd } from "../../../src/sdk/etcd.ts";
 import { Ctl } from "./etcdctl.ts";
-import { etcdctlMissing, etcdMissing, startEtcd } from "./etcd-process.ts";
-import type { EtcdProcess } from "./etcd-process.ts";
+import { etcdctlMissing, etcdMissing, startEtcd, type EtcdProcess } from "./etcd-process.ts";
 
 describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
   let server: EtcdProcess;

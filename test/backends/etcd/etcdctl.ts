@@ -1,6 +1,5 @@
 /** Runs `etcdctl` in tests, either to completion or in the background. */
-import type { ChildProcessWithoutNullStreams } from "node:child_process";
-import { spawn } from "node:child_process";
+import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 
 const RUN_MS = 80_000;
 

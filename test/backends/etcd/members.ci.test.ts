@@ -1,8 +1,7 @@
 /** Tests how the etcd backend chooses a member, using fake etcd members over real gRPC. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { sendUnaryData } from "@grpc/grpc-js";
-import { Server, ServerCredentials, status } from "@grpc/grpc-js";
+import { Server, ServerCredentials, status, type sendUnaryData } from "@grpc/grpc-js";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { etcd } from "../../../src/sdk/etcd.ts";

@@ -1,7 +1,6 @@
 /** Runs the executor's simulation in another thread, seed after seed. */
 import assert from "node:assert/strict";
-import type { Effort } from "../../support/effort.ts";
-import { seeds } from "../../support/effort.ts";
+import { seeds, type Effort } from "../../support/effort.ts";
 import type * as swarm from "../../support/executor/swarm.ts";
 import { OffThread } from "../../support/off-thread.ts";
 

@@ -10,8 +10,7 @@ import { prng } from "../../../src/base/prng.ts";
 import { rounds, SEED } from "../../support/effort.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import type { Quorate } from "../../../src/sdk/quorate.ts";
-import type { Member } from "./processes.ts";
-import { ProcessGroup } from "./processes.ts";
+import { ProcessGroup, type Member } from "./processes.ts";
 import { END, listKey } from "./layout.ts";
 
 const MEMBERS = 4;

@@ -1,6 +1,5 @@
 /** The keys under which the processes of the kill test record their commands. */
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { utf8 } from "../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 
 /** A key suffix that sorts after every command number. */
 export const END = "~";

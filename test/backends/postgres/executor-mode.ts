@@ -3,10 +3,8 @@
  * the mode for the conformance suites, the fault table of handlers and the tests of this folder.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { RolePolicy } from "../../../src/backends/executor/role.ts";
-import { NEVER, WHEN_CONTENDED } from "../../../src/backends/executor/role.ts";
-import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
-import { connect } from "../../../src/sdk/index.ts";
+import { NEVER, WHEN_CONTENDED, type RolePolicy } from "../../../src/backends/executor/role.ts";
+import { connect, type ConnectOptions, type Quorate } from "../../../src/sdk/index.ts";
 import { postgresBackend } from "../../../src/sdk/postgres-backend.ts";
 import { redisBackend } from "../../../src/sdk/redis/backend.ts";
 

@@ -17,8 +17,7 @@ import { CUTS } from "../../support/tcp-proxy.ts";
 import { until } from "../../support/until.ts";
 import { checkCounter, contend, inFewTries } from "./checks.ts";
 import { withPooler } from "./pooler.ts";
-import type { Fixture } from "./fixture.ts";
-import { onPostgres } from "./fixture.ts";
+import { onPostgres, type Fixture } from "./fixture.ts";
 import { CLI } from "../../support/cli.ts";
 import { COMMIT } from "./proxy.ts";
 

@@ -3,13 +3,11 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { after, before, describe, test } from "node:test";
 import pg from "pg";
-import type { RolePolicy } from "../../../src/backends/executor/role.ts";
-import { NEVER } from "../../../src/backends/executor/role.ts";
+import { NEVER, type RolePolicy } from "../../../src/backends/executor/role.ts";
 import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 import { clientsIn, connectWith, EXECUTOR_MODE, ALWAYS } from "./executor-mode.ts";
-import type { PostgresProcess } from "./postgres-process.ts";
-import { postgresMissing, startPostgres } from "./postgres-process.ts";
+import { postgresMissing, startPostgres, type PostgresProcess } from "./postgres-process.ts";
 import { PostgresProxy } from "./proxy.ts";
 import { CLI } from "../../support/cli.ts";
 

@@ -1,7 +1,6 @@
 /** A child process of the load generator. */
 import { connect } from "../../../src/sdk/index.ts";
-import type { Load, LoadRequest, Tally } from "./load-generator.ts";
-import { CALLERS } from "./load-generator.ts";
+import { CALLERS, type Load, type LoadRequest, type Tally } from "./load-generator.ts";
 
 const [url, number] = process.argv.slice(2);
 const q = await connect(url);

@@ -5,8 +5,7 @@ import { lockSql } from "../../../src/backends/postgres/commit-sql.ts";
 import { type Bytes, utf8 } from "../../../src/base/bytes.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import { until } from "../../support/until.ts";
-import type { Fixture } from "./fixture.ts";
-import { onPostgres } from "./fixture.ts";
+import { onPostgres, type Fixture } from "./fixture.ts";
 
 /** Runs `sql` in a transaction that stays open until the result is disposed. */
 async function hold({ pool }: Fixture, sql: string): Promise<AsyncDisposable> {

@@ -4,8 +4,7 @@
  * Source: taskforcesh/bullmq#648 and OptimalBits/bull#1738.
  */
 import assert from "node:assert/strict";
-import type { TestContext } from "node:test";
-import { describe, test } from "node:test";
+import { describe, test, type TestContext } from "node:test";
 import { Redis } from "ioredis";
 import pg from "pg";
 import type { Backend } from "../../../src/sdk/backend.ts";
@@ -13,8 +12,7 @@ import { guardColumnsSql, guardedRow } from "../../../src/sdk/postgres.ts";
 import { guardedHash, redis } from "../../../src/sdk/redis/index.ts";
 import { until } from "../../support/until.ts";
 import { postgresMissing, startPostgres } from "../postgres/postgres-process.ts";
-import type { RedisProcess } from "./redis-process.ts";
-import { programMissing, redisMissing } from "./redis-process.ts";
+import { programMissing, redisMissing, type RedisProcess } from "./redis-process.ts";
 import { ACCEPT, refusal, Scene } from "./scene.ts";
 import { proxyFor } from "./store.ts";
 import * as servers from "./topologies.ts";

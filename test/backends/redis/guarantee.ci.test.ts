@@ -6,12 +6,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Redis } from "ioredis";
-import type { Quorate } from "../../../src/sdk/index.ts";
-import { connect, QuorateError } from "../../../src/sdk/index.ts";
+import { connect, QuorateError, type Quorate } from "../../../src/sdk/index.ts";
 import { redis } from "../../../src/sdk/redis/index.ts";
 import { until } from "../../support/until.ts";
-import type { RedisProcess } from "./redis-process.ts";
-import { DURABLE, redisMissing } from "./redis-process.ts";
+import { DURABLE, redisMissing, type RedisProcess } from "./redis-process.ts";
 import { ACCEPT, refusal, Scene } from "./scene.ts";
 import { replicate, VOLATILE } from "./topologies.ts";
 

@@ -2,10 +2,13 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import type { Backend } from "../../../src/sdk/backend.ts";
-import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
-import { connect, QuorateError } from "../../../src/sdk/index.ts";
-import type { RedisProcess } from "./redis-process.ts";
-import { DURABLE, startRedis } from "./redis-process.ts";
+import {
+  connect,
+  QuorateError,
+  type ConnectOptions,
+  type Quorate,
+} from "../../../src/sdk/index.ts";
+import { DURABLE, startRedis, type RedisProcess } from "./redis-process.ts";
 
 export const ACCEPT = { accept: "best-effort" } as const;
 

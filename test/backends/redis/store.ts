@@ -10,8 +10,7 @@ import { hostClock } from "../../../src/host/clock.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import { loadRedisDriver } from "../../../src/host/redis.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
-import type { RedisProcess } from "./redis-process.ts";
-import { redisMissing } from "./redis-process.ts";
+import { redisMissing, type RedisProcess } from "./redis-process.ts";
 import { Scene } from "./scene.ts";
 
 export const PREFIX = "{quorate}:";

@@ -1,8 +1,7 @@
 /** Starts several Redis servers for a test: a replica, a Sentinel, or a Cluster. */
 import { freePorts } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
-import type { RedisProcess } from "./redis-process.ts";
-import { startRedis } from "./redis-process.ts";
+import { startRedis, type RedisProcess } from "./redis-process.ts";
 
 /** A server that keeps nothing on disk, and that copies its data to a replica without a delay. */
 export const VOLATILE: readonly string[] = ['save ""', "repl-diskless-sync-delay 0"];

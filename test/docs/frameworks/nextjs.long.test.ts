@@ -6,8 +6,11 @@ import { join } from "node:path";
 import { after, before, describe, test, type TestContext } from "node:test";
 import pg from "pg";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
-import type { PostgresProcess } from "../../backends/postgres/postgres-process.ts";
-import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
+import {
+  postgresMissing,
+  startPostgres,
+  type PostgresProcess,
+} from "../../backends/postgres/postgres-process.ts";
 import { freePort } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
 import type { Recipe, RunningProgram } from "../guide/recipe.ts";

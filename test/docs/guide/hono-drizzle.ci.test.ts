@@ -6,8 +6,11 @@ import { after, before, describe, test } from "node:test";
 import { build } from "esbuild";
 import pg from "pg";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
-import type { PostgresProcess } from "../../backends/postgres/postgres-process.ts";
-import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
+import {
+  postgresMissing,
+  startPostgres,
+  type PostgresProcess,
+} from "../../backends/postgres/postgres-process.ts";
 import { freePort } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
 import { assertLimits, assertReplays, post } from "../frameworks/requests.ts";

@@ -7,8 +7,11 @@ import { execFile } from "node:child_process";
 import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import type { PostgresProcess } from "../../backends/postgres/postgres-process.ts";
-import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
+import {
+  postgresMissing,
+  startPostgres,
+  type PostgresProcess,
+} from "../../backends/postgres/postgres-process.ts";
 import { install, root } from "../../sdk/package/installed.ts";
 import { Recipe } from "./recipe.ts";
 

@@ -4,8 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { startServer } from "../../../src/server/index.ts";
-import type { RunningProgram } from "./recipe.ts";
-import { Recipe } from "./recipe.ts";
+import { Recipe, type RunningProgram } from "./recipe.ts";
 
 const limits = { timeout: 120_000 };
 

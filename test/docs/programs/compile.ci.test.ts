@@ -11,8 +11,7 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { test } from "node:test";
-import type { Block } from "./blocks.ts";
-import { allBlocks, blocksOf, root } from "./blocks.ts";
+import { allBlocks, blocksOf, root, type Block } from "./blocks.ts";
 
 const DECLARATIONS = readFileSync(join(root, "test/docs/programs/left-to-the-reader.d.ts"), "utf8");
 

@@ -13,8 +13,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { buildSync } from "esbuild";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
-import type { Block } from "./blocks.ts";
-import { allBlocks, filesIn, imports, importsOf, root } from "./blocks.ts";
+import { allBlocks, filesIn, imports, importsOf, root, type Block } from "./blocks.ts";
 
 const { here, elsewhere } = allBlocks();
 /** The sources of the tests that read a page. */

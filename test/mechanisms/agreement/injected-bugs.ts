@@ -3,11 +3,12 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { Compare, TxnRequest } from "../../../src/contract/requests.ts";
-import type { Step, StepResult } from "../../../src/mechanisms/agreement/two-phase/procedures.ts";
 import {
   RECORDS,
   transactionRecord,
   twoPhaseSteps,
+  type Step,
+  type StepResult,
 } from "../../../src/mechanisms/agreement/two-phase/procedures.ts";
 import { unwrapStep } from "../../../src/mechanisms/kit/batch.ts";
 import type { Wrap } from "../../support/wrapped.ts";

@@ -7,8 +7,7 @@ import { test } from "node:test";
 import { seeds } from "../../support/effort.ts";
 import { jobSteps } from "../../../src/mechanisms/selection/dispatch/procedures.ts";
 import { roomSteps } from "../../../src/mechanisms/selection/waiting-room/procedures.ts";
-import type { Recorder, World } from "../../../src/testing/index.ts";
-import { simulate } from "../../../src/testing/index.ts";
+import { simulate, type Recorder, type World } from "../../../src/testing/index.ts";
 import { rides, shop } from "./scenarios.ts";
 
 type Fault = (world: World, caller: string) => void;

@@ -4,8 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { freePorts } from "../../support/free-ports.ts";
-import type { RunningProgram } from "../../docs/guide/recipe.ts";
-import { Recipe } from "../../docs/guide/recipe.ts";
+import { Recipe, type RunningProgram } from "../../docs/guide/recipe.ts";
 
 /** Kills the program on disposal, because it must exit before its folder is removed. */
 function killOnDispose(running: RunningProgram): RunningProgram & AsyncDisposable {

@@ -8,10 +8,12 @@ import { encode } from "../../../src/mesh/codec.ts";
 import { PEERS } from "../../../src/mesh/peers.ts";
 import { requestCodec } from "../../../src/mesh/quorum/messages.ts";
 import { Placement } from "../../../src/mesh/quorum/placement.ts";
-import type { OrSet } from "../../../src/sdk/structures/index.ts";
-import { orSet } from "../../../src/sdk/structures/index.ts";
-import type { CrdtQuorumStore, MergingQuorumStore } from "../../../src/sdk/mesh.ts";
-import { quorumStore } from "../../../src/sdk/mesh.ts";
+import { orSet, type OrSet } from "../../../src/sdk/structures/index.ts";
+import {
+  quorumStore,
+  type CrdtQuorumStore,
+  type MergingQuorumStore,
+} from "../../../src/sdk/mesh.ts";
 import { A, B, C, F, G, KEY, NEVER, started, valuesAt } from "./cluster.ts";
 
 test("[QS-3] writes without each other's context are siblings, and a write replaces exactly what its read returned", async () => {

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { PNCounter } from "../../../src/sdk/structures/index.ts";
-import { pnCounter } from "../../../src/sdk/structures/index.ts";
+import { pnCounter, type PNCounter } from "../../../src/sdk/structures/index.ts";
 import type { CrdtQuorumStore } from "../../../src/sdk/mesh.ts";
 import { A, B, C, F, KEY, NEVER, started, valuesAt } from "./cluster.ts";
 

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import type { Mesh } from "quorate/mesh";
-import type { VirtualNetwork, VirtualNetworkOptions } from "quorate/testing";
-import { virtualNetwork } from "quorate/testing";
+import { virtualNetwork, type VirtualNetwork, type VirtualNetworkOptions } from "quorate/testing";
 
 export async function threeMembers(options: VirtualNetworkOptions = {}) {
   const network = virtualNetwork(options);

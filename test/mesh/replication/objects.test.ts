@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Mesh } from "quorate/mesh";
-import { presence, replicated } from "quorate/mesh";
+import { presence, replicated, type Mesh } from "quorate/mesh";
 import { prng } from "../../../src/base/prng.ts";
 import { give, requestsToGive } from "../../../src/mesh/anti-entropy/reconcile.ts";
 import { PEERS } from "../../../src/mesh/peers.ts";

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Mesh, PresenceChange } from "quorate/mesh";
-import { presence } from "quorate/mesh";
+import { presence, type Mesh, type PresenceChange } from "quorate/mesh";
 import { z } from "zod";
 import { give, requestsToGive } from "../../../src/mesh/anti-entropy/reconcile.ts";
 import { PEERS } from "../../../src/mesh/peers.ts";

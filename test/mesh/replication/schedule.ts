@@ -3,8 +3,7 @@
  * every change that a survivor had. A change that only killed members had may be lost.
  */
 import assert from "node:assert/strict";
-import type { Mesh, Tracked } from "quorate/mesh";
-import { presence, replicated } from "quorate/mesh";
+import { presence, replicated, type Mesh, type Tracked } from "quorate/mesh";
 import { virtualNetwork } from "quorate/testing";
 import { prng } from "../../../src/base/prng.ts";
 import { replicationOf } from "../../../src/mesh/replication.ts";

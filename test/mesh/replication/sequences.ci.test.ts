@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fugueSequence } from "quorate/structures";
-import type { Mesh } from "quorate/mesh";
-import { replicated } from "quorate/mesh";
+import { replicated, type Mesh } from "quorate/mesh";
 import { encode } from "../../../src/mesh/codec.ts";
 import { requestCodec } from "../../../src/mesh/anti-entropy/messages.ts";
 import { give } from "../../../src/mesh/anti-entropy/reconcile.ts";

@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, type Quorate } from "quorate";
-import type { Mesh } from "quorate/mesh";
-import { replicated } from "quorate/mesh";
+import { replicated, type Mesh } from "quorate/mesh";
 import { virtual } from "quorate/testing";
 import { fromArray, utf8 } from "../../../src/base/bytes.ts";
 import { crc32cOf } from "../../../src/base/crc32c.ts";

@@ -3,8 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../src/base/assert.ts";
 import type { Rules } from "../../../src/mesh/swim/rules.ts";
-import { countFalseDeaths, measureIdle } from "../../support/swim/experiments.ts";
-import { measureSpread, PLAIN } from "../../support/swim/experiments.ts";
+import {
+  countFalseDeaths,
+  measureIdle,
+  measureSpread,
+  PLAIN,
+} from "../../support/swim/experiments.ts";
 import { Network } from "../../support/swim/network.ts";
 
 /** Starts a mesh, and records its changes as `observer: subject state`. */

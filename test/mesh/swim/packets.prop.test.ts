@@ -2,9 +2,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../src/base/assert.ts";
-import type { Broadcast, Packet, Report } from "../../../src/mesh/swim/messages.ts";
-import { DEAD_MAX, decodePacket, encodePacket } from "../../../src/mesh/swim/messages.ts";
-import { INCARNATION_MAX, MEMBERS_MAX } from "../../../src/mesh/swim/messages.ts";
+import {
+  DEAD_MAX,
+  decodePacket,
+  encodePacket,
+  INCARNATION_MAX,
+  MEMBERS_MAX,
+  type Broadcast,
+  type Packet,
+  type Report,
+} from "../../../src/mesh/swim/messages.ts";
 import { rounds, SEED } from "../../support/effort.ts";
 import { fc } from "../../support/properties.ts";
 import { Network } from "../../support/swim/network.ts";

@@ -4,15 +4,13 @@
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { ErrorCode } from "../../../src/base/errors.ts";
-import { ERROR_CODES } from "../../../src/base/errors.ts";
+import { ERROR_CODES, type ErrorCode } from "../../../src/base/errors.ts";
 import { callErrors } from "./error-cases/calls.ts";
 import { heldErrors } from "./error-cases/locks.ts";
 import { keyspaceErrors } from "./error-cases/keyspace.ts";
 import { leadershipErrors } from "./error-cases/leadership.ts";
 import { environmentErrors } from "./error-cases/environment.ts";
-import type { ErrorCase } from "./error-cases/fixture.ts";
-import { Fixture } from "./error-cases/fixture.ts";
+import { Fixture, type ErrorCase } from "./error-cases/fixture.ts";
 import { userErrors } from "./error-cases/auth.ts";
 
 /** The type makes a missing error code a compile error. */

@@ -2,8 +2,7 @@
  * A program that only waits in a watch loop. Its timers are unreferenced, so only the loop keeps
  * the process alive.
  */
-import type { Quorate } from "quorate";
-import { connect } from "quorate";
+import { connect, type Quorate } from "quorate";
 
 const [, , url, wanted = ""] = process.argv;
 const q = await connect(url);

@@ -4,8 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import type { RequestListener } from "node:http";
-import { createServer } from "node:http";
+import { createServer, type RequestListener } from "node:http";
 import { test } from "node:test";
 import { getRequestListener } from "@hono/node-server";
 import express from "express";
@@ -14,8 +13,12 @@ import { Hono } from "hono";
 import { assertAsync, fc } from "../../support/properties.ts";
 import * as forExpress from "../../../src/sdk/http/express.ts";
 import * as forFastify from "../../../src/sdk/http/fastify.ts";
-import { fenced, fencingHeaders, guardedObject } from "../../../src/sdk/http/fetch.ts";
-import type { FencedOptions } from "../../../src/sdk/http/fetch.ts";
+import {
+  fenced,
+  fencingHeaders,
+  guardedObject,
+  type FencedOptions,
+} from "../../../src/sdk/http/fetch.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect, QuorateError } from "../../../src/sdk/index.ts";
 import { listen } from "./servers.ts";

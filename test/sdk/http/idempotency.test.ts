@@ -20,8 +20,7 @@ import * as forFastify from "../../../src/sdk/http/fastify.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
 import { connect } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
-import type { Handler, Reply, TestServer } from "./servers.ts";
-import { servers, listen } from "./servers.ts";
+import { servers, listen, type Handler, type Reply, type TestServer } from "./servers.ts";
 
 const rerun: OnceOptions = { keepMs: 86_400_000, onUnknown: "rerun" };
 const quick: OnceOptions = { ...rerun, inFlight: "reject" };

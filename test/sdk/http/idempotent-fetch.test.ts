@@ -1,8 +1,7 @@
 /** Tests the retries of `idempotentFetch` against servers that fail in various ways. */
 import assert from "node:assert/strict";
 import { once as event } from "node:events";
-import type { IncomingMessage, ServerResponse } from "node:http";
-import { createServer } from "node:http";
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describe, test } from "node:test";
 import { idempotentFetch } from "../../../src/sdk/http/fetch.ts";

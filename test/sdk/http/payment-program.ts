@@ -5,8 +5,7 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import express from "express";
-import { idempotent } from "../../../src/sdk/http/express.ts";
-import type { OnceAttempt } from "../../../src/sdk/http/express.ts";
+import { idempotent, type OnceAttempt } from "../../../src/sdk/http/express.ts";
 import { connect } from "../../../src/sdk/index.ts";
 
 const [, , store, receiver = ""] = process.argv;

@@ -1,7 +1,6 @@
 /** Serves the same handler through each adapter, on an ephemeral port. */
 import { once as event } from "node:events";
-import type { Server } from "node:http";
-import { createServer } from "node:http";
+import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { Readable } from "node:stream";
 import { getRequestListener } from "@hono/node-server";

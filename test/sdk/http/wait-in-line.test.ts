@@ -1,7 +1,6 @@
 /** Tests the waiting room middleware with each adapter. */
 import assert from "node:assert/strict";
-import type { RequestListener } from "node:http";
-import { createServer } from "node:http";
+import { createServer, type RequestListener } from "node:http";
 import { test } from "node:test";
 import { getRequestListener } from "@hono/node-server";
 import express from "express";
@@ -11,8 +10,7 @@ import * as forExpress from "../../../src/sdk/http/express.ts";
 import * as forFastify from "../../../src/sdk/http/fastify.ts";
 import * as forFetch from "../../../src/sdk/http/fetch.ts";
 import * as forHono from "../../../src/sdk/http/hono.ts";
-import { connect } from "../../../src/sdk/index.ts";
-import type { WaitingRoomHandle } from "../../../src/sdk/index.ts";
+import { connect, type WaitingRoomHandle } from "../../../src/sdk/index.ts";
 import { simulate } from "../../../src/testing/index.ts";
 import { listen } from "./servers.ts";
 

@@ -6,8 +6,14 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import * as ast from "typescript/unstable/ast";
-import type { Checker, Project, Symbol as Named, Type } from "typescript/unstable/sync";
-import { API, SymbolFlags } from "typescript/unstable/sync";
+import {
+  API,
+  SymbolFlags,
+  type Checker,
+  type Project,
+  type Symbol as Named,
+  type Type,
+} from "typescript/unstable/sync";
 import { must } from "../../../src/base/assert.ts";
 import { entryPoints, root } from "./installed.ts";
 

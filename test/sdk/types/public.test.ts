@@ -15,8 +15,6 @@ import type {
   LazyQuorate,
   Quorate,
   QuorateError,
-} from "quorate";
-import type {
   AcquireOptions,
   CampaignOptions,
   ElectionHandle,

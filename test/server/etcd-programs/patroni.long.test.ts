@@ -6,15 +6,18 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { text, utf8 } from "../../../src/base/bytes.ts";
-import type { KeyValue } from "../../../src/wire/etcd/messages.ts";
-import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { METHODS, type KeyValue } from "../../../src/wire/etcd/messages.ts";
 import { GrpcClient } from "../etcd/grpc-client.ts";
-import type { EtcdCommand, EtcdProcess } from "../../backends/etcd/etcd-process.ts";
-import { ETCD, etcdMissing, QUORATE_ETCD, startEtcd } from "../../backends/etcd/etcd-process.ts";
-import type { MemberRow } from "./patroni-member.ts";
-import { PatroniMember, patroniMissing, SCOPE } from "./patroni-member.ts";
-import type { Fixture } from "./fixture.ts";
-import { openFixture } from "./fixture.ts";
+import {
+  ETCD,
+  etcdMissing,
+  QUORATE_ETCD,
+  startEtcd,
+  type EtcdCommand,
+  type EtcdProcess,
+} from "../../backends/etcd/etcd-process.ts";
+import { PatroniMember, patroniMissing, SCOPE, type MemberRow } from "./patroni-member.ts";
+import { openFixture, type Fixture } from "./fixture.ts";
 import { pollUntil } from "./until.ts";
 import { prefixEnd } from "../../../src/mechanisms/kit/name.ts";
 

@@ -12,8 +12,13 @@ import { describe, test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { GrpcClient } from "../etcd/grpc-client.ts";
-import type { EtcdCommand } from "../../backends/etcd/etcd-process.ts";
-import { ETCD, etcdMissing, QUORATE_ETCD, startEtcd } from "../../backends/etcd/etcd-process.ts";
+import {
+  ETCD,
+  etcdMissing,
+  QUORATE_ETCD,
+  startEtcd,
+  type EtcdCommand,
+} from "../../backends/etcd/etcd-process.ts";
 import { freePort } from "../../support/free-ports.ts";
 import { openFixture } from "./fixture.ts";
 import { pollUntil } from "./until.ts";

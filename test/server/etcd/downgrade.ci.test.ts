@@ -4,8 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import type { RunningServer } from "../../../src/server/index.ts";
-import { startServer } from "../../../src/server/index.ts";
+import { startServer, type RunningServer } from "../../../src/server/index.ts";
 import { MAINTENANCE } from "../../../src/wire/etcd/cluster.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { GrpcClient } from "./grpc-client.ts";

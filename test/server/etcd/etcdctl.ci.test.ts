@@ -10,8 +10,7 @@ import { ELECTION, LOCK } from "../../../src/wire/etcd/concurrency.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { Ctl, etcdctl } from "../../backends/etcd/etcdctl.ts";
 import { etcdctlMissing } from "../../backends/etcd/etcd-process.ts";
-import type { Side } from "./two-servers.ts";
-import { TwoServers } from "./two-servers.ts";
+import { TwoServers, type Side } from "./two-servers.ts";
 
 /**
  * A command's arguments, optionally with its standard input. `{lease}` stands for the most recently

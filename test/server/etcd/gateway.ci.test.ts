@@ -4,15 +4,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect as dial } from "node:net";
-import type { IncomingMessage } from "node:http";
-import { request as httpRequest } from "node:http";
+import { request as httpRequest, type IncomingMessage } from "node:http";
 import { after, before, describe, test } from "node:test";
 import { seeds } from "../../support/effort.ts";
 import { toJson } from "../../../src/server/etcd/json.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import type { Message } from "../../../src/wire/protobuf.ts";
-import type { RunningServer } from "../../../src/server/index.ts";
-import { startServer } from "../../../src/server/index.ts";
+import { startServer, type RunningServer } from "../../../src/server/index.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import { EFFORT, randomSteps } from "./random-steps.ts";
 import { TwoServers } from "./two-servers.ts";

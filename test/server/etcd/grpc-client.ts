@@ -3,10 +3,19 @@
  * uses plain HTTP/2, so it can send invalid requests.
  */
 import { once } from "node:events";
-import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
-import { connect } from "node:http2";
-import type { ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
-import { Client, credentials, Metadata } from "@grpc/grpc-js";
+import {
+  connect,
+  type ClientHttp2Session,
+  type ClientHttp2Stream,
+  type IncomingHttpHeaders,
+} from "node:http2";
+import {
+  Client,
+  credentials,
+  Metadata,
+  type ClientDuplexStream,
+  type ServiceError,
+} from "@grpc/grpc-js";
 import type { Init, Message } from "../../../src/wire/protobuf.ts";
 
 interface Shape<Q extends object, S extends object> {

@@ -6,19 +6,17 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { seeds } from "../../support/effort.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type {
-  Compare,
-  RangeRequest,
-  RequestOp,
-  TxnRequest,
+import {
+  METHODS,
+  type Compare,
+  type RangeRequest,
+  type RequestOp,
+  type TxnRequest,
 } from "../../../src/wire/etcd/messages.ts";
-import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import type { Init } from "../../../src/wire/protobuf.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
-import type { Step } from "./random-steps.ts";
-import { EFFORT, randomSteps } from "./random-steps.ts";
-import type { Side } from "./two-servers.ts";
-import { outcome, TwoServers } from "./two-servers.ts";
+import { EFFORT, randomSteps, type Step } from "./random-steps.ts";
+import { outcome, TwoServers, type Side } from "./two-servers.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 const ALL = { key: b("\0"), rangeEnd: b("\0") };

@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import { METHODS } from "../../../src/wire/etcd/messages.ts";
-import type { Init } from "../../../src/wire/protobuf.ts";
-import type {
-  LeaseGrantRequest,
-  LeaseId,
-  LeaseTimeToLiveResponse,
+import {
+  METHODS,
+  type LeaseGrantRequest,
+  type LeaseId,
+  type LeaseTimeToLiveResponse,
 } from "../../../src/wire/etcd/messages.ts";
+import type { Init } from "../../../src/wire/protobuf.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import { outcome, TwoServers } from "./two-servers.ts";
 

@@ -2,12 +2,10 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { LeaderResponse } from "../../../src/wire/etcd/concurrency.ts";
-import { ELECTION, LOCK } from "../../../src/wire/etcd/concurrency.ts";
+import { ELECTION, LOCK, type LeaderResponse } from "../../../src/wire/etcd/concurrency.ts";
 import { METHODS } from "../../../src/wire/etcd/messages.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
-import type { GrpcStream, GrpcClient } from "./grpc-client.ts";
-import { RawClient } from "./grpc-client.ts";
+import { RawClient, type GrpcStream, type GrpcClient } from "./grpc-client.ts";
 import { frame } from "../../../src/server/grpc/framing.ts";
 import { outcome, TwoServers } from "./two-servers.ts";
 

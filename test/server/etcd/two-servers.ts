@@ -4,10 +4,8 @@
  * appearance.
  */
 import assert from "node:assert/strict";
-import type { EtcdProcess } from "../../backends/etcd/etcd-process.ts";
-import { startEtcd } from "../../backends/etcd/etcd-process.ts";
-import type { RunningServer } from "../../../src/server/index.ts";
-import { startServer } from "../../../src/server/index.ts";
+import { startEtcd, type EtcdProcess } from "../../backends/etcd/etcd-process.ts";
+import { startServer, type RunningServer } from "../../../src/server/index.ts";
 import { GrpcClient } from "./grpc-client.ts";
 import { after, afterEach, before, beforeEach } from "node:test";
 

@@ -6,10 +6,12 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { seeds } from "../../support/effort.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
-import type { WatchCreateRequest, WatchResponse } from "../../../src/wire/etcd/messages.ts";
-import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
+import {
+  METHODS,
+  type WatchCreateRequest,
+  type WatchResponse,
+} from "../../../src/wire/etcd/messages.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import type { GrpcClient } from "./grpc-client.ts";
 import { EFFORT } from "./random-steps.ts";

@@ -3,18 +3,18 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { WatchCreateRequest, WatchResponse } from "../../../src/wire/etcd/messages.ts";
-import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import {
+  METHODS,
+  type WatchCreateRequest,
+  type WatchResponse,
+} from "../../../src/wire/etcd/messages.ts";
 import type { Init } from "../../../src/wire/protobuf.ts";
-import type { RunningServer } from "../../../src/server/index.ts";
-import { startServer } from "../../../src/server/index.ts";
+import { startServer, type RunningServer } from "../../../src/server/index.ts";
 import { etcdMissing } from "../../backends/etcd/etcd-process.ts";
 import { GrpcClient, RawClient } from "./grpc-client.ts";
 import { frame, MessageReader } from "../../../src/server/grpc/framing.ts";
-import type { Side } from "./two-servers.ts";
-import { TwoServers } from "./two-servers.ts";
-import type { WatchStream } from "./watching.ts";
-import { open, put } from "./watching.ts";
+import { TwoServers, type Side } from "./two-servers.ts";
+import { open, put, type WatchStream } from "./watching.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 

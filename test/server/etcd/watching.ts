@@ -1,7 +1,6 @@
 /** Helpers for the watch tests. */
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { WatchResponse } from "../../../src/wire/etcd/messages.ts";
-import { METHODS } from "../../../src/wire/etcd/messages.ts";
+import { METHODS, type WatchResponse } from "../../../src/wire/etcd/messages.ts";
 import type { GrpcStream, GrpcClient } from "./grpc-client.ts";
 
 const b = (text: string): Bytes => text as Bytes;

@@ -5,10 +5,14 @@
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange } from "../../../src/contract/auth.ts";
 import { encodeArgs } from "../../../src/contract/json-data.ts";
-import type { Procedure } from "../../../src/contract/procedure.ts";
-import { procedure } from "../../../src/contract/procedure.ts";
-import type { Compare, Request, TxnOperation, TxnRequest } from "../../../src/contract/requests.ts";
-import { OPEN_END } from "../../../src/contract/requests.ts";
+import { procedure, type Procedure } from "../../../src/contract/procedure.ts";
+import {
+  OPEN_END,
+  type Compare,
+  type Request,
+  type TxnOperation,
+  type TxnRequest,
+} from "../../../src/contract/requests.ts";
 
 export interface KeyPath {
   readonly name: string;

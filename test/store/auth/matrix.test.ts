@@ -7,12 +7,10 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { KeyRange } from "../../../src/contract/auth.ts";
-import type { Reply, Request } from "../../../src/contract/requests.ts";
-import { OPEN_END } from "../../../src/contract/requests.ts";
+import { OPEN_END, type Reply, type Request } from "../../../src/contract/requests.ts";
 import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./matrix-inputs.ts";
 import { Replica } from "./replica.ts";
-import type { KeyPath } from "./key-paths.ts";
-import { BOUNDED, PROCEDURES, KEY_PATHS } from "./key-paths.ts";
+import { BOUNDED, PROCEDURES, KEY_PATHS, type KeyPath } from "./key-paths.ts";
 
 const denialCode = (reply: Reply): string | undefined =>
   reply.ok || reply.failure.code !== "PERMISSION_DENIED" ? undefined : reply.failure.code;

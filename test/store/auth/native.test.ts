@@ -6,19 +6,16 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import type { AuthCommand } from "../../../src/contract/auth.ts";
-import { SYSTEM } from "../../../src/contract/auth.ts";
+import { SYSTEM, type AuthCommand } from "../../../src/contract/auth.ts";
 import type { Request } from "../../../src/contract/requests.ts";
 import type { ClusterCommand } from "../../../src/contract/cluster.ts";
 import { sendMemberCommand } from "../../../src/backends/remote/administration.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostNetwork } from "../../../src/host/network.ts";
 import { hostPasswords } from "../../../src/host/passwords.ts";
-import type { ConnectOptions, Quorate } from "../../../src/sdk/index.ts";
-import { connect } from "../../../src/sdk/index.ts";
+import { connect, type ConnectOptions, type Quorate } from "../../../src/sdk/index.ts";
 import { parseServerUrl, redactUrl } from "../../../src/sdk/address.ts";
-import type { RunningServer } from "../../../src/server/index.ts";
-import { startServer } from "../../../src/server/index.ts";
+import { startServer, type RunningServer } from "../../../src/server/index.ts";
 
 const b = (text: string): Bytes => text as Bytes;
 const code = (work: Promise<unknown>): Promise<string> =>

@@ -2,10 +2,14 @@
 import assert from "node:assert/strict";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Failure } from "../../../src/base/errors.ts";
-import type { AuthCommand, Identity, KeyRange, Permission } from "../../../src/contract/auth.ts";
-import { SYSTEM } from "../../../src/contract/auth.ts";
-import type { Procedure } from "../../../src/contract/procedure.ts";
-import { procedureSet } from "../../../src/contract/procedure.ts";
+import {
+  SYSTEM,
+  type AuthCommand,
+  type Identity,
+  type KeyRange,
+  type Permission,
+} from "../../../src/contract/auth.ts";
+import { procedureSet, type Procedure } from "../../../src/contract/procedure.ts";
 import type { Reply, Request } from "../../../src/contract/requests.ts";
 import { openDriver } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";

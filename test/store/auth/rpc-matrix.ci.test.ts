@@ -9,31 +9,26 @@ import assert from "node:assert/strict";
 import { scryptSync } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
-import type { AuthCommand, KeyRange } from "../../../src/contract/auth.ts";
-import { SYSTEM } from "../../../src/contract/auth.ts";
-import type { Reply, Request } from "../../../src/contract/requests.ts";
-import { OPEN_END } from "../../../src/contract/requests.ts";
+import { SYSTEM, type AuthCommand, type KeyRange } from "../../../src/contract/auth.ts";
+import { OPEN_END, type Reply, type Request } from "../../../src/contract/requests.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostSha256 } from "../../../src/host/digest.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import { hostPasswords } from "../../../src/host/passwords.ts";
 import { tokensFor } from "../../../src/server/auth-tokens.ts";
-import type { RunningServer } from "../../../src/server/index.ts";
-import { startServer } from "../../../src/server/index.ts";
+import { startServer, type RunningServer } from "../../../src/server/index.ts";
 import { Authenticator } from "../../../src/store/service/auth/authenticator.ts";
 import { Cluster } from "../../../src/store/service/cluster/cluster.ts";
 import { EtcdContext } from "../../../src/server/etcd/context.ts";
 import { etcdMethods } from "../../../src/server/etcd/services.ts";
 import { AUTH } from "../../../src/wire/etcd/auth.ts";
 import { MAINTENANCE } from "../../../src/wire/etcd/cluster.ts";
-import { METHODS } from "../../../src/wire/etcd/messages.ts";
-import type { WatchResponse } from "../../../src/wire/etcd/messages.ts";
+import { METHODS, type WatchResponse } from "../../../src/wire/etcd/messages.ts";
 import { HEALTH } from "../../../src/server/grpc/health-messages.ts";
 import { GrpcClient } from "../../server/etcd/grpc-client.ts";
 import { keyFields, usedFields } from "./fields.ts";
 import { GRANTS, KEYS, keysOf, isPermitted, RANGES } from "./matrix-inputs.ts";
-import { EXEMPT_FIELDS, KEYLESS, RPC_KEY_PATHS } from "./rpc-key-paths.ts";
-import type { RpcKeyPath } from "./rpc-key-paths.ts";
+import { EXEMPT_FIELDS, KEYLESS, RPC_KEY_PATHS, type RpcKeyPath } from "./rpc-key-paths.ts";
 
 /** A varied sample of the permission sets. matrix.test.ts covers all of them. */
 const SAMPLE = GRANTS.filter(({ name }) =>

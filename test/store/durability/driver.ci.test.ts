@@ -13,13 +13,11 @@ import type { Clock } from "../../../src/base/ports/clock.ts";
 import type { Disk } from "../../../src/base/ports/disk.ts";
 import { procedureSet } from "../../../src/contract/procedure.ts";
 import { openDriverWith } from "../../../src/store/driver/driver.ts";
-import type { Factories } from "../../../src/store/driver/factories.ts";
-import { FACTORIES } from "../../../src/store/driver/factories.ts";
+import { FACTORIES, type Factories } from "../../../src/store/driver/factories.ts";
 import { Log, segmentName, segmentNumbers } from "../../../src/store/driver/log.ts";
 import { snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
 import { VERSION_OVERHEAD_BYTES } from "../../../src/store/keyspace/versions.ts";
-import type { Meter } from "../../../src/base/ports/meter.ts";
-import { silentMeter } from "../../../src/base/ports/meter.ts";
+import { silentMeter, type Meter } from "../../../src/base/ports/meter.ts";
 import { Machine, put, SEGMENT_BYTES } from "./machine.ts";
 
 const DAY_MS = 24 * 3_600_000;

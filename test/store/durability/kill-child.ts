@@ -8,16 +8,14 @@
 import { writeSync } from "node:fs";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { encodeArgs, decodeData } from "../../../src/contract/json-data.ts";
-import type { Procedure } from "../../../src/contract/procedure.ts";
-import { procedureSet } from "../../../src/contract/procedure.ts";
+import { procedureSet, type Procedure } from "../../../src/contract/procedure.ts";
 import type { CallerStamp, Reply, Request, Response } from "../../../src/contract/requests.ts";
 import { openDriver } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { hostDisk } from "../../../src/host/disk.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
-import type { KillReport } from "./kill-report.ts";
-import { CALLER, KEYS } from "./kill-report.ts";
+import { CALLER, KEYS, type KillReport } from "./kill-report.ts";
 import { count } from "../../support/cluster/write-workload.ts";
 
 const IN_FLIGHT = 32;

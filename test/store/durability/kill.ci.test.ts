@@ -11,11 +11,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
 import { rounds, SEED } from "../../support/effort.ts";
-import type { KillReport } from "./kill-report.ts";
-import { KEYS } from "./kill-report.ts";
+import { KEYS, type KillReport } from "./kill-report.ts";
 
 const CHILD = join(import.meta.dirname, "kill-child.js");
 const WORK_MS_MAX = 60;

@@ -4,8 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { utf8 } from "../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 import type { CallerStamp, Reply, Request } from "../../../src/contract/requests.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import { Machine } from "./machine.ts";

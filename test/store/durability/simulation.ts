@@ -12,11 +12,9 @@
 import assert from "node:assert/strict";
 import { inspect } from "node:util";
 import { utf8 } from "../../../src/base/bytes.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
 import { encodeArgs } from "../../../src/contract/json-data.ts";
-import type { Procedure } from "../../../src/contract/procedure.ts";
-import { procedureSet } from "../../../src/contract/procedure.ts";
+import { procedureSet, type Procedure } from "../../../src/contract/procedure.ts";
 import type { CallerStamp, Reply, Request, Response } from "../../../src/contract/requests.ts";
 import { openDriver } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";

@@ -7,8 +7,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { utf8 } from "../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 import { ByteWriter, Malformed } from "../../../src/base/codec.ts";
 import { crc32cOf } from "../../../src/base/crc32c.ts";
 import type { Prng } from "../../../src/base/prng.ts";
@@ -17,8 +16,13 @@ import { Base } from "../../../src/store/keyspace/base.ts";
 import type { Change, Effects, Entry, MetaChange } from "../../../src/store/keyspace/effects.ts";
 import { decodeEntry, encodeEntry } from "../../../src/store/keyspace/entry-codec.ts";
 import { Importer } from "../../../src/store/keyspace/snapshot/import.ts";
-import type { SegmentId, Position } from "../../../src/store/replica/log-format.ts";
-import { encodeBatch, readBatch, SECTOR_BYTES } from "../../../src/store/replica/log-format.ts";
+import {
+  encodeBatch,
+  readBatch,
+  SECTOR_BYTES,
+  type SegmentId,
+  type Position,
+} from "../../../src/store/replica/log-format.ts";
 import { fuzz, mutate } from "./inputs.ts";
 
 const SECTORS = 8;

@@ -7,18 +7,20 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { utf8 } from "../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 import type { Codec } from "../../../src/base/codec.ts";
-import type { Failure } from "../../../src/base/errors.ts";
-import { failure } from "../../../src/base/errors.ts";
+import { failure, type Failure } from "../../../src/base/errors.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import type { ClusterCommand } from "../../../src/contract/cluster.ts";
 import type { KeyValue, Request, TxnRequest } from "../../../src/contract/requests.ts";
 import type { WatchEvent } from "../../../src/contract/keyspace.ts";
 import { FrameReader, FrameWriter } from "../../../src/wire/native/framing.ts";
-import type { ClientMessage, ServerMessage } from "../../../src/wire/native/messages.ts";
-import { clientCodec, serverCodec } from "../../../src/wire/native/messages.ts";
+import {
+  clientCodec,
+  serverCodec,
+  type ClientMessage,
+  type ServerMessage,
+} from "../../../src/wire/native/messages.ts";
 import { fuzz, mutate } from "./inputs.ts";
 
 const FRAME_BYTES_MAX: number = 1 << 16;

@@ -5,8 +5,7 @@
 import assert from "node:assert/strict";
 import { performance } from "node:perf_hooks";
 import { Malformed } from "../../../src/base/codec.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
 import { seeds } from "../../support/effort.ts";
 
 const INPUTS = 1_000_000;

@@ -12,8 +12,7 @@ import { deadlineKey } from "../../../src/contract/deadline.ts";
 import type { KeyValue, Reply } from "../../../src/contract/requests.ts";
 import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { b, put, run } from "../keyspace/head-fixture.ts";
-import type { Attack } from "./mutate.ts";
-import { VICTIM } from "./mutate.ts";
+import { VICTIM, type Attack } from "./mutate.ts";
 import type { Sample } from "./samples.ts";
 import { codeOf, contents, HOME, setDeadline, SharedStore } from "./shared-store.ts";
 

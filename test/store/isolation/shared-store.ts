@@ -1,8 +1,7 @@
 /** A store with authentication enabled, and a tenant who may use only the namespace `a`. */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { ByteWriter } from "../../../src/base/codec.ts";
-import type { AuthCommand, Identity } from "../../../src/contract/auth.ts";
-import { SYSTEM } from "../../../src/contract/auth.ts";
+import { SYSTEM, type AuthCommand, type Identity } from "../../../src/contract/auth.ts";
 import { DEADLINE_PREFIX, deadlineTime, FIRE_DEADLINE } from "../../../src/contract/deadline.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { prefixRange } from "../../../src/contract/range.ts";

@@ -7,8 +7,12 @@ import type { Bytes } from "../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../src/base/errors.ts";
 import type { Identity } from "../../../src/contract/auth.ts";
 import { encodeArgs, decodeData } from "../../../src/contract/json-data.ts";
-import type { Procedure, Tx } from "../../../src/contract/procedure.ts";
-import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
+import {
+  procedure,
+  procedureSet,
+  type Procedure,
+  type Tx,
+} from "../../../src/contract/procedure.ts";
 import type {
   CallerStamp,
   Command,
@@ -18,8 +22,7 @@ import type {
   RunRequest,
 } from "../../../src/contract/requests.ts";
 import { Base } from "../../../src/store/keyspace/base.ts";
-import type { HeadOptions } from "../../../src/store/keyspace/head.ts";
-import { Head } from "../../../src/store/keyspace/head.ts";
+import { Head, type HeadOptions } from "../../../src/store/keyspace/head.ts";
 
 /** Casts `text` to `Bytes`. */
 export const b = (text: string): Bytes => text as Bytes;

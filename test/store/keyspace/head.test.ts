@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { TxnOperation, TxnRequest } from "../../../src/contract/requests.ts";
+import type { TxnOperation, TxnRequest, Command } from "../../../src/contract/requests.ts";
 import { after } from "../../../src/base/bytes.ts";
 import type { Tx } from "../../../src/contract/procedure.ts";
-import type { Command } from "../../../src/contract/requests.ts";
 import { runToCompletion } from "../../../src/contract/range.ts";
 import { b, HeadFixture, proc, put, run, stamp } from "./head-fixture.ts";
 

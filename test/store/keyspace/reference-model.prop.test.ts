@@ -7,11 +7,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Failure } from "../../../src/base/errors.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
 import type { WatchBatch, WatchEvent, WatchRequest } from "../../../src/contract/keyspace.ts";
-import { OPEN_END } from "../../../src/contract/requests.ts";
-import type { Command, RangeRequest, RangeResponse } from "../../../src/contract/requests.ts";
+import {
+  OPEN_END,
+  type Command,
+  type RangeRequest,
+  type RangeResponse,
+} from "../../../src/contract/requests.ts";
 import { Base } from "../../../src/store/keyspace/base.ts";
 import type { Effects } from "../../../src/store/keyspace/effects.ts";
 import { Head } from "../../../src/store/keyspace/head.ts";

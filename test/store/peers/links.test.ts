@@ -3,15 +3,13 @@
  * invalid peers.
  */
 import assert from "node:assert/strict";
-import { connect as connectNet, createServer } from "node:net";
-import type { AddressInfo, Socket } from "node:net";
+import { connect as connectNet, createServer, type AddressInfo, type Socket } from "node:net";
 import { test } from "node:test";
 import type { Message } from "../../../src/store/raft/messages.ts";
 import type { DialPeer } from "../../../src/store/service/peers/peer-dial.ts";
 import { QUEUE_BYTES_MAX } from "../../../src/store/service/peers/outgoing.ts";
 import type { RefusalReason } from "../../../src/store/service/peers/peer-handshake.ts";
-import type { SocketMemberOptions } from "./socket-member.ts";
-import { waitForLeader, SocketMember } from "./socket-member.ts";
+import { waitForLeader, SocketMember, type SocketMemberOptions } from "./socket-member.ts";
 import { until } from "../../support/until.ts";
 
 async function startCluster(

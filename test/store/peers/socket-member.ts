@@ -6,8 +6,11 @@ import { hostClock } from "../../../src/host/clock.ts";
 import { hostEntropy } from "../../../src/host/entropy.ts";
 import { registry } from "../../../src/host/meter.ts";
 import type { Admitted } from "../../../src/store/raft/inputs.ts";
-import type { PeerTlsOptions } from "../../../src/server/cluster/peer-sockets.ts";
-import { peerDialler, PeerListener } from "../../../src/server/cluster/peer-sockets.ts";
+import {
+  peerDialler,
+  PeerListener,
+  type PeerTlsOptions,
+} from "../../../src/server/cluster/peer-sockets.ts";
 import type { DialPeer } from "../../../src/store/service/peers/peer-dial.ts";
 import { PeerLinks } from "../../../src/store/service/peers/peer-links.ts";
 import { FairScheduler } from "../../../src/store/service/fair-scheduler.ts";

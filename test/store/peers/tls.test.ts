@@ -6,8 +6,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { hostClock } from "../../../src/host/clock.ts";
-import type { PeerTlsOptions } from "../../../src/server/cluster/peer-sockets.ts";
-import { parsePeerUrl, PeerListener } from "../../../src/server/cluster/peer-sockets.ts";
+import {
+  parsePeerUrl,
+  PeerListener,
+  type PeerTlsOptions,
+} from "../../../src/server/cluster/peer-sockets.ts";
 import { FairScheduler } from "../../../src/store/service/fair-scheduler.ts";
 import type { DialPeer } from "../../../src/store/service/peers/peer-dial.ts";
 import { Authority, noOpenssl } from "../../server/authority.ts";

@@ -8,8 +8,7 @@ import type { Reply } from "../../../src/contract/requests.ts";
 import { Base } from "../../../src/store/keyspace/base.ts";
 import { KeyspaceTime } from "../../../src/store/keyspace/keyspace-time.ts";
 import type { Configuration, Message, MessageBody } from "../../../src/store/raft/messages.ts";
-import type { Raft } from "../../../src/store/raft/raft.ts";
-import { startRaft } from "../../../src/store/raft/raft.ts";
+import { startRaft, type Raft } from "../../../src/store/raft/raft.ts";
 import type { ReplicaInput, ReplicaOutput } from "../../../src/store/replica/inputs.ts";
 import { Replica } from "../../../src/store/replica/replica.ts";
 

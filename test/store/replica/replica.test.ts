@@ -5,8 +5,7 @@ import { ByteWriter } from "../../../src/base/codec.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { Base } from "../../../src/store/keyspace/base.ts";
 import { encodeEntry } from "../../../src/store/keyspace/entry-codec.ts";
-import type { Message, MessageBody } from "../../../src/store/raft/messages.ts";
-import { entryBytes } from "../../../src/store/raft/messages.ts";
+import { entryBytes, type Message, type MessageBody } from "../../../src/store/raft/messages.ts";
 import type { ReplicaInput, ReplicaOutput } from "../../../src/store/replica/inputs.ts";
 import { Host, completeWrite } from "./host.ts";
 

@@ -5,8 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
-import type { Procedure } from "../../../src/contract/procedure.ts";
-import { procedure } from "../../../src/contract/procedure.ts";
+import { procedure, type Procedure } from "../../../src/contract/procedure.ts";
 import { SimMachine } from "./sim-machine.ts";
 
 interface Work {

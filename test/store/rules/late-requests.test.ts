@@ -5,8 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ErrorCode, QuorateError } from "../../../src/base/errors.ts";
-import { fail } from "../../../src/base/errors.ts";
+import { fail, type ErrorCode, type QuorateError } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { OnCommitment } from "../../../src/contract/layer.ts";

@@ -7,8 +7,7 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { RESTORE_STEP } from "../../../src/cli/snapshot-store.ts";
-import { connect } from "../../../src/sdk/index.ts";
-import { guard } from "../../../src/sdk/index.ts";
+import { connect, guard } from "../../../src/sdk/index.ts";
 import { Shell } from "../../cli/shell.ts";
 
 describe("restore", { timeout: 240_000 }, () => {

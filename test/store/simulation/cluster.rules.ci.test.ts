@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { utf8 } from "../../../src/base/bytes.ts";
-import type { Failure } from "../../../src/base/errors.ts";
-import { QuorateError } from "../../../src/base/errors.ts";
+import { QuorateError, type Failure } from "../../../src/base/errors.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { SYSTEM } from "../../../src/contract/auth.ts";
 import { encodeArgs } from "../../../src/contract/json-data.ts";
@@ -17,8 +16,7 @@ import { snapshotIndex, snapshotNames } from "../../../src/store/driver/snapshot
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 import { FaultFreeCluster, must, put, range } from "../../support/cluster/fault-free.ts";
 import { count } from "../../support/cluster/write-workload.ts";
-import type { Node } from "../../support/cluster/node.ts";
-import { ELECTION_MS, recordOf } from "../../support/cluster/node.ts";
+import { ELECTION_MS, recordOf, type Node } from "../../support/cluster/node.ts";
 import { Incarnation } from "../../support/cluster/scheduler.ts";
 
 test("[REP-7] a follower serves watches, serializable reads, status and hash, and refers other requests to the leader", async () => {

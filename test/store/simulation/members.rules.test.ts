@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FORMATS } from "../../../src/contract/formats.ts";
 import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
-import type { Node } from "../../support/cluster/node.ts";
-import { recordOf } from "../../support/cluster/node.ts";
+import { recordOf, type Node } from "../../support/cluster/node.ts";
 
 /** Cuts the power of `nodes`, restarts them and returns the new leader. */
 async function restart(run: FaultFreeCluster, nodes: readonly Node[]): Promise<Node> {

@@ -1,8 +1,7 @@
 /** The simulations that this folder's swarm tests run for each seed. */
 import { DamagedRun } from "../../support/cluster/corruption-run.ts";
 import type { Node } from "../../support/cluster/node.ts";
-import type { RunReport } from "../../support/cluster/run.ts";
-import { runCluster } from "../../support/cluster/run.ts";
+import { runCluster, type RunReport } from "../../support/cluster/run.ts";
 
 export async function simulateCluster(seed: number): Promise<RunReport> {
   return await withSeedInError(seed, () => runCluster({ seed }));

@@ -1,15 +1,12 @@
 /** Bytes that are damaged, or forged with a correct checksum. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ByteWriter } from "../../../src/base/codec.ts";
-import { textCodec } from "../../../src/base/codec.ts";
+import { textCodec, type ByteWriter } from "../../../src/base/codec.ts";
 import { crc32cOf } from "../../../src/base/crc32c.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
 import { fugueSequence, lwwRegister, opSet, orSet } from "../../../src/sdk/structures/index.ts";
-import type { Kind } from "../../../src/structures/stored.ts";
-import { store } from "../../../src/structures/stored.ts";
+import { store, type Kind } from "../../../src/structures/stored.ts";
 import { seeds } from "../../support/effort.ts";
 import { OPERATION_BASED, Process, STATE_BASED } from "./subjects.ts";
 

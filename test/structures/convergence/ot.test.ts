@@ -5,8 +5,12 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { OtSubmission, TextOperation } from "../../../src/sdk/structures/index.ts";
-import { otClient, otText } from "../../../src/sdk/structures/index.ts";
+import {
+  otClient,
+  otText,
+  type OtSubmission,
+  type TextOperation,
+} from "../../../src/sdk/structures/index.ts";
 import { EFFORT_FACTOR, SEED } from "../../support/effort.ts";
 
 const { apply, compose, transform } = otText;

@@ -3,16 +3,21 @@
  * `--effort 2000` runs all 10,000 schedules of each type.
  */
 import assert from "node:assert/strict";
-import type { TestContext } from "node:test";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 import { must } from "../../../src/base/assert.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
 import type { Crdt } from "../../../src/sdk/structures/index.ts";
 import { seeds } from "../../support/effort.ts";
 import type { Update } from "./models.ts";
-import type { OperationCrdt, Parcel, Subject } from "./subjects.ts";
-import { BUFFER_BYTES, OPERATION_BASED, Process, STATE_BASED } from "./subjects.ts";
+import {
+  BUFFER_BYTES,
+  OPERATION_BASED,
+  Process,
+  STATE_BASED,
+  type OperationCrdt,
+  type Parcel,
+  type Subject,
+} from "./subjects.ts";
 
 const STEPS = 30;
 

@@ -4,8 +4,7 @@
  */
 import { corruptLog } from "./disk-corruption.ts";
 import type { Node } from "./node.ts";
-import type { RunOptions } from "./run.ts";
-import { ClusterRun } from "./run.ts";
+import { ClusterRun, type RunOptions } from "./run.ts";
 
 /** The chance of a corruption per tick, out of 10,000. */
 const RATE = 400;

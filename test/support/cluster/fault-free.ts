@@ -7,10 +7,8 @@ import type { Reply, Request } from "../../../src/contract/requests.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
 import type { MemberCommand } from "../../../src/store/replica/members.ts";
 import { NO_FAULTS } from "./faults.ts";
-import type { Node } from "./node.ts";
-import { ELECTION_MS } from "./node.ts";
-import type { Shape } from "./run.ts";
-import { ClusterRun } from "./run.ts";
+import { ELECTION_MS, type Node } from "./node.ts";
+import { ClusterRun, type Shape } from "./run.ts";
 
 export const put = (key: string, value = "x"): Request => ({
   kind: "put",

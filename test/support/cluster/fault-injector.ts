@@ -2,8 +2,7 @@
 import type { Prng } from "../../../src/base/prng.ts";
 import type { ClusterFaults } from "./faults.ts";
 import { corruptLastBatch, corruptLog, corruptSnapshot } from "./disk-corruption.ts";
-import type { Node } from "./node.ts";
-import { recordOf } from "./node.ts";
+import { recordOf, type Node } from "./node.ts";
 import type { ClusterRun } from "./run.ts";
 
 /** The chance per tick that a stopped node restarts, out of 10,000. */

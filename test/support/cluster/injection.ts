@@ -7,17 +7,14 @@
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
-import type { Factories } from "../../../src/store/driver/factories.ts";
-import { FACTORIES } from "../../../src/store/driver/factories.ts";
+import { FACTORIES, type Factories } from "../../../src/store/driver/factories.ts";
 import type { Peers } from "../../../src/store/driver/peers.ts";
 import type { Disk } from "../../../src/base/ports/disk.ts";
 import { startRaft } from "../../../src/store/raft/raft.ts";
-import type { Rules } from "../../../src/store/raft/rules.ts";
-import { RULES } from "../../../src/store/raft/rules.ts";
+import { RULES, type Rules } from "../../../src/store/raft/rules.ts";
 import type { ReplicaParts } from "../../../src/store/replica/inputs.ts";
 import { Replica } from "../../../src/store/replica/replica.ts";
-import type { ReplicaRules } from "../../../src/store/replica/rules.ts";
-import { REPLICA_RULES } from "../../../src/store/replica/rules.ts";
+import { REPLICA_RULES, type ReplicaRules } from "../../../src/store/replica/rules.ts";
 
 /** The behaviour of the clients and of the resource that their locks protect. */
 export interface ClientRules {

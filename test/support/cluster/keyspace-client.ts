@@ -3,8 +3,7 @@
  * deletes, transactions, reads, short leases and compactions, on a few keys that no other workload
  * writes.
  */
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { utf8 } from "../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 import type {
   Compare,
   DeleteRangeRequest,

@@ -11,8 +11,7 @@
  */
 import { assert } from "../../../src/base/assert.ts";
 import type { Prng } from "../../../src/base/prng.ts";
-import { ELECTION_MS } from "./node.ts";
-import type { Node } from "./node.ts";
+import { ELECTION_MS, type Node } from "./node.ts";
 import type { ClusterRun } from "./run.ts";
 
 const WATCHED_MS: number = 4 * ELECTION_MS;

@@ -9,14 +9,12 @@
  * drift by another 10%.
  */
 import { assert } from "../../../src/base/assert.ts";
-import { decodeData } from "../../../src/contract/json-data.ts";
-import { encodeArgs } from "../../../src/contract/json-data.ts";
+import { decodeData, encodeArgs } from "../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { enter, leave, check } from "../../../src/mechanisms/selection/contention/procedures.ts";
 import type { QueuePosition } from "../../../src/mechanisms/selection/contention/contenders.ts";
-import { accepts } from "../../../src/mechanisms/selection/guard/guard.ts";
-import type { Guarded } from "../../../src/mechanisms/selection/guard/guard.ts";
+import { accepts, type Guarded } from "../../../src/mechanisms/selection/guard/guard.ts";
 import type { RetryingClient } from "./retrying-client.ts";
 
 const LOCKS = 2;

@@ -4,10 +4,8 @@
  */
 import { assert, must } from "../../../src/base/assert.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
-import type { Formats } from "../../../src/contract/formats.ts";
-import { FORMATS } from "../../../src/contract/formats.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
+import { FORMATS, type Formats } from "../../../src/contract/formats.ts";
 import type { ProcedureSet } from "../../../src/contract/procedure.ts";
 import { openDriverWith } from "../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../src/store/driver/api.ts";
@@ -18,10 +16,8 @@ import type { MemberId } from "../../../src/store/raft/messages.ts";
 import type { Raft } from "../../../src/store/raft/raft.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 import type { SimNetwork } from "./network.ts";
-import type { Injection } from "./injection.ts";
-import { factoriesFor } from "./injection.ts";
-import type { Scheduler } from "./scheduler.ts";
-import { Incarnation } from "./scheduler.ts";
+import { factoriesFor, type Injection } from "./injection.ts";
+import { Incarnation, type Scheduler } from "./scheduler.ts";
 
 /** The longest election timeout that a simulation uses. */
 export const ELECTION_MS = 300;

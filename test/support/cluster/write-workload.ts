@@ -3,11 +3,9 @@
  * are applied once and that transactions are atomic.
  */
 import { assert } from "../../../src/base/assert.ts";
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { utf8 } from "../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 import { encodeArgs } from "../../../src/contract/json-data.ts";
-import type { Procedure } from "../../../src/contract/procedure.ts";
-import { procedure } from "../../../src/contract/procedure.ts";
+import { procedure, type Procedure } from "../../../src/contract/procedure.ts";
 import type { RetryingClient } from "./retrying-client.ts";
 
 /** Increments a counter, so that a duplicate execution is visible. */

@@ -13,10 +13,8 @@ import type { ProcedureResult, RunOptions } from "../../../src/contract/keyspace
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { ProcedureStore } from "../procedure-store.ts";
 import type { Client } from "./client.ts";
-import type { Script, Step } from "./scripts.ts";
-import { SCRIPT, show, SIGNATURES } from "./scripts.ts";
-import type { Commit, Store } from "./store.ts";
-import { FIRST_REVISION } from "./store.ts";
+import { SCRIPT, show, SIGNATURES, type Script, type Step } from "./scripts.ts";
+import { FIRST_REVISION, type Commit, type Store } from "./store.ts";
 import type { World } from "./world.ts";
 
 export interface Call extends Script {

@@ -4,8 +4,7 @@
  */
 import type { Bytes } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
-import type { Tx } from "../../../src/contract/procedure.ts";
-import { procedure, procedureSet } from "../../../src/contract/procedure.ts";
+import { procedure, procedureSet, type Tx } from "../../../src/contract/procedure.ts";
 import type { KeyValue } from "../../../src/contract/requests.ts";
 import { EXTERNAL } from "./client.ts";
 

@@ -2,8 +2,7 @@
  * A reference model of the store behind `src/backends/executor/port.ts`. Each method is one atomic
  * request, and behaves like the SQL function of `executor-sql.ts`. `server.ts` adds the commit lock.
  */
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { after } from "../../../src/base/bytes.ts";
+import { after, type Bytes } from "../../../src/base/bytes.ts";
 import type * as port from "../../../src/backends/executor/port.ts";
 import { TERM_MS } from "../../../src/backends/executor/port.ts";
 import type { KeyValue } from "../../../src/contract/requests.ts";

@@ -9,14 +9,12 @@ import { assert } from "../../../src/base/assert.ts";
 import type { Bytes } from "../../../src/base/bytes.ts";
 import { prng } from "../../../src/base/prng.ts";
 import { sleep } from "../../../src/base/ports/clock.ts";
-import type { RolePolicy } from "../../../src/backends/executor/role.ts";
-import { NEVER, WHEN_CONTENDED } from "../../../src/backends/executor/role.ts";
+import { NEVER, WHEN_CONTENDED, type RolePolicy } from "../../../src/backends/executor/role.ts";
 import type { RunOptions } from "../../../src/contract/keyspace.ts";
 import type { Client } from "./client.ts";
 import { History } from "./history.ts";
 import { ALL_PROCEDURES, KEYS, NEW_SCRIPT, OLD_PROCEDURES, randomStep, SCRIPT } from "./scripts.ts";
-import type { Safeguards, Store } from "./store.ts";
-import { SAFEGUARDS } from "./store.ts";
+import { SAFEGUARDS, type Safeguards, type Store } from "./store.ts";
 import { MESSAGE_FAULTS, World } from "./world.ts";
 
 const FAULTS_MS = 1_500;

@@ -1,8 +1,6 @@
 /** The model store and its clients under virtual time. The seed decides every random choice. */
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
-import type { RolePolicy } from "../../../src/backends/executor/role.ts";
-import { WHEN_CONTENDED } from "../../../src/backends/executor/role.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
+import { WHEN_CONTENDED, type RolePolicy } from "../../../src/backends/executor/role.ts";
 import type { ProcedureSet } from "../../../src/contract/procedure.ts";
 import { virtualScheduler } from "../../../src/testing/scheduler.ts";
 import { EventQueue } from "../../../src/testing/simulator/event-queue.ts";
@@ -12,8 +10,7 @@ import { Trace } from "../../../src/testing/simulator/trace.ts";
 import { Client } from "./client.ts";
 import { ALL_PROCEDURES } from "./scripts.ts";
 import { Server } from "./server.ts";
-import type { StoreOptions } from "./store.ts";
-import { SAFEGUARDS, Store } from "./store.ts";
+import { SAFEGUARDS, Store, type StoreOptions } from "./store.ts";
 
 export const MESSAGE_FAULTS = [
   "slowMessage",

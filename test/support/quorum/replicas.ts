@@ -1,10 +1,7 @@
 /** The members of one quorum store on a virtual network, each with a storage that outlasts kills. */
-import type { HasPeers, Peers } from "../../../src/mesh/peers.ts";
-import { PEERS } from "../../../src/mesh/peers.ts";
-import type { QuorumStore, QuorumStoreOptions } from "../../../src/sdk/mesh.ts";
-import { quorumStore } from "../../../src/sdk/mesh.ts";
-import type { VirtualNetwork } from "../../../src/testing/index.ts";
-import { virtualNetwork } from "../../../src/testing/index.ts";
+import { PEERS, type HasPeers, type Peers } from "../../../src/mesh/peers.ts";
+import { quorumStore, type QuorumStore, type QuorumStoreOptions } from "../../../src/sdk/mesh.ts";
+import { virtualNetwork, type VirtualNetwork } from "../../../src/testing/index.ts";
 import { must } from "../../../src/base/assert.ts";
 import { SimStorage } from "./sim-storage.ts";
 

@@ -8,8 +8,7 @@ import { QuorateError } from "../../../src/base/errors.ts";
 import { prng, type Prng } from "../../../src/base/prng.ts";
 import type { QuorumRead } from "../../../src/sdk/mesh.ts";
 import { CausalModel } from "./causal-model.ts";
-import type { PeersPatch } from "./replicas.ts";
-import { Replicas } from "./replicas.ts";
+import { Replicas, type PeersPatch } from "./replicas.ts";
 
 const HOSTS = ["a", "b", "c", "d", "e"];
 const KEYS = ["x", "y", "z"];

@@ -2,8 +2,7 @@
  * Known Raft bugs, each injected by replacing a rule. Tests use them to show that the checks detect
  * real bugs. Production code cannot import this module.
  */
-import type { Rules } from "../../../src/store/raft/rules.ts";
-import { RULES } from "../../../src/store/raft/rules.ts";
+import { RULES, type Rules } from "../../../src/store/raft/rules.ts";
 
 /** The bug names. Each describes the behaviour of a faulty member. */
 export type RaftBug =

@@ -1,11 +1,9 @@
 /** Helpers for testing a single Raft member, with the test acting as its peers. */
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { toArray } from "../../../src/base/bytes.ts";
+import { toArray, type Bytes } from "../../../src/base/bytes.ts";
 import type { Durable } from "../../../src/store/raft/core.ts";
 import type { Entry, Message, MessageBody } from "../../../src/store/raft/messages.ts";
 import { ManualCluster } from "./manual-cluster.ts";
-import type { SimMember } from "./sim-member.ts";
-import { emptyDisk } from "./sim-member.ts";
+import { emptyDisk, type SimMember } from "./sim-member.ts";
 
 /** Returns one entry for each given term, starting at index 1. */
 export function entriesOf(...terms: readonly number[]): readonly Entry[] {

@@ -3,17 +3,14 @@
  * flushes disks and advances clocks. By default, election timeouts are fixed at their minimum.
  */
 import { assert, must } from "../../../src/base/assert.ts";
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { toArray } from "../../../src/base/bytes.ts";
+import { toArray, type Bytes } from "../../../src/base/bytes.ts";
 import type { Durable } from "../../../src/store/raft/core.ts";
 import type { Admitted, RaftInput } from "../../../src/store/raft/inputs.ts";
 import type { Message, MessageBody } from "../../../src/store/raft/messages.ts";
 import type { RaftOptions } from "../../../src/store/raft/options.ts";
-import type { Rules } from "../../../src/store/raft/rules.ts";
-import { RULES } from "../../../src/store/raft/rules.ts";
+import { RULES, type Rules } from "../../../src/store/raft/rules.ts";
 import { Safety } from "./safety.ts";
-import type { Observer } from "./sim-member.ts";
-import { emptyDisk, SimMember } from "./sim-member.ts";
+import { emptyDisk, SimMember, type Observer } from "./sim-member.ts";
 
 /** Selects messages. An absent field matches any value. */
 export interface MessageFilter {

@@ -8,13 +8,11 @@
  * `preVotes` to include pre-votes. Message loss is not modelled separately, because a lost message
  * looks the same as an undelivered message.
  */
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { toArray } from "../../../src/base/bytes.ts";
+import { toArray, type Bytes } from "../../../src/base/bytes.ts";
 import type { Change } from "../../../src/store/raft/configuration.ts";
 import type { Durable } from "../../../src/store/raft/core.ts";
 import type { Message } from "../../../src/store/raft/messages.ts";
-import type { Rules } from "../../../src/store/raft/rules.ts";
-import { RULES } from "../../../src/store/raft/rules.ts";
+import { RULES, type Rules } from "../../../src/store/raft/rules.ts";
 import type { Model } from "../../../src/base/model-checker.ts";
 import { messageText } from "./message-text.ts";
 import { Safety } from "./safety.ts";

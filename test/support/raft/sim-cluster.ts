@@ -14,17 +14,18 @@
  * Sources: the two phases come from TigerBeetle. Disabling faults at random is Groce's swarm
  * testing (ISSTA 2012).
  */
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { toArray } from "../../../src/base/bytes.ts";
-import type { Prng } from "../../../src/base/prng.ts";
-import { prng } from "../../../src/base/prng.ts";
-import type { Change } from "../../../src/store/raft/configuration.ts";
-import { membersOf } from "../../../src/store/raft/configuration.ts";
+import { toArray, type Bytes } from "../../../src/base/bytes.ts";
+import { prng, type Prng } from "../../../src/base/prng.ts";
+import { membersOf, type Change } from "../../../src/store/raft/configuration.ts";
 import type { Configuration } from "../../../src/store/raft/messages.ts";
-import type { Rules } from "../../../src/store/raft/rules.ts";
-import { RULES } from "../../../src/store/raft/rules.ts";
-import type { Faults, TargetedFaults } from "./faults.ts";
-import { drawFaults, drawTargetedFaults, NO_TARGETED_FAULTS } from "./faults.ts";
+import { RULES, type Rules } from "../../../src/store/raft/rules.ts";
+import {
+  drawFaults,
+  drawTargetedFaults,
+  NO_TARGETED_FAULTS,
+  type Faults,
+  type TargetedFaults,
+} from "./faults.ts";
 import { Safety, Violation } from "./safety.ts";
 import { emptyDisk, SimMember } from "./sim-member.ts";
 import { SimWire } from "./sim-network.ts";

@@ -9,8 +9,7 @@
  * Applying an entry takes no time. `copy` returns an independent member for the model checker.
  */
 import { assert, must } from "../../../src/base/assert.ts";
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { fromArray, toArray } from "../../../src/base/bytes.ts";
+import { fromArray, toArray, type Bytes } from "../../../src/base/bytes.ts";
 import type { Durable } from "../../../src/store/raft/core.ts";
 import type {
   Admitted,
@@ -20,19 +19,17 @@ import type {
   Ready,
   Write,
 } from "../../../src/store/raft/inputs.ts";
-import type {
-  Configuration,
-  Entry,
-  Message,
-  SnapshotMeta,
+import {
+  NOBODY,
+  type Configuration,
+  type Entry,
+  type Message,
+  type SnapshotMeta,
 } from "../../../src/store/raft/messages.ts";
-import { NOBODY } from "../../../src/store/raft/messages.ts";
 import type { RaftOptions } from "../../../src/store/raft/options.ts";
 import { entryText } from "../../../src/store/raft/fingerprint.ts";
-import type { Raft } from "../../../src/store/raft/raft.ts";
-import { startRaft } from "../../../src/store/raft/raft.ts";
-import type { Rules } from "../../../src/store/raft/rules.ts";
-import { RULES } from "../../../src/store/raft/rules.ts";
+import { startRaft, type Raft } from "../../../src/store/raft/raft.ts";
+import { RULES, type Rules } from "../../../src/store/raft/rules.ts";
 
 /** Receives the events of a member, for safety checks and traces. */
 export interface Observer {

@@ -5,8 +5,7 @@
  */
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Message } from "../../../src/store/raft/messages.ts";
-import type { Faults, TargetedFaults } from "./faults.ts";
-import { NO_TARGETED_FAULTS } from "./faults.ts";
+import { NO_TARGETED_FAULTS, type Faults, type TargetedFaults } from "./faults.ts";
 
 type WireFaults = Pick<Faults, "loss" | "repeat" | "delay">;
 

@@ -13,17 +13,18 @@
  * - Storage: `flush 1|all`, `crash 1 [kept]`, `restart 1`, `snapshot 1 [entries kept]`
  * - Output: `state [1 2]`
  */
-import type { Change } from "../../../src/store/raft/configuration.ts";
-import { membersOf } from "../../../src/store/raft/configuration.ts";
+import { membersOf, type Change } from "../../../src/store/raft/configuration.ts";
 import { entryText } from "../../../src/store/raft/fingerprint.ts";
 import type { Admitted } from "../../../src/store/raft/inputs.ts";
-import type { Configuration, Message, MessageBody } from "../../../src/store/raft/messages.ts";
-import { NOBODY } from "../../../src/store/raft/messages.ts";
+import {
+  NOBODY,
+  type Configuration,
+  type Message,
+  type MessageBody,
+} from "../../../src/store/raft/messages.ts";
 import { messageText } from "./message-text.ts";
-import type { MessageFilter } from "./manual-cluster.ts";
-import { ManualCluster } from "./manual-cluster.ts";
-import type { Observer } from "./sim-member.ts";
-import { emptyDisk } from "./sim-member.ts";
+import { ManualCluster, type MessageFilter } from "./manual-cluster.ts";
+import { emptyDisk, type Observer } from "./sim-member.ts";
 
 const RULE = "----";
 

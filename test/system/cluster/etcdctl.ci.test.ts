@@ -6,8 +6,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { etcdctlMissing } from "../../backends/etcd/etcd-process.ts";
 import { etcdctl, listMembers } from "./etcdctl.ts";
-import type { Process } from "./processes.ts";
-import { ProcessCluster, statusOf } from "./processes.ts";
+import { ProcessCluster, statusOf, type Process } from "./processes.ts";
 import { until } from "../../support/until.ts";
 
 describe("etcdctl on a cluster", { skip: etcdctlMissing, timeout: 720_000 }, () => {

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
-import type { Process } from "./processes.ts";
-import { ProcessCluster } from "./processes.ts";
+import { ProcessCluster, type Process } from "./processes.ts";
 import { Workload } from "./workload.ts";
 
 describe("failover", { timeout: 720_000 }, () => {

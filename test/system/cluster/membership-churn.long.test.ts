@@ -10,8 +10,7 @@ import { etcdctlMissing } from "../../backends/etcd/etcd-process.ts";
 import { Pacer } from "./chaos/pacer.ts";
 import { connectClients, closeClients, recordWindow } from "./chaos/window.ts";
 import { etcdctl, listMembers } from "./etcdctl.ts";
-import type { Process } from "./processes.ts";
-import { ProcessCluster } from "./processes.ts";
+import { ProcessCluster, type Process } from "./processes.ts";
 import { until } from "../../support/until.ts";
 import { assertValid } from "./recording.ts";
 

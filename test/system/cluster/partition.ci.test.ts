@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import type { LinkRule } from "../../../src/cli/up/proxy/rules.ts";
-import type { Process } from "./processes.ts";
-import { ProcessCluster, statusOf } from "./processes.ts";
+import { ProcessCluster, statusOf, type Process } from "./processes.ts";
 import { Workload } from "./workload.ts";
 
 const HOLD: LinkRule = { kind: "hold" };

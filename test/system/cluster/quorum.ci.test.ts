@@ -1,8 +1,7 @@
 /** Tests `quorate cluster` while members are down, with and without a quorum. */
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
-import type { Outcome } from "../../cli/shell.ts";
-import { Shell } from "../../cli/shell.ts";
+import { Shell, type Outcome } from "../../cli/shell.ts";
 import { ProcessCluster } from "./processes.ts";
 
 describe("a cluster with members down", { timeout: 480_000 }, () => {

@@ -8,10 +8,8 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
-import type { Quorate } from "../../../src/sdk/index.ts";
-import { connect } from "../../../src/sdk/index.ts";
-import type { Process } from "./processes.ts";
-import { ProcessCluster } from "./processes.ts";
+import { connect, type Quorate } from "../../../src/sdk/index.ts";
+import { ProcessCluster, type Process } from "./processes.ts";
 import { until } from "../../support/until.ts";
 import { CLI } from "../../support/cli.ts";
 

@@ -1,8 +1,7 @@
 /** Tests that a simple token issued by one member is valid on every member. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { Process } from "./processes.ts";
-import { ProcessCluster } from "./processes.ts";
+import { ProcessCluster, type Process } from "./processes.ts";
 import { until } from "../../support/until.ts";
 
 const base64 = (text: string): string => Buffer.from(text).toString("base64");

@@ -4,8 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
-import type { Running } from "../../cli/shell.ts";
-import { Shell } from "../../cli/shell.ts";
+import { Shell, type Running } from "../../cli/shell.ts";
 import { until } from "../../support/until.ts";
 
 interface ClusterStatus {

@@ -8,11 +8,9 @@
  * - the client never lost the lock or the leadership, and a second client saw no other leader.
  */
 import assert from "node:assert/strict";
-import { text, utf8 } from "../../../src/base/bytes.ts";
-import type { Bytes } from "../../../src/base/bytes.ts";
+import { text, utf8, type Bytes } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
-import { connect } from "../../../src/sdk/index.ts";
-import type { Quorate } from "../../../src/sdk/index.ts";
+import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 
 let workloadCount = 0;

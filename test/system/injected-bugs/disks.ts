@@ -3,8 +3,7 @@
  * ignored errors.
  */
 import { crc32cOf } from "../../../src/base/crc32c.ts";
-import type { Bytes } from "../../../src/base/bytes.ts";
-import { fromArray, text, toArray } from "../../../src/base/bytes.ts";
+import { fromArray, text, toArray, type Bytes } from "../../../src/base/bytes.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import type { Disk, DiskFile } from "../../../src/base/ports/disk.ts";
 import {
@@ -12,8 +11,9 @@ import {
   readBatch,
   readSector,
   SECTOR_BYTES,
+  type SegmentId,
+  type Position,
 } from "../../../src/store/replica/log-format.ts";
-import type { SegmentId, Position } from "../../../src/store/replica/log-format.ts";
 
 type Change = (file: DiskFile, name: string) => DiskFile;
 const FRAME_BYTES = 8;

@@ -5,8 +5,11 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import pg from "pg";
 import { connect } from "../../../src/sdk/index.ts";
-import type { PostgresProcess } from "../../backends/postgres/postgres-process.ts";
-import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
+import {
+  postgresMissing,
+  startPostgres,
+  type PostgresProcess,
+} from "../../backends/postgres/postgres-process.ts";
 import { Shell } from "../../cli/shell.ts";
 import { until } from "../../support/until.ts";
 import { moveAlong } from "./chain.ts";

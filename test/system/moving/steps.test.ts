@@ -10,8 +10,18 @@ import { deadlineKey, deadlineValue } from "../../../src/contract/deadline.ts";
 import type { Keyspace } from "../../../src/contract/keyspace.ts";
 import type { KeyValue, Request } from "../../../src/contract/requests.ts";
 import { hostClock } from "../../../src/host/clock.ts";
-import { diesAt, fill, filled, hooked, isChange, memory } from "./in-process.ts";
-import { moveOf, serves, shiftedClock, storeOf } from "./in-process.ts";
+import {
+  diesAt,
+  fill,
+  filled,
+  hooked,
+  isChange,
+  memory,
+  moveOf,
+  serves,
+  shiftedClock,
+  storeOf,
+} from "./in-process.ts";
 
 /** Close, begin, two pages, the check of the phase, finish and open: before and after each. */
 const POINTS = Array.from({ length: 14 }, (_, at) => at);

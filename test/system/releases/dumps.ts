@@ -6,16 +6,14 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { schemaSql } from "../../../src/backends/postgres/schema.ts";
-import type { Quorate } from "../../../src/sdk/index.ts";
-import { connect } from "../../../src/sdk/index.ts";
+import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { quorate } from "../../backends/postgres/fixture.ts";
 import {
   postgresMissing,
   programPath,
   startPostgres,
 } from "../../backends/postgres/postgres-process.ts";
-import type { RedisProcess } from "../../backends/redis/redis-process.ts";
-import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts";
+import { redisMissing, startRedis, type RedisProcess } from "../../backends/redis/redis-process.ts";
 import { WRITTEN_AT_MS } from "./fixture.ts";
 import { HOUR_MS } from "./samples.ts";
 

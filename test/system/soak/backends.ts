@@ -11,8 +11,7 @@ import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts"
 import { freePort } from "../../support/free-ports.ts";
 import { Child } from "./child.ts";
 import type { Usage } from "./probe.ts";
-import type { Measure } from "./series.ts";
-import { MB } from "./series.ts";
+import { MB, type Measure } from "./series.ts";
 import { CLI } from "../../support/cli.ts";
 
 export interface Backend {

@@ -1,6 +1,5 @@
 /** A Node process of a soak run, with the probe loaded. If it exits, the run fails. */
-import type { ChildProcess } from "node:child_process";
-import { fork } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import type { Usage } from "./probe.ts";
 
 export class Child {

@@ -4,8 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { exitWithError, parseCommandLine } from "../../../tools/command-line.ts";
 import { memoryOf, startDatabase, startQuorate, startRedisServer } from "./backends.ts";
 import { Child } from "./child.ts";
-import type { Measure } from "./series.ts";
-import { judge } from "./series.ts";
+import { judge, type Measure } from "./series.ts";
 
 const SAMPLES = 45;
 const SHOW_EVERY = 3;

@@ -6,11 +6,14 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
-import type { SimulateOptions, Simulated, World } from "../../../src/testing/index.ts";
-import { simulate } from "../../../src/testing/index.ts";
-import type { Outcome } from "../../../src/testing/run.ts";
+import {
+  simulate,
+  type SimulateOptions,
+  type Simulated,
+  type World,
+} from "../../../src/testing/index.ts";
 import { withRecordedHold } from "../../../src/testing/record-hold.ts";
-import { runPlan } from "../../../src/testing/run.ts";
+import { runPlan, type Outcome } from "../../../src/testing/run.ts";
 import { HISTORY_HEADER, workload } from "../../../src/testing/workload.ts";
 import { check } from "../../../src/testing/checker/check.ts";
 import { readLines } from "../../../src/testing/checker/history/lines.ts";

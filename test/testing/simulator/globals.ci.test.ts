@@ -5,8 +5,7 @@ import { describe, test } from "node:test";
 import * as timers from "node:timers";
 import * as waits from "node:timers/promises";
 import { promisify } from "node:util";
-import { simulate } from "../../../src/testing/index.ts";
-import type { Incarnation } from "../../../src/testing/index.ts";
+import { simulate, type Incarnation } from "../../../src/testing/index.ts";
 
 /** Runs `program` as the only process in a simulation without faults. */
 async function runSimulated(program: (life: Incarnation) => unknown, seed = 1): Promise<void> {

@@ -4,8 +4,12 @@ import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { describe, test } from "node:test";
 import { isLong } from "../../support/effort.ts";
-import type { Incarnation, Resource, SimulationError } from "../../../src/testing/index.ts";
-import { simulate } from "../../../src/testing/index.ts";
+import {
+  simulate,
+  type Incarnation,
+  type Resource,
+  type SimulationError,
+} from "../../../src/testing/index.ts";
 import { workload } from "../../../src/testing/workload.ts";
 import { workers } from "./examples/report-job.ts";
 import { takeOver } from "./examples/take-over.ts";

@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { QuorateError } from "../../../src/base/errors.ts";
-import type {
-  Recorder,
-  Invocation,
-  Scenario,
-  SimulateOptions,
+import {
+  simulate,
+  SimulationError,
+  type Recorder,
+  type Invocation,
+  type Scenario,
+  type SimulateOptions,
 } from "../../../src/testing/index.ts";
-import { simulate, SimulationError } from "../../../src/testing/index.ts";
 
 /** Options without random faults. Only the scenario injects faults. */
 const QUIET: SimulateOptions = {

@@ -3,8 +3,7 @@
  * each result begins with a word or a number. The user's SQL library therefore leaves them
  * unchanged, whatever type mappings and plugins it has.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text } from "../../../base/bytes.ts";
+import { text, type Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import type * as joined from "../../../contract/sql.ts";
 import { asciiJson, encodeArgs } from "../../../contract/json-data.ts";

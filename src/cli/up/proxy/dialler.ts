@@ -3,11 +3,11 @@
  * the member's name, and etcd's requests carry its id.
  */
 import { FrameReader } from "../../../wire/native/framing.ts";
-import type { PeerOpening } from "../../../store/service/peers/peer-handshake.ts";
 import {
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
+  type PeerOpening,
 } from "../../../store/service/peers/peer-handshake.ts";
 
 /** The name for a connecting member that does not identify itself, as in a discovery request. */

@@ -10,8 +10,7 @@
  * - I3 The end of the stream is forwarded after all earlier bytes.
  */
 import type { Socket } from "node:net";
-import type { LinkRule } from "./rules.ts";
-import { PASS } from "./rules.ts";
+import { PASS, type LinkRule } from "./rules.ts";
 
 const WAITING_BYTES_MAX = 4 << 20;
 

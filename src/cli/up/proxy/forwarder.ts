@@ -10,12 +10,10 @@
  * - I2 No bytes are forwarded before the dialler is identified.
  */
 import { once } from "node:events";
-import type { Server, Socket } from "node:net";
-import { connect, createServer } from "node:net";
+import { connect, createServer, type Server, type Socket } from "node:net";
 import { parseDialler } from "./dialler.ts";
 import { Flow } from "./flow.ts";
-import type { LinkRule, DirectedRule } from "./rules.ts";
-import { PASS } from "./rules.ts";
+import { PASS, type LinkRule, type DirectedRule } from "./rules.ts";
 
 const HOST = "127.0.0.1";
 

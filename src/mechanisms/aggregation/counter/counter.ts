@@ -12,8 +12,7 @@ import { requireKnownOptions } from "../../../contract/call-options.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { watchKey } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import type { Kind, Refused } from "../../kit/object.ts";
-import { objectOf } from "../../kit/object.ts";
+import { objectOf, type Kind, type Refused } from "../../kit/object.ts";
 import { add, counterState } from "./procedures.ts";
 
 export const COUNTER: Kind = { name: "counter", requires: { consistency: "linearizable" } };

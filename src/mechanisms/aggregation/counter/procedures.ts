@@ -1,7 +1,6 @@
 /** The counter's stored record and the procedure that updates it. */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { BatchProcedure } from "../../kit/batch.ts";
-import { batchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { record } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 

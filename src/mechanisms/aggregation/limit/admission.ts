@@ -2,8 +2,7 @@
  * Decides whether a call fits its policies. The backend runs this code, and so does a process that
  * admits calls by itself during an outage.
  */
-import type { Policy, State } from "./algorithms.ts";
-import { RULES, UNUSED } from "./algorithms.ts";
+import { RULES, UNUSED, type Policy, type State } from "./algorithms.ts";
 
 export interface TakeRequest {
   /** The call must fit every policy. */

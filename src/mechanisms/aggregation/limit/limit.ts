@@ -16,24 +16,18 @@ import { sleep } from "../../../base/ports/clock.ts";
 import { plural } from "../../../base/plural.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
-import type { WaitOptions } from "../../kit/follow.ts";
-import { pollChanges } from "../../kit/follow.ts";
-import type { Name } from "../../kit/name.ts";
-import { isPart, keyPart, nameText } from "../../kit/name.ts";
-import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
-import { objectOf } from "../../kit/object.ts";
+import { pollChanges, type WaitOptions } from "../../kit/follow.ts";
+import { isPart, keyPart, nameText, type Name } from "../../kit/name.ts";
+import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { unpackReply } from "./admission.ts";
 import { decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { shareOf } from "./local.ts";
-import type { LimitOptions, RatedPolicy } from "./policy.ts";
-import { policiesOf } from "./policy.ts";
-import type { TakeStep } from "./procedures.ts";
-import { take } from "./procedures.ts";
-import type { Admitted, NotAdmitted } from "./result.ts";
-import { Results } from "./result.ts";
+import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
+import { take, type TakeStep } from "./procedures.ts";
+import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 
 export const LIMIT: Kind = {
   name: "limit",

@@ -19,14 +19,12 @@
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
-import type { Clock } from "../../../base/ports/clock.ts";
-import { idle } from "../../../base/ports/clock.ts";
+import { idle, type Clock } from "../../../base/ports/clock.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { type Reply, unpackReply } from "./admission.ts";
-import type { TakeStep } from "./procedures.ts";
-import { take } from "./procedures.ts";
+import { take, type TakeStep } from "./procedures.ts";
 
 const TICK_MS = 10;
 /**

@@ -1,12 +1,9 @@
 /** The options of a rate limit. They are validated before any request is sent. */
-import type { OptionNames } from "../../../contract/call-options.ts";
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { requireKnownOptions, type OptionNames } from "../../../contract/call-options.ts";
 import { requireDuration } from "../../kit/arguments.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { Rate } from "../../kit/rate.ts";
-import { parseRate, RATE_REMEDY } from "../../kit/rate.ts";
-import type { Algorithm, Policy } from "./algorithms.ts";
-import { RULES } from "./algorithms.ts";
+import { parseRate, RATE_REMEDY, type Rate } from "../../kit/rate.ts";
+import { RULES, type Algorithm, type Policy } from "./algorithms.ts";
 
 export interface LimitOptions {
   /** Such as `100/min` or `5/15min`. Under one name, each period has its own count. */

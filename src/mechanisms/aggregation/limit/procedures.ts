@@ -9,14 +9,11 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { BATCH_KEYS_MAX, type Tx } from "../../../contract/procedure.ts";
-import type { BatchProcedure } from "../../kit/batch.ts";
-import { batchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { parseNumbers } from "../../kit/numbers.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import type { PackedReply, Reply } from "./admission.ts";
-import { decide, packReply } from "./admission.ts";
-import type { Policy, State } from "./algorithms.ts";
-import { RULES, UNUSED } from "./algorithms.ts";
+import { decide, packReply, type PackedReply, type Reply } from "./admission.ts";
+import { RULES, UNUSED, type Policy, type State } from "./algorithms.ts";
 import * as is from "../../kit/schema.ts";
 
 /** A call has the policy of its key, and may have one for its group. */

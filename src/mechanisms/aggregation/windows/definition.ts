@@ -3,8 +3,11 @@
  * topics that the job publishes to, so that their readers get typed payloads.
  */
 import { fail } from "../../../base/errors.ts";
-import { formatValue, type OptionNames } from "../../../contract/call-options.ts";
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import {
+  formatValue,
+  type OptionNames,
+  requireKnownOptions,
+} from "../../../contract/call-options.ts";
 import { YEAR_MS } from "../../kit/arguments.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";

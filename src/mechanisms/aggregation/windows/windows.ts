@@ -3,8 +3,7 @@
  * result exactly once. One worker is active, and the others stand by.
  */
 import { fail } from "../../../base/errors.ts";
-import { requireCallOptions } from "../../../contract/call-options.ts";
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { workPartitions } from "../../assignment/group/partitions.ts";
@@ -12,15 +11,20 @@ import { isDefinition } from "../../kit/definition.ts";
 import { warn } from "../../kit/error-text.ts";
 import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { runProcedure } from "../../kit/object.ts";
+import { objectOf, type PrimitiveObject, type Refused, runProcedure } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Work } from "../../kit/worker.ts";
 import { groupKey } from "../../ordering/topic/consumer/positions.ts";
-import type { AggregatesByName, WindowsDefinition, WindowsOptions } from "./definition.ts";
-import { defineWindows, parseDefinition, WINDOWS } from "./definition.ts";
+import {
+  defineWindows,
+  parseDefinition,
+  WINDOWS,
+  type AggregatesByName,
+  type WindowsDefinition,
+  type WindowsOptions,
+} from "./definition.ts";
 import { explainWindows, readWorkers, type WindowsExplanation } from "./explanation.ts";
 import { flushKey, groupName, jobKey, jobRecord, sourcePrefix } from "./layout.ts";
 import { declare, requestFlush } from "./procedures.ts";

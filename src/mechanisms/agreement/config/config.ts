@@ -18,10 +18,18 @@ import type { Name } from "../../kit/name.ts";
 import type { Refused } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { count } from "../../kit/schema.ts";
-import type { ConfigDefinition, ConfigOptions, OptionsWithSchema } from "./definition.ts";
-import { readDefinition } from "./definition.ts";
-import type { ConfigExplanation, ConfigValue, ConfigVersion } from "./document.ts";
-import { ConfigDocument } from "./document.ts";
+import {
+  readDefinition,
+  type ConfigDefinition,
+  type ConfigOptions,
+  type OptionsWithSchema,
+} from "./definition.ts";
+import {
+  ConfigDocument,
+  type ConfigExplanation,
+  type ConfigValue,
+  type ConfigVersion,
+} from "./document.ts";
 import { followConfig, type LiveConfig } from "./live.ts";
 import { currentKey, write } from "./procedures.ts";
 

@@ -13,8 +13,11 @@
  * Source: the sub-transaction barrier of DTM; the TCC fence of Apache Seata.
  */
 import { QuorateError } from "../../../base/errors.ts";
-import { requireCallback } from "../../../contract/call-options.ts";
-import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
+import {
+  requireCallback,
+  requireCallOptions,
+  requireKnownOptions,
+} from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Name } from "../../kit/name.ts";

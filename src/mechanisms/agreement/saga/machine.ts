@@ -14,9 +14,21 @@
  */
 import type { End } from "../../assignment/queue/jobs.ts";
 import type { Tries } from "../../assignment/queue/layout.ts";
-import type { Lock, PlannedStep, Run, RunState, Step } from "./layout.ts";
-import { actionOf, HISTORY_MAX, isWait, jsonBytes, preparationSchema } from "./layout.ts";
-import { shortened, sizeProblem, stageAt } from "./layout.ts";
+import {
+  actionOf,
+  HISTORY_MAX,
+  isWait,
+  jsonBytes,
+  preparationSchema,
+  shortened,
+  sizeProblem,
+  stageAt,
+  type Lock,
+  type PlannedStep,
+  type Run,
+  type RunState,
+  type Step,
+} from "./layout.ts";
 
 /** What a run does outside its own record. */
 export interface Effects {

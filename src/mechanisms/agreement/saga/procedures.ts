@@ -19,8 +19,12 @@ import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import * as is from "../../kit/schema.ts";
-import { entryOf, jsonBytes, type PlannedStep, planSchema, type Run } from "./layout.ts";
 import {
+  entryOf,
+  jsonBytes,
+  type PlannedStep,
+  planSchema,
+  type Run,
   requireFits,
   RUN_STATES,
   runId,
@@ -28,8 +32,11 @@ import {
   STATE_PARTS,
   stepName,
   STEPS_MAX,
+  isWait,
+  runPart,
+  type Step,
+  stuckSteps,
 } from "./layout.ts";
-import { isWait, runPart, type Step, stuckSteps } from "./layout.ts";
 import { type RunRef, runRefSchema } from "./locks.ts";
 import type { Machine } from "./machine.ts";
 import { BEGUN_PRIORITY, Runs } from "./runs.ts";

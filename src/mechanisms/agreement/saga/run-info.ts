@@ -15,8 +15,10 @@ import {
   type RunState,
   type Step,
   type StepAction,
+  type StepKind,
+  type StepState,
+  stuckSteps,
 } from "./layout.ts";
-import { type StepKind, type StepState, stuckSteps } from "./layout.ts";
 import type { NamedSchemas } from "./definition.ts";
 import type { FoundRun } from "./procedures.ts";
 

@@ -8,12 +8,28 @@
  * - I3 An unreadable record is never rewritten. Only `delete` removes it.
  */
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import type { Deadlines, End, JobOwner, QueueArgs } from "../../assignment/queue/jobs.ts";
-import { Jobs, retentionDeadlineAt } from "../../assignment/queue/jobs.ts";
+import {
+  Jobs,
+  retentionDeadlineAt,
+  type Deadlines,
+  type End,
+  type JobOwner,
+  type QueueArgs,
+} from "../../assignment/queue/jobs.ts";
 import type { Job, Tries } from "../../assignment/queue/layout.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
-import { actionOf, entryOf, type PlannedStep, type Run, runId, runRecord } from "./layout.ts";
-import { runPart, stageAt, type Step, type StepAction } from "./layout.ts";
+import {
+  actionOf,
+  entryOf,
+  type PlannedStep,
+  type Run,
+  runId,
+  runRecord,
+  runPart,
+  stageAt,
+  type Step,
+  type StepAction,
+} from "./layout.ts";
 import { Locks, type RunRef } from "./locks.ts";
 import { type Effects, Machine } from "./machine.ts";
 

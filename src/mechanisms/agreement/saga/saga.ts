@@ -27,8 +27,12 @@ import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
-import { joinTransaction, retryAfterStaged } from "../../kit/sql-transaction.ts";
-import { type TxOptions, waitForStaged } from "../../kit/sql-transaction.ts";
+import {
+  joinTransaction,
+  retryAfterStaged,
+  type TxOptions,
+  waitForStaged,
+} from "../../kit/sql-transaction.ts";
 import {
   type InputOf,
   type StandardSchema,
@@ -37,11 +41,26 @@ import {
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Work, WorkOptions } from "../../kit/worker.ts";
 import { readResult, withSchemas } from "../../kit/typed-values.ts";
-import { defineSaga, SAGA, type SagaDefinition, schemaOf } from "./definition.ts";
-import type { SagaOptions, NamedSchemas } from "./definition.ts";
+import {
+  defineSaga,
+  SAGA,
+  type SagaDefinition,
+  schemaOf,
+  type SagaOptions,
+  type NamedSchemas,
+} from "./definition.ts";
 import { explainSaga, type SagaExplanation } from "./explanation.ts";
-import { jsonBytes, requireFits, RUN_STATES, runRecord, type RunState } from "./layout.ts";
-import { runPart, sizeProblem, STATE_PARTS, stepName } from "./layout.ts";
+import {
+  jsonBytes,
+  requireFits,
+  RUN_STATES,
+  runRecord,
+  type RunState,
+  runPart,
+  sizeProblem,
+  STATE_PARTS,
+  stepName,
+} from "./layout.ts";
 import { type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
 import {
   infoOf,

@@ -2,8 +2,12 @@
 import { fail } from "../../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
-import { isDuration, parseRetry, requireHandlerTimeout } from "../../../contract/retry-options.ts";
-import type { RetryOptions } from "../../../contract/retry-options.ts";
+import {
+  isDuration,
+  parseRetry,
+  requireHandlerTimeout,
+  type RetryOptions,
+} from "../../../contract/retry-options.ts";
 import { policyOf } from "../../assignment/queue/definition.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import { type Name, nameText } from "../../kit/name.ts";
@@ -11,8 +15,15 @@ import type { InputOf, OutputOf } from "../../kit/standard-schema.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import type { SagaDefinition, NamedSchemas } from "./definition.ts";
-import { LOCKS_MAX, PARALLEL_MAX, type PlannedStep, type Preparation } from "./layout.ts";
-import { type StepAction, stepName, STEPS_MAX } from "./layout.ts";
+import {
+  LOCKS_MAX,
+  PARALLEL_MAX,
+  type PlannedStep,
+  type Preparation,
+  type StepAction,
+  stepName,
+  STEPS_MAX,
+} from "./layout.ts";
 
 /** The argument of a step's functions. `R` has the results of the earlier steps, by name. */
 export interface StepContext<I = unknown, R = Readonly<Record<string, unknown>>> {

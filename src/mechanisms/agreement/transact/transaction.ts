@@ -20,8 +20,7 @@ import type {
   TxnOperation,
 } from "../../../contract/requests.ts";
 import type { Name } from "../../kit/name.ts";
-import type { KvRangeOptions } from "../../kv/kv.ts";
-import { encodeKey, encodeValue, pageRequest } from "../../kv/kv.ts";
+import { encodeKey, encodeValue, pageRequest, type KvRangeOptions } from "../../kv/kv.ts";
 
 /** A key with its value. It has no revision, because the commit checks every read by itself. */
 export interface TransactionEntry {

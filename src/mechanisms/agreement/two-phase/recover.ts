@@ -16,8 +16,14 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { TimeLimit } from "../time-limit.ts";
 import { readInDoubt } from "./in-doubt.ts";
-import type { Participant, ParticipantCall, Participants } from "./participant.ts";
-import { branchId, callParticipant, transactionOf } from "./participant.ts";
+import {
+  branchId,
+  callParticipant,
+  transactionOf,
+  type Participant,
+  type ParticipantCall,
+  type Participants,
+} from "./participant.ts";
 import { type Decision, transactionId, twoPhaseSteps } from "./procedures.ts";
 
 /** Recovery shares a participant's connections with the user's own work. */

@@ -18,10 +18,18 @@ import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { type Branch, coordinate, type TwoPhaseResult } from "./coordinate.ts";
-import type { InDoubt, TwoPhaseExplanation } from "./in-doubt.ts";
-import { explainTwoPhase, listInDoubt } from "./in-doubt.ts";
-import type { Participants, WorkOf } from "./participant.ts";
-import { PARTICIPANTS_MAX, requireParticipants } from "./participant.ts";
+import {
+  explainTwoPhase,
+  listInDoubt,
+  type InDoubt,
+  type TwoPhaseExplanation,
+} from "./in-doubt.ts";
+import {
+  PARTICIPANTS_MAX,
+  requireParticipants,
+  type Participants,
+  type WorkOf,
+} from "./participant.ts";
 import { keepRecovering, recover, type Recovered, type RecoveryOptions } from "./recover.ts";
 
 export const TWO_PHASE: Kind = {

@@ -19,8 +19,14 @@ import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { Call, type CallContext } from "./call.ts";
 import { type Hold, type Profile, rosterOf } from "./members.ts";
 import { Pacer } from "./pacer.ts";
-import { firstJoinOf, holdsOf, isBehind, RECOVERED_MS } from "./step.ts";
-import type { MemberStep, Stepped } from "./step.ts";
+import {
+  firstJoinOf,
+  holdsOf,
+  isBehind,
+  RECOVERED_MS,
+  type MemberStep,
+  type Stepped,
+} from "./step.ts";
 import type { UnitSource } from "./unit-source.ts";
 
 const RESTART_PAUSES = { minMs: 200, maxMs: RECOVERED_MS / 3 };

@@ -3,8 +3,11 @@
  * connection and no handler.
  */
 import { fail } from "../../../base/errors.ts";
-import type { OptionNames } from "../../../contract/call-options.ts";
-import { invalidValue, requireKnownOptions } from "../../../contract/call-options.ts";
+import {
+  invalidValue,
+  requireKnownOptions,
+  type OptionNames,
+} from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import { parseRate, type Rate, RATE_REMEDY } from "../../kit/rate.ts";
 import { nameText, type Name } from "../../kit/name.ts";

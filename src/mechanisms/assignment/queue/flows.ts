@@ -13,7 +13,6 @@
  *   forge records, and a user with more permissions may act on them.
  */
 import type { Jobs, JobToAdd } from "./jobs.ts";
-import type { ChildPolicy, Job, JobRef } from "./layout.ts";
 import {
   addFields,
   CHILD_POLICIES,
@@ -22,6 +21,9 @@ import {
   queueOf,
   refFields,
   triesText,
+  type ChildPolicy,
+  type Job,
+  type JobRef,
 } from "./layout.ts";
 import * as is from "../../kit/schema.ts";
 

@@ -6,9 +6,15 @@ import { type Bytes, EMPTY } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import type { CallerStep, Renewed, Taken } from "./claim-steps.ts";
-import { callerStepFields, claim, renew, report } from "./claim-steps.ts";
-import type { FlowPart } from "./flows.ts";
+import {
+  callerStepFields,
+  claim,
+  renew,
+  report,
+  type CallerStep,
+  type Renewed,
+  type Taken,
+} from "./claim-steps.ts";
 import {
   addParts,
   block,
@@ -17,9 +23,16 @@ import {
   familyOf,
   notifyParent,
   partSchema,
+  type FlowPart,
 } from "./flows.ts";
-import type { ExpireArgs, FoundJob, JobToAdd, QueueArgs, SettleArgs } from "./jobs.ts";
-import { Jobs } from "./jobs.ts";
+import {
+  Jobs,
+  type ExpireArgs,
+  type FoundJob,
+  type JobToAdd,
+  type QueueArgs,
+  type SettleArgs,
+} from "./jobs.ts";
 import { expireKeyUsage, slotHolder } from "./key-slots.ts";
 import {
   addFields,

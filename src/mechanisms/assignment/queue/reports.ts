@@ -12,8 +12,9 @@ import {
   hasLostTooMany,
   LOST_ERROR,
   withAttempt,
+  REFUSED_MS,
+  REFUSED_RETRY_MS,
 } from "../../kit/attempt-history.ts";
-import { REFUSED_MS, REFUSED_RETRY_MS } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
 import {
   addFields,

@@ -10,19 +10,15 @@
  * Cost: about 8 reads and 8 writes per job.
  */
 import { assert } from "../../../base/assert.ts";
-import type { Bytes } from "../../../base/bytes.ts";
-import { utf8 } from "../../../base/bytes.ts";
+import { utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { unwrapStep } from "../../kit/batch.ts";
 import { jobRecord, keys } from "../queue/layout.ts";
 import { queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
-import type { FireArgs } from "./procedures.ts";
-import { FIRE, queuePrefix, withDeadline } from "./procedures.ts";
-import type { ScheduleState, Target } from "./state.ts";
-import { scheduleState } from "./state.ts";
-import type { NextTime } from "./times.ts";
-import { decide, jobId, latestTime, markStarted, plannedTimes } from "./times.ts";
+import { FIRE, queuePrefix, withDeadline, type FireArgs } from "./procedures.ts";
+import { scheduleState, type ScheduleState, type Target } from "./state.ts";
+import { decide, jobId, latestTime, markStarted, plannedTimes, type NextTime } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
 

@@ -13,8 +13,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
-import type { BatchProcedure } from "../../kit/batch.ts";
-import { batchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
@@ -25,8 +24,16 @@ import {
   LOST_ERROR,
   withAttempt,
 } from "../../kit/attempt-history.ts";
-import type { CurrentRun, Plan, ScheduleState, Skipped } from "./state.ts";
-import { planSchema, RETRY, scheduleState, skippedSchema } from "./state.ts";
+import {
+  planSchema,
+  RETRY,
+  scheduleState,
+  skippedSchema,
+  type CurrentRun,
+  type Plan,
+  type ScheduleState,
+  type Skipped,
+} from "./state.ts";
 import { oneShotTime, markStarted } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import type { KeyValue } from "../../../contract/requests.ts";

@@ -42,7 +42,6 @@ export type Target = NonNullable<Plan["target"]>;
  * A range of past planned times to run, inclusive. The times up to `last` have been started. `to`
  * always runs, so `runNow` is the backfill of the instant `requestedAt`.
  */
-export type Backfill = NonNullable<ScheduleState["backfill"]>;
 
 export type CurrentRun = NonNullable<ScheduleState["run"]>;
 

@@ -13,8 +13,14 @@ import type { Refused } from "../../kit/object.ts";
 import { byPrefix, lockProcedure, procedure } from "../../kit/procedure.ts";
 import { type Accepted, type Deleted, notFound } from "../../kit/results.ts";
 import * as is from "../../kit/schema.ts";
-import { type Hold, type Member, memberKey, readRoster, rosterOf } from "../group/members.ts";
-import { UNITS_MAX } from "../group/members.ts";
+import {
+  type Hold,
+  type Member,
+  memberKey,
+  readRoster,
+  rosterOf,
+  UNITS_MAX,
+} from "../group/members.ts";
 import { memberStepFields, stepMember, type Stepped } from "../group/step.ts";
 import { applyChange, type Change, type Refusal } from "./changes.ts";
 import {

@@ -26,8 +26,13 @@ import type { Checking, HealthCheck } from "./health-check.ts";
 import { forget, lease, leave, MEMBERS } from "./procedures.ts";
 import { type Joining, OwnMember, type Registration } from "./registration.ts";
 import { type MemberInfo, StoredRegistry } from "./stored-registry.ts";
-import { explainView, followViews, readView } from "./views.ts";
-import type { RegistryExplanation, View } from "./views.ts";
+import {
+  explainView,
+  followViews,
+  readView,
+  type RegistryExplanation,
+  type View,
+} from "./views.ts";
 
 const CHECK_EVERY_MS = 5_000;
 export const MEMBER_STATES = ["healthy", "unhealthy", "unreadable"] as const;

@@ -16,14 +16,29 @@ import { requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import { watchKey } from "../../kit/follow.ts";
-import { encodeCursor, isReadable, type Listed, listItems } from "../../kit/list.ts";
-import type { ListOptions } from "../../kit/list.ts";
+import {
+  encodeCursor,
+  isReadable,
+  type Listed,
+  listItems,
+  type ListOptions,
+} from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
-import { ENTRIES, entryPart, entryRecord, HEAD, headRecord, issue } from "./procedures.ts";
-import { type Issued, keyRecord, numberPart, trim } from "./procedures.ts";
+import {
+  ENTRIES,
+  entryPart,
+  entryRecord,
+  HEAD,
+  headRecord,
+  issue,
+  type Issued,
+  keyRecord,
+  numberPart,
+  trim,
+} from "./procedures.ts";
 
 export const SEQUENCE: Kind = {
   name: "sequence",

@@ -9,8 +9,7 @@
 import { fail } from "../../../base/errors.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { DEFAULT_EPOCH_MS, MACHINE_IDS, splitSnowflakeId } from "./id.ts";
-import { requireCallOptions } from "../../../contract/call-options.ts";
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import { classOf } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";

@@ -3,8 +3,11 @@
  * connection and no handler.
  */
 import { fail } from "../../../base/errors.ts";
-import type { OptionNames } from "../../../contract/call-options.ts";
-import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
+import {
+  formatValue,
+  requireKnownOptions,
+  type OptionNames,
+} from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import {
   isDuration,

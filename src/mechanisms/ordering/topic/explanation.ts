@@ -1,10 +1,13 @@
 /** Describes a topic for `explain` and `watch`. */
 import { dateOf } from "../../kit/date-of.ts";
-import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
-import { joinFacts } from "../../kit/explanation.ts";
+import {
+  type Explanation,
+  explanationOf,
+  formatDuration,
+  joinFacts,
+} from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { RetentionOptions, TopicDefinition } from "./definition.ts";
-import { topicRefOf } from "./definition.ts";
+import { topicRefOf, type RetentionOptions, type TopicDefinition } from "./definition.ts";
 import type { TopicState } from "./fetch.ts";
 import { DEFAULT_RETENTION, EMPTY_HEAD, type Retention } from "./layout.ts";
 

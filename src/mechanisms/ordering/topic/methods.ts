@@ -2,8 +2,15 @@
 import * as z from "zod";
 import { page, PAGE_ITEMS, pageOf, paging } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, deletion, explains, read, stream } from "../../kit/method.ts";
-import { type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  deletion,
+  explains,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { objectOf } from "../../kit/object.ts";
 import { groupMethods, groupsSchema } from "./consumer/methods.ts";
 import { TOPIC, type TopicOptions } from "./definition.ts";

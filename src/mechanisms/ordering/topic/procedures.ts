@@ -14,10 +14,15 @@ import { byPrefix, procedure } from "../../kit/procedure.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import { headKey, headRecord, partitionNumber, producersPrefix } from "./layout.ts";
-import { type TopicRef, topicRef } from "./layout.ts";
-import { type Appended, appendEvents, ensureTopic, eventLines } from "./log.ts";
-import { readSettings } from "./log.ts";
+import {
+  headKey,
+  headRecord,
+  partitionNumber,
+  producersPrefix,
+  type TopicRef,
+  topicRef,
+} from "./layout.ts";
+import { type Appended, appendEvents, ensureTopic, eventLines, readSettings } from "./log.ts";
 
 /** How long the record of an idle producer is kept. */
 export const KEEP_PRODUCER_MS = 600_000;

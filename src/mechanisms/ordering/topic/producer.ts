@@ -1,8 +1,11 @@
 /** The methods that publish. A topic's handle and a named producer share them. */
 import { utf8 } from "../../../base/bytes.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
-import { requireKnownOptions } from "../../../contract/call-options.ts";
+import {
+  formatValue,
+  requireCallOptions,
+  requireKnownOptions,
+} from "../../../contract/call-options.ts";
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import { deferCall } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";

@@ -30,8 +30,14 @@ import { explainLog, type LogExplanation } from "./explanation.ts";
 import { readState } from "./fetch.ts";
 import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
 import { cancelUpkeep, DEADLINES_PER_CANCEL, setRetention } from "./procedures.ts";
-import type { EventToPublish, TopicPublishOptions, Staged, TopicProducer } from "./producer.ts";
-import { Producer, type Publishing } from "./producer.ts";
+import {
+  Producer,
+  type Publishing,
+  type EventToPublish,
+  type TopicPublishOptions,
+  type Staged,
+  type TopicProducer,
+} from "./producer.ts";
 import { replay, type ReplayOptions } from "./replay.ts";
 
 export interface TopicExplanation extends LogExplanation, GroupsExplanation {}

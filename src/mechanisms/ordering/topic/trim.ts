@@ -10,8 +10,13 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { endOfSegment, type Head, type Settings } from "./layout.ts";
 import { type Partition, readSegments, type Retained } from "./partition.ts";
-import { decodeSegment, encodeMark, encodeSegment, lastTimeOf } from "./segment.ts";
-import type { StoredEvent } from "./segment.ts";
+import {
+  decodeSegment,
+  encodeMark,
+  encodeSegment,
+  lastTimeOf,
+  type StoredEvent,
+} from "./segment.ts";
 
 const SEGMENTS_PER_RUN = 24;
 /** An event may outlive `ageMs` by this share of it, or by a second, so that one run removes many. */

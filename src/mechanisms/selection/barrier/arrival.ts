@@ -13,18 +13,22 @@ import type { OnCommitment, Session } from "../../../contract/layer.ts";
 import type { Explanation } from "../../kit/explanation.ts";
 import { keepingAlive, readAndWatch, waitForKey } from "../../kit/follow.ts";
 import { type Name, prefixEnd } from "../../kit/name.ts";
-import type { Kind, PrimitiveObject } from "../../kit/object.ts";
-import { attachObjectName, runProcedure, objectOf, withObjectName } from "../../kit/object.ts";
+import {
+  attachObjectName,
+  runProcedure,
+  objectOf,
+  withObjectName,
+  type Kind,
+  type PrimitiveObject,
+} from "../../kit/object.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
 import type { CallTime } from "../../kit/call-time.ts";
-import type { QueueingOptions } from "../../kit/sessions.ts";
 import type { CallOptions, ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
-import { retryAcrossSessions } from "../../kit/sessions.ts";
+import { retryAcrossSessions, type QueueingOptions } from "../../kit/sessions.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
-import type { ArriveReply, DepartArgs, DepartReply, StoredArrival } from "./procedures.ts";
 import {
   arrive,
   depart,
@@ -34,6 +38,10 @@ import {
   PARTIES_MAX,
   stateKey,
   survey,
+  type ArriveReply,
+  type DepartArgs,
+  type DepartReply,
+  type StoredArrival,
 } from "./procedures.ts";
 
 /**

@@ -14,13 +14,16 @@
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
-import type {
-  BarrierOptions,
-  BarrierChange,
-  BarrierExplanation,
-  BarrierRefused,
+import {
+  explainBarrier,
+  arriveAndWait,
+  barrierObject,
+  watchBarrier,
+  type BarrierOptions,
+  type BarrierChange,
+  type BarrierExplanation,
+  type BarrierRefused,
 } from "./arrival.ts";
-import { explainBarrier, arriveAndWait, barrierObject, watchBarrier } from "./arrival.ts";
 import type { Name } from "../../kit/name.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 

@@ -33,8 +33,14 @@ import { contend, type Contest, removedFromQueue, reportAcquire } from "./acquir
 import { type NotHeld, notHeld, whyBlocked } from "./api.ts";
 import type { LockObject } from "./lock-object.ts";
 import { detach, extend, leave } from "./procedures.ts";
-import type { Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
-import { enterQueue, SingleTicket } from "./ticket.ts";
+import {
+  enterQueue,
+  SingleTicket,
+  type Attempt,
+  type Claim,
+  type PositionReply,
+  type Ticket,
+} from "./ticket.ts";
 
 export interface LeaseOptions extends QueueingOptions {
   /**

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
-import type { Contender, Rule } from "./rules.ts";
-import { findBlocker, resizeRule } from "./rules.ts";
+import { findBlocker, resizeRule, type Contender, type Rule } from "./rules.ts";
 
 const queue: fc.Arbitrary<readonly Contender[]> = fc
   .array(fc.record({ shared: fc.boolean(), weight: fc.integer({ min: 1, max: 4 }) }), {

@@ -14,25 +14,26 @@ import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { keepingAlive, follow, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
-import { objectOf } from "../../kit/object.ts";
+import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
-import type { OfferOptions, OfferResult } from "./offer.ts";
-import { offer } from "./offer.ts";
-import type { DispatchState } from "./procedures.ts";
-import { jobKey, jobRecord, remainingOf, takerRecord } from "./procedures.ts";
+import { offer, type OfferOptions, type OfferResult } from "./offer.ts";
+import { jobKey, jobRecord, remainingOf, takerRecord, type DispatchState } from "./procedures.ts";
 import { send } from "./steps.ts";
-import type {
-  AcceptResult,
-  ExtendJobOptions,
-  ExtendJobResult,
-  Offer,
-  TakerOptions,
-  TakerResult,
+import {
+  accept,
+  extend,
+  offerFor,
+  offersFor,
+  respond,
+  type AcceptResult,
+  type ExtendJobOptions,
+  type ExtendJobResult,
+  type Offer,
+  type TakerOptions,
+  type TakerResult,
 } from "./taker.ts";
-import { accept, extend, offerFor, offersFor, respond } from "./taker.ts";
 import { isReadable } from "../../kit/list.ts";
 
 export const DISPATCH: Kind = { name: "dispatch", requires: { consistency: "linearizable" } };

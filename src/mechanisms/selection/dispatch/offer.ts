@@ -6,14 +6,21 @@ import { encodeArgs, JSON_REMEDY, toJsonData } from "../../../contract/json-data
 import { id63 } from "../../../base/ports/entropy.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { CallTime } from "../../kit/call-time.ts";
-import type { WaitOptions } from "../../kit/follow.ts";
-import { waitForKey } from "../../kit/follow.ts";
+import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { asIndefinite, interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import type { Job, JobReply, Search } from "./procedures.ts";
-import { CANDIDATES_MAX, isPending, jobKey, jobRecord, jobSteps } from "./procedures.ts";
+import {
+  CANDIDATES_MAX,
+  isPending,
+  jobKey,
+  jobRecord,
+  jobSteps,
+  type Job,
+  type JobReply,
+  type Search,
+} from "./procedures.ts";
 import { send } from "./steps.ts";
 
 export interface OfferOptions<T = unknown> extends WaitOptions {

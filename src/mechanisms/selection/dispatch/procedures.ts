@@ -14,12 +14,10 @@
  *
  * Cost: a step reads the job, then reads candidates in groups until it finds a free candidate.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { after as keyAfter, utf8 } from "../../../base/bytes.ts";
+import { after as keyAfter, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
-import type { BatchProcedure } from "../../kit/batch.ts";
-import { batchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import * as is from "../../kit/schema.ts";

@@ -2,8 +2,7 @@
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { requireId } from "../../kit/arguments.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { JobReply, JobStep } from "./procedures.ts";
-import { jobSteps } from "./procedures.ts";
+import { jobSteps, type JobReply, type JobStep } from "./procedures.ts";
 
 export async function send(
   on: PrimitiveObject,

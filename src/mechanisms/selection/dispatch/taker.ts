@@ -11,8 +11,15 @@ import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { isTemporary, retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { type Accepted, notFound } from "../../kit/results.ts";
-import type { Job, JobName, JobReply, TakerStep } from "./procedures.ts";
-import { occupiedBy, takerKey, takerRecord } from "./procedures.ts";
+import {
+  occupiedBy,
+  takerKey,
+  takerRecord,
+  type Job,
+  type JobName,
+  type JobReply,
+  type TakerStep,
+} from "./procedures.ts";
 import { send } from "./steps.ts";
 
 export interface TakerOptions extends CallOptions {

@@ -17,17 +17,19 @@ import { waitForKey } from "../../kit/follow.ts";
 import { interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts";
 import type { Name } from "../../kit/name.ts";
 import { attachObjectName, type Kind } from "../../kit/object.ts";
-import type {
-  BarrierOptions,
-  BarrierObject,
-  BarrierChange,
-  BarrierExplanation,
-  Arrival,
-  BarrierRefused,
+import {
+  explainBarrier,
+  arriveAndWait,
+  barrierObject,
+  watchBarrier,
+  type BarrierOptions,
+  type BarrierObject,
+  type BarrierChange,
+  type BarrierExplanation,
+  type Arrival,
+  type BarrierRefused,
 } from "../barrier/arrival.ts";
-import { explainBarrier, arriveAndWait, barrierObject, watchBarrier } from "../barrier/arrival.ts";
-import type { LeaveReply } from "../barrier/procedures.ts";
-import { leaveGeneration } from "../barrier/procedures.ts";
+import { leaveGeneration, type LeaveReply } from "../barrier/procedures.ts";
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import { retryRelease } from "../../kit/retry-release.ts";
 

@@ -8,8 +8,7 @@
  *
  * Source: Burrows, Chubby (OSDI 2006) §2.4 (sequencers).
  */
-import type { QuorateError } from "../../../base/errors.ts";
-import { fail } from "../../../base/errors.ts";
+import { fail, type QuorateError } from "../../../base/errors.ts";
 
 /** The highest token that a resource has accepted, and its holder. */
 export interface Guarded {

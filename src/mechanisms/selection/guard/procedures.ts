@@ -5,8 +5,7 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
-import type { Guarded } from "./guard.ts";
-import { accepts, staleToken } from "./guard.ts";
+import { accepts, staleToken, type Guarded } from "./guard.ts";
 import * as is from "../../kit/schema.ts";
 import { procedure } from "../../kit/procedure.ts";
 

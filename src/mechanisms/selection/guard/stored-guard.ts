@@ -19,8 +19,7 @@ import { type Kind, objectOf, withObjectName } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
-import type { Guarded, Owner } from "./guard.ts";
-import { accepts, ownerOf, staleToken } from "./guard.ts";
+import { accepts, ownerOf, staleToken, type Guarded, type Owner } from "./guard.ts";
 import { admit, guardRecord } from "./procedures.ts";
 
 export const GUARD: Kind = {

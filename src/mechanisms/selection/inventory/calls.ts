@@ -6,23 +6,24 @@
  * backend replies again.
  */
 import type { DeferredCall } from "../../../contract/sql.ts";
-import type { CallOptions } from "../../../contract/keyspace.ts";
-import { TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import { TIMEOUT_MS, type CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { unwrapStep } from "../../kit/batch.ts";
 import { CallTime } from "../../kit/call-time.ts";
-import type { WaitOptions } from "../../kit/follow.ts";
-import { waitForKey } from "../../kit/follow.ts";
-import type { TxOptions } from "../../kit/sql-transaction.ts";
-import { joinTransaction } from "../../kit/sql-transaction.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
-import { withObjectName } from "../../kit/object.ts";
+import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
+import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
+import { withObjectName, type PrimitiveObject } from "../../kit/object.ts";
 import { retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import type { Portion } from "./layout.ts";
-import { freeOf, holdRecord, stateOf, totalsRecord, unitRecord } from "./layout.ts";
-import type { ConfirmStep, HoldStep, Reply, Shortage, Step } from "./procedures.ts";
-import { inventorySteps } from "./procedures.ts";
+import { freeOf, holdRecord, stateOf, totalsRecord, unitRecord, type Portion } from "./layout.ts";
+import {
+  inventorySteps,
+  type ConfirmStep,
+  type HoldStep,
+  type Reply,
+  type Shortage,
+  type Step,
+} from "./procedures.ts";
 
 /**
  * How often a call that waits for stock renews its waiter record, in ms. The record expires after

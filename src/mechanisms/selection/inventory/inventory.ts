@@ -16,18 +16,20 @@ import { randomId } from "../../../base/ports/entropy.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { keepingAlive } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import type { Kind, PrimitiveObject } from "../../kit/object.ts";
-import { objectOf } from "../../kit/object.ts";
+import { objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { confirmInTransaction, holdOrWait, send } from "./calls.ts";
-import type { InventoryDefinition, InventoryOptions } from "./definition.ts";
-import { defineInventory, requireHoldMs } from "./definition.ts";
+import {
+  defineInventory,
+  requireHoldMs,
+  type InventoryDefinition,
+  type InventoryOptions,
+} from "./definition.ts";
 import type * as Api from "./handle.ts";
-import type { Units } from "./layout.ts";
-import { holdRecord, UNITS_MAX } from "./layout.ts";
+import { holdRecord, UNITS_MAX, type Units } from "./layout.ts";
 import { followUnits, summaryOf, unitExplanationOf, unitStateOf } from "./observe.ts";
 import type { ConfirmStep, HoldStep, Reply, Step } from "./procedures.ts";
 import { endResultOf, expectReply, holdOf, resultOf, stockResultOf } from "./results.ts";

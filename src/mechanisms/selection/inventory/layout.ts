@@ -11,9 +11,7 @@
  * - `x/<id>`: a hold that has returned its stock. It is kept for `keepMs`.
  * - `w/<id>`: a call that waits for stock. Only `explain` reads it.
  */
-import type { StoredRecord } from "../../kit/record.ts";
-import { record } from "../../kit/record.ts";
-import type { Schema } from "../../kit/schema.ts";
+import { record, type StoredRecord } from "../../kit/record.ts";
 import {
   count,
   durationMs,
@@ -26,6 +24,7 @@ import {
   shape,
   text,
   where,
+  type Schema,
 } from "../../kit/schema.ts";
 
 /**

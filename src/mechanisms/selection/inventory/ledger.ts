@@ -12,13 +12,11 @@
  * - I4 `expire` is scheduled no later than the earliest of those deadlines.
  */
 import { must } from "../../../base/assert.ts";
-import type { Bytes } from "../../../base/bytes.ts";
-import { after, text, utf8 } from "../../../base/bytes.ts";
+import { after, text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import type { StoredRecord } from "../../kit/record.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import type { Customer, Portion, StoredHold, StoredUnit, Totals, Waiter } from "./layout.ts";
 import {
   customerRecord,
   DIGITS,
@@ -27,6 +25,12 @@ import {
   totalsRecord,
   unitRecord,
   waiterRecord,
+  type Customer,
+  type Portion,
+  type StoredHold,
+  type StoredUnit,
+  type Totals,
+  type Waiter,
 } from "./layout.ts";
 import * as is from "../../kit/schema.ts";
 import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";

@@ -1,6 +1,5 @@
 /** The read-only operations of an inventory: `explain` and `watchUnits`. */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text } from "../../../base/bytes.ts";
+import { text, type Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { explanationOf } from "../../kit/explanation.ts";
@@ -9,8 +8,14 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { send } from "./calls.ts";
 import type { Hold, InventoryExplanation, UnitExplanation, UnitState } from "./handle.ts";
-import type { StoredHold, Waiter } from "./layout.ts";
-import { freeOf, stateOf, unitRecord, waiterRecord } from "./layout.ts";
+import {
+  freeOf,
+  stateOf,
+  unitRecord,
+  waiterRecord,
+  type StoredHold,
+  type Waiter,
+} from "./layout.ts";
 import { expectReply, holdOf } from "./results.ts";
 import { isReadable } from "../../kit/list.ts";
 

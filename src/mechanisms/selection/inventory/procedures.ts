@@ -13,10 +13,18 @@
  */
 import { must } from "../../../base/assert.ts";
 import { fail } from "../../../base/errors.ts";
-import type { BatchProcedure } from "../../kit/batch.ts";
-import { batchProcedure } from "../../kit/batch.ts";
-import type { Customer, Portion, StoredHold, Totals, Units } from "./layout.ts";
-import { freeOf, HOLDS_MAX, stateOf, UNITS_MAX } from "./layout.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import {
+  freeOf,
+  HOLDS_MAX,
+  stateOf,
+  UNITS_MAX,
+  type Customer,
+  type Portion,
+  type StoredHold,
+  type Totals,
+  type Units,
+} from "./layout.ts";
 import { Ledger } from "./ledger.ts";
 import * as is from "../../kit/schema.ts";
 import { BATCH_KEYS_MAX } from "../../../contract/procedure.ts";

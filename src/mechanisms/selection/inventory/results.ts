@@ -4,8 +4,7 @@ import { dateOf } from "../../kit/date-of.ts";
 import type { Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 import type { Hold, Stocked } from "./handle.ts";
-import type { HoldState, StoredHold } from "./layout.ts";
-import { freeOf } from "./layout.ts";
+import { freeOf, type HoldState, type StoredHold } from "./layout.ts";
 import type { Reply } from "./procedures.ts";
 
 /** Asserts that a reply is one of `kinds`, and narrows its type. */

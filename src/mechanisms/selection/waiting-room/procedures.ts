@@ -17,13 +17,10 @@
  * Cost: a poll reads two keys, regardless of the line's length. It renews the place at most once
  * per `awayMs` / 2.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { utf8 } from "../../../base/bytes.ts";
+import { utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
-import type { BatchProcedure } from "../../kit/batch.ts";
-import { batchProcedure } from "../../kit/batch.ts";
-import type { StoredRecord } from "../../kit/record.ts";
-import { record, type RecordOf } from "../../kit/record.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import { record, type RecordOf, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { deadlineProcedure } from "../../kit/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";

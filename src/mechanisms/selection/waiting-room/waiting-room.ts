@@ -11,14 +11,19 @@ import { requireDuration, requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, formatDuration } from "../../kit/explanation.ts";
 import type { Name } from "../../kit/name.ts";
-import type { Kind, PrimitiveObject, Refused } from "../../kit/object.ts";
-import { objectOf } from "../../kit/object.ts";
-import type { Rate } from "../../kit/rate.ts";
-import { parseRate, RATE_REMEDY } from "../../kit/rate.ts";
+import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import { parseRate, RATE_REMEDY, type Rate } from "../../kit/rate.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
-import type { Policy, RoomReply, RoomStep } from "./procedures.ts";
-import { DAY_MS, etaMsOf, roomState, roomSteps } from "./procedures.ts";
+import {
+  DAY_MS,
+  etaMsOf,
+  roomState,
+  roomSteps,
+  type Policy,
+  type RoomReply,
+  type RoomStep,
+} from "./procedures.ts";
 
 export const WAITING_ROOM: Kind = {
   name: "waiting-room",

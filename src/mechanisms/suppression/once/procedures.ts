@@ -16,8 +16,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
-import type { BatchProcedure } from "../../kit/batch.ts";
-import { batchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import { putSwept, sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import * as is from "../../kit/schema.ts";

@@ -11,8 +11,7 @@
  *
  * Cost: each process runs one procedure per name every 30 s. About one per minute writes.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { after } from "../../../base/bytes.ts";
+import { after, type Bytes } from "../../../base/bytes.ts";
 import { procedure } from "../../../contract/procedure.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";

@@ -1,8 +1,12 @@
 /** The name and policy of an outbox: a plain value that publishers and relays share. */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
-import type { QueueDefinition, QueueOptions } from "../../assignment/queue/definition.ts";
-import { policyOf, QUEUE } from "../../assignment/queue/definition.ts";
+import {
+  policyOf,
+  QUEUE,
+  type QueueDefinition,
+  type QueueOptions,
+} from "../../assignment/queue/definition.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";

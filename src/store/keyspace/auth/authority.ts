@@ -26,17 +26,16 @@
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Failure } from "../../../base/errors.ts";
-import type { Identity, KeyRange } from "../../../contract/auth.ts";
-import { ROOT } from "../../../contract/auth.ts";
+import { ROOT, type Identity, type KeyRange } from "../../../contract/auth.ts";
 import { DEADLINE_END, DEADLINE_PREFIX } from "../../../contract/deadline.ts";
-import type {
-  AuthShowRequest,
-  PutRequest,
-  Request,
-  TxnOperation,
-  TxnRequest,
+import {
+  OPEN_END,
+  type AuthShowRequest,
+  type PutRequest,
+  type Request,
+  type TxnOperation,
+  type TxnRequest,
 } from "../../../contract/requests.ts";
-import { OPEN_END } from "../../../contract/requests.ts";
 import { Intervals } from "./intervals.ts";
 import { missingPermission, rootRequired, authStale, unauthenticated } from "./errors.ts";
 import type { AuthView, User } from "./users.ts";

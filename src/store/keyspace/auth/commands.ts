@@ -4,17 +4,13 @@
  *
  * Source: the checks and their order follow etcd's `auth/store.go`.
  */
-import { QuorateError } from "../../../base/errors.ts";
-import { fail } from "../../../base/errors.ts";
-import type { AuthCommand, KeyRange, Permission } from "../../../contract/auth.ts";
-import { ROOT } from "../../../contract/auth.ts";
+import { QuorateError, fail } from "../../../base/errors.ts";
+import { ROOT, type AuthCommand, type KeyRange, type Permission } from "../../../contract/auth.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 import { parsePasswordHash } from "../../../base/ports/passwords.ts";
 import type { MetaChange } from "../effects.ts";
-import type { AuthRefusal } from "./errors.ts";
-import { authRefused } from "./errors.ts";
-import type { AuthView, Role, User } from "./users.ts";
-import { roleBytes, userBytes } from "./users.ts";
+import { authRefused, type AuthRefusal } from "./errors.ts";
+import { roleBytes, userBytes, type AuthView, type Role, type User } from "./users.ts";
 
 /** Maximum bytes that one command may write. This also limits the size of a record. */
 const COMMAND_BYTES_MAX: number = 2 << 20;

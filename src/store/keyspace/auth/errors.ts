@@ -1,7 +1,6 @@
 /** Authentication and authorization errors. They never contain a key's value or a password hash. */
 import { printable } from "../../../base/bytes.ts";
-import type { Failure } from "../../../base/errors.ts";
-import { failure } from "../../../base/errors.ts";
+import { failure, type Failure } from "../../../base/errors.ts";
 import type { KeyRange } from "../../../contract/auth.ts";
 import { OPEN_END } from "../../../contract/requests.ts";
 

@@ -3,8 +3,7 @@
  * permissions. Overlapping and adjacent intervals are merged, so several permissions can cover one
  * range together.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { after } from "../../../base/bytes.ts";
+import { after, type Bytes } from "../../../base/bytes.ts";
 import type { KeyRange } from "../../../contract/auth.ts";
 import { scanEnd } from "../../../contract/range.ts";
 import { OPEN_END } from "../../../contract/requests.ts";

@@ -6,13 +6,14 @@
  * - I1 A deadline never has more permissions than the call or deadline that set it.
  * - I2 A deadline cannot write to the deadline index directly, because it could then choose its permissions.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { printable } from "../../../base/bytes.ts";
-import type { Failure } from "../../../base/errors.ts";
-import { failure } from "../../../base/errors.ts";
+import { printable, type Bytes } from "../../../base/bytes.ts";
+import { failure, type Failure } from "../../../base/errors.ts";
 import type { Identity, KeyRange } from "../../../contract/auth.ts";
-import type { DeadlineRecord, DeadlineScope } from "../../../contract/deadline.ts";
-import { DEADLINE_PREFIX } from "../../../contract/deadline.ts";
+import {
+  DEADLINE_PREFIX,
+  type DeadlineRecord,
+  type DeadlineScope,
+} from "../../../contract/deadline.ts";
 import type { DeleteRangeRequest, PutRequest, RangeRequest } from "../../../contract/requests.ts";
 import { prefixRange } from "../../../contract/range.ts";
 import type { Authority, LeaseKeys, Rights } from "./authority.ts";

@@ -7,10 +7,8 @@ import { ByteWriter } from "../../../base/codec.ts";
 import { crc32c } from "../../../base/crc32c.ts";
 import type { Failure } from "../../../base/errors.ts";
 import type { AuthShowRequest, AuthShowResponse } from "../../../contract/requests.ts";
-import type { AuthRefusal } from "./errors.ts";
-import { authRefused } from "./errors.ts";
-import type { AuthView } from "./users.ts";
-import { namesOf, roleCodec, userCodec } from "./users.ts";
+import { authRefused, type AuthRefusal } from "./errors.ts";
+import { namesOf, roleCodec, userCodec, type AuthView } from "./users.ts";
 
 /**
  * Runs a query about users or roles, and puts `revision` in the response. Returns an error if the

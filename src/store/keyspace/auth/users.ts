@@ -6,10 +6,8 @@
  * - I2 Each change to a user or role increases the auth revision, so derived data can be cached by
  *   that revision.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { utf8 } from "../../../base/bytes.ts";
-import type { Codec } from "../../../base/codec.ts";
-import { listOf, optional, struct, textCodec, uintCodec } from "../../../base/codec.ts";
+import { utf8, type Bytes } from "../../../base/bytes.ts";
+import { listOf, optional, struct, textCodec, uintCodec, type Codec } from "../../../base/codec.ts";
 import type { Permission } from "../../../contract/auth.ts";
 import { permissionCodec } from "../../../contract/request-codec.ts";
 

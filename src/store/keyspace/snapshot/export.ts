@@ -17,20 +17,23 @@
  * - I2 Each step is short, regardless of value sizes and history length.
  */
 import { assert } from "../../../base/assert.ts";
-import type { Bytes } from "../../../base/bytes.ts";
-import { after } from "../../../base/bytes.ts";
+import { after, type Bytes } from "../../../base/bytes.ts";
 import { ByteWriter, textCodec } from "../../../base/codec.ts";
 import { encodeReply, requestKindCodec } from "../../../contract/request-codec.ts";
-import type { AuthState, Role, User } from "../auth/users.ts";
-import { INITIAL_AUTH_STATE, roleCodec, userCodec } from "../auth/users.ts";
+import {
+  INITIAL_AUTH_STATE,
+  roleCodec,
+  userCodec,
+  type AuthState,
+  type Role,
+  type User,
+} from "../auth/users.ts";
 import type { Base } from "../base.ts";
 import type { Caller, StoredReply } from "../callers.ts";
 import type { Lease } from "../leases.ts";
 import { replyBytes } from "../reply-bytes.ts";
-import type { KeyEntry, Version } from "../versions.ts";
-import { Adopted } from "../versions.ts";
-import type { SnapshotMeta } from "./meta.ts";
-import { encodeMeta, metaOf } from "./meta.ts";
+import { Adopted, type KeyEntry, type Version } from "../versions.ts";
+import { encodeMeta, metaOf, type SnapshotMeta } from "./meta.ts";
 import { encodeKey, RECORD, USERS } from "./records.ts";
 
 /**

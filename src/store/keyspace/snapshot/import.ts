@@ -15,10 +15,8 @@ import { INITIAL_AUTH_STATE, roleCodec, userCodec } from "../auth/users.ts";
 import { Base } from "../base.ts";
 import type { StoredReply } from "../callers.ts";
 import { NO_MEMBERS } from "../members.ts";
-import type { KeyEntry } from "../versions.ts";
-import { Version } from "../versions.ts";
-import type { SnapshotMeta } from "./meta.ts";
-import { decodeMeta, clusterMetadataOf } from "./meta.ts";
+import { Version, type KeyEntry } from "../versions.ts";
+import { decodeMeta, clusterMetadataOf, type SnapshotMeta } from "./meta.ts";
 import { ORDER, readKey, RECORD, USERS } from "./records.ts";
 
 /**

@@ -6,14 +6,11 @@
  * - I2 Records from earlier versions are readable. They may lack the format, the members or the
  *   timeline.
  */
-import type { Bytes } from "../../../base/bytes.ts";
-import { text, utf8 } from "../../../base/bytes.ts";
+import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { Malformed } from "../../../base/codec.ts";
 import { FORMATS, FORMAT_WITH_MEMBER_STATE } from "../../../contract/formats.ts";
-import type { MoveState } from "../../../contract/move.ts";
-import { MOVE_PHASES } from "../../../contract/move.ts";
-import type { AlarmKind } from "../../../contract/requests.ts";
-import { ALARM_KINDS } from "../../../contract/requests.ts";
+import { MOVE_PHASES, type MoveState } from "../../../contract/move.ts";
+import { ALARM_KINDS, type AlarmKind } from "../../../contract/requests.ts";
 import type { Base } from "../base.ts";
 import type { MemberRecord, Membership, ClusterMetadata } from "../members.ts";
 import type { Instant } from "../timeline.ts";

@@ -1,7 +1,6 @@
 /** The record kinds of a snapshot, their order, and the key encoding that several kinds share. */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { ByteReader, ByteWriter } from "../../../base/codec.ts";
-import { Malformed } from "../../../base/codec.ts";
+import { Malformed, type ByteReader, type ByteWriter } from "../../../base/codec.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import type { Version } from "../versions.ts";
 

@@ -6,10 +6,8 @@
  * - I2 A token becomes invalid when its user's password changes.
  * - I3 While authentication is disabled, no credentials are required.
  */
-import { QuorateError } from "../../../base/errors.ts";
-import { fail } from "../../../base/errors.ts";
-import type { Identity } from "../../../contract/auth.ts";
-import { NOBODY } from "../../../contract/auth.ts";
+import { QuorateError, fail } from "../../../base/errors.ts";
+import { NOBODY, type Identity } from "../../../contract/auth.ts";
 import type { Driver } from "../../driver/api.ts";
 import { authRefused, unauthenticated } from "../../keyspace/auth/errors.ts";
 import type { User } from "../../keyspace/auth/users.ts";

@@ -9,8 +9,7 @@
  * - I3 Tokens recovered from disk are not accepted, so a token does not survive a restart of all
  *   members.
  */
-import { fromArray, toArray, utf8 } from "../../../base/bytes.ts";
-import type { Bytes } from "../../../base/bytes.ts";
+import { fromArray, toArray, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { AuthCommand } from "../../../contract/auth.ts";
 import { FORMAT_WITH_AUTH_TOKENS } from "../../../contract/formats.ts";
 import type { Driver } from "../../driver/api.ts";

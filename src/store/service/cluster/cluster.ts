@@ -12,8 +12,7 @@
 import type { Failure } from "../../../base/errors.ts";
 import { SYSTEM } from "../../../contract/auth.ts";
 import type { ClusterResponse, ClusterCommand, ClusterMember } from "../../../contract/cluster.ts";
-import type { Reply } from "../../../contract/requests.ts";
-import { OPEN_END } from "../../../contract/requests.ts";
+import { OPEN_END, type Reply } from "../../../contract/requests.ts";
 import type { Driver } from "../../driver/api.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import type { Clock } from "../../../base/ports/clock.ts";

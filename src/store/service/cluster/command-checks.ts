@@ -2,8 +2,7 @@
  * Pure checks that validate membership commands before they reach Raft. An error's `details.reason`
  * identifies the failed check.
  */
-import type { Failure } from "../../../base/errors.ts";
-import { failure } from "../../../base/errors.ts";
+import { failure, type Failure } from "../../../base/errors.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 
 const PEER_URL = /^https?:\/\/(\[[^\]]+\]|[^:/]+):\d{1,5}$/;

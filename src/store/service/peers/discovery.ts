@@ -6,12 +6,13 @@ import type { ClusterMember } from "../../../contract/cluster.ts";
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { StreamHandler } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { HandshakeReply, PeerOpening } from "./peer-handshake.ts";
 import {
   handshakeReplyCodec,
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
+  type HandshakeReply,
+  type PeerOpening,
 } from "./peer-handshake.ts";
 import type { DialPeer } from "./peer-dial.ts";
 

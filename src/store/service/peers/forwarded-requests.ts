@@ -12,8 +12,12 @@ import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts"
 import type { Clock } from "../../../base/ports/clock.ts";
 import type { ByteStream } from "../../../base/ports/network.ts";
 import type { ClusterReply } from "../../../wire/native/member-commands.ts";
-import type { PeerReply, PeerRequest } from "./peer-requests.ts";
-import { peerReplyCodec, peerRequestCodec } from "./peer-requests.ts";
+import {
+  peerReplyCodec,
+  peerRequestCodec,
+  type PeerReply,
+  type PeerRequest,
+} from "./peer-requests.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
 import { REPLY_FRAME_BYTES_MAX } from "../../../wire/native/messages.ts";
 import { replyTooLarge } from "../reply-too-large.ts";

@@ -10,8 +10,7 @@
  * - I3 The number of pending requests is bounded.
  * - I4 A request that cannot be encoded fails alone.
  */
-import type { Failure } from "../../../base/errors.ts";
-import { failure } from "../../../base/errors.ts";
+import { failure, type Failure } from "../../../base/errors.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
@@ -19,15 +18,18 @@ import type { PeerAddress } from "../../driver/peers.ts";
 import { changesState } from "../../../contract/await-reply.ts";
 import type { Cancel } from "../../../base/ports/clock.ts";
 import type { ClusterReply } from "../../../wire/native/member-commands.ts";
-import type { PeerReply, PeerRequest } from "./peer-requests.ts";
-import { peerReplyCodec, peerRequestCodec } from "./peer-requests.ts";
+import {
+  peerReplyCodec,
+  peerRequestCodec,
+  type PeerReply,
+  type PeerRequest,
+} from "./peer-requests.ts";
 import { encodingError, FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
 import { REPLY_FRAME_BYTES_MAX } from "../../../wire/native/messages.ts";
 import { withKeepalive } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import type { Self } from "./handshake.ts";
-import type { PeerPorts } from "./peer-dial.ts";
-import { PeerDial } from "./peer-dial.ts";
+import { PeerDial, type PeerPorts } from "./peer-dial.ts";
 
 /** Request timeout: five seconds plus two elections, as in etcd. */
 const TIMEOUT_MS = 7_000;

@@ -6,10 +6,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
 import { FORMATS } from "../../../contract/formats.ts";
-import type { PeerHello, RefusalReason } from "./peer-handshake.ts";
-import { formatOf, peerVersions } from "./peer-handshake.ts";
-import type { KnownPeers, Self } from "./handshake.ts";
-import { helloOf, checkIdentity, checkHello } from "./handshake.ts";
+import { formatOf, peerVersions, type PeerHello, type RefusalReason } from "./peer-handshake.ts";
+import { helloOf, checkIdentity, checkHello, type KnownPeers, type Self } from "./handshake.ts";
 
 const ids = fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER });
 const identities = fc.bigInt({ min: 1n, max: (1n << 63n) - 1n }).map(String);

@@ -13,8 +13,13 @@
 import type { Formats } from "../../../contract/formats.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import type { MemberId } from "../../raft/messages.ts";
-import type { Lane, PeerHello, Refusal } from "./peer-handshake.ts";
-import { formatOf, peerVersions } from "./peer-handshake.ts";
+import {
+  formatOf,
+  peerVersions,
+  type Lane,
+  type PeerHello,
+  type Refusal,
+} from "./peer-handshake.ts";
 
 /** The details that a member presents to its peers. */
 export interface Self {

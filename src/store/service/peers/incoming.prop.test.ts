@@ -8,13 +8,14 @@ import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import { silentMeter } from "../../../base/ports/meter.ts";
 import type { ByteStream } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { HandshakeReply, PeerOpening } from "./peer-handshake.ts";
 import {
   handshakeReplyCodec,
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
   peerVersions,
+  type HandshakeReply,
+  type PeerOpening,
 } from "./peer-handshake.ts";
 import { helloOf } from "./handshake.ts";
 import { PeerLinks } from "./peer-links.ts";

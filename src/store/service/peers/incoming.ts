@@ -12,13 +12,15 @@ import { Malformed } from "../../../base/codec.ts";
 import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import type { ByteStream, StreamHandler } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { HandshakeReply, PeerHello, PeerOpening } from "./peer-handshake.ts";
 import {
   handshakeReplyCodec,
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
   KEEPALIVE_FRAME,
+  type HandshakeReply,
+  type PeerHello,
+  type PeerOpening,
 } from "./peer-handshake.ts";
 import { KEEPALIVE_MS, HANDSHAKE_MS, SILENT_TICKS_MAX } from "./peer-dial.ts";
 

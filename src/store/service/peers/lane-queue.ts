@@ -3,8 +3,7 @@
  * because Raft resends as needed and newer messages are more useful. Entries are shared with the
  * log, not copied.
  */
-import type { Message } from "../../raft/messages.ts";
-import { entryBytes } from "../../raft/messages.ts";
+import { entryBytes, type Message } from "../../raft/messages.ts";
 
 const MESSAGE_BYTES = 64;
 

@@ -9,13 +9,11 @@
 import type { PeerAddress } from "../../driver/peers.ts";
 import type { Message } from "../../raft/messages.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { MessageLane, Refusal } from "./peer-handshake.ts";
-import { laneCodec, keepaliveCodec } from "./peer-handshake.ts";
+import { laneCodec, keepaliveCodec, type MessageLane, type Refusal } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import type { Self } from "./handshake.ts";
 import { LaneQueue } from "./lane-queue.ts";
-import type { PeerPorts } from "./peer-dial.ts";
-import { PeerDial } from "./peer-dial.ts";
+import { PeerDial, type PeerPorts } from "./peer-dial.ts";
 
 /** Target size of one write. */
 const WRITE_BYTES: number = 256 << 10;

@@ -15,16 +15,18 @@ import type { Cancel, Clock } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
 import type { ByteStream, StreamHandler } from "../../../base/ports/network.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";
-import type { Lane, HandshakeReply, PeerOpening, Refusal } from "./peer-handshake.ts";
 import {
   handshakeReplyCodec,
   HANDSHAKE_BYTES_MAX,
   openingCodec,
   PEER_MAGIC,
   KEEPALIVE_FRAME,
+  type Lane,
+  type HandshakeReply,
+  type PeerOpening,
+  type Refusal,
 } from "./peer-handshake.ts";
-import type { Self } from "./handshake.ts";
-import { helloOf, checkIdentity } from "./handshake.ts";
+import { helloOf, checkIdentity, type Self } from "./handshake.ts";
 
 const BACKOFF = { minMs: 20, maxMs: 1_000 };
 /** Timeout for connecting and completing the handshake. */

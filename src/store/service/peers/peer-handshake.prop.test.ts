@@ -2,10 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../../../test/support/properties.ts";
-import type { Codec } from "../../../base/codec.ts";
-import { ByteReader, ByteWriter, Malformed } from "../../../base/codec.ts";
-import type { HandshakeReply, PeerOpening } from "./peer-handshake.ts";
-import { handshakeReplyCodec, laneCodec, openingCodec } from "./peer-handshake.ts";
+import { ByteReader, ByteWriter, Malformed, type Codec } from "../../../base/codec.ts";
+import {
+  handshakeReplyCodec,
+  laneCodec,
+  openingCodec,
+  type HandshakeReply,
+  type PeerOpening,
+} from "./peer-handshake.ts";
 
 const uints = fc.maxSafeNat();
 const texts = fc.string({ unit: "grapheme", maxLength: 20 });

@@ -7,8 +7,17 @@
  * mismatch. Later frames use the negotiated version.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { ByteReader, ByteWriter, Codec } from "../../../base/codec.ts";
-import { listOf, oneOf, struct, textCodec, uintCodec, union } from "../../../base/codec.ts";
+import {
+  listOf,
+  oneOf,
+  struct,
+  textCodec,
+  uintCodec,
+  union,
+  type ByteReader,
+  type ByteWriter,
+  type Codec,
+} from "../../../base/codec.ts";
 import type { ClusterMember } from "../../../contract/cluster.ts";
 import type { Formats } from "../../../contract/formats.ts";
 import type { MemberId, Message } from "../../raft/messages.ts";

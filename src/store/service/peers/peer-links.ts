@@ -17,24 +17,22 @@ import type { Meter } from "../../../base/ports/meter.ts";
 import type { ByteStream, StreamHandler } from "../../../base/ports/network.ts";
 import type { MemberId, Message } from "../../raft/messages.ts";
 import { FrameReader } from "../../../wire/native/framing.ts";
-import type {
-  Lane,
-  MessageLane,
-  HandshakeReply,
-  PeerHello,
-  PeerOpening,
-  Refusal,
+import {
+  formatOf,
+  laneCodec,
+  type Lane,
+  type MessageLane,
+  type HandshakeReply,
+  type PeerHello,
+  type PeerOpening,
+  type Refusal,
 } from "./peer-handshake.ts";
-import { formatOf, laneCodec } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
-import type { KnownPeers, Self } from "./handshake.ts";
-import { checkHello } from "./handshake.ts";
-import type { LaneHandler } from "./incoming.ts";
-import { IncomingLane } from "./incoming.ts";
+import { checkHello, type KnownPeers, type Self } from "./handshake.ts";
+import { IncomingLane, type LaneHandler } from "./incoming.ts";
 import { OutgoingLane } from "./outgoing.ts";
 import type { PeerPorts } from "./peer-dial.ts";
-import type { RequestHandler } from "./forwarded-requests.ts";
-import { ServedRequests } from "./forwarded-requests.ts";
+import { ServedRequests, type RequestHandler } from "./forwarded-requests.ts";
 
 export interface PeerLinksOptions extends PeerPorts {
   readonly self: Omit<Self, "identity">;

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter, Malformed } from "../../../base/codec.ts";
-import type { Prng } from "../../../base/prng.ts";
-import { prng } from "../../../base/prng.ts";
+import { prng, type Prng } from "../../../base/prng.ts";
 import { encodeConfiguration } from "../../raft/configuration.ts";
 import type { Configuration, Entry, Message, MessageBody } from "../../raft/messages.ts";
 import { FrameReader, FrameWriter } from "../../../wire/native/framing.ts";

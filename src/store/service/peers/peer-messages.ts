@@ -9,7 +9,6 @@
  * - PEER-1 Every message survives a round trip.
  * - PEER-2 Invalid input throws `Malformed` and no other error.
  */
-import type { ByteReader, ByteWriter, Codec } from "../../../base/codec.ts";
 import {
   arrayCodec,
   booleanCodec,
@@ -18,6 +17,9 @@ import {
   struct,
   uintCodec,
   union,
+  type ByteReader,
+  type ByteWriter,
+  type Codec,
 } from "../../../base/codec.ts";
 import { configurationCodec, decodeConfiguration } from "../../raft/configuration.ts";
 import type {

@@ -4,7 +4,6 @@
  * Each request carries the client's identity. The leader trusts that identity and checks its
  * permissions.
  */
-import type { Codec } from "../../../base/codec.ts";
 import {
   intCodec,
   oneOf,
@@ -13,13 +12,17 @@ import {
   textCodec,
   uintCodec,
   union,
+  type Codec,
 } from "../../../base/codec.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
 import { callerStampCodec, requestCodec } from "../../../contract/request-codec.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
-import type { ClusterReply } from "../../../wire/native/member-commands.ts";
-import { clusterCommandCodec, clusterReplyCodec } from "../../../wire/native/member-commands.ts";
+import {
+  clusterCommandCodec,
+  clusterReplyCodec,
+  type ClusterReply,
+} from "../../../wire/native/member-commands.ts";
 import { replyCodec } from "../../../wire/native/messages.ts";
 
 /** A request or cluster command forwarded to the leader. */

@@ -11,8 +11,7 @@
  */
 import { fail } from "../../../base/errors.ts";
 import { invalid, requireInteger } from "../../arguments.ts";
-import type { TextOperation } from "./text.ts";
-import { apply, compose, isText, requireOperation, transform } from "./text.ts";
+import { apply, compose, isText, requireOperation, transform, type TextOperation } from "./text.ts";
 
 const OBJECT = "otClient";
 /** The limit of the buffer, as `sizeOf` counts. */

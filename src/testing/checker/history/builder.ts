@@ -10,27 +10,27 @@
 import { must } from "../../../base/assert.ts";
 import type { Answer, Call } from "./calls.ts";
 import { invalidHistory } from "./fields.ts";
-import type {
-  Answered,
-  Delivered,
-  Failed,
-  Fault,
-  Header,
-  History,
-  HistoryEvent,
-  Invoked,
-  Lost,
-  Observed,
-  Operation,
-  OperationOutcome,
-  Indexed,
-  StateHash,
-  WatchRequested,
-  WatchEnded,
-  WatchConfirmed,
-  WatchStream,
+import {
+  DEFAULT_HEADER,
+  type Answered,
+  type Delivered,
+  type Failed,
+  type Fault,
+  type Header,
+  type History,
+  type HistoryEvent,
+  type Invoked,
+  type Lost,
+  type Observed,
+  type Operation,
+  type OperationOutcome,
+  type Indexed,
+  type StateHash,
+  type WatchRequested,
+  type WatchEnded,
+  type WatchConfirmed,
+  type WatchStream,
 } from "./history.ts";
-import { DEFAULT_HEADER } from "./history.ts";
 
 interface OpenWatch {
   readonly requested: Indexed<WatchRequested>;

@@ -18,8 +18,15 @@
 import { must } from "../../../base/assert.ts";
 import type { Operation } from "../history/history.ts";
 import { formatOperation } from "../verdict.ts";
-import { addTo, type Decision, formatPair, isAnswered, pairOf } from "./steps.ts";
-import { type Step, stepsOf } from "./steps.ts";
+import {
+  addTo,
+  type Decision,
+  formatPair,
+  isAnswered,
+  pairOf,
+  type Step,
+  stepsOf,
+} from "./steps.ts";
 
 /** A read or a write. */
 interface Access {

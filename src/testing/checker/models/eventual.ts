@@ -8,8 +8,15 @@
  */
 import type { Operation } from "../history/history.ts";
 import { formatOperation } from "../verdict.ts";
-import { addTo, changes, type Decision, formatPair, isAnswered, stepsOf } from "./steps.ts";
-import type { Step } from "./steps.ts";
+import {
+  addTo,
+  changes,
+  type Decision,
+  formatPair,
+  isAnswered,
+  stepsOf,
+  type Step,
+} from "./steps.ts";
 
 /** Returns the final reads by key, with or without a result. */
 function finalReads(operations: readonly Operation[]): ReadonlyMap<string, readonly Operation[]> {

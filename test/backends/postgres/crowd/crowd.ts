@@ -2,8 +2,7 @@
  * Runs a crowd of processes on one PostgreSQL store, and attacks whichever is the executor. Each
  * fault begins at the moment when the executor sends a round that answers posts.
  */
-import type { ChildProcess } from "node:child_process";
-import { fork } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,8 +14,7 @@ import { until } from "../../../support/until.ts";
 import { connectWith } from "../executor-mode.ts";
 import { startPostgres } from "../postgres-process.ts";
 import { PostgresProxy } from "../proxy.ts";
-import type { Findings, Strike } from "./journals.ts";
-import { checkJournals, RECONNECT_MS } from "./journals.ts";
+import { checkJournals, RECONNECT_MS, type Findings, type Strike } from "./journals.ts";
 import type { Order } from "./member.ts";
 
 export const FAULTS = ["kill", "pause", "block", ...CUTS, "swallow", "crash"] as const;

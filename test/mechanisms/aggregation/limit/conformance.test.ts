@@ -10,8 +10,8 @@ import type {
   LimitHandle,
   LimitOptions,
   NotAdmitted,
+  Quorate,
 } from "../../../../src/sdk/index.ts";
-import type { Quorate } from "../../../../src/sdk/index.ts";
 import { keysOf } from "../../../support/shorthands.ts";
 import { until } from "../../../support/until.ts";
 import { variants } from "../../../conformance/variants.ts";

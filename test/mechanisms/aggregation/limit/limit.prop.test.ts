@@ -4,8 +4,7 @@ import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import type { Algorithm, Policy } from "../../../../src/mechanisms/aggregation/limit/algorithms.ts";
 import { type Reply, unpackReply } from "../../../../src/mechanisms/aggregation/limit/admission.ts";
-import type { TakeStep } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
-import { take } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
+import { take, type TakeStep } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 

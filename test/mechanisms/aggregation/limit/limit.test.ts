@@ -2,8 +2,12 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import type { Admitted, LimitHandle, NotAdmitted } from "../../../../src/sdk/index.ts";
-import { httpOf } from "../../../../src/sdk/index.ts";
+import {
+  httpOf,
+  type Admitted,
+  type LimitHandle,
+  type NotAdmitted,
+} from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const ALGORITHMS = ["token-bucket", "sliding-log", "sliding-counter", "fixed-window"] as const;

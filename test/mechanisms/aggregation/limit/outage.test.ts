@@ -1,9 +1,7 @@
 /** Tests rate limits while the backend is unavailable. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { httpOf } from "../../../../src/sdk/index.ts";
-import type { LimitOptions } from "../../../../src/sdk/index.ts";
-import { connect } from "../../../../src/sdk/index.ts";
+import { httpOf, connect, type LimitOptions } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { until } from "../../../support/until.ts";
 import { serve } from "../server-process.ts";

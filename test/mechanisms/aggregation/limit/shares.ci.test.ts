@@ -1,10 +1,8 @@
 /** Tests the `share` option, with which each process takes some capacity in advance. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import type { LimitOptions } from "../../../../src/sdk/index.ts";
-import type { Quorate } from "../../../../src/sdk/index.ts";
-import type { Virtual } from "../../../../src/testing/index.ts";
-import { virtual } from "../../../../src/testing/index.ts";
+import type { LimitOptions, Quorate } from "../../../../src/sdk/index.ts";
+import { virtual, type Virtual } from "../../../../src/testing/index.ts";
 
 const shared = { rate: "600/min", burst: 60, onOutage: "closed", share: true } as const;
 const MINUTE_MS = 60_000;

@@ -4,14 +4,12 @@ import { test } from "node:test";
 import * as z from "zod";
 import { fail } from "../../../../src/base/errors.ts";
 import { commit } from "../../../../src/mechanisms/aggregation/windows/procedures.ts";
-import type { Window } from "../../../../src/sdk/index.ts";
 import { windows } from "../../../../src/mechanisms/aggregation/windows/windows.ts";
-import { define } from "../../../../src/sdk/index.ts";
+import { define, type Window } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import type { ModelEvent } from "./model.ts";
-import { assertEqualsBatch, defineJob, payloadsOf } from "./job.ts";
-import { publishAt, resultsOf } from "./job.ts";
+import { assertEqualsBatch, defineJob, payloadsOf, publishAt, resultsOf } from "./job.ts";
 
 const window: Window = { type: "tumbling", sizeMs: 100 };
 

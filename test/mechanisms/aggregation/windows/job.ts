@@ -2,10 +2,14 @@
 import assert from "node:assert/strict";
 import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
-import type { Aggregates, Window, WindowsOptions } from "../../../../src/sdk/index.ts";
 import { windows } from "../../../../src/mechanisms/aggregation/windows/windows.ts";
-import { define } from "../../../../src/sdk/index.ts";
-import type { TopicDefinition } from "../../../../src/sdk/index.ts";
+import {
+  define,
+  type Aggregates,
+  type Window,
+  type WindowsOptions,
+  type TopicDefinition,
+} from "../../../../src/sdk/index.ts";
 import { eventsOf } from "../../ordering/topic/topics.ts";
 import { batchWindows, type ModelEvent, type ModelWindow } from "./model.ts";
 

@@ -2,12 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as z from "zod";
-import type { Window } from "../../../../src/sdk/index.ts";
-import { define } from "../../../../src/sdk/index.ts";
+import { define, type Window } from "../../../../src/sdk/index.ts";
 import { virtual, type Virtual } from "../../../../src/testing/index.ts";
 import type { ModelEvent } from "./model.ts";
-import { defineJob, type Job, payloadsOf, publishAt } from "./job.ts";
-import { resultsOf } from "./job.ts";
+import { defineJob, type Job, payloadsOf, publishAt, resultsOf } from "./job.ts";
 
 const MINUTE: Window = { type: "tumbling", sizeMs: 60_000 };
 

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withoutSchema } from "../../../../src/mechanisms/agreement/config/without-schema.ts";
-import type { ConfigValue, LiveConfig } from "../../../../src/sdk/index.ts";
-import { define } from "../../../../src/sdk/index.ts";
+import { define, type ConfigValue, type LiveConfig } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { z } from "zod";
 import { Recipe } from "../../../docs/guide/recipe.ts";

@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { reasonOf } from "../../../support/shorthands.ts";
-import type { StepContext } from "../../../../src/sdk/index.ts";
-import { define, steps } from "../../../../src/sdk/index.ts";
+import { define, steps, type StepContext } from "../../../../src/sdk/index.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
 
 const KEEP = { keepMs: 86_400_000 };

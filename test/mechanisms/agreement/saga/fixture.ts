@@ -3,9 +3,18 @@ import assert from "node:assert/strict";
 import { SAGA } from "../../../../src/mechanisms/agreement/saga/definition.ts";
 import { sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
 import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
-import type { RunInfo, RunState, SagaDefinition, SagaHandle } from "../../../../src/sdk/index.ts";
-import type { SagaOptions, StepContext, Steps } from "../../../../src/sdk/index.ts";
-import { define, JobError, steps } from "../../../../src/sdk/index.ts";
+import {
+  define,
+  JobError,
+  steps,
+  type RunInfo,
+  type RunState,
+  type SagaDefinition,
+  type SagaHandle,
+  type SagaOptions,
+  type StepContext,
+  type Steps,
+} from "../../../../src/sdk/index.ts";
 import type { Sessions, Test } from "../../fixture.ts";
 import { eventually, HOUR_MS } from "../../assignment/queue/fixture.ts";
 

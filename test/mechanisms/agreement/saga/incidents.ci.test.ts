@@ -4,8 +4,13 @@
  */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import type { SagaRunResult, StepContext, Steps } from "../../../../src/sdk/index.ts";
-import { define, steps } from "../../../../src/sdk/index.ts";
+import {
+  define,
+  steps,
+  type SagaRunResult,
+  type StepContext,
+  type Steps,
+} from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { isLong } from "../../../support/effort.ts";
 

@@ -6,9 +6,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import { upTo } from "../../../support/shorthands.ts";
-import type { PlannedStep } from "../../../../src/mechanisms/agreement/saga/layout.ts";
-import { DATA_BYTES_MAX, LOCKS_MAX } from "../../../../src/mechanisms/agreement/saga/layout.ts";
-import { PARALLEL_MAX, STEPS_MAX } from "../../../../src/mechanisms/agreement/saga/layout.ts";
+import {
+  DATA_BYTES_MAX,
+  LOCKS_MAX,
+  PARALLEL_MAX,
+  STEPS_MAX,
+  type PlannedStep,
+} from "../../../../src/mechanisms/agreement/saga/layout.ts";
 import { type Held, KEEP_MS, type Outcome, PREFIX, SagaStore } from "./store.ts";
 
 const LOCKS = upTo(LOCKS_MAX).map((at) => String(at).padEnd(512, "l"));

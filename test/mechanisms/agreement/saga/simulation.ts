@@ -7,8 +7,14 @@ import { setTimeout } from "node:timers/promises";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import { RULES, type SagaRules } from "../../../../src/mechanisms/agreement/saga/machine.ts";
-import type { SagaHandle, StepContext, Steps } from "../../../../src/sdk/index.ts";
-import { define, JobError, steps } from "../../../../src/sdk/index.ts";
+import {
+  define,
+  JobError,
+  steps,
+  type SagaHandle,
+  type StepContext,
+  type Steps,
+} from "../../../../src/sdk/index.ts";
 import { type Incarnation, simulate, type World } from "../../../../src/testing/index.ts";
 import { type Order, SagaHistory } from "./history.ts";
 

@@ -8,10 +8,16 @@ import { DEADLINE_PREFIX, deadlineTime } from "../../../../src/contract/deadline
 import { encodeArgs } from "../../../../src/contract/json-data.ts";
 import type { Procedure } from "../../../../src/contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../../src/contract/validate.ts";
-import type { PlannedStep, Run } from "../../../../src/mechanisms/agreement/saga/layout.ts";
-import { runRecord } from "../../../../src/mechanisms/agreement/saga/layout.ts";
-import type { RunRequest } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
-import { sagaRequests, sagaTurns } from "../../../../src/mechanisms/agreement/saga/procedures.ts";
+import {
+  runRecord,
+  type PlannedStep,
+  type Run,
+} from "../../../../src/mechanisms/agreement/saga/layout.ts";
+import {
+  sagaRequests,
+  sagaTurns,
+  type RunRequest,
+} from "../../../../src/mechanisms/agreement/saga/procedures.ts";
 import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.ts";
 import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";

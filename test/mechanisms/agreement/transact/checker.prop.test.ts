@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EFFORT_FACTOR } from "../../../support/effort.ts";
 import { fc } from "../../../support/properties.ts";
-import type { ListOperation, ListTransaction } from "./checker.ts";
-import { checkTransactions } from "./checker.ts";
+import { checkTransactions, type ListOperation, type ListTransaction } from "./checker.ts";
 
 /** Parses operations such as `x+1 y=2,3`: append 1 to x, and read [2, 3] from y. */
 function transaction(text: string, more: Partial<ListTransaction> = {}): ListTransaction {

@@ -1,7 +1,6 @@
 /** Conformance tests for `q.transact`. */
 import assert from "node:assert/strict";
-import type { Transaction } from "../../../../src/sdk/index.ts";
-import type { Kv } from "../../../../src/sdk/index.ts";
+import type { Transaction, Kv } from "../../../../src/sdk/index.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { expectHeld, onVariant } from "../../fixture.ts";
 

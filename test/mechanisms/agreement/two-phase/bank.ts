@@ -1,7 +1,6 @@
 /** A bank whose accounts are in two PostgreSQL databases. */
 import pg from "pg";
-import type { TwoPhaseHandle } from "../../../../src/sdk/index.ts";
-import type { Quorate } from "../../../../src/sdk/index.ts";
+import type { TwoPhaseHandle, Quorate } from "../../../../src/sdk/index.ts";
 import { postgresParticipant } from "../../../../src/sdk/postgres.ts";
 
 export const ACCOUNTS = 50;

@@ -4,8 +4,11 @@ import { after, before, describe, test } from "node:test";
 import pg from "pg";
 import { connect } from "../../../../src/sdk/index.ts";
 import { postgresParticipant } from "../../../../src/sdk/postgres.ts";
-import type { PostgresProcess } from "../../../backends/postgres/postgres-process.ts";
-import { postgresMissing, startPostgres } from "../../../backends/postgres/postgres-process.ts";
+import {
+  postgresMissing,
+  startPostgres,
+  type PostgresProcess,
+} from "../../../backends/postgres/postgres-process.ts";
 import { Recipe } from "../../../docs/guide/recipe.ts";
 import { until } from "../../../support/until.ts";
 import { BALANCE, type Bank, column, openBank, SCHEMA, transfer } from "./bank.ts";

@@ -4,8 +4,10 @@ import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
 import { fail } from "../../../../src/base/errors.ts";
 import { idle } from "../../../../src/base/ports/clock.ts";
-import type { Step } from "../../../../src/mechanisms/agreement/two-phase/procedures.ts";
-import { twoPhaseSteps } from "../../../../src/mechanisms/agreement/two-phase/procedures.ts";
+import {
+  twoPhaseSteps,
+  type Step,
+} from "../../../../src/mechanisms/agreement/two-phase/procedures.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { twoPhase } from "../../../../src/mechanisms/agreement/two-phase/two-phase.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";

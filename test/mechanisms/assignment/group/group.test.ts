@@ -6,8 +6,13 @@ import { fail } from "../../../../src/base/errors.ts";
 import { keysOf } from "../../../support/shorthands.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import { group } from "../../../../src/mechanisms/assignment/group/group.ts";
-import type { OwnedPartition } from "../../../../src/sdk/index.ts";
-import { connect, define, type Quorate, type QuorateError } from "../../../../src/sdk/index.ts";
+import {
+  connect,
+  define,
+  type Quorate,
+  type QuorateError,
+  type OwnedPartition,
+} from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import { Ledger, untilAborted } from "./ledger.ts";

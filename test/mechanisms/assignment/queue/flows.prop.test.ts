@@ -5,13 +5,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FlowPart } from "../../../../src/mechanisms/assignment/queue/flows.ts";
-import type { ChildPolicy, JobRef } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import { CHILD_POLICIES, jobName } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import type {
-  QueueReply,
-  QueueStep,
+import {
+  CHILD_POLICIES,
+  jobName,
+  type ChildPolicy,
+  type JobRef,
+} from "../../../../src/mechanisms/assignment/queue/layout.ts";
+import {
+  queueSteps,
+  type QueueReply,
+  type QueueStep,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { checkInvariants } from "./invariants.ts";

@@ -6,9 +6,8 @@ import { test } from "node:test";
 import { fail } from "../../../../src/base/errors.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import type { ChildJob, QueueHandle } from "../../../../src/sdk/index.ts";
+import type { ChildJob, QueueHandle, Quorate } from "../../../../src/sdk/index.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
-import type { Quorate } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const children = Array.from({ length: 140 }, (_, payload) => ({ payload }));

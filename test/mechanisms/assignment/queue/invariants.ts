@@ -1,7 +1,6 @@
 /** Checks the invariants of a queue by reading its stored keys. */
 import assert from "node:assert/strict";
-import type { Bytes } from "../../../../src/base/bytes.ts";
-import { utf8 } from "../../../../src/base/bytes.ts";
+import { utf8, type Bytes } from "../../../../src/base/bytes.ts";
 import {
   jobRecord,
   triesOf,

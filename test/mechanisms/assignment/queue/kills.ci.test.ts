@@ -3,8 +3,7 @@
  * done.
  */
 import assert from "node:assert/strict";
-import type { ChildProcess } from "node:child_process";
-import { fork } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
 import { EFFORT_FACTOR, isLong } from "../../../support/effort.ts";

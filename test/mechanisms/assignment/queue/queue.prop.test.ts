@@ -3,11 +3,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type {
-  QueueReply,
-  QueueStep,
+import {
+  queueSteps,
+  type QueueReply,
+  type QueueStep,
 } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
-import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import type { ClaimedJob } from "../../../../src/mechanisms/assignment/queue/claiming.ts";
 import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
 import { IDLE_MS, RULES } from "../../../../src/mechanisms/assignment/queue/turn.ts";

@@ -10,8 +10,7 @@ import { jobName } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 import { RULES } from "../../../../src/mechanisms/assignment/queue/turn.ts";
 import { define } from "../../../../src/sdk/define.ts";
-import type { Incarnation, Scenario } from "../../../../src/testing/index.ts";
-import { simulate } from "../../../../src/testing/index.ts";
+import { simulate, type Incarnation, type Scenario } from "../../../../src/testing/index.ts";
 import { anyClaim } from "./injected-bugs.ts";
 import { checkQueue } from "./invariants.ts";
 

@@ -1,8 +1,7 @@
 /** Conformance tests for schedules. Tests that span more time are in test/mechanisms/assignment. */
 import assert from "node:assert/strict";
 import { QuorateError } from "../../../../src/base/errors.ts";
-import type { ScheduledRun, ScheduleExplanation } from "../../../../src/sdk/index.ts";
-import type { Quorate } from "../../../../src/sdk/index.ts";
+import type { ScheduledRun, ScheduleExplanation, Quorate } from "../../../../src/sdk/index.ts";
 import { until as eventually } from "../../../support/until.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant } from "../../fixture.ts";

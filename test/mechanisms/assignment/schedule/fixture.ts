@@ -1,11 +1,11 @@
 /** A fixture that runs the steps of one schedule on a store with a manual clock. */
 import assert from "node:assert/strict";
 import { jobRecord } from "../../../../src/mechanisms/assignment/queue/layout.ts";
-import type {
-  ScheduleReply,
-  ScheduleStep,
+import {
+  scheduleSteps,
+  type ScheduleReply,
+  type ScheduleStep,
 } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
-import { scheduleSteps } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
 import type {
   Plan,
   ScheduleState,

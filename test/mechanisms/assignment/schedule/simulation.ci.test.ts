@@ -4,13 +4,16 @@ import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
 import type { Tx } from "../../../../src/contract/procedure.ts";
 import { EFFORT_FACTOR } from "../../../support/effort.ts";
-import type { ScheduleStep } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
-import { scheduleSteps } from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
-import type { ScheduleState } from "../../../../src/mechanisms/assignment/schedule/state.ts";
-import { scheduleState } from "../../../../src/mechanisms/assignment/schedule/state.ts";
+import {
+  scheduleSteps,
+  type ScheduleStep,
+} from "../../../../src/mechanisms/assignment/schedule/procedures.ts";
+import {
+  scheduleState,
+  type ScheduleState,
+} from "../../../../src/mechanisms/assignment/schedule/state.ts";
 import { define } from "../../../../src/sdk/index.ts";
-import type { World } from "../../../../src/testing/index.ts";
-import { simulate } from "../../../../src/testing/index.ts";
+import { simulate, type World } from "../../../../src/testing/index.ts";
 
 const SIMULATION = { servers: 3, faultsMs: 15_000, smallerRuns: 0 } as const;
 const Jobs = define.queue("jobs", { claimMs: 2_000, retry: { attempts: 100 } });

@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
 import { reasonOf } from "../../../support/shorthands.ts";
-import type { ShardOwner } from "../../../../src/sdk/index.ts";
-import { define } from "../../../../src/sdk/index.ts";
+import { define, type ShardOwner } from "../../../../src/sdk/index.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 import { Service, TTL_MS } from "./fixture.ts";
 

@@ -4,8 +4,12 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { OwnedShard, ShardRouter, ShardsHandle } from "../../../../src/sdk/index.ts";
-import { QuorateError } from "../../../../src/sdk/index.ts";
+import {
+  QuorateError,
+  type OwnedShard,
+  type ShardRouter,
+  type ShardsHandle,
+} from "../../../../src/sdk/index.ts";
 import { type Incarnation, simulate, type World } from "../../../../src/testing/index.ts";
 import { sumOverSeeds } from "../../sum-over-seeds.ts";
 

@@ -1,8 +1,7 @@
 /** Conformance tests for the registry. */
 import assert from "node:assert/strict";
 import * as z from "zod";
-import { define } from "../../../../src/sdk/index.ts";
-import type { RegistryHandle, View } from "../../../../src/sdk/index.ts";
+import { define, type RegistryHandle, type View } from "../../../../src/sdk/index.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant, REVOKED_TTL_MS, revokeSession } from "../../fixture.ts";
 

@@ -1,6 +1,9 @@
 /** Bugs of a topic's producer. Each changes the requests of a correct client. */
-import type { PublishArgs, Stamp } from "../../../../src/mechanisms/ordering/topic/procedures.ts";
-import { publish } from "../../../../src/mechanisms/ordering/topic/procedures.ts";
+import {
+  publish,
+  type PublishArgs,
+  type Stamp,
+} from "../../../../src/mechanisms/ordering/topic/procedures.ts";
 import type { Wrap } from "../../../support/wrapped.ts";
 
 /** Replaces the stamp of each request. `attempt` counts the attempts of the connection. */

@@ -11,8 +11,8 @@ import {
   decodeSegment,
   encodeEvent,
   encodeSegment,
+  type StoredEvent,
 } from "../../../../src/mechanisms/ordering/topic/segment.ts";
-import type { StoredEvent } from "../../../../src/mechanisms/ordering/topic/segment.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { fc } from "../../../support/properties.ts";
 

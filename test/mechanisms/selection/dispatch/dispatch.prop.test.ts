@@ -7,12 +7,13 @@ import { test } from "node:test";
 import { DEADLINE_PREFIX } from "../../../../src/contract/deadline.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { isLong } from "../../../support/effort.ts";
-import type {
-  DispatchState,
-  JobReply,
-  JobStep,
+import {
+  jobSteps,
+  moveOn,
+  type DispatchState,
+  type JobReply,
+  type JobStep,
 } from "../../../../src/mechanisms/selection/dispatch/procedures.ts";
-import { jobSteps, moveOn } from "../../../../src/mechanisms/selection/dispatch/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 

@@ -8,8 +8,7 @@ import { reasonOf } from "../../../support/shorthands.ts";
 import { audit, ok, seats } from "./audit.ts";
 import { until } from "../../../support/until.ts";
 import { variants } from "../../../conformance/variants.ts";
-import type { Sessions, Test } from "../../fixture.ts";
-import { onVariant } from "../../fixture.ts";
+import { onVariant, type Sessions, type Test } from "../../fixture.ts";
 
 let inventoryCount = 0;
 

@@ -6,8 +6,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import type { Units } from "../../../../src/mechanisms/selection/inventory/layout.ts";
-import type { Reply, Step } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
-import { inventorySteps } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
+import {
+  inventorySteps,
+  type Reply,
+  type Step,
+} from "../../../../src/mechanisms/selection/inventory/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 

@@ -9,11 +9,12 @@ import { reasonOf, take } from "../../../support/shorthands.ts";
 import type { Tx } from "../../../../src/contract/procedure.ts";
 import { isLong, seeds } from "../../../support/effort.ts";
 import { holdRecord } from "../../../../src/mechanisms/selection/inventory/layout.ts";
-import type { Step } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
-import { inventorySteps } from "../../../../src/mechanisms/selection/inventory/procedures.ts";
+import {
+  inventorySteps,
+  type Step,
+} from "../../../../src/mechanisms/selection/inventory/procedures.ts";
 import type { Hold, InventoryHandle } from "../../../../src/sdk/index.ts";
-import type { World } from "../../../../src/testing/index.ts";
-import { simulate } from "../../../../src/testing/index.ts";
+import { simulate, type World } from "../../../../src/testing/index.ts";
 import { audit, ok, seats } from "./audit.ts";
 
 type Call = (concert: InventoryHandle) => Promise<unknown>;

@@ -10,7 +10,6 @@ import { waitForAbort } from "../../../support/shorthands.ts";
 import { observed } from "../../../support/observed.ts";
 import { until } from "../../../support/until.ts";
 import { wrapped } from "../../../support/wrapped.ts";
-import type { Test } from "../../fixture.ts";
 import {
   definite,
   expectHeld,
@@ -18,6 +17,7 @@ import {
   REVOKED_TTL_MS,
   revokeSession,
   untilWaiting,
+  type Test,
 } from "../../fixture.ts";
 
 export function lockCases(test: Test): void {

@@ -1,14 +1,12 @@
 /** Tests locks across real processes, against a resource that checks fencing tokens. */
 import assert from "node:assert/strict";
-import type { ChildProcess } from "node:child_process";
-import { fork } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { afterEach, describe, test } from "node:test";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import { isLong } from "../../../support/effort.ts";
-import { connect } from "../../../../src/sdk/index.ts";
-import { guard } from "../../../../src/sdk/index.ts";
+import { connect, guard } from "../../../../src/sdk/index.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { until } from "../../../support/until.ts";
 import type { FromContender } from "./messages.ts";

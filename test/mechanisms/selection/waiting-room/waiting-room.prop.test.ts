@@ -6,11 +6,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { isLong } from "../../../support/effort.ts";
-import type {
-  Policy,
-  RoomStep,
+import {
+  roomSteps,
+  type Policy,
+  type RoomStep,
 } from "../../../../src/mechanisms/selection/waiting-room/procedures.ts";
-import { roomSteps } from "../../../../src/mechanisms/selection/waiting-room/procedures.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 

@@ -3,10 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { fc } from "../../../support/properties.ts";
-import { onceSteps } from "../../../../src/mechanisms/suppression/once/procedures.ts";
-import type {
-  OnceReply,
-  OnceStep,
+import {
+  onceSteps,
+  type OnceReply,
+  type OnceStep,
 } from "../../../../src/mechanisms/suppression/once/procedures.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 

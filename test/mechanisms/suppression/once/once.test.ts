@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { losingReplies, wrapped } from "../../../support/wrapped.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
-import { once } from "../../../../src/mechanisms/suppression/once/once.ts";
-import type {
-  OnceOptions,
-  OnceResult,
-  OnceAttempt,
+import {
+  once,
+  type OnceOptions,
+  type OnceResult,
+  type OnceAttempt,
 } from "../../../../src/mechanisms/suppression/once/once.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 

@@ -3,8 +3,7 @@ import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { test } from "node:test";
 import { EFFORT_FACTOR } from "../../../support/effort.ts";
-import type { Incarnation } from "../../../../src/testing/index.ts";
-import { simulate } from "../../../../src/testing/index.ts";
+import { simulate, type Incarnation } from "../../../../src/testing/index.ts";
 
 const RUNS = 3 * EFFORT_FACTOR;
 const CALLERS = 50;

@@ -1,13 +1,11 @@
 /** Error cases for authentication and authorization. */
 import { utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
-import type { AuthCommand, Identity } from "../../../../src/contract/auth.ts";
-import { SYSTEM } from "../../../../src/contract/auth.ts";
+import { SYSTEM, type AuthCommand, type Identity } from "../../../../src/contract/auth.ts";
 import type { Reply, Request } from "../../../../src/contract/requests.ts";
 import type { Driver } from "../../../../src/store/driver/api.ts";
 import { SOME_HASH } from "../../../store/keyspace/auth-generators.ts";
-import type { ErrorCase, Fixture } from "./fixture.ts";
-import { captureReplyError, captureThrown } from "./fixture.ts";
+import { captureReplyError, captureThrown, type ErrorCase, type Fixture } from "./fixture.ts";
 
 const read: Request = { kind: "range", key: utf8("a") };
 

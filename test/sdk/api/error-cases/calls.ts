@@ -6,13 +6,13 @@ import type { ErrorCode } from "../../../../src/base/errors.ts";
 import { procedure } from "../../../../src/contract/procedure.ts";
 import type { Request, RunRequest } from "../../../../src/contract/requests.ts";
 import { guard } from "../../../../src/sdk/index.ts";
-import type { ErrorCase } from "./fixture.ts";
 import {
   inClient,
   captureError,
   captureCliError,
   captureReplyError,
   captureThrown,
+  type ErrorCase,
 } from "./fixture.ts";
 
 const MIB = 1 << 20;

@@ -1,26 +1,29 @@
 /** Error cases for settings, packages, directories, disks, clocks, addresses and internal bugs. */
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { createServer as createListener } from "node:net";
-import type { AddressInfo } from "node:net";
+import { createServer as createListener, type AddressInfo } from "node:net";
 import { once } from "node:events";
 import { join } from "node:path";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import type { ErrorCode } from "../../../../src/base/errors.ts";
-import { QuorateError } from "../../../../src/base/errors.ts";
+import { QuorateError, type ErrorCode } from "../../../../src/base/errors.ts";
 import { prng } from "../../../../src/base/prng.ts";
 import { procedureSet } from "../../../../src/contract/procedure.ts";
 import type { Reply } from "../../../../src/contract/requests.ts";
-import type { DriverOptions } from "../../../../src/store/driver/driver.ts";
-import { openDriver } from "../../../../src/store/driver/driver.ts";
+import { openDriver, type DriverOptions } from "../../../../src/store/driver/driver.ts";
 import type { Driver } from "../../../../src/store/driver/api.ts";
 import { hostClock } from "../../../../src/host/clock.ts";
 import { hostDisk } from "../../../../src/host/disk.ts";
 import { hostEntropy } from "../../../../src/host/entropy.ts";
 import { SimDisk } from "../../../../src/testing/simulator/sim-disk.ts";
 import { CLI } from "../../../support/cli.ts";
-import type { CapturedError, ErrorCase, Fixture } from "./fixture.ts";
-import { captureError, captureCliError, captureThrown } from "./fixture.ts";
+import {
+  captureError,
+  captureCliError,
+  captureThrown,
+  type CapturedError,
+  type ErrorCase,
+  type Fixture,
+} from "./fixture.ts";
 
 function open(options: Partial<DriverOptions>): Promise<Driver> {
   return openDriver({

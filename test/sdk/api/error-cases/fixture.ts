@@ -6,17 +6,23 @@ import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Failure } from "../../../../src/base/errors.ts";
-import { QuorateError } from "../../../../src/base/errors.ts";
+import { QuorateError, type Failure } from "../../../../src/base/errors.ts";
 import { exitCodeOf } from "../../../../src/cli/exit-codes.ts";
 import type { Keyspace } from "../../../../src/contract/keyspace.ts";
 import { hostClock } from "../../../../src/host/clock.ts";
 import { hostEntropy } from "../../../../src/host/entropy.ts";
 import type { Reply } from "../../../../src/contract/requests.ts";
-import type { ConnectOptions, Backend, Quorate } from "../../../../src/sdk/index.ts";
-import { connect } from "../../../../src/sdk/index.ts";
-import type { RunningServer, ServerOptions } from "../../../../src/server/index.ts";
-import { startServer } from "../../../../src/server/index.ts";
+import {
+  connect,
+  type ConnectOptions,
+  type Backend,
+  type Quorate,
+} from "../../../../src/sdk/index.ts";
+import {
+  startServer,
+  type RunningServer,
+  type ServerOptions,
+} from "../../../../src/server/index.ts";
 import { Shell } from "../../../cli/shell.ts";
 import { optimisticKeyspace } from "../../../support/optimistic-keyspace.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";

@@ -6,8 +6,13 @@ import { utf8 } from "../../../../src/base/bytes.ts";
 import type { ErrorCode } from "../../../../src/base/errors.ts";
 import type { Request } from "../../../../src/contract/requests.ts";
 import { procedure } from "../../../../src/contract/procedure.ts";
-import type { ErrorCase, Fixture } from "./fixture.ts";
-import { inClient, captureCliError, captureThrown } from "./fixture.ts";
+import {
+  inClient,
+  captureCliError,
+  captureThrown,
+  type ErrorCase,
+  type Fixture,
+} from "./fixture.ts";
 
 const key = utf8("a");
 const value = utf8("1");

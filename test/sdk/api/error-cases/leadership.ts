@@ -13,8 +13,7 @@ import type { MessageBody } from "../../../../src/store/raft/messages.ts";
 import { startRaft } from "../../../../src/store/raft/raft.ts";
 import type { ReplicaInput } from "../../../../src/store/replica/inputs.ts";
 import { Replica } from "../../../../src/store/replica/replica.ts";
-import type { ErrorCase } from "./fixture.ts";
-import { captureReplyError } from "./fixture.ts";
+import { captureReplyError, type ErrorCase } from "./fixture.ts";
 
 const NOW = { monotonicMs: 0, wallMs: 1_700_000_000_000 };
 const put: Request = { kind: "put", key: utf8("a"), value: utf8("1") };

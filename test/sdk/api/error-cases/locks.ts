@@ -5,8 +5,13 @@ import type { ErrorCode } from "../../../../src/base/errors.ts";
 import { waitForAbort } from "../../../support/shorthands.ts";
 import type { Guarantee } from "../../../../src/contract/guarantee.ts";
 import type { Backend, Quorate } from "../../../../src/sdk/index.ts";
-import type { ErrorCase, Fixture } from "./fixture.ts";
-import { captureError, captureCliError, captureThrown } from "./fixture.ts";
+import {
+  captureError,
+  captureCliError,
+  captureThrown,
+  type ErrorCase,
+  type Fixture,
+} from "./fixture.ts";
 
 /** Returns an in-memory backend whose guarantee is weakened by `overrides`. */
 async function weakBackend(fixture: Fixture, overrides: Partial<Guarantee>): Promise<Backend> {

@@ -1,7 +1,10 @@
 /** Says what becomes of a primitive's guarantee on each backend, from the conformance results. */
 import assert from "node:assert/strict";
-import type { Guarantee, Requirement } from "../../../../src/contract/guarantee.ts";
-import { unmetRequirements } from "../../../../src/contract/guarantee.ts";
+import {
+  unmetRequirements,
+  type Guarantee,
+  type Requirement,
+} from "../../../../src/contract/guarantee.ts";
 import { blocks, code, series, table } from "./markdown.ts";
 
 const SURVIVES: Readonly<Record<Guarantee["durability"], string>> = {

@@ -5,15 +5,18 @@
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Node } from "typescript/unstable/ast";
-import type {
-  Checker,
-  NodeHandle,
-  Signature,
-  Symbol as Named,
-  Type,
-  TypeReference,
+import {
+  API,
+  NodeBuilderFlags,
+  SignatureKind,
+  SymbolFlags,
+  type Checker,
+  type NodeHandle,
+  type Signature,
+  type Symbol as Named,
+  type Type,
+  type TypeReference,
 } from "typescript/unstable/sync";
-import { API, NodeBuilderFlags, SignatureKind, SymbolFlags } from "typescript/unstable/sync";
 import { must } from "../../../../src/base/assert.ts";
 
 export interface Field {

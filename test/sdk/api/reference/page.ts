@@ -11,8 +11,19 @@ import type { Api } from "../../../../src/mechanisms/kit/method.ts";
 import { backendSection } from "./backends.ts";
 import type { Field, Member, NamedType } from "./declarations.ts";
 import type { Facts, Introduction } from "./introductions.ts";
-import { blocks, bullets, capital, CODE, code, oneLine, prose } from "./markdown.ts";
-import { phrase, sentence, series, table } from "./markdown.ts";
+import {
+  blocks,
+  bullets,
+  capital,
+  CODE,
+  code,
+  oneLine,
+  prose,
+  phrase,
+  sentence,
+  series,
+  table,
+} from "./markdown.ts";
 
 export interface Subject extends Introduction {
   readonly name: string;

@@ -7,18 +7,21 @@ import { writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { prng } from "../../../../src/base/prng.ts";
-import type { Process } from "../processes.ts";
-import { statusOf } from "../processes.ts";
+import { statusOf, type Process } from "../processes.ts";
 import { until } from "../../../support/until.ts";
 import type { Verdict } from "../../../../src/testing/checker/verdict.ts";
 import { HistoryChecker } from "./history-checker.ts";
-import type { FaultCounts, Network } from "./faults.ts";
-import { Faults } from "./faults.ts";
+import { Faults, type FaultCounts, type Network } from "./faults.ts";
 import { isFlat, MemorySampler } from "./memory.ts";
 import { Pacer } from "./pacer.ts";
 import { generateLoad } from "./load.ts";
-import type { ChaosClients, WindowResult } from "./window.ts";
-import { connectClients, closeClients, recordWindow } from "./window.ts";
+import {
+  connectClients,
+  closeClients,
+  recordWindow,
+  type ChaosClients,
+  type WindowResult,
+} from "./window.ts";
 
 /** The cluster under test. */
 export interface ChaosCluster {

@@ -6,8 +6,7 @@ import { text, utf8 } from "../../../../src/base/bytes.ts";
 import type { Prng } from "../../../../src/base/prng.ts";
 import type { Quorate } from "../../../../src/sdk/index.ts";
 import type { Scope } from "../../../../src/testing/checker/history/history.ts";
-import type { Recording } from "../recording.ts";
-import { randomCall } from "../recording.ts";
+import { randomCall, type Recording } from "../recording.ts";
 import type { Pacer } from "./pacer.ts";
 
 const KEYS = 6;

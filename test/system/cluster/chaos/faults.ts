@@ -10,10 +10,8 @@ import { spawnSync } from "node:child_process";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Prng } from "../../../../src/base/prng.ts";
 import type { Process } from "../processes.ts";
-import type { DirectedRule } from "../../../../src/cli/up/proxy/rules.ts";
-import { PASS } from "../../../../src/cli/up/proxy/rules.ts";
-import type { Disturbance } from "./round.ts";
-import { randomRound, ROUND_MS } from "./round.ts";
+import { PASS, type DirectedRule } from "../../../../src/cli/up/proxy/rules.ts";
+import { randomRound, ROUND_MS, type Disturbance } from "./round.ts";
 
 /** How long to wait for an injected disk error. The member may never write enough to trigger it. */
 const DISK_ERROR_WAIT_MS = 10_000;

@@ -1,7 +1,6 @@
 /** Checks histories one at a time in a worker thread, so that recording can continue. */
 import { isMainThread, parentPort, Worker } from "node:worker_threads";
-import { check } from "../../../../src/testing/checker/check.ts";
-import type { Report } from "../../../../src/testing/checker/check.ts";
+import { check, type Report } from "../../../../src/testing/checker/check.ts";
 import { readLines } from "../../../../src/testing/checker/history/lines.ts";
 
 export class HistoryChecker {

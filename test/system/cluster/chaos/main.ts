@@ -12,8 +12,7 @@ import {
 import { ProcessCluster } from "../processes.ts";
 import { straceMissing } from "./faults.ts";
 import { NamespacedCluster, namespacesMissing } from "./namespaces.ts";
-import type { ChaosCluster } from "./chaos.ts";
-import { ChaosTest, findProblems } from "./chaos.ts";
+import { ChaosTest, findProblems, type ChaosCluster } from "./chaos.ts";
 
 const USAGE = `npm run chaos -- [options]
 

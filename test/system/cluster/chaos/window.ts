@@ -3,16 +3,22 @@
  * separately. Windows bound the size of the history and the cost of the linearizability check.
  */
 import { text, utf8 } from "../../../../src/base/bytes.ts";
-import type { Prng } from "../../../../src/base/prng.ts";
-import { prng } from "../../../../src/base/prng.ts";
-import type { Quorate } from "../../../../src/sdk/index.ts";
-import { connect } from "../../../../src/sdk/index.ts";
+import { prng, type Prng } from "../../../../src/base/prng.ts";
+import { connect, type Quorate } from "../../../../src/sdk/index.ts";
 import type { Header } from "../../../../src/testing/checker/history/history.ts";
 import { formatHistory } from "../../../../src/testing/checker/history/lines.ts";
 import { until } from "../../../support/until.ts";
 import { Recording } from "../recording.ts";
-import type { Client, IncrementCounts, WindowContext } from "./clients.ts";
-import { runCounter, counterKey, runEditor, runLocker, runWatchers } from "./clients.ts";
+import {
+  runCounter,
+  counterKey,
+  runEditor,
+  runLocker,
+  runWatchers,
+  type Client,
+  type IncrementCounts,
+  type WindowContext,
+} from "./clients.ts";
 import type { Pacer } from "./pacer.ts";
 
 /** The timeout for each final read, write or cleanup step after the clients have stopped. */

@@ -1,8 +1,7 @@
 /** Tests that a fault proxy rule affects one direction of one pair and nothing else. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import type { Server, Socket } from "node:net";
-import { connect, createServer } from "node:net";
+import { connect, createServer, type Server, type Socket } from "node:net";
 import { after, before, describe, test } from "node:test";
 import { until } from "../../../support/until.ts";
 import { Links } from "./links.ts";

@@ -2,12 +2,10 @@
  * Controls the fault proxy. The proxy runs in a separate process, so a busy load generator cannot
  * delay the members' heartbeats.
  */
-import type { ChildProcess } from "node:child_process";
-import { fork } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import type { LinkRule, DirectedRule } from "../../../../src/cli/up/proxy/rules.ts";
-import { PASS } from "../../../../src/cli/up/proxy/rules.ts";
+import { PASS, type LinkRule, type DirectedRule } from "../../../../src/cli/up/proxy/rules.ts";
 
 const PROCESS = fileURLToPath(new URL("process.js", import.meta.url));
 

@@ -1,7 +1,6 @@
 /** The example of docs/guide/simulation.md: a job that holds a lock while faults occur. */
 import { setTimeout } from "node:timers/promises";
-import type { Incarnation, Resource, Simulated } from "quorate/testing";
-import { simulate } from "quorate/testing";
+import { simulate, type Incarnation, type Resource, type Simulated } from "quorate/testing";
 
 /** Your code: adds rows to a report, one worker at a time. */
 async function addRows({ q, calm }: Incarnation, report: Resource): Promise<void> {

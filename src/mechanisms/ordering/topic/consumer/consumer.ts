@@ -7,10 +7,20 @@ import type { Work } from "../../../kit/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
 import { typedEvents } from "../events.ts";
 import * as operations from "./operations.ts";
-import { type AckOptions, ackPosition, type Consumed } from "./read.ts";
-import { type ConsumeOptions, consumePage } from "./read.ts";
-import type { FenceRefusal, GroupStart, RunningEvent } from "./api.ts";
-import type { TopicBatchOptions, TopicWorkOptions } from "./api.ts";
+import {
+  type AckOptions,
+  ackPosition,
+  type Consumed,
+  type ConsumeOptions,
+  consumePage,
+} from "./read.ts";
+import type {
+  FenceRefusal,
+  GroupStart,
+  RunningEvent,
+  TopicBatchOptions,
+  TopicWorkOptions,
+} from "./api.ts";
 import { work, workBatches } from "./worker.ts";
 
 export type ConsumerChanged = Promise<Accepted | Refused<"not-found" | "not-failing">>;

@@ -15,8 +15,14 @@ import { readPages } from "../../../kit/pages.ts";
 import type { LogExplanation, PartitionInfo } from "../explanation.ts";
 import { timeAt } from "../fetch.ts";
 import { letterPart, LETTERS } from "./letters.ts";
-import { groupRecord, GROUPS, positionIn, positionRecord } from "./positions.ts";
-import type { PositionRecord, Tries } from "./positions.ts";
+import {
+  groupRecord,
+  GROUPS,
+  positionIn,
+  positionRecord,
+  type PositionRecord,
+  type Tries,
+} from "./positions.ts";
 
 /** The event at which a partition waits. */
 export interface FailingEvent {

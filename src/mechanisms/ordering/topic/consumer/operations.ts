@@ -16,8 +16,14 @@ import { asIndefinite } from "../../../kit/retry-waiting.ts";
 import { parseEvent, requirePartitionNumber, type EventInfo } from "../events.ts";
 import { readState } from "../fetch.ts";
 import { requirePartition } from "../log.ts";
-import { type LetterFilter, letterPart, letterRecord, LETTERS } from "./letters.ts";
-import { parseLetterKey, REDRIVES } from "./letters.ts";
+import {
+  type LetterFilter,
+  letterPart,
+  letterRecord,
+  LETTERS,
+  parseLetterKey,
+  REDRIVES,
+} from "./letters.ts";
 import { groupKey } from "./positions.ts";
 import { operate } from "./procedures.ts";
 import { requirePartitionGiven, requirePosition, requireStart, startsOf } from "./start.ts";

@@ -25,11 +25,27 @@ import {
 import * as is from "../../../kit/schema.ts";
 import { readHead, readSettings, requirePartition } from "../log.ts";
 import type { StoredEvent } from "../segment.ts";
-import { firstRedriven, type Letter, readLetter, storedEvent } from "./letters.ts";
-import { takeLetter, writeLetter } from "./letters.ts";
-import { advanced, checkFence, type Fence, type Fenced, fenceFields } from "./positions.ts";
-import { openPosition, type PositionRecord, readGroup, writePosition } from "./positions.ts";
-import { readPosition, type Suspect } from "./positions.ts";
+import {
+  firstRedriven,
+  type Letter,
+  readLetter,
+  storedEvent,
+  takeLetter,
+  writeLetter,
+} from "./letters.ts";
+import {
+  advanced,
+  checkFence,
+  type Fence,
+  type Fenced,
+  fenceFields,
+  openPosition,
+  type PositionRecord,
+  readGroup,
+  writePosition,
+  readPosition,
+  type Suspect,
+} from "./positions.ts";
 
 export const LOST_BEFORE_SUSPECT: number = LOST_BEFORE_ALONE + 1;
 

@@ -12,13 +12,29 @@ import { type BatchProcedure, batchProcedure } from "../../../kit/batch.ts";
 import { byPrefix, procedure } from "../../../kit/procedure.ts";
 import * as is from "../../../kit/schema.ts";
 import { partitionNumber, PARTITIONS_MAX, type TopicRef, topicRef } from "../layout.ts";
-import { appendEvents, ensureTopic, eventLines } from "../log.ts";
-import { readSettings, requirePartition, requirePartitions } from "../log.ts";
+import {
+  appendEvents,
+  ensureTopic,
+  eventLines,
+  readSettings,
+  requirePartition,
+  requirePartitions,
+} from "../log.ts";
 import { readLetter, writeLetter } from "./letters.ts";
 import { type OwnerStep, ownerStep, stepOwner } from "./owner-steps.ts";
-import { advanced, changeGroup, type Fenced, fenceFields } from "./positions.ts";
-import { checkFence, groupFields, type GroupRecord, type GroupRef } from "./positions.ts";
-import { readGroup, readPosition, writePosition } from "./positions.ts";
+import {
+  advanced,
+  changeGroup,
+  type Fenced,
+  fenceFields,
+  checkFence,
+  groupFields,
+  type GroupRecord,
+  type GroupRef,
+  readGroup,
+  readPosition,
+  writePosition,
+} from "./positions.ts";
 
 export const consume: BatchProcedure<OwnerStep, ReturnType<typeof stepOwner>> = batchProcedure(
   "ordering/topic/consume@1",

@@ -1,8 +1,7 @@
 /** Reads one partition from a group's stored position: as a loop, or one page for each call. */
 import { fail, type QuorateError } from "../../../../base/errors.ts";
 import { onAbort } from "../../../../base/ports/on-abort.ts";
-import { requireCallOptions } from "../../../../contract/call-options.ts";
-import { requireKnownOptions } from "../../../../contract/call-options.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../../contract/call-options.ts";
 import type { CallOptions } from "../../../../contract/keyspace.ts";
 import { groupHolding } from "../../../assignment/group/partitions.ts";
 import { requireId } from "../../../kit/arguments.ts";
@@ -18,8 +17,14 @@ import { settingsKey } from "../layout.ts";
 import { Cursor, followGroup } from "./cursor.ts";
 import { consume } from "./procedures.ts";
 import { Span } from "./span.ts";
-import { openPartition, tryOpen } from "./start.ts";
-import { requireOwner, requirePosition, type Subscription, subscriptionOf } from "./start.ts";
+import {
+  openPartition,
+  tryOpen,
+  requireOwner,
+  requirePosition,
+  type Subscription,
+  subscriptionOf,
+} from "./start.ts";
 import { fenceRefusal } from "./transaction.ts";
 import type { FenceRefusal, GroupReadOptions, OwnerOptions, ReadEvent } from "./api.ts";
 

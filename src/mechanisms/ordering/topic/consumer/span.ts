@@ -13,8 +13,13 @@ import { requireCallback, requireCallOptions } from "../../../../contract/call-o
 import { warn } from "../../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import type { TopicEvent } from "../events.ts";
-import type { EventTransacted, EventTransaction, EventTransactOptions } from "./api.ts";
-import type { FenceRefusal, GroupEvent } from "./api.ts";
+import type {
+  EventTransacted,
+  EventTransaction,
+  EventTransactOptions,
+  FenceRefusal,
+  GroupEvent,
+} from "./api.ts";
 import type { Cursor } from "./cursor.ts";
 import type { Fence } from "./positions.ts";
 import { transactEvent } from "./transaction.ts";

@@ -2,8 +2,10 @@
 import type { Bytes } from "../../../../../src/base/bytes.ts";
 import type { Keyspace } from "../../../../../src/contract/keyspace.ts";
 import * as positions from "../../../../../src/mechanisms/ordering/topic/consumer/positions.ts";
-import type { TransactArgs } from "../../../../../src/mechanisms/ordering/topic/consumer/procedures.ts";
-import { transact } from "../../../../../src/mechanisms/ordering/topic/consumer/procedures.ts";
+import {
+  transact,
+  type TransactArgs,
+} from "../../../../../src/mechanisms/ordering/topic/consumer/procedures.ts";
 import type { Wrap } from "../../../../support/wrapped.ts";
 
 /** Replaces the arguments of each transaction, given the stored position. */
