@@ -3,10 +3,11 @@
  * 1 if a test failed or none ran.
  */
 import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { cpus } from "node:os";
 import { join, relative } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { rootCertificates } from "node:tls";
 import { bundleTests } from "./bundle-tests.ts";
 import { parseCommandLine, exitWithError, parsePositiveInteger } from "./command-line.ts";
 import { DIST, isInTier, listTestFiles, TIERS } from "./tiers.ts";
@@ -44,6 +45,19 @@ const root = join(DIST, "..");
 /** Holds the bundles of this run. It is inside the repository, so that they find the packages. */
 const bundles = mkdtempSync(join(DIST, ".bundles-"));
 process.on("exit", () => rmSync(bundles, { recursive: true }));
+
+/**
+ * With NODE_EXTRA_CA_CERTS, each Node process parses all certificates when it starts, which takes
+ * about 90 ms. The tests start thousands of processes, and only npm needs the certificates.
+ */
+function withCertificatesForNpmOnly(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const { NODE_EXTRA_CA_CERTS: extra, ...rest } = env;
+  if (extra === undefined || !existsSync(extra)) return rest;
+  const file = join(bundles, "certificates.pem");
+  writeFileSync(file, [...rootCertificates, readFileSync(extra, "utf8")].join("\n"));
+  return { npm_config_cafile: file, ...rest };
+}
+const environment = withCertificatesForNpmOnly(process.env);
 
 /** The unit tests in `src` import too few files to gain from a bundle. */
 const isBundled = (path: string): boolean => path.startsWith(join(DIST, "test"));
@@ -95,7 +109,7 @@ function parseFailures(report: string): { readonly names: string[]; readonly tex
 function runFile(path: string): Promise<Result> {
   return new Promise((resolve) => {
     const env = {
-      ...process.env,
+      ...environment,
       ...(values.rewrite ? { QUORATE_REWRITE: "1" } : {}),
       ...(isAnyTier ? {} : { QUORATE_TESTS: tier }),
       QUORATE_EFFORT: String(effort),

@@ -1,7 +1,7 @@
 /**
  * Chooses the test files of a tier. The tiers complement each other:
  * - `short` runs every file without a tier in its name. It needs no external service.
- * - `ci` runs `*.ci.test.ts`, and the conformance suites on etcd, PostgreSQL and Redis.
+ * - `ci` runs `*.ci.test.ts`, and the conformance suites on a server, etcd, PostgreSQL and Redis.
  * - `long` runs `*.long.test.ts`, and repeats each file that then does more: with larger budgets,
  *   or on further backends. Such a file imports `test/support/effort.ts`, directly or not.
  */

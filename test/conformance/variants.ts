@@ -270,11 +270,10 @@ const all = [
 ];
 const services = [etcdVariant, postgresVariant, executorVariant, redisVariant];
 const byTier: Readonly<Record<string, readonly Variant[]>> = {
-  // The short test tier starts no external service. `optimisticVariant` stands in for etcd and
-  // PostgreSQL. `file:` runs the same procedures as `memory:`, so it takes only the keyspace tests.
-  short: [strictVariant, serverVariant, optimisticVariant],
+  // The short tier runs each primitive once. Its other backends take only the keyspace tests.
+  short: [strictVariant],
   // One PostgreSQL variant is enough here: the other tests of this tier use the usual executor.
-  ci: [etcdVariant, executorVariant, redisVariant],
+  ci: [serverVariant, optimisticVariant, etcdVariant, executorVariant, redisVariant],
   // The variants that neither of those has run.
   long: [
     fileVariant,
@@ -303,6 +302,7 @@ export const variants: readonly Variant[] = named ?? tierVariants;
 export const keyspaceVariants: readonly Variant[] = named ?? [
   ...new Set([
     ...tierVariants,
+    ...(TIER === "short" ? [serverVariant, optimisticVariant] : []),
     etcdApiVariant,
     ...(TIER === "ci" ? [httpPostgresVariant] : [fileVariant, storageVariant]),
   ]),

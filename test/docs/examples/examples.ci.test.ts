@@ -1,16 +1,10 @@
-/** Runs every example for a few seconds. */
+/** Runs every example for a few seconds. The short tier has the first run of `payments`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
-import { examples, resultOf, run, testUnsafe } from "./run.ts";
+import { examples, resultOf, run, testBriefly, testUnsafe } from "./run.ts";
 
-for (const name of examples) {
-  test(`[EXA-1] ${name} keeps its invariant while its processes are killed (file:)`, () => {
-    const found = run(name, "--seconds", "5");
-    assert.equal(found.status, 0, found.output);
-    assert.ok(resultOf(found).operations > 0, found.output);
-  });
-}
+for (const name of examples) if (name !== "payments") testBriefly(name);
 
 testUnsafe("payments");
 

@@ -61,3 +61,12 @@ export function testUnsafe(name: string): void {
     assert.ok(resultOf(found).violations > 0, found.output);
   });
 }
+
+/** Adds a test that runs an example for five seconds. */
+export function testBriefly(name: string): void {
+  test(`[EXA-1] ${name} keeps its invariant while its processes are killed (file:)`, () => {
+    const found = run(name, "--seconds", "5");
+    assert.equal(found.status, 0, found.output);
+    assert.ok(resultOf(found).operations > 0, found.output);
+  });
+}
