@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 A call ends once, with one status.
- * - I2 Input is processed in the connection's turns, and only while the client reads the responses.
+ * - I2 Input is processed in the connection's slices of time, and only while the client reads the responses.
  * - I3 When a call ends, its deadline timer is cancelled and its handler is notified.
  *
  * The methods are in `../etcd`, and the connection limits in `../http/http2-limits.ts`.
@@ -37,7 +37,7 @@ export interface CallOwner {
    * indirectly, such as garbage collection.
    */
   charge(ms: number): void;
-  /** Schedules one `call.step()` in a turn of the connection. */
+  /** Schedules one `call.step()` in the connection's next slice of time. */
   schedule(call: GrpcCall): void;
   /** Encodes a large response. A connection encodes its large responses one at a time, in order. */
   encodeLarge(pieces: Iterable<Uint8Array>, isCancelled: () => boolean): LargeResponse;
@@ -51,7 +51,7 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   readonly #owner: CallOwner;
   readonly #reader = new MessageReader(REQUEST_BYTES_MAX);
   #incoming: Incoming<object> | undefined;
-  /** Input that waits for the connection's turn, or for the client to read its responses. */
+  /** Input that waits for its slice of time, or for the client to read its responses. */
   #input: (Uint8Array | "end")[] = [];
   #inputBytes = 0;
   #started = false;

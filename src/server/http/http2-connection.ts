@@ -3,7 +3,7 @@
  * to the HTTP handler.
  *
  * Invariants:
- * - I1 Input and calls are processed in the fair scheduler's turns. Calls go before further input.
+ * - I1 Input and calls are processed in the fair scheduler's slices. Calls go before further input.
  * - I2 An error of a stream or a session ends only that stream or session.
  * - I3 `drain` refuses new calls, ends streaming calls, and resolves when the remaining calls have
  *   completed.
@@ -72,6 +72,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   #methods: { readonly token: string | undefined; readonly of: Methods } | undefined;
   #openStreams = 0;
   #isWorking = false;
+  #isDraining = false;
   #hasFailed = false;
   #onIdle: () => void = () => {};
 
@@ -95,7 +96,8 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   }
 
   async drain(): Promise<void> {
-    this.#session.close();
+    this.#isDraining = true;
+    if (!this.#session.destroyed) this.#session.goaway();
     for (const call of this.#calls) call.drain(etcdError("stopped"));
     if (this.hasStreams()) await new Promise<void>((resolve) => (this.#onIdle = resolve));
     // Node writes its pending frames in the next event-loop turn.
@@ -140,7 +142,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     this.#calls.delete(call);
   }
 
-  /** Works until nothing is left or the connection's turn is over. */
+  /** Works until nothing is left or the connection's slice of time is over. */
   #work(): void {
     if (this.#isWorking || !this.#task.begin()) return;
     this.#isWorking = true;
@@ -166,7 +168,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     // The event `close` follows each error.
     stream.on("error", () => {});
     if (stream.closed || stream.destroyed) return;
-    if (this.#hasFailed || this.usage.unsentBytes > UNSENT_BYTES_FULL)
+    if (this.#hasFailed || this.#isDraining || this.usage.unsentBytes > UNSENT_BYTES_FULL)
       return stream.close(constants.NGHTTP2_REFUSED_STREAM);
     // Node applies this limit only after the client has acknowledged the server's settings.
     if (sizeOf(headers) > HEADER_BYTES_MAX)
@@ -206,6 +208,9 @@ function openSession(socket: Http2Socket): ServerHttp2Session {
   const session = must(opened, "a connection opens its session at once");
   // Node closes the socket after each error.
   session.on("error", () => {});
+  // Node calls `close` when the client sends GOAWAY. A closed session refuses each new stream while
+  // it is still parsing, and on Node 20 that can corrupt the heap. So no session enters that state.
+  session.close = () => {};
   session.setLocalWindowSize(CONNECTION_WINDOW);
   return session;
 }

@@ -106,7 +106,8 @@ export class Http2Stream {
 
   /** Ends the body. `trailers` may be empty. */
   end(trailers: OutgoingHttpHeaders): void {
-    if (!this.#isWritable) return;
+    // Node has already ended a response that cannot have a body, such as one to HEAD.
+    if (!this.#isWritable) return this.#stopReceiving();
     this.#stream.once("wantTrailers", () => {
       if (this.#isClosed) return;
       this.#stream.sendTrailers(trailers);

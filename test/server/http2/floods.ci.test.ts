@@ -255,6 +255,20 @@ describe("HTTP/2 floods", { timeout: 480_000 }, () => {
       assert.equal(attacker.isEnded, false);
     });
 
+  test("[H2-6] a HEAD request that the client leaves open is closed after its response", async () => {
+    const fields = {
+      ":method": "HEAD",
+      ":scheme": "http",
+      ":path": "/livez",
+      ":authority": "localhost",
+    };
+    await attacker.send(by.headers(1, Object.entries(fields)));
+    await until(
+      () => attacker.received(FRAME.rstStream).length > 0,
+      () => "the stream is open",
+    );
+  });
+
   test("[H2-6] at shutdown, a client gets GOAWAY without an error", async () => {
     await attacker.send();
     await server.close();
