@@ -15,7 +15,7 @@ import { type Claim, HandlerSignal } from "./claim.ts";
 import { subjectOf } from "./diagnostics.ts";
 import { errorText, warn } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
-import { failureOf, isAbortBy, type Outcome, UNSTARTED } from "./outcome.ts";
+import { failureOf, isAbortBy, type Outcome, UNSTARTED, unstorableResult } from "./outcome.ts";
 import type { Task, WorkSource } from "./work-source.ts";
 
 /** Receives the error of a failed attempt. `isFinal` is true if no attempt follows. */
@@ -47,6 +47,7 @@ export class Attempt<T extends Task, J, D> {
   #claim: Pick<Claim, "isHeld"> | undefined;
   #argument: J | undefined;
   #isReclaimed = false;
+  #hasReturned = false;
   #cancelTimeout: Cancel | undefined;
   /** When the handler began, by the monotonic clock. Set only if the channel has subscribers. */
   #beganAt: number | undefined;
@@ -72,13 +73,12 @@ export class Attempt<T extends Task, J, D> {
     if (!claim.isHeld() || this.#signal.reason !== undefined) return this.end(UNSTARTED);
     if ("problem" in prepared) return this.#refuse(prepared.problem);
     this.#argument = prepared.argument;
-    let hasReturned = false;
     try {
       const result = await this.#callHandler(prepared.argument);
-      hasReturned = true;
+      this.#hasReturned = true;
       this.end({ is: "done", data: await prepared.dataOf?.(result) });
     } catch (thrown) {
-      const interruption = hasReturned ? undefined : this.#interruptionOf(thrown);
+      const interruption = this.#hasReturned ? undefined : this.#interruptionOf(thrown);
       if (interruption !== undefined) this.end({ is: interruption });
       else if (this.outcome === undefined) this.fail(thrown);
     }
@@ -180,6 +180,7 @@ export class Attempt<T extends Task, J, D> {
     const { label, timeoutMs } = this.task;
     if (timeoutMs === undefined) return;
     this.#cancelTimeout = on.layer.clock.after(timeoutMs, () => {
+      if (this.#hasReturned) return this.#limitValidation(timeoutMs);
       const what = `took longer than ${timeoutMs} ms`;
       const remedy = "Raise timeoutMs, or do less in one attempt.";
       const error = fail("TIMEOUT", { object: `${label} of ${on.object}`, what, remedy });
@@ -189,5 +190,12 @@ export class Attempt<T extends Task, J, D> {
       // End the attempt now, so that a hung handler blocks neither later work nor a shutdown.
       this.fail(error);
     });
+  }
+
+  /** The work is done, so a slow schema gets time of its own, and never causes a retry. */
+  #limitValidation(timeoutMs: number): void {
+    this.#cancelTimeout = this.#context.on.layer.clock.after(timeoutMs, () =>
+      this.fail(unstorableResult(`a schema took longer than ${timeoutMs} ms`)),
+    );
   }
 }

@@ -33,7 +33,7 @@ const WRONG: readonly (readonly [name: string, program: string, message: RegExp]
   [
     "wait-of-acquire",
     `q.lock("a").acquire({ waitMs: 5 });`,
-    /'waitMs' does not exist in type 'WaitOptions & LockClaim'/,
+    /'waitMs' does not exist in type 'LockWaitOptions & LockClaim'/,
   ],
   [
     "unknown-code",

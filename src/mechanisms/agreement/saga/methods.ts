@@ -187,9 +187,16 @@ export const sagaApi: Api = {
     skip: write({
       ...decisive,
       summary: "continue a run that needs attention without its failed step",
-      input: { id, result: is.userValue.optional().describe("the result that later steps see") },
+      input: {
+        id,
+        step: z
+          .string()
+          .optional()
+          .describe("the step to skip, if several have failed; default all"),
+        result: is.userValue.optional().describe("the result that later steps see"),
+      },
       result: resolved,
-      call: (at, { id, result }) => handle(at).skip(id, { result, ...at.options }),
+      call: (at, { id, step, result }) => handle(at).skip(id, { step, result, ...at.options }),
     }),
     compensate: write({
       ...decisive,

@@ -46,7 +46,7 @@ export type RunRequest =
   | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs" | "traceparent">)
   | { readonly do: "signal"; readonly name: string; readonly value?: unknown }
   | { readonly do: "cancel" | "compensate"; readonly reason: string }
-  | { readonly do: "skip"; readonly result?: unknown }
+  | { readonly do: "skip"; readonly step?: string | undefined; readonly result?: unknown }
   | { readonly do: "retry" | "delete" | "look" };
 
 const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
@@ -62,7 +62,7 @@ const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
     signal: { name: stepName, value: is.optional(is.json) },
     cancel: { reason: is.shortText },
     compensate: { reason: is.shortText },
-    skip: { result: is.optional(is.json) },
+    skip: { step: is.optional(is.text), result: is.optional(is.json) },
     retry: {},
     delete: {},
     look: {},
@@ -287,21 +287,42 @@ function resolve(runs: Runs, machine: Machine, request: RunRequest): RunReply {
   const stuck = stuckSteps(run);
   if (stuck.length === 0 || run.steps.some(({ job }) => job !== undefined))
     return refuse("not-stuck", `does not need attention: it is ${run.state}`);
-  if (request.do === "skip") {
-    if (request.result !== undefined && (stuck.length > 1 || stuck.some(isWait) || run.cause))
-      throw fail("INVALID", {
-        object: "saga",
-        what: "a result can stand in only for a single failed step that is not a wait",
-        remedy: "Skip without a result, or retry. For a signal, send it before you retry.",
-      });
-    for (const step of stuck) {
-      requireFits("saga", machine.setResult(step, request.result));
-      machine.skip(step);
-    }
-  } else if (request.do === "compensate" && run.cause === undefined)
+  if (request.do === "skip") skip(machine, stuck, request);
+  else if (request.do === "compensate" && run.cause === undefined)
     machine.turnBack(`compensated by an operator: ${request.reason}`);
   else for (const step of stuck) machine.retry(step);
   return { is: "ok" };
+}
+
+function skip(
+  machine: Machine,
+  stuck: readonly Step[],
+  request: RunRequest & { readonly do: "skip" },
+): void {
+  const chosen = stuck.filter(({ name }) => name === (request.step ?? name));
+  const choose = `Set step to one of: ${stuck.map(({ name }) => name).join(", ")}.`;
+  if (chosen.length === 0)
+    throw fail("INVALID", {
+      object: "saga",
+      what: `step ${request.step} has not failed`,
+      remedy: choose,
+    });
+  if (
+    request.result !== undefined &&
+    (chosen.length > 1 || chosen.some(isWait) || machine.run.cause)
+  )
+    throw fail("INVALID", {
+      object: "saga",
+      what: "a result can stand in only for a single failed step that is not a wait",
+      remedy:
+        chosen.length > 1
+          ? choose
+          : "Skip without a result, or retry. For a signal, send it before you retry.",
+    });
+  for (const step of chosen) {
+    requireFits("saga", machine.setResult(step, request.result));
+    machine.skip(step);
+  }
 }
 
 /** Returns the steps in progress if none can run, because it is refused or its job is damaged. */

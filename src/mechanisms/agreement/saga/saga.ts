@@ -60,6 +60,7 @@ import {
   sizeProblem,
   STATE_PARTS,
   stepName,
+  isWait,
 } from "./layout.ts";
 import { type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
 import {
@@ -159,6 +160,8 @@ export interface SagaHandle<
   skip(
     id: string,
     options?: CallOptions & {
+      /** The step to skip, if several parallel steps have failed. Default: all of them. */
+      readonly step?: string | undefined;
       /** What later steps see as the step's result. */
       readonly result?: unknown;
     },
@@ -234,10 +237,10 @@ class Saga implements SagaHandle {
         "Give steps(definition).step(name, { run }), with the definition of this saga.",
       );
     for (const name of Object.keys(steps.definition.results ?? {}))
-      if (!steps.list.some(({ planned }) => planned.name === name))
+      if (!steps.list.some(({ planned }) => planned.name === name && !isWait(planned)))
         throw this.#on.invalid(
-          `results.${name} has no step`,
-          "Add the step, or remove its schema from define.saga.",
+          `results.${name} has no step with a run function`,
+          "Add the step, or remove its schema. The schema of a signal belongs in signals.",
         );
     return startSagaWorker(this.#on, steps, options);
   }
@@ -321,14 +324,15 @@ class Saga implements SagaHandle {
   }
 
   async skip(id: string, options: Parameters<SagaHandle["skip"]>[1] = {}): Promise<RunResolved> {
-    requireCallOptions(this.#on.object, options, { result: true });
-    const { result: given, ...call } = options;
+    requireCallOptions(this.#on.object, options, { step: true, result: true });
+    const { step, result: given, ...call } = options;
     const result = await this.#storable("result", given, undefined);
     const { results } = this.#definition;
     if (results !== undefined)
-      for (const step of await this.#skippable(id, call))
-        await this.#storable(`result of ${step}`, result, schemaOf(results, step));
-    return toResult(id, await this.#send(id, { do: "skip", result }, call));
+      for (const name of await this.#skippable(id, call))
+        if (name === (step ?? name))
+          await this.#storable(`result of ${name}`, result, schemaOf(results, name));
+    return toResult(id, await this.#send(id, { do: "skip", step, result }, call));
   }
 
   async delete(id: string, options?: CallOptions): ReturnType<SagaHandle["delete"]> {

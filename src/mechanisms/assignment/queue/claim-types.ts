@@ -94,8 +94,8 @@ export interface ClaimMethods<T, Result = unknown> {
    * Ends the job successfully. This counts after the deadline too, unless the job was claimed again
    * or cancelled. The same holds for `fail` and `release`.
    *
-   * If the result is not JSON data, or the schema refuses it, the job fails without a retry, and the
-   * call throws INVALID (indefinite).
+   * If the schema refuses the result, or a result to be kept is not JSON data, the job fails without
+   * a retry, and the call throws INVALID (indefinite).
    */
   complete(
     this: undefined extends Result ? unknown : "complete needs a result",

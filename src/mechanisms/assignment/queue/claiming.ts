@@ -48,7 +48,7 @@ export function claimedJob(
 ): ClaimedJob {
   const { payload, id, addedAt, plannedAt, timeoutMs, traceparent } = job;
   const attempts = job.retry[0] ?? 1;
-  const hasResult = (job.keep[0] ?? 0) > 0 || job.parent !== undefined || undefined;
+  const hasResult = keepsResult(job) || undefined;
   return {
     name,
     claim,
@@ -153,4 +153,9 @@ export function claimJobs(
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
   return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort, isAtLimit };
+}
+
+/** A result is stored only for `result`, or for the job's parent. */
+export function keepsResult({ keep, parent }: Pick<Job, "keep" | "parent">): boolean {
+  return (keep[0] ?? 0) > 0 || parent !== undefined;
 }

@@ -48,9 +48,10 @@ import type {
   ReportStep,
   Taken,
 } from "./claim-steps.ts";
+import { keepsResult } from "./claiming.ts";
 import { CLAIM_MS_MIN, policyOf, type QueueDefinition } from "./definition.ts";
 import { CALLER_SIGN, formatJobId, formatJobNumber, keys } from "./layout.ts";
-import { queueTurns } from "./procedures.ts";
+import { queueSteps, queueTurns } from "./procedures.ts";
 
 /** The maximum number of jobs that one call claims. */
 export const CLAIM_LIMIT_MAX = 100;
@@ -110,11 +111,13 @@ export class Claims<T> implements ClaimMethods<T> {
     requireCallOptions(this.#on.object, options, { result: true });
     const stored = await storedResult("result", this.#definition.result, options.result);
     if ("value" in stored) return await this.#report(claimId, { is: "done", ...stored }, options);
+    if (this.#definition.result === undefined && !(await this.#keepsResult(claimId, options)))
+      return await this.#report(claimId, { is: "done" }, options);
     // A claim that is left open would expire, and another worker would repeat the work.
     const failure = failureOf(unstorableResult(stored.problem));
     const settled = await this.#report(claimId, failure, options);
     if (!settled.ok) return settled;
-    const remedy = `Fix the result or the schema. The ${this.#on.itemName} has failed, and runs again only if you retry it.`;
+    const remedy = `The attempt has failed. Fix the result or the schema before you retry the ${this.#on.itemName}.`;
     throw asIndefinite(this.#on.invalid(stored.problem, remedy));
   }
 
@@ -210,6 +213,13 @@ export class Claims<T> implements ClaimMethods<T> {
         if (!isTemporary(error)) throw error;
       },
     );
+  }
+
+  async #keepsResult(claimId: string, { signal, timeoutMs }: CallOptions): Promise<boolean> {
+    const name = `#${this.#parse(claimId).job}`;
+    const step = { do: "look", name, prefix: this.#on.prefix } as const;
+    const reply = await this.#on.step(queueSteps, step, { signal, timeoutMs });
+    return reply.is === "found" && keepsResult(reply.found.job);
   }
 
   async #report(claimId: string, outcome: Outcome, call: CallOptions = {}): Promise<Settled> {

@@ -38,11 +38,6 @@ export type Plan = is.Read<typeof planSchema>;
 /** The job that the schedule adds to a queue at each planned time. */
 export type Target = NonNullable<Plan["target"]>;
 
-/**
- * A range of past planned times to run, inclusive. The times up to `last` have been started. `to`
- * always runs, so `runNow` is the backfill of the instant `requestedAt`.
- */
-
 export type CurrentRun = NonNullable<ScheduleState["run"]>;
 
 /** An inclusive range of planned times that were skipped, and the reason. */
@@ -88,6 +83,10 @@ export const scheduleState = record(
     skipped: is.optional(skippedSchema),
     paused: is.optional(is.flag),
     resumedAt: is.optional(is.instantMs),
+    /**
+     * A range of past planned times to run, inclusive. The times up to `last` have been started.
+     * `to` always runs, so `runNow` is the backfill of the instant `requestedAt`.
+     */
     backfill: is.optional(
       is.shape({
         from: is.instantMs,

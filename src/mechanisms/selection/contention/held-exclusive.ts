@@ -62,7 +62,12 @@ export class HeldExclusive extends Held {
       });
       this.assertHeld();
       const [holder, next] = result.contenders;
-      if (holder?.key !== this.key || holder.created !== this.created) throw this.#lostError();
+      if (holder?.key !== this.key || holder.created !== this.created) {
+        const lost = this.#lostError();
+        Held.requestStop(this, lost);
+        await this.end("was lost");
+        throw lost;
+      }
       if (next !== undefined) {
         const to = describe(next.record, next.key);
         await this.end(`was handed over to ${to}`);
@@ -82,7 +87,12 @@ export class HeldExclusive extends Held {
   async #readQueue(options: CallOptions): Promise<ProcedureResult<Listing>> {
     const { prefix, etcdName } = this.#on;
     try {
-      return await runProcedure(this.#on, list, { prefix, permits: false, etcdName }, options);
+      return await runProcedure(
+        this.#on,
+        list,
+        { prefix, permits: false, etcdName, limit: 2 },
+        options,
+      );
     } catch (error) {
       if (!QuorateError.is(error) || error.outcome === "definite") throw error;
       const remedy = "The lock was not released. Try again.";
@@ -90,7 +100,7 @@ export class HeldExclusive extends Held {
     }
   }
 
-  #lostError(): Error {
+  #lostError(): QuorateError {
     const what = "is no longer held by this process";
     return fail("LOST", { object: this.#on.object, what, remedy: "Acquire it again." });
   }

@@ -368,14 +368,19 @@ export interface Listing {
 
 export const list = lockProcedure(
   "selection/contention/list@3",
-  is.shape({ prefix: is.prefix, permits: is.flag, etcdName: is.optional(is.flag) }),
+  is.shape({
+    prefix: is.prefix,
+    permits: is.flag,
+    etcdName: is.optional(is.flag),
+    limit: is.optional(is.positive),
+  }),
   (tx, args): Listing => {
     const { present } = readQueue(tx, args.prefix as Bytes);
     return {
       tokenBase: tokenBase(tx, args.etcdName),
       now: tx.now,
       permits: args.permits ? readPermits(tx, args.prefix as Bytes) : undefined,
-      contenders: present.map((kv) => ({
+      contenders: present.slice(0, args.limit).map((kv) => ({
         key: kv.key,
         created: kv.createRevision,
         record: decodeRecord(kv),

@@ -66,10 +66,37 @@ export function schemaCases(test: WorkerTest): void {
     assert.deepEqual([await run.result(), calls], [{ ok: true, results: { pay: 5n } }, 1]);
   });
 
+  test("[SAG-18] each of several failed steps can be skipped with its own result", async ({
+    a,
+  }, working) => {
+    const Bill = define.saga("parallel-skip", { ...typed, results: { pay: digits, tax: digits } });
+    const refused = { run: () => "no digits" };
+    const runs = a.saga(Bill);
+    runs.work(
+      steps(Bill)
+        .pivot("ship", { run: () => 1 })
+        .parallel({ pay: refused, tax: refused }),
+      working,
+    );
+    const run = await runs.start("1");
+    assert.equal((await run.result()).ok, false);
+    for (const step of [undefined, "ship"])
+      await assert.rejects(runs.skip(run.id, { step, result: "5" }), /step to one of: pay, tax/);
+    await runs.skip(run.id, { step: "tax", result: "2" });
+    assert.equal((await runs.get(run.id))?.state, "needs-attention");
+    await runs.skip(run.id, { result: "5" });
+    assert.deepEqual(await run.result(), { ok: true, results: { ship: 1, pay: 5n, tax: 2n } });
+  });
+
   test("[SAG-18] a schema of a result must belong to one step", async ({ a }, working) => {
     const Bill = define.saga("misspelt", typed);
     const list = steps(Bill).step("pai", { run: () => "1" });
     assert.throws(() => a.saga(Bill).work(list as never, working), /results\.pay has no step/);
+    const Waits = define.saga("waits", { results: typed.results });
+    assert.throws(
+      () => a.saga(Waits).work(steps(Waits).signal("pay") as never, working),
+      /belongs in signals/,
+    );
     assert.throws(() => a.saga("s", { ...typed, results: { tip: digits } }), /in both/);
     assert.throws(() => a.saga("s", { results: z.object({}) } as never), /a schema for each name/);
   });

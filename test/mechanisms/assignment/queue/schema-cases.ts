@@ -58,6 +58,20 @@ export function schemaCases(test: WorkerTest): void {
     }
   });
 
+  test("[QUE-61] complete ignores a result that nothing keeps, as a worker does", async ({ a }) => {
+    for (const [keepResultMs, state] of [
+      [0, undefined],
+      [HOUR_MS, "failed"],
+    ] as const) {
+      const jobs = a.queue(`kept-${keepResultMs}`, { ...policy, keepResultMs });
+      const { id } = await jobs.add(1);
+      const [job] = (await jobs.claim()).jobs;
+      const completed = jobs.complete(job?.claimId ?? "", { result: 1n });
+      await (state === undefined ? completed : assert.rejects(completed, { code: "INVALID" }));
+      assert.equal((await jobs.get(id))?.state, state);
+    }
+  });
+
   test("[QUE-62] a job that the schemas refuse can be inspected, and its result throws", async ({
     a,
     b,

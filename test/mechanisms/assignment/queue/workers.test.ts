@@ -13,6 +13,26 @@ import { checkQueue } from "./invariants.ts";
 const never = new Promise<never>(() => {});
 
 describe("queue workers", () => {
+  test("[QUE-61] a result schema that outlasts the timeout does not repeat the work", async () => {
+    for (const [schemaMs, state] of [
+      [1_500, "done"],
+      [10_000, "failed"],
+    ] as const) {
+      await using world = await virtual();
+      let [runs, finish] = [0, (): void => {}];
+      const finished = new Promise<void>((resolve) => (finish = resolve));
+      const validate = (value: unknown) => finished.then(() => ({ value }));
+      const result = { "~standard": { version: 1, vendor: "test", validate } } as const;
+      const jobs = world.q.queue("slow", { result, timeoutMs: 1_000, keepResultMs: 600_000 });
+      jobs.work(() => ++runs, { onError: () => {} });
+      const { id } = await jobs.add(1);
+      await world.clock.advance(schemaMs);
+      finish();
+      await world.clock.advance(60_000);
+      assert.deepEqual([(await jobs.get(id))?.state, runs], [state, 1]);
+    }
+  });
+
   test("[WRK-8] two workers that each refuse the other's job do not swap them for ever", async () => {
     await using world = await virtual();
     const { q, clock } = world;

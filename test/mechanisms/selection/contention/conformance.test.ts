@@ -71,6 +71,8 @@ for (const variant of variants) {
       await using held = await a.lock("deleted").acquire();
       await a.kv.delete(held.key);
       await assert.rejects(held.handover(), definite("LOST", "lock deleted"));
+      assert.equal(held.remainingMs(), 0);
+      assert.ok(QuorateError.is(held.signal.reason, "LOST"));
     });
 
     test("[SEL-39] a revoked holder waits for a successor without polling, then hands over", async ({
