@@ -21,7 +21,8 @@ export function keyspaceTime(
   return {
     now: async () => {
       const at = clock.monotonicMs();
-      if (sample === undefined || at - sample.at > REFRESH_MS)
+      // A store chooses its offset at its first write, so an offset of 0 is not final.
+      if (sample === undefined || sample.status.tokenBase === 0 || at - sample.at > REFRESH_MS)
         sample = { at, status: await keyspace.call({ kind: "status" }) };
       return sample.status.time + (clock.monotonicMs() - sample.at);
     },

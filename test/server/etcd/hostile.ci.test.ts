@@ -181,7 +181,7 @@ describe("Hostile clients", { timeout: 480_000 }, () => {
       );
       if (at % 1_000 === 0) await assertServing("a flood of resets");
     }
-    if (!socket.destroyed) await once(socket, "close");
+    if (!socket.destroyed) await new Promise((resolve) => socket.once("close", resolve));
     const last = by.framesOf(Buffer.concat(parts)).at(-1);
     assert.equal(last?.type, 7);
     if (!by.HAS_FIXED_RESET_LIMIT) {

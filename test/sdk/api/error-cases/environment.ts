@@ -1,5 +1,5 @@
 /** Error cases for settings, packages, directories, disks, clocks, addresses and internal bugs. */
-import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { createServer as createListener, type AddressInfo } from "node:net";
 import { once } from "node:events";
@@ -74,7 +74,12 @@ function rewriteFile(directory: string, name: RegExp, change: (bytes: Buffer) =>
 function copyCliWithoutPeers(fixture: Fixture): string {
   const directory = fixture.directory();
   cpSync(join(CLI, "../.."), directory, { recursive: true });
-  cpSync(join(CLI, "../../../../package.json"), join(directory, "package.json"));
+  const root = join(CLI, "../../../..");
+  const manifest = readFileSync(join(root, "package.json"), "utf8");
+  writeFileSync(join(directory, "package.json"), manifest);
+  mkdirSync(join(directory, "node_modules"), { recursive: true });
+  for (const name of Object.keys((JSON.parse(manifest) as { dependencies: object }).dependencies))
+    symlinkSync(join(root, "node_modules", name), join(directory, "node_modules", name));
   return join(directory, "cli", "main.js");
 }
 
