@@ -74,7 +74,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   A1: 1,
   A2: 1,
   A3: 1,
-  C1: 7,
+  C1: 4,
   C3: 11,
   C2: 1,
   S1: 3,
