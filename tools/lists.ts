@@ -1,5 +1,5 @@
 /**
- * Writes the modules that import one file of each primitive. They follow the order of
+ * Writes the modules that import one file of each primitive. Lists of values follow the order of
  * `src/mechanisms/descriptors.ts`. Their imports are static, so the compiler checks them and a
  * bundler follows them. This program reads only source text, so it runs while a list is broken.
  */

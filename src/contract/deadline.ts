@@ -154,6 +154,8 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
     get tokenBase() {
       return tx.tokenBase;
     },
+    writeBytesMax: tx.writeBytesMax,
+    mayRead: (key) => tx.mayRead(within(key)),
     setDeadline: (atMs, object, target, args, below = "" as Bytes) =>
       tx.setDeadline(atMs, within(object), target, args, within(below)),
     cancelDeadline: (atMs, object) => tx.cancelDeadline(atMs, within(object)),

@@ -115,7 +115,7 @@ export interface Keyspace {
    * backends and on lazily opened connections. On a lazy connection, the result is undefined if the
    * backend turns out not to use SQL.
    */
-  sql?(): Promise<SqlSupport | undefined>;
+  sql?(options?: CallOptions): Promise<SqlSupport | undefined>;
   /** True while the backend refuses every write of this client, which then runs no deadlines. */
   isReadOnly?(): boolean;
   /** True if a session that holds nothing should end, so that an idle client sends nothing. */

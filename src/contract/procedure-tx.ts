@@ -40,6 +40,10 @@ import { requireBytes } from "./validate.ts";
 export interface ReadSource {
   /** The offset that is added to a revision to form a fencing token. */
   readonly tokenBase: number;
+  /** Set if the backend accepts less than `WRITE_BYTES_MAX`. */
+  readonly writeBytesMax?: number;
+  /** Absent if every caller may read every key. */
+  mayRead?(key: Bytes): boolean;
   get(key: Bytes): KeyValue | undefined;
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[];
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[];
@@ -109,6 +113,14 @@ export class ProcedureTx implements Tx {
 
   get tokenBase(): number {
     return this.#source.tokenBase;
+  }
+
+  get writeBytesMax(): number {
+    return this.#source.writeBytesMax ?? WRITE_BYTES_MAX;
+  }
+
+  mayRead(key: Bytes): boolean {
+    return this.#source.mayRead?.(requireBytes(key, "key")) ?? true;
   }
 
   get(key: Bytes): KeyValue | undefined {

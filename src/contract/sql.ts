@@ -17,20 +17,31 @@ import type { Procedure } from "./procedure.ts";
 
 /** The features that `Keyspace.sql` returns. */
 export interface SqlSupport {
-  /** Takes part in a user's SQL transaction. Throws INVALID if `tx` is not a transaction. */
-  join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction>;
   /**
-   * Waits for the calls that were deferred with `stage`, if their transaction has committed.
-   * Concurrent callers resume in the order in which they began to wait. Throws TIMEOUT if the
-   * timeout elapses, and ABORTED if the signal aborts. Both errors are definite.
+   * Takes part in a user's SQL transaction. Throws INVALID if `tx` is not a transaction. A client that
+   * reaches the backend over HTTP lacks it.
    */
-  awaitStaged(options?: CallOptions): Promise<void>;
+  readonly join?: Join | undefined;
   /**
-   * The table that stores the highest fencing token of each guard. Backends without SQL use keys
-   * instead.
+   * Waits for the calls that committed transactions have staged for the object `of`, or else for all
+   * objects. Callers with the same `of` resume in the order in which they began to wait. Throws
+   * TIMEOUT if the timeout elapses, and ABORTED if the signal aborts. Every error is definite.
    */
-  readonly guardTable: GuardTable;
+  awaitStaged(options?: CallOptions, of?: JoinOptions): Promise<void>;
+  /** Returns the errors of the object's staged calls that were set aside, at most 100. */
+  refusals(of: JoinOptions, options?: CallOptions): Promise<readonly string[]>;
+  /**
+   * Reads keys as `JoinedTransaction.lock` does, but outside a transaction and without a lock.
+   * Returns undefined if an open transaction has locked the first key.
+   */
+  peek(of: JoinOptions, keys: readonly Bytes[], options?: CallOptions): Promise<Values | undefined>;
+  /**
+   * The table that stores the highest fencing token of each guard. Without it, guards use keys.
+   */
+  readonly guardTable?: GuardTable | undefined;
 }
+
+export type Join = (tx: unknown, options: JoinOptions) => Promise<JoinedTransaction>;
 
 type Method = (...args: never[]) => unknown;
 
@@ -70,17 +81,27 @@ export interface Settlement {
   readonly onRollback: DeferredCall;
 }
 
-/**
- * The result of claiming an idempotency key. "running" means that another call has claimed the key
- * and has no result yet.
- */
-export type OnceClaim =
-  | { readonly is: "yours" | "running" | "mismatch" }
-  | { readonly is: "done"; readonly result?: unknown };
+/** The values of some keys, in the order in which they were asked for. */
+export interface Values {
+  readonly values: readonly (Bytes | undefined)[];
+  /** The backend's time, in ms since 1970. */
+  readonly now: number;
+  /** A random id of the store. It exists before the first write. */
+  readonly storeId: string;
+  /** Set by an HTTP handler, which hides the store's id and the namespace's prefix. */
+  readonly namespaceId?: string;
+}
+
+/** A staged call that stores `value` under `key`. */
+export interface StagedWrite {
+  readonly key: Bytes;
+  readonly value: Bytes;
+  readonly call: DeferredCall;
+}
 
 /**
- * A user's transaction that the backend has joined. Each method runs one statement in it. Methods
- * throw TX_ELSEWHERE (definite) if the transaction belongs to another database.
+ * A user's transaction that the backend has joined. Each method runs one statement in it, and
+ * only `prepare` needs another connection. Methods throw TX_ELSEWHERE (definite) if the transaction belongs to another database.
  */
 export interface JoinedTransaction {
   /** Runs `call` after the commit. */
@@ -100,14 +121,23 @@ export interface JoinedTransaction {
     settle: (result: R, transactionId: string) => Settlement | undefined,
   ): Promise<R>;
   /**
-   * Claims an idempotency key until the transaction ends. Waits up to `waitMs` for another
-   * transaction that has claimed it.
+   * Reads keys of the namespace. If the transaction's snapshot is too old to show a value, the
+   * statement fails to serialize, unless `mayBeStale` is set.
    */
-  claim(key: Bytes, fingerprint: string, keepMs: number, waitMs: number): Promise<OnceClaim>;
-  /** Stores the result for an idempotency key that this transaction has claimed. */
-  finish(key: Bytes, result: unknown): Promise<void>;
-  /** Deletes the record of an idempotency key that this transaction has claimed. */
-  forget(key: Bytes): Promise<void>;
+  read(keys: readonly Bytes[], mayBeStale?: boolean): Promise<Values>;
+  /**
+   * Locks the first key until the transaction ends, and then reads. The last write that `finish` has
+   * staged under this lock counts, even if its call has not run yet. Returns undefined if another
+   * transaction keeps the lock for `waitMs`, or if this one has it and has not called `finish`.
+   */
+  lock(keys: readonly Bytes[], waitMs: number): Promise<Values | undefined>;
+  /** Ends the work under a locked key, and stages its write. */
+  finish(key: Bytes, write?: StagedWrite): Promise<void>;
+  /**
+   * Records a message id for `keepMs`. Returns false if it is already recorded. Waits for another
+   * transaction that is recording it.
+   */
+  remember(key: Bytes, keepMs: number): Promise<boolean>;
   /**
    * Locks a guard until the transaction ends, and stores `token` if it is higher than the stored
    * token. Returns the guard's resulting state.
@@ -126,7 +156,7 @@ export interface GuardState {
 export interface JoinOptions {
   /** The namespace prefix of every key. */
   readonly prefix: Bytes;
-  /** The object's name for use in messages, such as `queue emails`. */
+  /** The kind and name of the object, such as `queue emails`. */
   readonly object: string;
 }
 

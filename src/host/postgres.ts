@@ -70,15 +70,31 @@ async function loadPg() {
 /** Returns a function that connects to `url`. Errors: BACKEND_MISSING (definite). */
 export async function fromUrl(url: string): Promise<SqlConnect> {
   const { default: pg } = await loadPg();
+  const settings = {
+    connectionString: url,
+    connectionTimeoutMillis: CONNECT_MS,
+    // An idle client sends no statements, so a firewall might forget its connections.
+    keepAlive: true,
+    keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
+    fallback_application_name: "quorate",
+  };
+  return fromClients(() => new pg.Client(settings));
+}
+
+/** Connects with the settings of `pool`, but takes none of its connections. */
+export function besidePool(pool: PgPool): SqlConnect {
+  const { Client } = pool as { readonly Client?: new (settings: unknown) => OwnClient };
+  return Client === undefined ? fromPool(pool) : fromClients(() => new Client(pool.options));
+}
+
+interface OwnClient extends PgClient {
+  connect(): Promise<unknown>;
+  end(): Promise<unknown>;
+}
+
+function fromClients(create: () => OwnClient): SqlConnect {
   return async (events) => {
-    const client = new pg.Client({
-      connectionString: url,
-      connectionTimeoutMillis: CONNECT_MS,
-      // An idle client sends no statements, so a firewall might forget its connections.
-      keepAlive: true,
-      keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
-      fallback_application_name: "quorate",
-    });
+    const client = create();
     // An error may arrive in the same packet that completes the connection. Without a listener it
     // would end the process.
     client.on("error", () => {});

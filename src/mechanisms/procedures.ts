@@ -35,7 +35,6 @@ import * as dispatch from "./selection/dispatch/procedures.ts";
 import * as guard from "./selection/guard/procedures.ts";
 import * as inventory from "./selection/inventory/procedures.ts";
 import * as latch from "./selection/latch/procedures.ts";
-import * as locks from "./selection/locks/procedures.ts";
 import * as waitingRoom from "./selection/waiting-room/procedures.ts";
 import * as once from "./suppression/once/procedures.ts";
 
@@ -50,11 +49,6 @@ export const allProcedures: readonly Procedure<never, unknown>[] = [
   contention.list,
   contention.resize,
   lock.markRevoked,
-  locks.enterAll,
-  locks.extendAll,
-  locks.releaseAll,
-  locks.checkAll,
-  locks.leaveAll,
   guard.admit,
   inventory.inventorySteps,
   inventory.expire,

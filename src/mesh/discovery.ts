@@ -126,9 +126,12 @@ export class Discovery {
     const { signal } = this.#stopping;
     const repeat = async (source: Source): Promise<void> => {
       const backoff = new Backoff({ clock: member.clock, entropy: member.random }, WHILE_ALONE);
+      const isSettled = (): boolean =>
+        member.view().members.length > 1 && source.problem === undefined;
       for (;;) {
-        const isSettled = member.view().members.length > 1 && source.problem === undefined;
-        await sleep(member.clock, isSettled ? REFRESH_MS : backoff.nextMs(), signal);
+        let pauses = isSettled() ? REFRESH_MS / WHILE_ALONE.maxMs : 0;
+        if (pauses === 0) await backoff.pause(signal);
+        while (pauses-- > 0 && isSettled()) await sleep(member.clock, WHILE_ALONE.maxMs, signal);
         if (signal.aborted) return;
         await this.#refresh(source);
       }

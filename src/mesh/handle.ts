@@ -1,6 +1,7 @@
 /** Implements `Mesh` on a local member: checks the arguments, and converts payloads to bytes. */
 import { must } from "../base/assert.ts";
 import { fail } from "../base/errors.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 import {
   requireCallback,
   requireCallOptions,
@@ -37,6 +38,7 @@ import { HEARTBEAT, type MeshMonitor, monitor } from "./monitor.ts";
 import { encode } from "./codec.ts";
 import type { DropReason } from "./net/wire.ts";
 import { type HasPeers, PEERS } from "./peers.ts";
+import { type MeshLeft, resultOfLeave, startReplication } from "./replication.ts";
 import { InvalidPayload } from "./requests.ts";
 import { subscribe } from "./subscribe.ts";
 
@@ -61,11 +63,17 @@ class MeshHandle implements Omit<Mesh, typeof PEERS> {
   readonly #member: LocalMember;
   readonly #discovery: Discovery;
   #ring: { view: MeshView; placement: ReplicaPlacement } | undefined;
+  #left: MeshLeft = { ok: true };
 
   constructor(member: LocalMember, discovery: Discovery) {
     this.name = member.mesh;
     this.#member = member;
     this.#discovery = discovery;
+    const replication = startReplication(member);
+    onAbort(member.signal, () => {
+      this.#left = resultOfLeave(replication);
+      if (!this.#left.ok) member.warn(this.#left.why);
+    });
     member.serve(HEARTBEAT, () => new Uint8Array(0));
     member.serve(EXPLAIN, () => encode(explanationCodec, this.explain()));
     member.wire.onDrop = (reason, count) => {
@@ -228,11 +236,12 @@ class MeshHandle implements Omit<Mesh, typeof PEERS> {
     };
   }
 
-  leave(): Promise<void> {
-    return this.#member.leave();
+  async leave(): Promise<MeshLeft> {
+    await this.#member.leave();
+    return this.#left;
   }
   [Symbol.asyncDispose](): Promise<void> {
-    return this.leave();
+    return this.#member.leave();
   }
 
   /** Returns the member. Throws CLOSED or LOST if it has ended. */

@@ -11,6 +11,7 @@ import type { MeshView } from "./member.ts";
 import type { Broadcast } from "./swim/messages.ts";
 
 export type BroadcastListener = (body: Uint8Array, from: string) => void;
+type Step = "first" | "last";
 
 export class Listeners {
   readonly #ofViews = new Set<{ readonly call: (view: MeshView) => void }>();
@@ -18,8 +19,7 @@ export class Listeners {
     readonly service: string;
     readonly call: BroadcastListener;
   }>();
-  readonly #ofLeave = new Set<{ readonly call: () => Promise<void> }>();
-  readonly #ofClose = new Set<{ readonly call: () => Promise<void> }>();
+  readonly #ofLeave = new Set<{ readonly step: Step; readonly call: () => Promise<void> }>();
   readonly #failed: (error: unknown) => void;
 
   /** `failed` gets what a listener throws, and `Malformed` for a broadcast that cannot be read. */
@@ -33,11 +33,8 @@ export class Listeners {
   onBroadcast(service: string, call: BroadcastListener): Cancel {
     return add(this.#ofBroadcasts, { service, call });
   }
-  beforeLeave(call: () => Promise<void>): Cancel {
-    return add(this.#ofLeave, { call });
-  }
-  beforeClose(call: () => Promise<void>): Cancel {
-    return add(this.#ofClose, { call });
+  onLeave(step: Step, call: () => Promise<void>): Cancel {
+    return add(this.#ofLeave, { step, call });
   }
 
   /** Reads the view anew for each listener, because an earlier one may have changed it. */
@@ -53,10 +50,9 @@ export class Listeners {
     });
   }
   /** Starts the work of each service for one step of a leave. No promise rejects. */
-  leaving(step: "first" | "last"): Promise<void>[] {
-    return [...(step === "first" ? this.#ofLeave : this.#ofClose)].map(({ call }) =>
-      (async () => await call())().catch(this.#failed),
-    );
+  leaving(step: Step): Promise<void>[] {
+    const due = [...this.#ofLeave].filter((each) => each.step === step);
+    return due.map(({ call }) => (async () => await call())().catch(this.#failed));
   }
 
   #safely(call: () => void): void {

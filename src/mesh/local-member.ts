@@ -35,7 +35,7 @@ import { Views } from "./views.ts";
 const BODY_BYTES_MAX = 1_250;
 /** The largest service name plus body of a broadcast. It has to fit into one packet. */
 const BROADCAST_BYTES_MAX = 1_024;
-/** The time limit of each of the two steps of a leave. */
+/** The time limit of each of the three steps of a leave. */
 const LEAVE_STEP_MS = 2_000;
 
 export interface LocalMemberOptions extends Environment {
@@ -116,10 +116,10 @@ export class LocalMember implements Peers {
     return this.#listeners.onBroadcast(service, call);
   }
   beforeLeave(call: () => Promise<void>): Cancel {
-    return this.#listeners.beforeLeave(call);
+    return this.#listeners.onLeave("first", call);
   }
   beforeClose(call: () => Promise<void>): Cancel {
-    return this.#listeners.beforeClose(call);
+    return this.#listeners.onLeave("last", call);
   }
   serve(service: string, answer: Service): Cancel {
     return this.services.serve(service, answer);

@@ -9,6 +9,7 @@ import type { MeshExplanation } from "./explanation.ts";
 import type { MeshMember, MeshView } from "./member.ts";
 import type { MeshMonitor } from "./monitor.ts";
 import type { HasPeers } from "./peers.ts";
+import type { MeshLeft } from "./replication.ts";
 
 /** A topic of broadcasts, with the schema of their payload. A name alone has no schema. */
 export interface MeshTopic<In = unknown, Out = In> {
@@ -123,7 +124,9 @@ export interface Mesh extends HasPeers, AsyncDisposable {
   watch(options?: MeshLoopOptions): AsyncGenerator<MeshExplanation, void>;
   /**
    * Tells the others, gives running handlers 2 s to finish, and releases the port and all timers.
-   * Disposal does the same. Takes at most about 5 s. Idempotent, and never throws.
+   * Disposal does the same. Takes at most about 7 s. Idempotent, and never throws. The result names
+   * the replicated objects that neither a snapshot nor a member that stays is known to have.
+   * Cost: with replicated objects, at least 1 round trip to another member.
    */
-  leave(): Promise<void>;
+  leave(): Promise<MeshLeft>;
 }

@@ -25,6 +25,7 @@ export interface Peers extends Environment {
   /** Aborts when this member has left. */
   readonly signal: AbortSignal;
   view(): MeshView;
+  member(name: string): MeshMember | undefined;
   /** Calls `listener` after each change of the view. */
   onView(listener: (view: MeshView) => void): Cancel;
   /**

@@ -5,12 +5,19 @@
 import { fail } from "../base/errors.ts";
 import { ID_LENGTH_MAX } from "../mechanisms/kit/arguments.ts";
 import { nameText, type Name } from "../mechanisms/kit/name.ts";
+import type { Refused } from "../mechanisms/kit/object.ts";
 import { invalid } from "../structures/arguments.ts";
 import type { Snapshots } from "./objects/snapshots.ts";
 import { ObjectTable } from "./objects/table.ts";
 import type { ObjectKey } from "./objects/object-key.ts";
 import { PEERS, type HasPeers, type Peers } from "./peers.ts";
 import { PresenceTable } from "./presence/table.ts";
+import { listed } from "./view-log.ts";
+
+/** The result of a leave. `objects` has the type and name of each, such as `pnCounter likes`. */
+export type MeshLeft =
+  | { readonly ok: true }
+  | (Refused<"not-handed-over"> & { readonly objects: readonly string[] });
 
 export interface Replication {
   readonly peers: Peers;
@@ -30,6 +37,15 @@ export function startReplication(peers: Peers): Replication {
     snapshots: new Map(),
     presence: new PresenceTable(peers),
   });
+}
+
+/** Says which objects of a member that has ended may have writes that nobody else has. */
+export function resultOfLeave({ objects: table, snapshots }: Replication): MeshLeft {
+  const keys = table.replicator.isHandedOver ? [] : table.tree.list("").map(({ key }) => key);
+  const objects = keys.filter((key) => snapshots.get(key as ObjectKey)?.isSaved !== true).sort();
+  if (objects.length === 0) return { ok: true };
+  const why = `has left without a hand-over or a snapshot, so writes may be lost: ${listed(objects)}`;
+  return { ok: false, reason: "not-handed-over", why, objects };
 }
 
 export function replicationOf(object: string, on: HasPeers): Replication {

@@ -57,3 +57,13 @@ export function subscribe<T, Out = T>(
   };
   return generator;
 }
+
+/** Returns a `read` for `subscribe` that skips a value that equals the one before it as JSON. */
+export function ifChanged<T>(read: () => T): () => T[] {
+  let previous: string | undefined;
+  return () => {
+    const [value, before] = [read(), previous];
+    previous = JSON.stringify(value) ?? "";
+    return previous === before ? [] : [value];
+  };
+}

@@ -3,6 +3,7 @@
  *
  * Invariant: one batch of changes makes at most two lines, however many members it affects.
  */
+import { trim } from "./swim/core.ts";
 import type { Report } from "./swim/messages.ts";
 import type { Views } from "./views.ts";
 
@@ -21,11 +22,8 @@ export class ViewLog {
       if (state === "alive" && this.#missing.delete(name)) returned.push(name);
       if (state !== "dead" || views.member(name) === undefined) continue;
       this.#missing.add(name);
+      trim(this.#missing, REMEMBERED_MAX);
       removed.push(name);
-    }
-    for (const oldest of this.#missing) {
-      if (this.#missing.size <= REMEMBERED_MAX) break;
-      this.#missing.delete(oldest);
     }
     const lines: string[] = [];
     if (removed.length > 0) lines.push(`has removed ${listed(removed)}, which stopped answering`);
@@ -34,7 +32,7 @@ export class ViewLog {
   }
 }
 
-function listed(names: readonly string[]): string {
+export function listed(names: readonly string[]): string {
   const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : "";
   return `${names.slice(0, NAMED_MAX).join(", ")}${more}`;
 }

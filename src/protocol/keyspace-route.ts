@@ -30,8 +30,11 @@ export async function serveKeyspace(exchange: Exchange): Promise<Response> {
       remedy: "Use credentials that may write, or the routes of the protocol.",
     });
   const message = parse(await exchange.json());
-  const { guarantee } = grant.commitment.keyspace;
-  if (message.kind === "hello") return respond({ kind: "hello", guarantee });
+  if (message.kind === "hello") {
+    const { keyspace } = grant.commitment;
+    const hasSql = (await keyspace.sql?.()) !== undefined;
+    return respond({ kind: "hello", guarantee: keyspace.guarantee, hasSql });
+  }
   if (message.kind === "watch") return stream(exchange, message);
   const { request } = message;
   const { signal, stop } = exchange.untilGone();

@@ -2,6 +2,7 @@
 import type { Guarantee } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
+import type { Join } from "../contract/sql.ts";
 
 export interface Backend {
   /** The backend's URL, for use in messages. */
@@ -25,4 +26,19 @@ export interface Backend {
     logger?: CommitmentLayer["logger"],
     identity?: CommitmentLayer["identity"],
   ): Promise<Keyspace>;
+  /**
+   * Set if the backend has SQL. Returns the `join` for the time in which `lazy` is still opening.
+   * Transactions may hold the connections that it needs for that.
+   * @internal
+   */
+  readonly joinEarly?: JoinEarly | undefined;
+  /**
+   * True if only the open backend knows whether it has SQL.
+   * @internal
+   */
+  readonly mayHaveSql?: boolean;
 }
+
+export type JoinEarly = (
+  lazy: Pick<Keyspace, "label" | "run"> & { ready(): Promise<void> },
+) => Join;

@@ -7,7 +7,10 @@
  *   heartbeat counts as a call.
  * - I2 The first calls after a pause wait until overdue work is done, so that they do not see a
  *   lock that has expired. They wait for at most `CATCH_UP_MS`, and at most half of their timeout.
+ * - I3 No work inherits the async context of a caller. The loops that send calls are shared, and
+ *   under load they never end.
  */
+import { must } from "../base/assert.ts";
 import { sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { findInvalidCallOption } from "../contract/call-options.ts";
@@ -16,6 +19,7 @@ import type { CommitmentLayer } from "../contract/layer.ts";
 import type { SqlSupport } from "../contract/sql.ts";
 import { hostClock, idleClock } from "../host/clock.ts";
 import { pollDeadlines } from "./deadline-poller.ts";
+import { platform } from "./platform.ts";
 
 const IDLE_MS = 5_000;
 const CATCH_UP_MS = 1_000;
@@ -34,9 +38,15 @@ export async function withBackgroundWork(
     const support = await keyspace.sql?.();
     return (
       support && {
-        guardTable: support.guardTable,
-        join: (tx, options) => activity.call(undefined, () => support.join(tx, options)),
-        awaitStaged: (options) => activity.call(options, (left) => support.awaitStaged(left)),
+        ...support,
+        join: (tx, options) => {
+          // Overdue work needs a connection, so a call inside a transaction must not wait for it.
+          activity.begin()();
+          return must(support.join, "a way to join")(tx, options);
+        },
+        peek: (of, keys, options) => activity.call(options, (left) => support.peek(of, keys, left)),
+        awaitStaged: (options, of) =>
+          activity.call(options, (left) => support.awaitStaged(left, of)),
       }
     );
   };
@@ -51,7 +61,11 @@ export async function withBackgroundWork(
     run: (procedure, args, options) =>
       activity.call(options, (left) => keyspace.run(procedure, args, left)),
     watch: (request, options) =>
-      untilEnded(keyspace.watch(request, options), options?.signal, activity.begin()),
+      untilEnded(
+        platform.detached(() => keyspace.watch(request, options)),
+        options?.signal,
+        activity.begin(),
+      ),
     ...(keyspace.sql !== undefined && { sql }),
     observe: (listener) => keyspace.observe(listener),
     connectionError: () => keyspace.connectionError?.(),
@@ -80,8 +94,8 @@ class Activity {
     // A process that was frozen can make a call before its timer notices the pause.
     const wasPaused = this.#open === 0 && hostClock.monotonicMs() - this.#lastEndedAt >= IDLE_MS;
     this.#open++;
-    if (this.#isIdle) void this.#runUntilIdle();
-    else if (wasPaused) void this.#doOverdueWork();
+    if (this.#isIdle) void platform.detached(() => this.#runUntilIdle());
+    else if (wasPaused) void platform.detached(() => this.#doOverdueWork());
     let hasEnded = false;
     return () => {
       if (!hasEnded) this.#open--;
@@ -98,7 +112,8 @@ class Activity {
     const end = this.begin();
     try {
       const canSend = this.#caughtUp.signal.aborted || findInvalidCallOption(options) !== undefined;
-      return await send(canSend ? options : await this.#catchUp(options));
+      const left = canSend ? options : await this.#catchUp(options);
+      return await platform.detached(() => send(left));
     } finally {
       end();
     }

@@ -136,7 +136,7 @@ function resolve(args: ConnectArgs): { backend: Backend; options: ConnectOptions
 
 async function connectTo(...args: ConnectArgs): Promise<Quorate> {
   const { backend, options } = resolve(args);
-  const keyspace = await openChecked(backend, options);
+  const keyspace = await platform.detached(() => openChecked(backend, options));
   return installListeners(new Quorate(keyspace, quorateOptions(options)), options);
 }
 
@@ -180,8 +180,12 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
   const keyspace = lazyKeyspace(
     backend.label,
     ASSUMED_GUARANTEE,
-    open,
-    platform.endsWorkWithRequest,
+    (signal) => platform.detached(() => open(signal)),
+    {
+      spansRequests: platform.endsWorkWithRequest,
+      joinEarly: backend.joinEarly,
+      mayHaveSql: backend.mayHaveSql,
+    },
   );
   const made = installListeners(new LazyQuorate(keyspace, quorateOptions(options)), options);
   connections.set(name, made);
@@ -226,6 +230,7 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
   return {
     identity: platform.identity(options.service),
     sessionTtlMs: options.sessionTtlMs ?? SESSION_TTL_MS,
+    detached: platform.detached,
     accept: options.accept,
     logger: options.logger,
     standardError: console,

@@ -35,6 +35,8 @@ export interface LayerOptions {
   readonly standardError?: CommitmentLayer["logger"];
   readonly channels?: CommitmentLayer["channels"];
   readonly tracer?: CommitmentLayer["tracer"];
+  /** Starts the session's heartbeat. See `Platform.detached`. */
+  readonly detached?: (<T>(start: () => T) => T) | undefined;
 }
 
 /** A commitment layer with the lifecycle methods that its connection needs. */
@@ -58,7 +60,7 @@ const NAMES_MAX = 10;
 const ALIVE_MS = 0x7fff_ffff;
 
 export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): OwnedLayer {
-  const { clock = hostClock, entropy = hostEntropy } = options;
+  const { clock = hostClock, entropy = hostEntropy, detached = (start) => start() } = options;
   const logger = safeLogger(options.logger);
   const closing = new AbortController();
   let sessionUsedAt = 0;
@@ -89,11 +91,11 @@ export function commitmentLayer(keyspace: Keyspace, options: LayerOptions): Owne
       if (current !== undefined && !current.signal.aborted) return current;
       const leftMs = until - clock.monotonicMs();
       if (leftMs <= 0) throw sessionTimeoutError(keyspace, timeoutMs);
-      opening ??= openSession(keyspace, clock, { ttlMs: options.sessionTtlMs, entropy })
-        .then(adoptSession)
-        .finally(() => {
-          opening = undefined;
-        });
+      opening ??= detached(() =>
+        openSession(keyspace, clock, { ttlMs: options.sessionTtlMs, entropy }).then(adoptSession),
+      ).finally(() => {
+        opening = undefined;
+      });
       // Avoid an unhandled rejection if all callers have stopped waiting.
       opening.catch(() => {});
       const opened = await waitForShared(opening, clock, signal, leftMs);

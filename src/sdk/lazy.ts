@@ -3,11 +3,14 @@
  * fails, the next call tries again. The next call also reopens a backend that has stopped, for
  * example because its disk was full.
  */
+import { must } from "../base/assert.ts";
 import { fail } from "../base/errors.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import type { Guarantee } from "../contract/guarantee.ts";
 import type { CallOptions, Keyspace, Watch, WatchBatch, WireState } from "../contract/keyspace.ts";
+import type { GuardTable, Join, SqlSupport } from "../contract/sql.ts";
 import { hostClock } from "../host/clock.ts";
+import type { JoinEarly } from "./backend.ts";
 
 /**
  * A keyspace that opens its backend on demand. Until then, its `guarantee` is an assumption rather
@@ -18,12 +21,18 @@ export interface LazyKeyspace extends Keyspace {
   ready(): Promise<void>;
 }
 
-/** With `spansRequests`, calls do not wait for each other. Each opens the backend until one has. */
+interface LazyOptions {
+  /** If true, calls do not wait for each other. Each opens the backend until one has. */
+  readonly spansRequests?: boolean;
+  readonly joinEarly?: JoinEarly | undefined;
+  readonly mayHaveSql?: boolean | undefined;
+}
+
 export function lazyKeyspace(
   label: string,
   assumed: Guarantee,
   open: (signal?: AbortSignal) => Promise<Keyspace>,
-  spansRequests = false,
+  { spansRequests = false, joinEarly, mayHaveSql }: LazyOptions = {},
 ): LazyKeyspace {
   let opening: Promise<Keyspace> | undefined;
   let opened: Keyspace | undefined;
@@ -54,19 +63,11 @@ export function lazyKeyspace(
     });
     return opening;
   };
-  /** Runs `use` when the backend is open. The wait counts toward the call's limits. */
-  const whenOpen = async <O extends CallOptions, T>(
-    options: O | undefined,
-    use: (keyspace: Keyspace, options: O | undefined) => Promise<T>,
-  ): Promise<T> => {
-    if (opened !== undefined || options === undefined) return use(await get(options), options);
-    const beganMs = hostClock.monotonicMs();
-    const keyspace = await withinLimits(get(options), label, options);
-    if (options.timeoutMs === undefined) return use(keyspace, options);
-    const leftMs = Math.ceil(options.timeoutMs - (hostClock.monotonicMs() - beganMs));
-    return use(keyspace, { ...options, timeoutMs: Math.max(1, leftMs) });
-  };
-  return {
+  const whenOpen: WhenOpen = async (options, use) =>
+    opened !== undefined || options === undefined
+      ? use(await get(options), options)
+      : useWhenOpen(get(options), label, options, use);
+  const lazy: LazyKeyspace = {
     get guarantee() {
       return opened?.guarantee ?? assumed;
     },
@@ -80,7 +81,10 @@ export function lazyKeyspace(
     call: (request, options) => whenOpen(options, (each, left) => each.call(request, left)),
     run: (procedure, args, options) =>
       whenOpen(options, (each, left) => each.run(procedure, args, left)),
-    sql: async () => (await get()).sql?.(),
+    ...(joinEarly && { sql: () => opened?.sql?.() ?? Promise.resolve(early) }),
+    ...(mayHaveSql === true && {
+      sql: (options) => whenOpen(options, async (each) => await each.sql?.()),
+    }),
     watch: (request, options) =>
       opened?.watch(request, options) ??
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
@@ -93,6 +97,63 @@ export function lazyKeyspace(
       isClosed = true;
       const keyspace = (await opening?.catch(() => undefined)) ?? opened;
       await keyspace?.close();
+    },
+  };
+  const early =
+    joinEarly &&
+    deferSql(
+      whenOpen,
+      earlyJoin(lazy, joinEarly, () => isClosed),
+    );
+  return lazy;
+}
+
+type Use<O, T> = (keyspace: Keyspace, options: O | undefined) => Promise<T>;
+type WhenOpen = <O extends CallOptions, T>(options: O | undefined, use: Use<O, T>) => Promise<T>;
+
+/** Runs `use` when the backend is open. The wait counts toward the call's limits. */
+async function useWhenOpen<O extends CallOptions, T>(
+  opening: Promise<Keyspace>,
+  label: string,
+  options: O,
+  use: Use<O, T>,
+): Promise<T> {
+  const beganMs = hostClock.monotonicMs();
+  const keyspace = await withinLimits(opening, label, options);
+  if (options.timeoutMs === undefined) return use(keyspace, options);
+  const leftMs = Math.ceil(options.timeoutMs - (hostClock.monotonicMs() - beganMs));
+  return use(keyspace, { ...options, timeoutMs: Math.max(1, leftMs) });
+}
+
+/** Returns a `join` that starts to open the backend, and does not wait for it. */
+function earlyJoin(lazy: LazyKeyspace, create: JoinEarly, isClosed: () => boolean): Join {
+  let join: Join | undefined;
+  return (tx, options) => {
+    if (isClosed()) return Promise.reject(closedError(lazy.label));
+    // The open connection runs the staged calls. If it cannot open, the next call tries again.
+    lazy.ready().catch(() => {});
+    return (join ??= create(lazy))(tx, options);
+  };
+}
+
+/** Returns the SQL features of a keyspace that is not open yet. All but `join` wait until it is. */
+function deferSql(whenOpen: WhenOpen, join: Join): SqlSupport {
+  const use = <T>(
+    options: CallOptions | undefined,
+    send: (sql: SqlSupport, left: CallOptions | undefined) => Promise<T>,
+  ): Promise<T> =>
+    whenOpen(options, async (each, left) => await send(must(await each.sql?.(), "SQL"), left));
+  const guardsOf = (sql: SqlSupport): GuardTable => must(sql.guardTable, "a table of guards");
+  return {
+    join,
+    awaitStaged: (options, of) => use(options, (sql, left) => sql.awaitStaged(left, of)),
+    refusals: (of, options) => use(options, (sql, left) => sql.refusals(of, left)),
+    peek: (of, keys, options) => use(options, (sql, left) => sql.peek(of, keys, left)),
+    guardTable: {
+      last: (key, options) => use(options, (sql, left) => guardsOf(sql).last(key, left)),
+      raise: (key, given, options) =>
+        use(options, (sql, left) => guardsOf(sql).raise(key, given, left)),
+      clear: (key, options) => use(options, (sql, left) => guardsOf(sql).clear(key, left)),
     },
   };
 }

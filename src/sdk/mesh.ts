@@ -5,6 +5,7 @@ export type { InspectMeshOptions, MeshOptions } from "./start-mesh.ts";
 export type { Mesh, MeshBroadcast, MeshLoopOptions } from "../mesh/mesh.ts";
 export type { MeshRequest, MeshRequestContext, MeshTopic } from "../mesh/mesh.ts";
 export type { MeshKey } from "../mesh/arguments.ts";
+export type { MeshLeft } from "../mesh/replication.ts";
 export type { MeshJoined, MeshRegistry } from "../mesh/discovery.ts";
 export type { MeshExplanation } from "../mesh/explanation.ts";
 export type { LinkState, MeshMonitor } from "../mesh/monitor.ts";

@@ -6,6 +6,7 @@ import type { Platform } from "./platform.ts";
 
 export const platform: Platform = {
   endsWorkWithRequest: true,
+  detached: (start) => start(),
   defaultUrl: () => (globalThis as Partial<typeof globalThis>).process?.env["QUORATE_URL"],
   identity: (service = "worker") => ({ service, host: "edge", pid: 0 }),
   backendOf: (url, options) => {
@@ -15,6 +16,7 @@ export const platform: Platform = {
       return {
         label,
         foreign: false,
+        mayHaveSql: true,
         open: (signal) => openOverHttp(url, options, Infinity, signal),
       };
     throw fail("CONFIG", {

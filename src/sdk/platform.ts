@@ -1,6 +1,8 @@
 /** What `connect` needs from Node. The edge bundle has `platform.edge.ts` in place of this file. */
+import { AsyncLocalStorage } from "node:async_hooks";
 import { constants, hostname } from "node:os";
 import { resolve } from "node:path";
+import { must } from "../base/assert.ts";
 import { fail } from "../base/errors.ts";
 import type { Network } from "../base/ports/network.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
@@ -18,6 +20,11 @@ import { safeLogger } from "./user-code.ts";
 export interface Platform {
   /** True if timers and I/O may end with the request that started them, as in workerd. */
   readonly endsWorkWithRequest: boolean;
+  /**
+   * Calls `start` outside the async context of the caller. Shared, long-lived work must start so.
+   * Otherwise a tracer counts all of it toward the request that needed it first.
+   */
+  readonly detached: <T>(start: () => T) => T;
   /** Returns the value of QUORATE_URL. */
   defaultUrl(): string | undefined;
   identity(service: string | undefined): Identity;
@@ -33,6 +40,7 @@ const HTTP_CALLS_MAX = 64;
 
 export const platform: Platform = {
   endsWorkWithRequest: false,
+  detached: AsyncLocalStorage.snapshot(),
   defaultUrl: () => process.env["QUORATE_URL"],
   identity: (service = programName()) => ({ service, host: hostname(), pid: process.pid }),
   backendOf,
@@ -69,9 +77,12 @@ function backendOf(url: string, options: ConnectOptions): Backend {
       return native((signal) => openOverWire(url, options, signal));
     case "http://":
     case "https://":
-      return native(async (signal) =>
-        (await import("./http-backend.ts")).openOverHttp(url, options, HTTP_CALLS_MAX, signal),
-      );
+      return {
+        mayHaveSql: true,
+        ...native(async (signal) =>
+          (await import("./http-backend.ts")).openOverHttp(url, options, HTTP_CALLS_MAX, signal),
+        ),
+      };
     case "etcd://":
       return {
         label: redactUrl(url),
@@ -91,6 +102,12 @@ function backendOf(url: string, options: ConnectOptions): Backend {
         label: redactUrl(url),
         foreign: true,
         open: async (...args) => (await import("./postgres.ts")).postgres({ url }).open(...args),
+        joinEarly: (lazy) => {
+          const join = import("./postgres.ts").then(({ postgres }) =>
+            postgres({ url }).joinEarly?.(lazy),
+          );
+          return async (...args) => await must(await join, "PostgreSQL has SQL")(...args);
+        },
       };
     case "redis://":
     case "rediss://":

@@ -1,5 +1,6 @@
 /** Creates the PostgreSQL backend, for `quorate/postgres` and the CLI. */
 import type { RolePolicy } from "../backends/executor/role.ts";
+import type { SqlConnect } from "../base/ports/sql.ts";
 import { procedureSet } from "../contract/procedure.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
@@ -15,11 +16,22 @@ export function postgresBackend(
   createsSchema: boolean,
   policy: RolePolicy,
 ): Backend {
-  const { label, id, schema, driver } = postgresTarget(options);
+  const { label, id, schema, database, driver } = postgresTarget(options);
   return {
     label,
     id,
     foreign: true,
+    joinEarly: (keyspace) => {
+      const connect: SqlConnect = async (events) =>
+        await (
+          await driver("outside the pool")
+        )(events);
+      const given = { keyspace, connect, database, schema, createsSchema };
+      const join = import("../backends/postgres/transactions/early.ts").then(({ earlyJoin }) =>
+        earlyJoin({ ...given, clock: hostClock, entropy: hostEntropy }),
+      );
+      return async (...args) => await (await join)(...args);
+    },
     open: async (signal, logger, identity) => {
       const [connect, { openPostgres }, { allProcedures }, { pollerProcedures }] =
         await Promise.all([

@@ -1,7 +1,7 @@
 /** Validates the options of `postgres()`. Does no I/O. */
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions, formatValue } from "../contract/call-options.ts";
-import { fromPool, fromUrl, type PgPool } from "../host/postgres.ts";
+import { besidePool, fromPool, fromUrl, type PgPool } from "../host/postgres.ts";
 import type { SqlConnect } from "../base/ports/sql.ts";
 import { hostSha256 } from "../host/digest.ts";
 import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
@@ -25,8 +25,10 @@ export interface PostgresTarget {
   /** See `Backend.id`. */
   readonly id: string;
   readonly schema: string;
+  /** The name of the database, or "" if the options do not give it. */
+  readonly database: string;
   /** Loads the driver. */
-  readonly driver: () => Promise<SqlConnect>;
+  readonly driver: (where?: "outside the pool") => Promise<SqlConnect>;
 }
 
 const OBJECT = "backend postgres";
@@ -55,7 +57,8 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
     throw fail("CONFIG", { object: OBJECT, what, remedy });
   }
   const schema = schemaName(options.schema);
-  const driver = (): Promise<SqlConnect> => Promise.resolve(fromPool(pool));
+  const driver: PostgresTarget["driver"] = (where) =>
+    Promise.resolve(where === undefined ? fromPool(pool) : besidePool(pool));
   const { user } = (pool.options ?? {}) as { readonly user?: unknown };
   return { ...namesOf(urlOf(pool), schema, user), schema, driver };
 }
@@ -80,9 +83,10 @@ function namesOf(
   url: string,
   schema: string,
   user: unknown = "",
-): Pick<PostgresTarget, "label" | "id"> {
+): Pick<PostgresTarget, "label" | "id" | "database"> {
   const label = redactUrl(url) + (schema === "quorate" ? "" : `?quorate_schema=${schema}`);
-  return { label, id: fingerprint([url, schema, user], hostSha256) };
+  const database = /^[a-z]+:\/\/[^/]*\/([^?]*)/.exec(url)?.[1] ?? "";
+  return { label, database, id: fingerprint([url, schema, user], hostSha256) };
 }
 
 function urlOf({ options = {} }: PgPool): string {

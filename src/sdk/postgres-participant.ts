@@ -36,7 +36,8 @@ export interface Pool<Client> {
 
 /**
  * Runs statements on `client`, which is inside a transaction. It must not end that transaction or
- * release the client. A COMMIT fails. To refuse, throw.
+ * release the client. A COMMIT fails. To refuse, throw. The first statement may set the isolation
+ * level, which costs one more round trip.
  */
 export type PostgresWork<Client> = (client: Client) => unknown;
 
@@ -50,6 +51,8 @@ const BUSY_RETRY_MS = 20;
 /** COMMIT evaluates a held cursor. This one then fails, so the transaction rolls back instead. */
 const FORBID_COMMIT = `declare quorate_guard cursor with hold for
   select current_setting('the work of a two-phase transaction must not commit')`;
+const SETS_ISOLATION =
+  /^\s*(?:set\s+(?:local\s+)?transaction|start\s+transaction|begin)\b[^;]*?\b(isolation\s+level\s+(?:serializable|repeatable\s+read|read\s+(?:un)?committed))/i;
 
 /**
  * Returns a participant for `q.twoPhase` that works on the database of `pool`, a `pg.Pool`. The
@@ -107,9 +110,16 @@ async function prepare(
   { timeoutMs }: ParticipantCall,
 ): Promise<void> {
   const limitMs = Math.ceil(timeoutMs);
-  await client.query(`begin; set local statement_timeout = ${limitMs};
-    set local idle_in_transaction_session_timeout = ${limitMs}; ${FORBID_COMMIT}`);
-  await lend(client, work);
+  const setUp = `set local statement_timeout = ${limitMs};
+    set local idle_in_transaction_session_timeout = ${limitMs}; ${FORBID_COMMIT}`;
+  await client.query(`begin; ${setUp}`);
+  await lend(client, work, (first) => {
+    // The cursor counts as a query, so the level can change only in a new transaction.
+    const [, level] = SETS_ISOLATION.exec(first) ?? [];
+    if (level === undefined) return;
+    // `pg` sends statements in order. If this one fails, so do the later ones.
+    client.query(`rollback and chain; set transaction ${level}; ${setUp}`).catch(() => {});
+  });
   // PREPARE alone reports no error after a failed statement, or outside a transaction. CLOSE does.
   await client
     .query(`close quorate_guard; prepare transaction ${literal(id)}`)
@@ -120,12 +130,23 @@ async function prepare(
  * Calls `work` with a client that refuses statements once `work` has ended. A statement that it has
  * not awaited would otherwise run outside the transaction, and commit by itself.
  */
-async function lend(client: PooledClient, work: PostgresWork<PooledClient>): Promise<void> {
-  let hasEnded = false;
-  const query = (...given: Parameters<PooledClient["query"]>): ReturnType<PooledClient["query"]> =>
-    hasEnded
-      ? Promise.reject(invalid("was used after its work had ended", "Await every statement."))
-      : client.query(...given);
+async function lend(
+  client: PooledClient,
+  work: PostgresWork<PooledClient>,
+  beforeFirst: (statement: string) => void,
+): Promise<void> {
+  let [hasBegun, hasEnded] = [false, false];
+  const query = (
+    ...given: Parameters<PooledClient["query"]>
+  ): ReturnType<PooledClient["query"]> => {
+    if (hasEnded)
+      return Promise.reject(invalid("was used after its work had ended", "Await every statement."));
+    // `pg` also takes an object with the statement in `text`.
+    const [statement] = given as readonly (string | { readonly text?: string } | undefined)[];
+    if (!hasBegun) beforeFirst(typeof statement === "string" ? statement : (statement?.text ?? ""));
+    hasBegun = true;
+    return client.query(...given);
+  };
   const get = (target: PooledClient, name: keyof PooledClient): unknown =>
     name === "query" ? query : target[name];
   try {

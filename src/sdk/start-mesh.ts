@@ -23,7 +23,6 @@ import { LocalMember } from "../mesh/local-member.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import { Outbound } from "../mesh/net/outbound.ts";
 import { Wire } from "../mesh/net/wire.ts";
-import { startReplication } from "../mesh/replication.ts";
 import { awaitAnswer } from "../mesh/requests.ts";
 import {
   formatHostPort,
@@ -120,7 +119,6 @@ export async function mesh(meshName: string, options: MeshOptions = {}): Promise
     throw error;
   }
   allowManyListeners(member.signal);
-  startReplication(member);
   const discovery = new Discovery(member, { seeds, registry, isLoopbackOnly });
   const handle = meshHandle(member, discovery);
   await discovery.start();

@@ -50,9 +50,11 @@ import { Member, type MemberContext } from "./cluster/member.ts";
 import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { Http2Connection } from "./http/http2-connection.ts";
+import { refuseHttp2 } from "./http/http2-refusal.ts";
 import { HttpRouter } from "./http/router.ts";
 import { type Caller, isReady, type PageSource } from "./http/status-pages.ts";
 import { leaderChangeCounter, ServerMetrics, type Connections } from "./metrics.ts";
+import { onDemand } from "./on-demand.ts";
 import { OperatorLog } from "./operator-log.ts";
 import {
   driverOptions,
@@ -226,8 +228,7 @@ class Running implements RunningServer {
   readonly #settings: EtcdSettings;
   readonly #sockets = new Set<Socket>();
   readonly #metrics: ServerMetrics;
-  /** Loaded at the first scrape, because it imports the descriptors of all primitives. */
-  #objectMetrics: Promise<(caller: Caller) => Promise<string>> | undefined;
+  readonly #loadObjectMetrics: () => Promise<(caller: Caller) => Promise<string>>;
   readonly #rpcs: RpcMetrics;
   readonly #pages: PageSource;
   readonly #http: HttpRouter;
@@ -268,6 +269,10 @@ class Running implements RunningServer {
     driver.accept(this.#local.accept);
     const context = this.#contextOf(system.forwarding);
     this.#metrics = new ServerMetrics(meter);
+    const warn = options.warn ?? ((): void => {});
+    this.#loadObjectMetrics = onDemand("the metrics of objects", warn, async () =>
+      (await import("./object-metrics.ts")).objectMetrics(driver, authenticator),
+    );
     const countLeaderChange = leaderChangeCounter(meter);
     countLeaderChange(driver.memberState());
     driver.onMemberState(countLeaderChange);
@@ -280,13 +285,14 @@ class Running implements RunningServer {
       ready: () => !this.#draining,
       read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
     };
-    this.#http = new HttpRouter(this.#etcdApi(), this.#pages, scheduler, {
+    const gateway = this.#hasEtcdApi ? this.#etcdApi() : undefined;
+    this.#http = new HttpRouter(gateway, this.#pages, scheduler, {
       driver: this.#forwarding,
       authenticator,
       members: () => cluster.members(),
       allowOrigins: options.allowOrigins ?? [],
       isLoopback: bound.every(({ authority }) => isLoopback(parseListen(authority).host)),
-      warn: options.warn ?? ((): void => {}),
+      warn,
     });
     if (tls !== undefined) tls.onSecure = (socket): void => this.#accept(socket);
     for (const listener of this.#listeners)
@@ -366,8 +372,8 @@ class Running implements RunningServer {
         return links !== undefined && isShared
           ? acceptPeer(socket, first, links)
           : void socket.destroy();
-      if (protocol === "http2") return this.#http2(socket, first);
-      this.#http.accept(socket, first);
+      if (protocol === "http1") return this.#http.accept(socket, first);
+      return this.#hasEtcdApi ? this.#http2(socket, first) : refuseHttp2(socket, first);
     });
   }
 
@@ -406,9 +412,9 @@ class Running implements RunningServer {
     });
   }
 
-  /** Returns undefined if the etcd API is off. `peerName` is the name in the client's certificate. */
-  #etcdApi(peerName?: string): MethodsFor | undefined {
-    return this.#hasEtcdApi ? (token) => this.#methodsFor({ token, peerName }) : undefined;
+  /** `peerName` is the name in the client's certificate. */
+  #etcdApi(peerName?: string): MethodsFor {
+    return (token) => this.#methodsFor({ token, peerName });
   }
 
   /** Returns the etcd methods, bound to the user that `credentials` identify. */
@@ -438,10 +444,7 @@ class Running implements RunningServer {
   }
 
   async #renderMetrics(caller: Caller): Promise<string> {
-    this.#objectMetrics ??= import("./object-metrics.ts").then(({ objectMetrics }) =>
-      objectMetrics(this.driver, this.#authenticator),
-    );
-    const renderObjects = await this.#objectMetrics;
+    const renderObjects = await this.#loadObjectMetrics();
     const own = await this.#metrics.render(this.driver.status(), this.#connectionStats());
     return own + (await renderObjects(caller));
   }

@@ -1,6 +1,7 @@
 /** The public API of `quorate/testing`. */
 export { virtual } from "./virtual.ts";
 export type { Virtual, VirtualOptions, VirtualProcess } from "./virtual.ts";
+export type { SqlTransaction } from "../contract/sql.ts";
 export type { VirtualClock } from "./virtual-time.ts";
 export { virtualNetwork } from "./mesh-network.ts";
 export type { NetworkConditions, VirtualNetwork, VirtualNetworkOptions } from "./mesh-network.ts";
@@ -104,6 +105,7 @@ export type { ByteStream, StreamHandler } from "../base/ports/network.ts";
 export type { MovePage, MoveRequest, MoveResponse, MovedLease } from "../contract/move.ts";
 export type { Bytes } from "../base/bytes.ts";
 export type { CallOptions, WatchEvent } from "../contract/keyspace.ts";
+export type { MeshLeft } from "../mesh/replication.ts";
 export type { MeshJoined, MeshRegistry } from "../mesh/discovery.ts";
 export type { MeshKey } from "../mesh/arguments.ts";
 export type { Logger } from "../sdk/connect.ts";

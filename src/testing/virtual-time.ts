@@ -7,9 +7,13 @@
  *   next timer fires.
  * - I2 Time never advances on its own.
  * - I3 Concurrent calls that advance time run one after another.
+ * - I4 Time does not advance while a promise that was passed to `waitFor` is pending.
+ * - I5 Idle workers rest only during a long advance. At its end they take an ordinary turn, so a
+ *   process that the test then kills or pauses expires on time.
  */
 import { fail } from "../base/errors.ts";
 import { formatValue } from "../contract/call-options.ts";
+import { type Clock, REAL_IO_REMEDY } from "../base/ports/clock.ts";
 import { SIMULATED } from "../base/ports/environment.ts";
 import type { EventQueue } from "./simulator/event-queue.ts";
 import type { Machine } from "./simulator/machine.ts";
@@ -18,6 +22,8 @@ import { virtualScheduler } from "./scheduler.ts";
 
 /** The default time limit of `runUntil`: one hour. */
 const WITHIN_MS = 3_600_000;
+/** Idle workers begin to rest when one advance has lasted this long. */
+const REST_AFTER_MS = 300_000;
 
 /** The clock of a Quorate instance started by `virtual()`. It advances only when the test asks. */
 export class VirtualClock {
@@ -28,6 +34,13 @@ export class VirtualClock {
   #tail: Promise<void> = Promise.resolve();
   #settling = false;
   #advancing = 0;
+  /** When the current advance began. */
+  #beganAt = Infinity;
+  readonly #resting = new Set<() => void>();
+  /** The number of pending promises that were passed to `waitFor`. */
+  #realWaits = 0;
+  /** Wakes an advance that waits for them. */
+  #wake = (): void => {};
 
   /** @internal */
   constructor(
@@ -44,23 +57,34 @@ export class VirtualClock {
     queue.onDue = () => this.#settleSoon();
   }
 
+  /** @internal Returns the clock for the Quorate code on `machine`. */
+  portOf(machine: Machine): Clock {
+    const rest = (wake: () => void): number => {
+      const advancedMs = Math.floor(this.#queue.nowMs - this.#beganAt);
+      if (advancedMs < REST_AFTER_MS) return 0;
+      this.#resting.add(wake);
+      return advancedMs;
+    };
+    return { ...machine.clock, rest };
+  }
+
   /** Virtual time since the clock was created, in ms. */
   get elapsedMs(): number {
     return this.#queue.nowMs;
   }
-  /** Returns Quorate's wall clock time, which starts at 2026-01-01T00:00:00Z. */
+  /** Returns Quorate's wall clock time, which starts at `startAt`. */
   now(): Date {
     return new Date(this.#machine.clock.wallMs());
   }
 
   /**
    * Advances virtual time by `ms` and fires Quorate's due timers in order. Resolves when the
-   * resulting work is done. Does not wait for work that needs a later time or real I/O. Throws
-   * INVALID if `ms` is negative.
+   * resulting work is done. Does not wait for work that needs a later time, or for real I/O outside
+   * `waitFor`. Throws INVALID if `ms` is negative.
    */
   advance(ms: number): Promise<void> {
     if (!Number.isFinite(ms) || ms < 0) return Promise.reject(badTime(ms));
-    return this.#enqueue(() => this.#runner.run(this.#queue.nowMs + ms));
+    return this.#enqueue(() => this.#advance(ms, () => false));
   }
 
   /** Runs the work that is due now. Equivalent to `advance(0)`. */
@@ -81,21 +105,35 @@ export class VirtualClock {
     let isSettled = false;
     const settled = (): void => {
       isSettled = true;
+      this.#wake();
     };
     work.then(settled, settled);
-    await this.#enqueue(() => this.#runner.run(this.#queue.nowMs + withinMs, () => isSettled));
+    await this.#enqueue(() => this.#advance(withinMs, () => isSettled));
     if (isSettled) return await work;
     throw fail("TIMEOUT", {
       object: "virtual time",
       what: `the promise did not settle within ${withinMs} ms`,
-      remedy:
-        "Raise withinMs, or check what the promise waits for. This clock does not advance timers outside Quorate.",
+      remedy: `Raise withinMs, or check what the promise waits for. ${REAL_IO_REMEDY}`,
     });
   }
 
   /** Resolves after `ms` of virtual time. Use it in your fakes. It does not advance the clock. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => void this.#machine.in(Math.max(0, ms), resolve));
+  }
+
+  /**
+   * Stops virtual time until `work` settles, then returns its value or throws its error. Use it for
+   * real I/O and real timers in a handler. `work` must not wait for virtual time.
+   */
+  async waitFor<T>(work: PromiseLike<T>): Promise<T> {
+    this.#realWaits++;
+    try {
+      return await work;
+    } finally {
+      this.#realWaits--;
+      this.#wake();
+    }
   }
 
   /**
@@ -106,6 +144,24 @@ export class VirtualClock {
     // An idle store must read its clock first, or it would date the jump back to its last reading.
     this.#beforeJump();
     this.#machine.jump(byMs);
+  }
+
+  async #advance(ms: number, isOver: () => boolean): Promise<void> {
+    const [queue, runner] = [this.#queue, this.#runner];
+    const untilMs = (this.#beganAt = queue.nowMs) + ms;
+    let isStopped = false;
+    do {
+      await runner.run(untilMs, () => (isStopped = this.#realWaits > 0) || isOver());
+      // Calls that do not wait still complete, because the real work may make some.
+      while (this.#realWaits > 0 && !isOver())
+        if (queue.isDue) await runner.run(queue.nowMs);
+        else await new Promise<void>((resolve) => (this.#wake = resolve));
+    } while (isStopped && !isOver());
+    this.#beganAt = Infinity;
+    if (this.#resting.size === 0) return;
+    for (const wake of this.#resting) wake();
+    this.#resting.clear();
+    await runner.run(queue.nowMs);
   }
 
   #enqueue(act: () => Promise<void>): Promise<void> {
@@ -125,6 +181,7 @@ export class VirtualClock {
 
   /** Runs the events that are due now, without waiting for the test to advance the clock. */
   #settleSoon(): void {
+    this.#wake();
     if (this.#settling || this.#advancing > 0) return;
     this.#settling = true;
     virtualScheduler.turn(() => {

@@ -6,12 +6,15 @@
  * reaches the same data over a network without latency. All of them run the production code.
  */
 import { prng } from "../base/prng.ts";
+import type { Keyspace } from "../contract/keyspace.ts";
+import type { SqlTransaction } from "../contract/sql.ts";
 import { EventQueue } from "./simulator/event-queue.ts";
-import { Machine } from "./simulator/machine.ts";
+import { EPOCH_MS, Machine } from "./simulator/machine.ts";
 import { SimNetwork } from "./simulator/network.ts";
 import { Runner } from "./simulator/runner.ts";
 import { Trace } from "./simulator/trace.ts";
 import { loadCron } from "../mechanisms/assignment/schedule/times.ts";
+import { instantMs } from "../mechanisms/kit/when.ts";
 import { openReplica } from "../sdk/embedded.ts";
 import { loadExplain } from "../sdk/load-explain.ts";
 import { Quorate } from "../sdk/quorate.ts";
@@ -19,6 +22,7 @@ import { silentMeter } from "../base/ports/meter.ts";
 import { Acceptor } from "../store/service/acceptor.ts";
 import { connectTo, SESSION_TTL_MS } from "./client.ts";
 import { virtualScheduler } from "./scheduler.ts";
+import { VirtualDatabase } from "./virtual-sql.ts";
 import { VirtualClock } from "./virtual-time.ts";
 
 /** Options for `virtual()`. */
@@ -31,6 +35,8 @@ export interface VirtualOptions {
   readonly seed?: number | undefined;
   /** Runs randomly chosen procedures again to detect nondeterminism. */
   readonly strict?: boolean | undefined;
+  /** The time at which the wall clock starts. Default 2026-01-01T00:00:00Z. */
+  readonly startAt?: Date | undefined;
 }
 
 /** Another process that uses the same data. */
@@ -51,6 +57,11 @@ export interface Virtual extends AsyncDisposable {
   readonly clock: VirtualClock;
   /** Starts another process that uses the same data with its own session. */
   another(service: string): Promise<VirtualProcess>;
+  /**
+   * Runs `work` in a fake transaction, which every process can pass as `{ tx }`. Commits if `work`
+   * resolves, and rolls back if it throws. The transaction runs no SQL.
+   */
+  transaction<T>(work: (tx: SqlTransaction) => T | PromiseLike<T>): Promise<T>;
   /** Closes all connections and the embedded store. */
   close(): Promise<void>;
 }
@@ -58,6 +69,8 @@ export interface Virtual extends AsyncDisposable {
 const LABEL = "virtual:";
 /** Without rests, the store wakes 864,000 times in each virtual day. */
 const IDLE_MS_MAX = 60_000;
+/** The store is never away, so its clients need not ping it every few seconds. */
+const PING_AFTER_MS = 3_600_000;
 
 /**
  * Starts an empty in-memory Quorate with a virtual clock. Calls that do not wait complete on their
@@ -67,27 +80,33 @@ const IDLE_MS_MAX = 60_000;
  */
 export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   const { service = "test", sessionTtlMs = SESSION_TTL_MS, seed = 1, strict = false } = options;
+  const { startAt } = options;
+  const startMs = startAt === undefined ? undefined : instantMs("virtual time", "startAt", startAt);
   await loadCron();
   await loadExplain();
   const queue = new EventQueue();
   const trace = new Trace();
   const machine = new Machine(LABEL, 0, queue, prng(seed));
+  const skewMs = startMs === undefined ? 0 : startMs - EPOCH_MS;
+  machine.skew(skewMs);
   const thrown = (_machine: Machine, error: unknown): void => {
     throw error;
   };
   const runner = new Runner({ queue, trace, scheduler: virtualScheduler, thrown });
   const clock = new VirtualClock(queue, runner, machine, () => void driver.status());
+  const time = { clock: clock.portOf(machine), entropy: machine.random };
   const { driver, keyspace } = await openReplica(undefined, {
     label: LABEL,
     program: service,
     strict,
-    clock: machine.clock,
-    entropy: machine.random,
+    ...time,
     idleMsMax: IDLE_MS_MAX,
   });
   const identity = { service, host: "virtual", pid: 1 };
-  const time = { clock: machine.clock, entropy: machine.random };
-  const q = new Quorate(keyspace, { identity, sessionTtlMs, ...time });
+  const database = new VirtualDatabase(keyspace, machine.clock);
+  const withSql = (plain: Keyspace): Keyspace =>
+    Object.assign(plain, { sql: () => Promise.resolve(database) });
+  const q = new Quorate(withSql(keyspace), { identity, sessionTtlMs, ...time });
   const network = new SimNetwork(queue, trace, prng(seed), { minMs: 0, maxMs: 0 });
   const acceptor = new Acceptor({ driver, clock: machine.clock, meter: silentMeter }, LABEL);
   network.listen(machine, (stream) => acceptor.accept(stream));
@@ -104,6 +123,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   const another = async (name: string): Promise<VirtualProcess> => {
     const number = ++started;
     const own = new Machine(`${name} ${number}`, number, queue, prng(seed + number));
+    own.skew(skewMs);
     const identity = { service: name, host: "virtual", pid: number + 1 };
     const other = await connectTo({
       machine: own,
@@ -111,6 +131,9 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
       servers: [LABEL],
       identity,
       sessionTtlMs,
+      clock: clock.portOf(own),
+      pingAfterMs: PING_AFTER_MS,
+      through: withSql,
     });
     others.push({ machine: own, q: other });
     return {
@@ -126,6 +149,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
     q,
     clock,
     another,
+    transaction: (work) => database.transaction(work),
     close: () => (closed ??= close()),
     [Symbol.asyncDispose]: () => (closed ??= close()),
   };

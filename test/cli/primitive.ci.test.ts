@@ -334,8 +334,9 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
     assert.doesNotMatch((await run("queue mail explain"))[1], /paused/);
     assert.match((await run("queue mail cancel it", { dryRun: true }))[1], /ann.*nothing was/);
     assert.deepEqual(await run("queue mail cancel-all blocked", { yes: true }), [0, "count 1"]);
-    for (const method of ["get", "follow"])
-      assert.equal((await run(`queue mail ${method} it`))[0], 1);
+    assert.match((await run("queue mail follow it"))[1], /state cancelled/);
+    for (const missing of ["get it", "follow other"])
+      assert.equal((await run(`queue mail ${missing}`))[0], 1);
   });
 
   test("[CLI-16] explain shows the groups of a topic, and all that retry needs for each failing event", async () => {

@@ -22,7 +22,7 @@ export function launch(...flags: readonly string[]): Promise<Browser> {
 
 /** One view of each page: its URL fragment, and a text that shows once it has loaded. */
 export const VIEWS = {
-  overview: ["#/", "1 run needs attention"],
+  overview: ["#/", "run order-1003: "],
   queue: ["#/queue?name=emails", "Retry 9"],
   job: ["#/queue?name=emails&id=reminder/order-981", "Attempt 3 failed"],
   flow: ["#/queue?name=documents&id=order-1000", "packing slip.pdf"],

@@ -95,7 +95,7 @@ export function onCall(open: OpenTab): void {
 
     test("[CONSOLE-4] two clicks show the stuck saga, and the third repairs it", async () => {
       await using tab = await firstPage();
-      await tab.link(/place-order 1 run needs attention/).click();
+      await tab.link(/place-order run order-1003: /).click();
       await tab.link("order-1003").click();
       await tab.sees("accounting: 503");
       await tab.button("Retry").click();

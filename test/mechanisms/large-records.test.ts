@@ -72,12 +72,12 @@ test("[INPUT-5] a sweep deletes large results three at a time, and leaves no key
   for (let i = 0; i < 8; i++) {
     const own = { key: `o/o/k${i}`, claim: "c" };
     store.run(onceSteps, [
-      { ...own, do: "begin", print: "", claimMs: 1, keepMs: 1, hold: false },
+      { ...own, do: "begin", print: "", claimMs: 1, keepMs: 1, hold: false, salt: "s" },
       { ...own, do: "finish", result: large },
     ]);
   }
   store.tick(1_000);
   assert.deepEqual([store.keys("o/o/k"), store.most], [[], 3]);
   store.tick(60_000);
-  assert.equal(store.kvs.size, 0);
+  assert.deepEqual([...store.kvs.keys()], ["o/"], "only the salt remains");
 });

@@ -99,6 +99,16 @@ describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () =
     await assertRejected(plain.url.replace("quorate", "quorates"), undefined, /does not speak TLS/);
   });
 
+  test("[SRV-6] without the etcd API, a client that offers HTTP/2 and HTTP/1 gets HTTP/1", async () => {
+    const { cert: certFile, key: keyFile } = ours.issue("server");
+    const port = portOf((await start({ certFile, keyFile, etcdApi: false })).url);
+    const offer = { ca: readFileSync(ours.cert), ALPNProtocols: ["h2", "http/1.1"] };
+    const socket = connectTls({ host: "127.0.0.1", port, ...offer });
+    closing.push(() => void socket.destroy());
+    await once(socket, "secureConnect");
+    assert.equal(socket.alpnProtocol, "http/1.1");
+  });
+
   test("[TLS-2] the client rejects a server certificate that is untrusted, expired or for another name", async () => {
     const ca = ours.cert;
     const cases = [

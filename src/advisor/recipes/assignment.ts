@@ -19,7 +19,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     level: "layered",
     state: "stream",
     failure:
-      "If a worker dies after the effect, the job runs again. Use its id as an idempotency key.",
+      "If a worker dies after the effect, the job runs again. Use its effectKey as an idempotency key.",
     run: "crawler",
     guide: "guide/queue.md",
     code: withQuorate(`
@@ -46,7 +46,7 @@ export const ASSIGNMENT: Record<Name, Recipe> = {
     level: "layered",
     state: "postgres",
     failure:
-      "If a worker dies after the effect, the job runs again. Use its id as an idempotency key.",
+      "If a worker dies after the effect, the job runs again. Use its effectKey as an idempotency key.",
     run: "idempotent-producer",
     guide: "guide/transactions.md",
     code: withBoth(`

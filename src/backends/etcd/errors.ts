@@ -19,6 +19,7 @@ const BY_MESSAGE: readonly (readonly [RegExp, ErrorCode, string])[] = [
     "QUOTA",
     "Run etcdctl compact, defrag and alarm disarm. Start etcd with --auto-compaction-retention.",
   ],
+  [/the etcd API is off/, "CONFIG", "Or connect to this Quorate server with quorate://."],
   [/too many requests/, "OVERLOADED", "Send fewer requests at a time."],
   [/request is too large|larger than max/, "TOO_LARGE", "Send less at once."],
   [

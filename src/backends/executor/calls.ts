@@ -21,8 +21,8 @@ export interface OwnCall extends Call {
   /** The monotonic time at which the call times out. */
   readonly deadline: number;
   readonly state: CallState;
-  /** False if only this process can run the call. */
-  isPostable: boolean;
+  /** How often the call may still be posted. With 0, only this process runs it. */
+  postsLeft: number;
   /** True once the call has its reply, has timed out or was aborted. */
   isOver: boolean;
   /** True if the call has timed out or was aborted. */

@@ -17,6 +17,8 @@ import type { RunnerOptions } from "./runner.ts";
 
 /** If no executor has answered a post after this long, its caller commits the calls directly. */
 const POST_MS_MAX = 5_000;
+/** After this many unanswered posts too. Executors may change faster than a large post is stored. */
+export const POSTS_MAX = 3;
 /** A post takes no further call once it has this size. */
 const BYTES_MAX = 1 << 20;
 
@@ -35,7 +37,11 @@ export function canPost(
   role: Role,
   { backend }: RunnerOptions,
 ): boolean {
-  return call?.isPostable === true && role.isServed && backend.isNotified;
+  return call !== undefined && call.postsLeft > 0 && role.isServed && backend.isNotified;
+}
+
+function countUnanswered(calls: readonly OwnCall[]): void {
+  for (const call of calls) call.postsLeft = Math.max(0, call.postsLeft - 1);
 }
 
 export class Posts {
@@ -101,7 +107,10 @@ export class Posts {
       try {
         const term = await link.post(post);
         this.#role.observe(term);
-        if (term === undefined) setSent(false);
+        if (term === undefined) {
+          setSent(false);
+          countUnanswered(calls);
+        }
         return term !== undefined;
       } catch (error) {
         if (error instanceof Interrupted && error.mayTakeEffect) return false;
@@ -125,7 +134,7 @@ export class Posts {
       this.#role.observe(found.term);
       if (found.answer !== undefined) return found.answer;
       const hasExpired = backend.now() > post.until;
-      if (hasExpired) for (const call of calls) call.isPostable = false;
+      if (hasExpired) for (const call of calls) call.postsLeft = 0;
       if (hasExpired || !found.isWaiting) return undefined;
       await this.#tryTakeOver();
       if (!this.#role.isServed) return waiting.answer;
@@ -153,13 +162,13 @@ export class Posts {
   }
 
   #deliver(calls: readonly OwnCall[], answer: string | undefined): void {
-    if (answer === undefined) return;
+    if (answer === undefined) return countUnanswered(calls);
     const replies = decodeAnswer(answer);
     calls.forEach((call, at) => {
       const reply = replies[at];
       const isUnknown = reply?.ok === false && reply.failure.code === "PROCEDURE_UNKNOWN";
       // The executor is of another release, and hands back what it cannot run.
-      if (isUnknown || replies.length === 0) call.isPostable = false;
+      if (isUnknown || replies.length === 0) call.postsLeft = 0;
       if (reply === undefined || isUnknown) call.state.sent = false;
       else call.finish(reply);
     });

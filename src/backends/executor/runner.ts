@@ -23,7 +23,7 @@ import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
 import { Interrupted, type ExecutorBackend, type Post } from "./port.ts";
-import { canPost, Posts } from "./posts.ts";
+import { canPost, Posts, POSTS_MAX } from "./posts.ts";
 import { Role, type RolePolicy } from "./role.ts";
 import { Rounds } from "./rounds.ts";
 
@@ -89,7 +89,7 @@ export class Runner {
         args: request.args,
         deadline: clock.monotonicMs() + timeoutMs,
         state,
-        isPostable: procedures.get(name)?.run === procedure.run,
+        postsLeft: procedures.get(name)?.run === procedure.run ? POSTS_MAX : 0,
         isOver: false,
         isAbandoned: false,
         finish: (reply) => {
@@ -203,7 +203,7 @@ export class Runner {
         if (state.sent) finish({ ok: false, failure: inDoubt(error, label) });
       // The error may come from another client's call. The own calls then get another attempt.
       if (wasHeld || role.isHeld) role.noteError();
-      else if (posts) for (const call of taken) call.isPostable = false;
+      else if (posts) for (const call of taken) call.postsLeft = 0;
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
     } finally {
@@ -225,7 +225,7 @@ export class Runner {
     const calls: OwnCall[] = [];
     for (const call of this.#survivors ?? this.#calls) {
       if (call.isOver) continue;
-      if (calls.length === CALLS_MAX || (forPost && !call.isPostable)) break;
+      if (calls.length === CALLS_MAX || (forPost && call.postsLeft === 0)) break;
       calls.push(call);
     }
     return calls;

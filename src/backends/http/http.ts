@@ -26,11 +26,20 @@ import type * as keyspace from "../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { Command, Reply, Request, ResponseOf } from "../../contract/requests.ts";
+import type { SqlSupport } from "../../contract/sql.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { watchStream } from "../../contract/watch-stream.ts";
-import { BODY_BYTES_MAX, CALL_MS_MAX, encodeBody } from "../../wire/http/messages.ts";
+import {
+  BODY_BYTES_MAX,
+  CALL_MS_MAX,
+  encodeBody,
+  type ServerMessage,
+  SQL_CALL,
+  type SqlCall,
+} from "../../wire/http/messages.ts";
 import { brokenRequest } from "./errors.ts";
 import { Link, type LinkOptions, type Received } from "./link.ts";
+import { sqlOverHttp } from "./sql.ts";
 import { HttpWatch } from "./watch.ts";
 
 export interface HttpOptions extends LinkOptions {
@@ -51,7 +60,7 @@ export async function openHttp(
   const link = new Link(options);
   const reply = isAborted() ? undefined : await link.hello(signal);
   if (reply === undefined || isAborted()) throw connectAbortedError(label, signal?.reason);
-  if (reply.kind === "hello") return new Http(options, link, reply.guarantee);
+  if (reply.kind === "hello") return new Http(options, link, reply);
   const reason = { ...failureOf(label, reply), outcome: "definite" } as const;
   const isOtherProgram = reply.kind === "lost" && Number(reason.details?.["status"]) < 500;
   throw isOtherProgram ? fail("CONFIG", { ...reason, retry: "never" }) : new QuorateError(reason);
@@ -60,6 +69,7 @@ export async function openHttp(
 /** A call that has no reply yet. */
 interface Call {
   readonly request: Request;
+  readonly isWrite: boolean;
   readonly state: CallState;
   /** When the call times out, by the monotonic clock. */
   readonly deadlineMs: number;
@@ -70,24 +80,50 @@ interface Call {
 class Http implements keyspace.Keyspace {
   readonly guarantee: Guarantee;
   readonly label: string;
+  readonly sql?: () => Promise<SqlSupport>;
   readonly #options: HttpOptions;
   readonly #link: Link;
   /** Limits the calls in flight, because `fetch` opens a connection for each. */
   readonly #limiter: Limiter;
   readonly #closing = new AbortController();
 
-  constructor(options: HttpOptions, link: Link, guarantee: Guarantee) {
+  constructor(
+    options: HttpOptions,
+    link: Link,
+    { guarantee, hasSql }: ServerMessage & { kind: "hello" },
+  ) {
     this.guarantee = guarantee;
     this.label = options.label;
     this.#options = options;
     this.#link = link;
     this.#limiter = new Limiter(options.callsMax, options.clock);
+    const sql = hasSql
+      ? sqlOverHttp(this, options, (...args) => this.#callSql(...args))
+      : undefined;
+    if (sql !== undefined) this.sql = () => Promise.resolve(sql);
   }
 
-  async call<R extends Request>(
+  call<R extends Request>(
     request: R,
     options?: keyspace.CallOptions,
   ): Promise<ResponseOf[R["kind"]]> {
+    return this.#call(request, options, request);
+  }
+
+  async #callSql(call: SqlCall, options?: keyspace.CallOptions): Promise<unknown> {
+    const request = { kind: "run", procedure: SQL_CALL, args: encodeArgs(call, SQL_CALL) } as const;
+    const isWrite = call.do === "raise" || call.do === "clear";
+    const { result } = await this.#call(request, options, isWrite ? request : { kind: "status" });
+    return decodeData(result) ?? undefined;
+  }
+
+  /** The errors of the call have the outcome that those of `like` would have. */
+  async #call<R extends Request>(
+    request: R,
+    options: keyspace.CallOptions | undefined,
+    like: Request,
+  ): Promise<ResponseOf[R["kind"]]> {
+    const isWrite = changesState(like);
     const { clock, label } = this.#options;
     const { signal: closing } = this.#closing;
     const refused = closing.aborted
@@ -103,20 +139,22 @@ class Http implements keyspace.Keyspace {
       const deadlineMs = clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
       const stopListening = onAbort(closing, () => {
         abandoned.abort();
-        const outcome = state.sent && changesState(request) ? "indefinite" : "definite";
+        const outcome = state.sent && isWrite ? "indefinite" : "definite";
         done({ ok: false, failure: { ...closedError(label).failure, outcome } });
       });
-      void this.#send({ request, state, deadlineMs, signal: abandoned.signal }).then((reply) => {
-        stopListening();
-        if (reply !== undefined) done(reply);
-      });
+      void this.#send({ request, isWrite, state, deadlineMs, signal: abandoned.signal }).then(
+        (reply) => {
+          stopListening();
+          if (reply !== undefined) done(reply);
+        },
+      );
     };
-    return await awaitReply(clock, label, request, options, send, abandon);
+    return await awaitReply(clock, label, like as R, options, send, abandon);
   }
 
   /** Sends `call` until it has a reply. Returns undefined if it was abandoned. Never rejects. */
   async #send(call: Call): Promise<Reply | undefined> {
-    const { request, state, signal } = call;
+    const { request, isWrite, state, signal } = call;
     // A session's heartbeat must not wait behind a backlog of calls.
     const isHeartbeat = request.kind === "leaseKeepAlive";
     if (!isHeartbeat && !(await this.#limiter.acquire(call))) return undefined;
@@ -127,7 +165,7 @@ class Http implements keyspace.Keyspace {
         if (reply.kind === "response" && reply.of === request.kind)
           return { ok: true, response: reply.response };
         const reason = failureOf(this.label, reply);
-        const hasNoEffect = reason.outcome === "definite" || !changesState(request);
+        const hasNoEffect = reason.outcome === "definite" || !isWrite;
         if (reply.kind !== "lost" || !(hasNoEffect || isHeartbeat))
           return { ok: false, failure: hasNoEffect ? { ...reason, outcome: "definite" } : reason };
         if (hasNoEffect && !isHeartbeat) state.sent = false;

@@ -21,7 +21,7 @@ import type { CommitRevision, Procedure } from "../../contract/procedure.ts";
 import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import { ProcedureTx, thrownBy, type ReadSource, type Write } from "../../contract/procedure-tx.ts";
-import { OPERATIONS_MAX } from "../../contract/validate.ts";
+import { OPERATIONS_MAX, REQUEST_BYTES_MAX } from "../../contract/validate.ts";
 import {
   readConditions,
   isTruncated,
@@ -224,6 +224,7 @@ class Attempt implements ReadSource {
   readonly #batch: Batch;
   readonly #cache: ReadCache;
   readonly tokenBase: number;
+  readonly writeBytesMax = REQUEST_BYTES_MAX;
 
   constructor(batch: Batch, cache: ReadCache, tokenBase: number) {
     this.#batch = batch;

@@ -9,6 +9,7 @@
  *
  * Not supported: users, alarms and quotas. Use PostgreSQL's own features instead.
  */
+import type { Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type { JoinedTransaction, JoinOptions, SqlSupport } from "../../contract/sql.ts";
@@ -21,7 +22,7 @@ import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { SqlConnect, SqlRow } from "../../base/ports/sql.ts";
 import { CommandClient, POLL_MS } from "../commands/client.ts";
-import type { Executed } from "../commands/commands.ts";
+import { Command, type Executed } from "../commands/commands.ts";
 import { Dialer } from "../commands/dialer.ts";
 import type { Entry, Lane, LaneOptions, Send } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
@@ -39,8 +40,10 @@ import { Messages } from "./messages.ts";
 import { moveLink } from "./move-link.ts";
 import { NOT_SERVING } from "./move-sql.ts";
 import { DIALECT } from "./rows.ts";
+import { StagedWaiters } from "../../contract/staged-waiters.ts";
+import { pollStaged } from "./transactions/poll-staged.ts";
 import { Guards } from "./transactions/guards.ts";
-import { join } from "./transactions/join.ts";
+import { join, keysText, LOCKED, ownerText, parseValues } from "./transactions/join.ts";
 import { Mover } from "./transactions/mover.ts";
 
 export const GUARANTEE: Guarantee = {
@@ -141,6 +144,7 @@ class Postgres extends CommandClient {
   readonly #store: Store;
   readonly #access: Access;
   readonly #mover: Mover;
+  readonly #sql: Promise<SqlSupport>;
   readonly #options: PostgresOptions;
   readonly #readConnection: Connection;
   readonly #commitConnection: Connection;
@@ -157,6 +161,7 @@ class Postgres extends CommandClient {
     this.#access = new Access(schema, label);
     this.#mover = new Mover(this, options);
     this.#options = options;
+    this.#sql = Promise.resolve(this.#createSqlSupport());
     this.#readConnection = reading;
     this.#commitConnection = new Connection(connect, clock);
     this.#messages = new Messages(schema, caller, clock, this.time, (reply) => this.onReply(reply));
@@ -239,30 +244,46 @@ class Postgres extends CommandClient {
   }
 
   sql(): Promise<SqlSupport> {
-    return Promise.resolve({
-      join: (tx, options) => this.#join(tx, options),
-      awaitStaged: async (options = {}) => {
-        // A read-only client has staged nothing, and there may be no client that could move a call.
-        if (!this.#access.isReadOnly) await this.#mover.awaitMoved(options, this.closing.signal);
-      },
-      guardTable: new Guards(
-        this.#options.clock,
-        this.#options.entropy,
-        async (like, command, options) =>
-          (await this.submit(like, command, (done) => done, options)) as Executed,
-      ),
+    return this.#sql;
+  }
+
+  #createSqlSupport(): SqlSupport {
+    const { clock, entropy } = this.#options;
+    const send: ConstructorParameters<typeof Guards>[2] = async (like, command, options) =>
+      (await this.submit(like, command, (done) => done, options)) as Executed;
+    const ask = async (step: string, fields: object, options = {}): Promise<unknown> => {
+      const command = new Command(DIALECT);
+      command.step(step, { ...fields });
+      return (await send({ kind: "range", key: step as Bytes }, command, options)).answers[0];
+    };
+    const remedy = `Try again. The table ${this.schema}.staged lists these calls.`;
+    const waiters = new StagedWaiters(this, clock, remedy, (of, isWanted) => {
+      const object = of && ownerText(of);
+      const read = (fields: object): Promise<unknown> => ask("staged", { object, ...fields });
+      return pollStaged({ clock, entropy }, this.#mover, read, isWanted);
     });
+    return {
+      join: (tx, options) => this.#join(tx, options),
+      // A read-only client has staged nothing, and there may be no client that could move a call.
+      awaitStaged: (options = {}, of) =>
+        this.#access.isReadOnly ? Promise.resolve() : waiters.wait(of, options),
+      refusals: async (of, options) =>
+        (await ask("refusals", { object: ownerText(of) }, options)) as string[],
+      peek: async (of, keys, options) => {
+        const fields = { object: ownerText(of), keys: keysText(of.prefix, keys) };
+        const reply = (await ask("peek", fields, options)) as string;
+        return reply === LOCKED ? undefined : parseValues(reply, this.#store);
+      },
+      guardTable: new Guards(clock, entropy, send),
+    };
   }
 
   async #join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction> {
     if (this.closing.signal.aborted) throw closedError(this.label);
     this.#access.requireWritable();
-    const { entropy } = this.#options;
-    return await join(
-      { keyspace: this, store: this.#store, mover: this.#mover, entropy },
-      tx,
-      options,
-    );
+    const [{ schema, entropy }, store] = [this.#options, this.#store];
+    const onStage = (): void => this.#mover.expectRows();
+    return await join({ keyspace: this, schema, store, entropy, onStage }, tx, options);
   }
 
   checkHealth(): Promise<boolean> {

@@ -196,6 +196,9 @@ begin
     when 'scan' then return scan(step, pinned, head);
     when 'changes' then return changes(step, head);
     when 'guard' then return (select to_json(token || ' ' || holder) from guards where key = step->>'name');
+    when 'staged' then return to_json(last_staged(step));
+    when 'refusals' then return refusals(step->>'object');
+    when 'peek' then return to_json(peek(step->>'object', step->>'keys'));
     when 'leases' then return to_json(array(select id::text from leases));
     when 'lease' then
       return (select json_build_object('ttlMs', greatest(0, expires - now_ms), 'grantedTtlMs', ttl, 'keys', array(

@@ -34,7 +34,7 @@ export function sendMemberCommand(
 
 /**
  * Returns the members' client URLs from the first server that knows any, or an empty list. It needs
- * neither a leader nor authentication.
+ * neither a leader nor authentication. Throws ABORTED.
  */
 export function memberUrls(options: ExchangeOptions): Promise<readonly string[]> {
   return runExchange(options, {
@@ -45,7 +45,10 @@ export function memberUrls(options: ExchangeOptions): Promise<readonly string[]>
       }
     },
     canRepeat: () => true,
-  }).catch(() => []);
+  }).catch((error: unknown) => {
+    if (QuorateError.is(error) && error.code !== "ABORTED") return [];
+    throw error;
+  });
 }
 
 /**

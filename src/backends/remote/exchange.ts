@@ -7,6 +7,7 @@
  * - I2 An error of the connection is definite until a request that changes something was sent.
  * - I3 Reading pauses while the caller is behind.
  */
+import { must } from "../../base/assert.ts";
 import { toArray } from "../../base/bytes.ts";
 import { Malformed } from "../../base/codec.ts";
 import { type ErrorCode, fail, type Failure, QuorateError } from "../../base/errors.ts";
@@ -70,7 +71,7 @@ export async function runExchange<R>(options: ExchangeOptions, exchange: Exchang
       if (connection.hasSent && !exchange.canRepeat(error)) break;
     }
   }
-  throw last;
+  throw must(last, "a URL has an address");
 }
 
 class Connection<R> implements StreamHandler {

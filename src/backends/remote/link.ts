@@ -563,7 +563,10 @@ export class Link {
 
   get #timeouts(): typeof FAILOVER_TIMEOUTS {
     if (this.#endpoints.hasMultiple) return FAILOVER_TIMEOUTS;
-    return { pingAfterMs: PING_AFTER_MS, silenceMaxMs: SILENCE_MAX_MS };
+    return {
+      pingAfterMs: this.#options.pingAfterMs ?? PING_AFTER_MS,
+      silenceMaxMs: SILENCE_MAX_MS,
+    };
   }
 
   #onDisconnect(stream: ByteStream): void {

@@ -87,6 +87,8 @@ export interface RemoteOptions {
   readonly label: string;
   readonly guarantee: Guarantee;
   readonly program: string;
+  /** Replaces `PING_AFTER_MS`. */
+  readonly pingAfterMs?: number | undefined;
   /** Refuses the servers of every other cluster. */
   readonly cluster?: string | undefined;
   /** Required if the server has authentication enabled. */

@@ -34,7 +34,16 @@ export interface Clock {
    * cannot be paused.
    */
   eachTurn?(fire: () => void): Cancel;
+  /**
+   * Only the clocks of `virtual()` have this method. Returns the number of ms for which an idle
+   * process need not show that it is alive. Unless that is 0, `wake` runs when the rest ends.
+   */
+  rest?(wake: () => void): number;
 }
+
+/** Explains a timeout under `virtual()`. */
+export const REAL_IO_REMEDY =
+  "Virtual time does not wait for real I/O or real timers, unless you pass their promise to clock.waitFor.";
 
 /** Wraps `clock` so that its timers do not keep the process alive. Use it for background work. */
 export function idle(clock: Clock): Clock {

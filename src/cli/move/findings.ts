@@ -82,10 +82,10 @@ function* ofRecords(data: Survey, kind: SideKind): Generator<Finding> {
       `${staged} calls with { tx } have not run yet, and only PostgreSQL can take them`,
       "Stop using { tx }, and keep a client running until the table staged is empty. Repair or delete its rows that have an error.",
     );
-  if (kind !== "postgres" && once > 0)
+  if (kind !== "postgres" && once > 0 && data.onceExpiresAtMs > 0)
     yield refusal(
-      `${once} records of once, inbox or sagaGuard were made with { tx }, and only PostgreSQL can take them`,
-      `Stop using { tx }, and wait ${Math.ceil((data.onceExpiresAtMs - Date.now()) / 3_600_000)} h until they have expired. If no request can be repeated, empty the table once instead.`,
+      `an inbox has stored ${plural(once, "message id")}, and only PostgreSQL can take them`,
+      `Stop using the inbox, and wait ${Math.ceil((data.onceExpiresAtMs - Date.now()) / 3_600_000)} h until they have expired. If no message can arrive again, empty the table once instead.`,
     );
   if (kind !== "quorate" && data.scopedDeadlines > 0)
     yield refusal(

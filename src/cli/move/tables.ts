@@ -135,9 +135,10 @@ function pageSql(schema: string, table: Table, last: Row | undefined): string {
 function rowsSql(schema: string): Record<Table, string> {
   return {
     guards: `select * from ${schema}.guards`,
-    once: `select * from ${schema}.once where expires > ${NOW_MS}`,
+    once: `select * from ${schema}.once o where expires > ${NOW_MS}
+      or exists (select from ${schema}.staged where id = o.staged)`,
     staged: `select * from ${schema}.staged union all
-      select (select coalesce(max(id), 0) from ${schema}.staged) + row_number() over (order by key), 0, null, 'onRollback', encode(key, 'escape'), null, null
+      select (select coalesce(max(id), 0) from ${schema}.staged) + row_number() over (order by key), 0, null, 'onRollback', encode(key, 'escape'), null, null, null
       from ${schema}.keys where key >= '${PENDING}' and key < '${PENDING_END}'
         and not exists (select from ${schema}.staged where pending = encode(key, 'escape'))`,
   };

@@ -11,7 +11,8 @@ import * as is from "./schema.ts";
 
 /** Work that has lost this many claims runs alone in its worker. */
 export const LOST_BEFORE_ALONE = 2;
-export const LOST_ERROR = "the worker stopped reporting";
+export const LOST_ERROR =
+  "the worker stopped reporting: its process died, was cut off, or blocked its event loop";
 /** Work whose payload workers refuse waits this long for one that accepts it. Then it fails. */
 export const REFUSED_MS = 3_600_000;
 export const REFUSED_RETRY_MS = 5_000;

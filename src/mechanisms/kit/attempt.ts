@@ -7,7 +7,7 @@
  * - I3 Nothing that a handler or `onError` throws reaches the worker.
  */
 import { fail, type QuorateError } from "../../base/errors.ts";
-import type { Cancel } from "../../base/ports/clock.ts";
+import { type Cancel, REAL_IO_REMEDY } from "../../base/ports/clock.ts";
 import { plural } from "../../base/plural.ts";
 import type { DiagnosticEvents } from "../../contract/diagnostics.ts";
 import { type Failure, LOST_ERROR } from "./attempt-history.ts";
@@ -16,9 +16,9 @@ import { subjectOf } from "./diagnostics.ts";
 import { errorText, warn } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { failureOf, isAbortBy, type Outcome, UNSTARTED, unstorableResult } from "./outcome.ts";
-import type { Task, WorkSource } from "./work-source.ts";
+import type { Prepared, StoredFailure, Task, WorkSource } from "./work-source.ts";
 
-/** Receives the error of a failed attempt. `isFinal` is true if no attempt follows. */
+/** Receives the error of a failed attempt. `isFinal` is true if the work has failed for good. */
 export type ErrorListener<J> = (
   error: unknown,
   work: J,
@@ -31,6 +31,8 @@ export interface AttemptContext<T extends Task, J, D> {
   readonly source: Pick<WorkSource<T, J, D>, "prepare">;
   readonly handler: (work: J) => unknown;
   readonly onError: ErrorListener<J> | undefined;
+  /** Set if the backend confirms each failure for good. The error of a last attempt waits for that. */
+  readonly storesFailures?: boolean | undefined;
   readonly onEnd: (attempt: Attempt<T, J, D>) => void;
 }
 
@@ -42,41 +44,66 @@ export class Attempt<T extends Task, J, D> {
   outcome: Outcome<D> | undefined;
   /** False once the backend has ended the claim. The outcome may still count. */
   isHeld = true;
+  /** When the worker received the task, by the monotonic clock. */
+  readonly claimedAt: number;
   readonly #context: AttemptContext<T, J, D>;
   readonly #signal = new HandlerSignal(() => this.#claim?.isHeld());
   #claim: Pick<Claim, "isHeld"> | undefined;
-  #argument: J | undefined;
+  #prepared: Prepared<J, D> | undefined;
+  /** The error of a last attempt, until the backend has answered its report. */
+  #untold: { readonly thrown: unknown } | undefined;
   #isReclaimed = false;
   #hasReturned = false;
   #cancelTimeout: Cancel | undefined;
   /** When the handler began, by the monotonic clock. Set only if the channel has subscribers. */
   #beganAt: number | undefined;
 
-  constructor(context: AttemptContext<T, J, D>, task: T) {
-    this.#context = context;
-    this.task = task;
+  constructor(context: AttemptContext<T, J, D>, task: T, claimedAt = 0) {
+    [this.#context, this.task, this.claimedAt] = [context, task, claimedAt];
   }
 
   get hasStarted(): boolean {
     return this.#claim !== undefined;
   }
 
+  /** The handler's argument, once `prepare` has built it. */
+  get argument(): J | undefined {
+    return this.#prepared?.argument;
+  }
+
   /** Runs the handler. Never rejects. */
   async run(claim: Pick<Claim, "isHeld">): Promise<void> {
-    const { source } = this.#context;
+    await this.prepare(claim);
+    if (this.confirmStart()) await this.call(this.#context.handler);
+  }
+
+  /** The first part of `run`. Starts the timeout, and builds the handler's argument. */
+  async prepare(claim: Pick<Claim, "isHeld">): Promise<void> {
     this.#claim = claim;
     this.#setTimeout();
     this.#logLostClaims();
-    const prepared = await source
-      .prepare(this.task, () => this.#signal.get())
-      .catch((error: unknown) => ({ problem: `the worker's schema threw: ${errorText(error)}` }));
-    if (!claim.isHeld() || this.#signal.reason !== undefined) return this.end(UNSTARTED);
-    if ("problem" in prepared) return this.#refuse(prepared.problem);
-    this.#argument = prepared.argument;
+    const prepared = await this.#prepare();
+    if (!this.confirmStart()) return;
+    if ("problem" in prepared) this.#refuse(prepared.problem);
+    else this.#prepared = prepared;
+  }
+
+  /** Reports whether the handler may begin now. If not, the attempt has ended. */
+  confirmStart(): boolean {
+    if (this.#claim?.isHeld() !== true || this.#signal.reason !== undefined) this.end(UNSTARTED);
+    return this.outcome === undefined;
+  }
+
+  /** The last part of `run`. It must follow `confirmStart` at once. */
+  async call(handler: (work: J) => unknown): Promise<void> {
+    const prepared = this.#prepared as Prepared<J, D>;
     try {
-      const result = await this.#callHandler(prepared.argument);
+      const result = await this.#callHandler(handler, prepared.argument);
       this.#hasReturned = true;
-      this.end({ is: "done", data: await prepared.dataOf?.(result) });
+      const data = await prepared.dataOf?.(result);
+      this.#cancelTimeout?.();
+      if (data !== undefined) await prepared.beforeReport?.();
+      this.end({ is: "done", data });
     } catch (thrown) {
       const interruption = this.#hasReturned ? undefined : this.#interruptionOf(thrown);
       if (interruption !== undefined) this.end({ is: interruption });
@@ -105,30 +132,64 @@ export class Attempt<T extends Task, J, D> {
 
   /** Ends the attempt with an error, or replaces its outcome. Passes the error on to the user. */
   fail(thrown: unknown): void {
-    const { on, onError } = this.#context;
     const failure = failureOf(thrown);
     if (this.outcome === undefined) this.end(failure);
     else this.outcome = failure;
-    const { label, attempt, lastAttempt } = this.task;
     const isFinal = this.#isFinal(failure);
-    const argument = this.#argument;
-    if (onError !== undefined && argument !== undefined) {
-      const call = async (): Promise<unknown> => await onError(thrown, argument, { isFinal });
-      call().catch((error: unknown) => warn(on, "onError threw", error));
-      return;
+    if (isFinal && this.#context.storesFailures === true) this.#untold = { thrown };
+    else void this.#tell(thrown, isFinal);
+  }
+
+  /** Tells the user that the backend has failed the work for good. Never rejects. */
+  async tellFinal({ error, hasPayload }: StoredFailure<T>): Promise<void> {
+    const untold = this.#untold;
+    this.#untold = undefined;
+    if (untold !== undefined) return await this.#tell(untold.thrown, true);
+    if (!this.hasStarted && hasPayload) {
+      const prepared = await this.#prepare();
+      if (!("problem" in prepared)) this.#prepared = prepared;
     }
-    const of = lastAttempt > ATTEMPTS_SHOWN_MAX ? "" : ` of ${lastAttempt}`;
-    const what = `${label}, attempt ${attempt}${of}${isFinal ? ", failed for good" : ""}`;
+    // The stack of this call says nothing about the failure.
+    await this.#tell(Object.assign(new Error(error), { stack: "" }), true, this.task.label);
+  }
+
+  /** Passes on the error of a last attempt that has not failed the work, as far as is known. */
+  tellUnconfirmed(): void {
+    if (this.#untold !== undefined) void this.#tell(this.#untold.thrown, false);
+    this.#untold = undefined;
+  }
+
+  async #tell(thrown: unknown, isFinal: boolean, what = this.#title): Promise<void> {
+    const [{ on, onError }, { argument }] = [this.#context, this];
     const logger = on.layer.logger ?? (isFinal ? on.layer.standardError : undefined);
-    warn(on, what, thrown, logger);
+    if (onError === undefined || argument === undefined)
+      return warn(on, `${what}${isFinal ? ", failed for good" : ""}`, thrown, logger);
+    try {
+      await onError(thrown, argument, { isFinal });
+    } catch (error) {
+      warn(on, "onError threw", error);
+    }
+  }
+
+  get #title(): string {
+    const { label, attempt, lastAttempt } = this.task;
+    const of = lastAttempt > ATTEMPTS_SHOWN_MAX ? "" : ` of ${lastAttempt}`;
+    return `${label}, attempt ${attempt}${of}`;
+  }
+
+  #prepare(): Promise<Prepared<J, D> | { readonly problem: string }> {
+    return this.#context.source
+      .prepare(this.task, () => this.#signal.get())
+      .catch((error: unknown) => ({ problem: `the worker's schema threw: ${errorText(error)}` }));
   }
 
   #isFinal({ final }: Failure): boolean {
-    return final === true || this.task.attempt >= this.task.lastAttempt;
+    const { attempt, lastAttempt, isBatch } = this.task;
+    return isBatch !== true && (final === true || attempt >= lastAttempt);
   }
 
-  #callHandler(argument: J): unknown {
-    const { on, handler } = this.#context;
+  #callHandler(handler: (work: J) => unknown, argument: J): unknown {
+    const { on } = this.#context;
     const { channels, clock, tracer } = on.layer;
     if (channels?.attempt.hasSubscribers === true) this.#beganAt = clock.monotonicMs();
     if (tracer === undefined) return handler(argument);
@@ -182,7 +243,8 @@ export class Attempt<T extends Task, J, D> {
     this.#cancelTimeout = on.layer.clock.after(timeoutMs, () => {
       if (this.#hasReturned) return this.#limitValidation(timeoutMs);
       const what = `took longer than ${timeoutMs} ms`;
-      const remedy = "Raise timeoutMs, or do less in one attempt.";
+      const hint = on.layer.clock.rest === undefined ? "" : ` ${REAL_IO_REMEDY}`;
+      const remedy = `Raise timeoutMs, or do less in one attempt.${hint}`;
       const error = fail("TIMEOUT", { object: `${label} of ${on.object}`, what, remedy });
       // The stack of a timer says nothing about the handler.
       error.stack = "";

@@ -140,7 +140,10 @@ export abstract class Batcher<Item, Result> {
     call.reject(error);
     this.#hasWithdrawn = true;
     const { batch } = call;
-    if (batch?.calls.findLast((each) => !each.isSettled) === undefined) batch?.aborting.abort();
+    if (batch === undefined) return;
+    // Calls time out in their order, so the search begins at the end.
+    const hasCallers = batch.calls.findLast((each) => !each.isSettled) !== undefined;
+    if (!hasCallers) batch.aborting.abort();
   }
 
   async #sendAll(): Promise<void> {

@@ -1,7 +1,8 @@
 /** Payload fingerprints. Equal JSON values have the same fingerprint, regardless of field order. */
-import { fromArray, toArray, utf8 } from "../../base/bytes.ts";
+import { type Bytes, fromArray, toArray, utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { classOf } from "../../contract/json-data.ts";
+import type { Values } from "../../contract/sql.ts";
 import type { Sha256 } from "../../base/ports/digest.ts";
 
 /** Returns the fingerprint, or "" if there is no payload. Throws INVALID if JSON loses a part. */
@@ -12,6 +13,11 @@ export function fingerprint(payload: unknown, sha256: Sha256): string {
   // 128 bits, in hexadecimal.
   const hexadecimal = (byte: string): string => byte.charCodeAt(0).toString(16).padStart(2, "0");
   return Array.from(fromArray(digest.take(), 0, 16), hexadecimal).join("");
+}
+
+/** Returns an id that no other namespace of any store has. */
+export function idOfNamespace(read: Values, prefix: Bytes, sha256: Sha256): string {
+  return read.namespaceId ?? fingerprint([read.storeId, prefix], sha256);
 }
 
 /** Serialises `payload` as JSON, with the fields of each object sorted by name. */

@@ -9,10 +9,11 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { formatValue, invalidValue, requireCallOptions } from "../../contract/call-options.ts";
 import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
-import type { CallOptions, ProcedureResult } from "../../contract/keyspace.ts";
+import { type CallOptions, type ProcedureResult, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
+import type { JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import { batcherFor, type BatchProcedure } from "./batch.ts";
 import { nameText, prefixEnd, prefixOf, type Name } from "./name.ts";
 
@@ -27,6 +28,11 @@ export interface Kind {
   readonly keyPrefix?: string | undefined;
   /** The word for one of the primitive's items in messages, such as `job`. Default: `item`. */
   readonly itemName?: string | undefined;
+  /**
+   * Set if an SQL transaction can stage calls for the primitive. Each request of an object then
+   * waits for the object's committed calls, so that no method overtakes a commit.
+   */
+  readonly isStaged?: boolean | undefined;
   readonly requires: Requirement;
 }
 
@@ -62,18 +68,36 @@ export class PrimitiveObject {
   readonly layer: CommitmentLayer;
   /** The prefix of the object's keys, without the namespace. */
   readonly prefix: Bytes;
+  readonly #kind: Kind;
+  readonly #givenName: Name;
+  #unordered: PrimitiveObject | undefined;
 
-  constructor(
-    on: OnCommitment,
-    { name: kind, keyPrefix = kind, itemName = "item", requires }: Kind,
-    name: Name,
-  ) {
+  constructor(on: OnCommitment, given: Kind, name: Name) {
+    const { name: kind, keyPrefix = kind, itemName = "item", requires } = given;
     requireConnection(kind, on);
     this.name = nameText(name, kind);
     this.object = `${kind} ${this.name}`;
     this.itemName = itemName;
     this.layer = requireGuarantee(on.commitment, requires, this.object);
     this.prefix = prefixOf(keyPrefix, this.name);
+    this.#kind = given;
+    this.#givenName = name;
+  }
+
+  /** The same object, whose requests do not wait for staged calls. It is meant for a worker's turns. */
+  get unordered(): PrimitiveObject {
+    if (!this.#waitsForStaged) return this;
+    const kind = { ...this.#kind, isStaged: false };
+    return (this.#unordered ??= objectOf({ commitment: this.layer }, kind, this.#givenName));
+  }
+
+  /** Names the object to `SqlSupport`. */
+  get inSql(): JoinOptions {
+    return { prefix: this.layer.prefix, object: this.object };
+  }
+
+  get #waitsForStaged(): boolean {
+    return this.#kind.isStaged === true && this.layer.keyspace.sql !== undefined;
   }
 
   /** Returns the object's prefix followed by `part`. */
@@ -83,7 +107,9 @@ export class PrimitiveObject {
 
   /** Runs a procedure. Cost: one round trip, and a flush if it writes. */
   async run<A, R>(procedure: Procedure<A, R>, args: A, options: CallOptions = {}): Promise<R> {
-    return (await runProcedure(this, procedure, args, options)).result;
+    requireCallOptions(this.object, options, {});
+    const call = this.#waitsForStaged ? await waitForStaged(this, options, this.inSql) : options;
+    return (await runProcedure(this, procedure, args, call)).result;
   }
 
   /**
@@ -92,11 +118,21 @@ export class PrimitiveObject {
    */
   async step<S, R>(procedure: BatchProcedure<S, R>, step: S, options?: CallOptions): Promise<R> {
     requireCallOptions(this.object, options, {});
+    const call = this.#waitsForStaged ? await waitForStaged(this, options, this.inSql) : options;
     try {
-      return await batcherFor(this.layer, procedure).call(step, options ?? {});
+      return await batcherFor(this.layer, procedure).call(step, call ?? {});
     } catch (error) {
       throw attachObjectName(this, error);
     }
+  }
+
+  /** Sends a request. Its keys must include the namespace. */
+  call<R extends Request>(request: R, options: CallOptions): Promise<ResponseOf[R["kind"]]> {
+    const send = (call: CallOptions): Promise<ResponseOf[R["kind"]]> =>
+      withObjectName(this, this.layer.keyspace.call(request, call));
+    return this.#waitsForStaged
+      ? waitForStaged(this, options, this.inSql).then(send)
+      : send(options);
   }
 
   /** Reads a key. Returns its entry and the revision of the read. */
@@ -126,7 +162,7 @@ export class PrimitiveObject {
       return { kind: "range", key, end: prefixEnd(key), countOnly: true } as const;
     });
     const request = { kind: "txn", compare: [], success, failure: [] } as const;
-    const { responses } = await withObjectName(this, this.layer.keyspace.call(request, options));
+    const { responses } = await this.call(request, options);
     const counts = responses.map((each) => (each.kind === "range" ? each.count : 0));
     const entries = Object.keys(parts).map((name, at) => [name, counts[at]]);
     return Object.fromEntries(entries) as Record<N, number>;
@@ -135,16 +171,6 @@ export class PrimitiveObject {
   /** Deletes a key and reports whether it existed. Cost: one round trip and one flush. */
   async delete(key: Bytes, options: CallOptions = {}): Promise<boolean> {
     const request = { kind: "deleteRange", key: this.withNamespace(key) } as const;
-    return (await this.#call(request, options)).deleted > 0;
-  }
-
-  /**
-   * Deletes all keys of the object in one step, even unreadable ones. Reports whether there were any.
-   * Cost: one round trip and one flush.
-   */
-  async deleteAll(options: CallOptions = {}): Promise<boolean> {
-    const key = this.withNamespace(this.prefix);
-    const request = { kind: "deleteRange", key, end: prefixEnd(key) } as const;
     return (await this.#call(request, options)).deleted > 0;
   }
 
@@ -172,8 +198,34 @@ export class PrimitiveObject {
   #call<R extends Request>(request: R, options: CallOptions): Promise<ResponseOf[R["kind"]]> {
     requireCallOptions(this.object, options, {});
     const { signal, timeoutMs } = options;
-    return withObjectName(this, this.layer.keyspace.call(request, { signal, timeoutMs }));
+    return this.call(request, { signal, timeoutMs });
   }
+}
+
+/** Returns the SQL features of the backend, if it has any. A lazy connection may have to open first. */
+export async function sqlOf(
+  on: PrimitiveObject,
+  call?: CallOptions,
+): Promise<SqlSupport | undefined> {
+  const sql = on.layer.keyspace.sql?.(call);
+  return sql && (await withObjectName(on, sql));
+}
+
+/**
+ * Waits for the calls that committed SQL transactions have staged for the object `of`, or else for
+ * all objects. Returns the options of `call`, with the waiting time subtracted from the timeout.
+ */
+export async function waitForStaged(
+  on: PrimitiveObject,
+  call: CallOptions = {},
+  of?: JoinOptions,
+): Promise<CallOptions> {
+  const { keyspace, clock } = on.layer;
+  if (keyspace.sql === undefined) return call;
+  const endsAt = clock.monotonicMs() + (call.timeoutMs ?? TIMEOUT_MS);
+  const sql = await sqlOf(on, call);
+  if (sql !== undefined) await withObjectName(on, sql.awaitStaged(call, of));
+  return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 
 type Named = Pick<PrimitiveObject, "object">;

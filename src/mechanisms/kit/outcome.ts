@@ -26,7 +26,7 @@ export class JobError extends Error {
 
   constructor(message: string, options: Pick<JobError, "retry"> & { readonly cause?: unknown }) {
     super(message, options);
-    const { retry } = options;
+    const retry = options?.retry;
     if (retry !== false) {
       requireKnownOptions("JobError, retry", retry, { at: true, delayMs: true });
       if (retry.at !== undefined) parseWhen("JobError, retry", retry);

@@ -3,7 +3,7 @@ import { after } from "../../base/bytes.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../contract/requests.ts";
 import { prefixEnd } from "./name.ts";
-import { type PrimitiveObject, withObjectName } from "./object.ts";
+import type { PrimitiveObject } from "./object.ts";
 
 export interface Paging {
   /** The maximum number of keys per page. It is read again before each page. */
@@ -41,7 +41,7 @@ export async function* readPages(
       keysOnly,
       skipCount: true,
     };
-    const page = await withObjectName(on, on.layer.keyspace.call(request, options));
+    const page = await on.call(request, options);
     if (isSnapshot) revision ??= page.revision;
     yield { kvs: page.kvs, revision: revision ?? page.revision };
     last = page.kvs.at(-1)?.key ?? last;

@@ -49,7 +49,7 @@ export class Held implements AsyncDisposable {
   #linked: LinkedSignal | undefined;
   /** Set once the hold has been released or handed over. */
   #endReason: string | undefined;
-  /** Set when the holder was asked to stop its work. The lock is still held. */
+  /** Set when the holder must stop its work: the lock was revoked, or a handover found it lost. */
   #stopReason: QuorateError | undefined;
   #ending: AbortController | undefined;
   #releasing: Promise<void> | undefined;

@@ -1,8 +1,10 @@
 /** Lets a primitive take part in a user's SQL transaction. */
 import { fail } from "../../base/errors.ts";
+import { plural } from "../../base/plural.ts";
 import type { JoinedTransaction, SqlTransaction } from "../../contract/sql.ts";
-import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
-import { type PrimitiveObject, withObjectName } from "./object.ts";
+import type { CallOptions } from "../../contract/keyspace.ts";
+import { type Explanation, joinFacts } from "./explanation.ts";
+import { type PrimitiveObject, sqlOf, withObjectName } from "./object.ts";
 
 export interface TxOptions extends CallOptions {
   /**
@@ -23,8 +25,8 @@ export async function joinTransaction(
   on: PrimitiveObject,
   options: TxOptions,
 ): Promise<JoinedTransaction> {
-  const { object, layer } = on;
-  const { keyspace, prefix } = layer;
+  const { object } = on;
+  const { keyspace } = on.layer;
   const { tx, signal, timeoutMs } = options;
   if (timeoutMs !== undefined)
     throw on.invalid("timeoutMs cannot be combined with tx", "Set statement_timeout in tx.");
@@ -33,8 +35,8 @@ export async function joinTransaction(
     const description = { object, what: "was aborted", remedy, outcome: "definite" } as const;
     throw fail("ABORTED", description, signal.reason);
   }
-  const sql = await keyspace.sql?.();
-  if (sql !== undefined) return await sql.join(tx, { prefix, object });
+  const sql = await sqlOf(on, { signal });
+  if (sql?.join !== undefined) return await sql.join(tx, on.inSql);
   throw fail("TX_ELSEWHERE", {
     object,
     what: `is stored in ${keyspace.label}, which cannot take part in an SQL transaction`,
@@ -42,33 +44,17 @@ export async function joinTransaction(
   });
 }
 
-/**
- * Waits for the calls that committed SQL transactions have deferred. Returns the options in `call`,
- * with the waiting time subtracted from the timeout.
- */
-export async function waitForStaged(on: PrimitiveObject, call: CallOptions): Promise<CallOptions> {
-  const { keyspace, clock } = on.layer;
-  if (keyspace.sql === undefined) return call;
-  const endsAt = clock.monotonicMs() + (call.timeoutMs ?? TIMEOUT_MS);
-  const sql = await withObjectName(on, keyspace.sql());
-  if (sql !== undefined) await withObjectName(on, sql.awaitStaged(call));
-  return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
-}
-
-/**
- * Calls `attempt`, and tries once more if it finds nothing. Before the retry, waits for the calls
- * deferred by committed SQL transactions, because one of them may create the missing item.
- */
-export async function retryAfterStaged<A extends object>(
+/** Adds the object's committed calls that were set aside to the trouble of `explanation`. */
+export async function withRefusals<E extends Explanation>(
   on: PrimitiveObject,
-  attempt: () => Promise<A>,
-  options: CallOptions | undefined,
-  isMissing = (result: A): boolean => "is" in result && result.is === "none",
-): Promise<A> {
-  const result = await attempt();
-  if (!isMissing(result)) return result;
-  const sql = await on.layer.keyspace.sql?.();
-  if (sql === undefined) return result;
-  await sql.awaitStaged(options);
-  return await attempt();
+  explanation: E,
+  { signal, timeoutMs }: CallOptions = {},
+): Promise<E> {
+  const sql = await sqlOf(on, { signal, timeoutMs });
+  if (sql === undefined) return explanation;
+  const errors = await withObjectName(on, sql.refusals(on.inSql, { signal, timeoutMs }));
+  if (errors.length === 0) return explanation;
+  const count = `${plural(errors.length, "call with tx was", "calls with tx were")} refused after the commit`;
+  const trouble = joinFacts(explanation.trouble, `${count}: ${errors.at(-1)}`);
+  return { ...explanation, summary: joinFacts(explanation.summary, count), trouble };
 }

@@ -24,6 +24,8 @@ export interface StandardSchema<In = unknown, Out = In> {
 export type InputOf<S> = S extends StandardSchema<infer In, unknown> ? In : never;
 export type OutputOf<S> = S extends StandardSchema<unknown, infer Out> ? Out : never;
 
+export type Checked<T> = { readonly value: T } | { readonly problem: string };
+
 /**
  * Validates `value`. Returns the schema's output, or a description of the issues. Without a schema,
  * every value is valid.
@@ -31,7 +33,7 @@ export type OutputOf<S> = S extends StandardSchema<unknown, infer Out> ? Out : n
 export async function validateWithSchema<Out>(
   schema: StandardSchema<unknown, Out> | undefined,
   value: unknown,
-): Promise<{ readonly value: Out } | { readonly problem: string }> {
+): Promise<Checked<Out>> {
   if (schema === undefined) return { value: value as Out };
   return describeOutcome(await schema["~standard"].validate(value));
 }
@@ -40,7 +42,7 @@ export async function validateWithSchema<Out>(
 export function validateAtOnce<Out>(
   schema: StandardSchema<unknown, Out> | undefined,
   value: unknown,
-): { readonly value: Out } | { readonly problem: string } {
+): Checked<Out> {
   if (schema === undefined) return { value: value as Out };
   const outcome = schema["~standard"].validate(value);
   if (!("then" in outcome)) return describeOutcome(outcome);
@@ -48,9 +50,7 @@ export function validateAtOnce<Out>(
   return { problem: "the schema is asynchronous" };
 }
 
-function describeOutcome<Out>(
-  outcome: Outcome<Out>,
-): { readonly value: Out } | { readonly problem: string } {
+function describeOutcome<Out>(outcome: Outcome<Out>): Checked<Out> {
   if (outcome.issues === undefined) return { value: outcome.value };
   return { problem: issuesText(outcome.issues) };
 }

@@ -2,14 +2,15 @@
  * Applies the schemas of a definition to the values that are stored and read.
  *
  * Invariants:
- * - I1 The backend stores the JSON form of a schema's input. Each reader computes the output.
+ * - I1 The backend stores the JSON form of a schema's input. Each client computes the output.
+ *   The later steps of a saga get a result as it is stored.
  * - I2 A typed field never holds a value that its schema refuses.
  */
 import { invalidValue } from "../../contract/call-options.ts";
 import { type JsonOf, toJsonData } from "../../contract/json-data.ts";
 import { errorText } from "./error-text.ts";
 import type { PrimitiveObject } from "./object.ts";
-import { type StandardSchema, validateWithSchema } from "./standard-schema.ts";
+import { type Checked, type StandardSchema, validateWithSchema } from "./standard-schema.ts";
 
 /**
  * A schema beside the type argument `T`. TypeScript infers all type arguments or none, so it would
@@ -30,7 +31,6 @@ export interface Mismatch {
   readonly why: string;
 }
 
-type Checked<T> = { readonly value: T } | { readonly problem: string };
 type FieldSchemas = Readonly<Record<string, StandardSchema | undefined>>;
 
 /** Throws INVALID unless each option is a schema or undefined. */

@@ -37,7 +37,8 @@ export class WakeUps {
   async watch(on: PrimitiveObject, idleKey: Bytes, signal: AbortSignal): Promise<void> {
     const key = on.withNamespace(idleKey);
     const range = { key, end: prefixEnd(key), without: "put" } as const;
-    const read = (): Promise<{ readonly revision: number }> => on.read(idleKey, { signal });
+    const read = (): Promise<{ readonly revision: number }> =>
+      on.unordered.read(idleKey, { signal });
     try {
       for await (const update of readAndWatch(on, read, range, { signal }))
         if (update.kind === "current") this.#deleted(update.revision);

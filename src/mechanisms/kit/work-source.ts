@@ -15,13 +15,17 @@ export interface Task {
   readonly attempt: number;
   /** The number of the last attempt. A failure of that attempt is final. */
   readonly lastAttempt: number;
+  /** True if a failure is never final, because the parts of the work then run one at a time. */
+  readonly isBatch?: boolean | undefined;
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
   /** True if the work fails for good when this claim is lost too. */
   readonly isLastClaim: boolean;
   readonly timeoutMs?: number | undefined;
-  /** True if no other handler may run in this worker at the same time. */
-  readonly runsAlone?: boolean | undefined;
+  /** For this long, the worker must start nothing beside it. A source gives it to no busy worker. */
+  readonly aloneMs?: number | undefined;
+  /** True if the claim counts as the start, for a rate or an order. The task must not wait then. */
+  readonly claimIsStart?: boolean | undefined;
   /** The reason, if the work was cancelled before the worker received it. */
   readonly cancelled?: string | undefined;
   /** When the work was added or planned, by the backend's clock. */
@@ -32,15 +36,30 @@ export interface Task {
   readonly traceparent?: string | undefined;
 }
 
+/** Work that has failed for good. The backend keeps this until a turn has its id in `told`. */
+export interface StoredFailure<T> {
+  readonly id: string;
+  readonly task: T;
+  readonly error: string;
+  /** False if `prepare` cannot build the handler's argument from `task`. */
+  readonly hasPayload: boolean;
+}
+
 export interface TurnRequest<T, D> {
   /** The outcomes to store. They are sent again until a turn succeeds. */
   readonly reports: readonly { readonly task: T; readonly outcome: Outcome<D> }[];
   /** Returns all tasks that the worker believes it holds, including those in `reports`. */
   readonly held: () => readonly T[];
+  /** The ids of the stored failures that the listener has had. */
+  readonly told: readonly string[];
+  /** True if the worker takes stored failures other than those that `reports` cause. */
+  readonly wantsFailures: boolean;
   /** The number of tasks that the worker can start. */
   readonly want: number;
   /** The number of items that fit into one request, by the worker's estimate. */
   readonly limit: number;
+  /** The age of the youngest attempt outside `reports`, if there is one and the worker goes on. */
+  readonly busyMs: number | undefined;
   /** True if the worker is stopping and holds nothing. */
   readonly leaves: boolean;
   /** The timeout of each request, in ms. */
@@ -52,10 +71,13 @@ export type TurnReply<T> =
   | {
       readonly is: "ok";
       readonly tasks: readonly T[];
+      readonly failures?: readonly StoredFailure<T>[] | undefined;
       /** When to ask for work again if nothing wakes the worker, in ms. */
       readonly pollInMs: number;
       /** The result of `IdleWorkers.add`, if the turn has marked the worker as idle. */
       readonly idleSince?: number | undefined;
+      /** True if the tasks that have not started must be given back. */
+      readonly isPaused?: boolean | undefined;
       /** True if there will never be more work. */
       readonly isFinished?: boolean | undefined;
     }
@@ -77,12 +99,12 @@ export interface Prepared<J, D> {
   readonly argument: J;
   /** Returns the data to store. Throws `unstorableResult` if there is no way to store it. */
   readonly dataOf?: ((result: unknown) => Promise<D | undefined>) | undefined;
+  /** Resolves when the data may be stored. Never rejects, and has no time limit. */
+  readonly beforeReport?: (() => Promise<void> | undefined) | undefined;
 }
 
 export interface WorkSource<T extends Task, J, D> {
   readonly claimMs: number;
-  /** Set if a claim uses up a rate. A busy worker then keeps its tasks, instead of returning them. */
-  readonly keepsTasks?: boolean | undefined;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;
   /** The start of this worker's keys in `IdleWorkers`. When one is deleted, it takes a turn. */

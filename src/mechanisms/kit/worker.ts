@@ -17,9 +17,11 @@ import {
   type OptionNames,
 } from "../../contract/call-options.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
+import { AttemptBatches, type Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
 import { Claim, RENEW_SHARE } from "./claim.ts";
 import { waitWarner, warn } from "./error-text.ts";
+import { FinalFailures } from "./final-failures.ts";
 import type { PrimitiveObject } from "./object.ts";
 import { type Outcome, UNSTARTED } from "./outcome.ts";
 import { PendingOutcomes } from "./pending-outcomes.ts";
@@ -43,8 +45,8 @@ export interface WorkOptions<J = unknown> {
    */
   readonly drainMs?: number | undefined;
   /**
-   * Receives the error of each failed attempt, instead of the logger. Without both, work that has
-   * failed for good is printed to standard error.
+   * Receives the error of each failed attempt, instead of the logger. Each failure for good reaches
+   * one worker at least once, even if no handler threw. Without both, it is printed to standard error.
    */
   readonly onError?: ErrorListener<J> | undefined;
 }
@@ -76,18 +78,22 @@ const SLICE_MS = 50;
 /** A worker claims only as many tasks as it can start within this time. */
 const START_MS = 250;
 
-/** Checks the arguments and starts a worker. Throws INVALID, or CLOSED. */
+/**
+ * Checks the arguments and starts a worker. With `batching`, its handler runs in place of `handler`.
+ * Throws INVALID, or CLOSED.
+ */
 export function startWorker<T extends Task, J, D>(
   on: PrimitiveObject,
   createSource: (events: WorkerEvents<T>) => WorkSource<T, J, D>,
   handler: (work: J) => unknown,
   options: WorkOptions<J>,
+  batching?: Batching<J>,
 ): Work {
   requireKnownOptions(on.object, options, WORK_OPTIONS);
   const { concurrency = 1, onError } = options;
   on.requireCount("concurrency", concurrency);
   const drainMs = readDrainMs(on, handler, options);
-  const worker = new Worker(on, createSource, handler, concurrency, onError);
+  const worker = new Worker(on, createSource, handler, concurrency, onError, batching);
   return { done: worker.run(options.signal, drainMs) };
 }
 
@@ -111,12 +117,14 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   readonly #clock: Clock;
   readonly #context: AttemptContext<T, J, D> & { readonly source: WorkSource<T, J, D> };
   readonly #concurrency: number;
+  readonly #batches: AttemptBatches<T, J, D> | undefined;
   readonly #stopping = new AbortController();
   /** All attempts whose outcomes are not stored yet, by the key of their task. */
   readonly #attempts = new Map<string, Attempt<T, J, D>>();
   /** The attempts that have not started, oldest first. */
   readonly #waiting = new Set<Attempt<T, J, D>>();
   readonly #ended: PendingOutcomes<Attempt<T, J, D>>;
+  readonly #failures: FinalFailures<T, J, D>;
   /** A woken worker takes a turn even without capacity, so that the turn wakes another. */
   readonly #wakeUps = new WakeUps(() => this.flush());
   /** The attempt that must run alone. */
@@ -137,17 +145,21 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     handler: (work: J) => unknown,
     concurrency: number,
     onError: ErrorListener<J> | undefined,
+    batching: Batching<J> | undefined,
   ) {
     this.#on = on;
     this.#clock = idle(on.layer.clock);
     this.#concurrency = concurrency;
+    this.#batches = batching && new AttemptBatches(batching, concurrency);
     this.#ended = new PendingOutcomes(this.#clock);
     const onEnd = (attempt: Attempt<T, J, D>): void => {
       this.#waiting.delete(attempt);
       this.#ended.add(attempt);
       this.#wake();
     };
-    this.#context = { on, source: createSource(this), handler, onError, onEnd };
+    const source = createSource(this);
+    this.#context = { on, source, handler, onError, onEnd, storesFailures: true };
+    this.#failures = new FinalFailures(this.#context, () => this.flush());
   }
 
   poll(): void {
@@ -180,7 +192,11 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
       role: "worker",
       watches,
       stopping: this.#stopping.signal,
-      run: () => this.#loop().finally(() => this.#claim?.lose("the worker has stopped")),
+      run: () =>
+        this.#loop().finally(() => {
+          this.#claim?.lose("the worker has stopped");
+          for (const attempt of this.#attempts.values()) attempt.tellUnconfirmed();
+        }),
       stop: () => this.#stop(),
       interrupt: () => this.#shutDown("the connection is closing"),
       endDrain: () => this.#endDrain(drainMs),
@@ -196,7 +212,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const backoff = new Backoff(ports, { maxMs });
     const warnOf = waitWarner(this.#on, "a worker");
     for (;;) {
-      const leaves = stopping.aborted && this.#attempts.size === 0;
+      const leaves = this.#mayLeave;
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
         backoff.reset();
@@ -215,21 +231,34 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         continue;
       }
       if (leaves && this.#attempts.size === 0) return;
-      await (this.#nextToStart() === undefined ? this.#sleep() : this.#startSome());
+      await (this.#mayStart ? this.#startSome() : this.#sleep());
     }
   }
 
-  /** The number of tasks that the worker can claim now. */
+  get #mayLeave(): boolean {
+    return this.#stopping.signal.aborted && this.#attempts.size + this.#failures.size === 0;
+  }
+
+  /** The monotonic time before which the worker claims nothing. */
+  get #claimsFrom(): number {
+    const { outcome, claimedAt = 0, task } = this.#alone ?? {};
+    const aloneUntil = outcome === undefined ? claimedAt + (task?.aloneMs ?? 0) : 0;
+    return Math.max(aloneUntil, this.#batches?.restsUntil ?? 0);
+  }
+
+  /** The number of tasks that the worker has room for. */
   get #capacity(): number {
-    if (this.#stopping.signal.aborted || this.#waiting.size > 0 || this.#ended.isFull) return 0;
-    if (this.#alone !== undefined && this.#alone.outcome === undefined) return 0;
+    if (this.#stopping.signal.aborted || this.#ended.isFull) return 0;
+    if (this.#batches !== undefined) return this.#batches.room(this.#waiting.size);
+    if (this.#waiting.size > 0) return 0;
     return this.#concurrency - (this.#attempts.size - this.#ended.size);
   }
 
   #msUntilTurn(): number {
-    if (this.#stopping.signal.aborted && this.#attempts.size === 0) return 0;
-    const pollAt = this.#capacity > 0 ? this.#pollAt : Infinity;
-    const turnAt = Math.min(this.#ended.dueAt, this.#renewAt, pollAt);
+    if (this.#mayLeave) return 0;
+    const pollAt = this.#capacity > 0 ? Math.max(this.#pollAt, this.#claimsFrom) : Infinity;
+    const batchAt = this.#batches?.dueAt(this.#waiting) ?? Infinity;
+    const turnAt = Math.min(this.#ended.dueAt, this.#renewAt, pollAt, batchAt);
     return turnAt - this.#clock.monotonicMs();
   }
 
@@ -246,36 +275,55 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const [sent, { limit }] = [this.#ended.take(), this.#ended];
     const reports = sent.map(({ task, outcome }) => ({ task, outcome: outcome as Outcome<D> }));
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
-    const want = Math.min(this.#capacity, limit, this.#startLimit);
     const sentAt = this.#clock.monotonicMs();
+    const want = sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, limit, this.#startLimit);
     const renewMs = source.claimMs * RENEW_SHARE;
     const timeoutMs = Math.max(REQUEST_MS_MIN, renewMs);
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
-    const reply = await source.turn({ reports, held, want, limit, leaves, timeoutMs });
+    const [told, isWorking] = [this.#failures.told(limit), !this.#stopping.signal.aborted];
+    const busyMs = isWorking ? this.#busyMs(sent, sentAt) : undefined;
+    const hasRoom = limit > 1 || sent.length === 0;
+    const wantsFailures = isWorking && hasRoom && told.length === this.#failures.size;
+    const request = { reports, held, told, wantsFailures, want, limit, busyMs, leaves, timeoutMs };
+    const reply = await source.turn(request);
     this.#hasWorked = true;
     if (reply.is === "lost") return this.#loseAll();
     this.#ended.stored();
     for (const attempt of sent) this.#attempts.delete(attempt.task.key);
     this.#accept(reply, sentAt);
+    this.#failures.accept(told, sent, reply.failures);
     this.#wakeUps.turnEnded(reply.idleSince);
     // Without capacity the worker did not ask for work, so it asks as soon as it has some.
-    const pollAt = want === 0 ? 0 : this.#clock.monotonicMs() + reply.pollInMs;
-    this.#pollAt = Math.min(this.#pollAt, pollAt);
+    const now = this.#clock.monotonicMs();
+    this.#pollAt = Math.min(this.#pollAt, want === 0 ? 0 : now + reply.pollInMs);
     if (this.#attempts.size > 0) this.#renewAt = Math.min(this.#renewAt, sentAt + renewMs);
+    const [claim, hasMore] = [this.#claim, reply.tasks.length > 0 && reply.pollInMs === 0];
+    if (claim?.isHeld() && this.#batches?.startIfDue(this.#waiting, claim, now, hasMore))
+      await new Promise<void>((resolve) => this.#clock.soon(resolve));
   }
 
-  #accept({ tasks, isFinished }: TurnReply<T> & { readonly is: "ok" }, sentAt: number): void {
+  #busyMs(sent: readonly Attempt<T, J, D>[], now: number): number | undefined {
+    let latest = -Infinity;
+    for (const attempt of this.#attempts.values())
+      if (attempt.outcome === undefined || !sent.includes(attempt))
+        latest = Math.max(latest, attempt.hasStarted ? attempt.claimedAt : now);
+    return latest === -Infinity ? undefined : Math.floor(now - latest);
+  }
+
+  #accept(reply: TurnReply<T> & { readonly is: "ok" }, sentAt: number): void {
+    const { tasks, isPaused, isFinished } = reply;
     // Settle the old claim first, so that its loss does not abort the new attempts.
     this.#claim?.renewed(sentAt);
+    const now = this.#clock.monotonicMs();
     for (const task of tasks) {
       let attempt = this.#attempts.get(task.key);
       if (attempt !== undefined) attempt.reclaim(task);
       else {
-        this.#attempts.set(task.key, (attempt = new Attempt(this.#context, task)));
+        this.#attempts.set(task.key, (attempt = new Attempt(this.#context, task, now)));
         this.#waiting.add(attempt);
       }
-      if (task.runsAlone === true) this.#alone = attempt;
+      if (task.aloneMs !== undefined) this.#alone = attempt;
       if (task.cancelled !== undefined) this.#cancel(attempt, task.cancelled);
     }
     if (this.#attempts.size === 0) this.#claim?.end();
@@ -284,6 +332,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         for (const attempt of this.#attempts.values())
           if (attempt.hasStarted) attempt.abort(reason);
       });
+    if (isPaused === true) this.#releaseWaiting();
     if (isFinished === true || this.#stopping.signal.aborted) this.#stop();
   }
 
@@ -298,30 +347,29 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     this.flush();
   }
 
-  #nextToStart(): Attempt<T, J, D> | undefined {
-    if (this.#waiting.size === 0 || this.#claim?.isHeld() !== true) return undefined;
-    for (const next of this.#waiting) if (next.task.runsAlone !== true) return next;
-    const [alone] = this.#waiting;
-    return this.#attempts.size === this.#waiting.size ? alone : undefined;
+  get #mayStart(): boolean {
+    return this.#batches === undefined && this.#waiting.size > 0 && this.#claim?.isHeld() === true;
   }
 
   /** Starts handlers for one slice of time. Releases the tasks that would have to wait too long. */
   async #startSome(): Promise<void> {
     const beganAt = this.#clock.monotonicMs();
     let [started, elapsedMs] = [0, 0];
-    for (let next; elapsedMs < SLICE_MS && (next = this.#nextToStart()) !== undefined; started++) {
+    for (const next of this.#waiting) {
+      if (elapsedMs >= SLICE_MS || !this.#mayStart) break;
+      started++;
       this.#waiting.delete(next);
       void next.run(this.#claim as Claim);
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
       elapsedMs = this.#clock.monotonicMs() - beganAt;
     }
     this.#startLimit = Math.max(1, Math.floor((started * START_MS) / Math.max(1, elapsedMs)));
-    if (this.#context.source.keepsTasks !== true) this.#releaseWaiting(this.#startLimit);
+    for (const late of [...this.#waiting].slice(this.#startLimit))
+      if (late.task.claimIsStart !== true) late.end(UNSTARTED);
   }
 
-  #releaseWaiting(keep = 0): void {
-    if (this.#waiting.size <= keep) return;
-    for (const attempt of [...this.#waiting].slice(keep)) attempt.end(UNSTARTED);
+  #releaseWaiting(): void {
+    for (const attempt of this.#waiting) attempt.end(UNSTARTED);
   }
 
   #stop(): void {

@@ -215,8 +215,9 @@ async function* watchKeys(
   const { key, end, object } = toRange(layer, keys);
   requireKnownOptions(object, options, { fromRevision: true, signal: true });
   const { signal } = options;
-  requireWholeNumber(object, "fromRevision", options.fromRevision);
-  let startRevision = options.fromRevision;
+  requireWholeNumber(object, "fromRevision", options.fromRevision, 0);
+  // To a backend, revision 0 means "from now on".
+  let startRevision = options.fromRevision === 0 ? 1 : options.fromRevision;
   if (startRevision === undefined) {
     const reading = layer.keyspace.call({ kind: "range", key, end }, { signal });
     const present = await withObjectName({ object }, reading).catch((error: unknown) => {
@@ -255,9 +256,10 @@ export function pageRequest(
   { limit, after: last }: Pick<KvRangeOptions, "limit" | "after">,
 ): RangeRequest {
   const { key, end, object } = toRange(layer, keys);
-  requireWholeNumber(object, "limit", limit);
+  requireWholeNumber(object, "limit", limit, 1);
   const next = last === undefined ? key : after((layer.prefix + utf8(last)) as Bytes);
-  return { kind: "range", key: next > key ? next : key, end, limit, skipCount: true };
+  if (next <= key) return { kind: "range", key, end, limit, skipCount: true };
+  return { kind: "range", key: next, end: end ?? next, limit, skipCount: true };
 }
 
 function toRange(
@@ -286,7 +288,7 @@ function invalid(what: string, given: string, remedy: string): Error {
   return fail("INVALID", { object: "kv", what: `${what} is ${given}`, remedy });
 }
 
-function requireWholeNumber(object: string, name: string, given: number | undefined): void {
-  if (given === undefined || (Number.isSafeInteger(given) && given >= 0)) return;
-  throw invalidValue(object, name, given, "Give a whole number, 0 or more.");
+function requireWholeNumber(object: string, name: string, given: unknown, min: number): void {
+  if (given === undefined || (Number.isSafeInteger(given) && (given as number) >= min)) return;
+  throw invalidValue(object, name, given, `Give a whole number, ${min} or more.`);
 }

@@ -5,6 +5,7 @@
  * - I1 The callers on one connection share one refill. Each has its own `signal` and `timeoutMs`.
  * - I2 Every error is definite. A refill whose reply is lost wastes values, but hands out none.
  */
+import { QuorateError } from "../../base/errors.ts";
 import { TIMEOUT_MS, type CallOptions } from "../../contract/keyspace.ts";
 import { asDefinite, TimeLimit } from "../agreement/time-limit.ts";
 import type { PrimitiveObject } from "../kit/object.ts";
@@ -48,6 +49,11 @@ export class Refill {
   }
 
   #start(fill: Fill, call: CallOptions): Promise<void> {
-    return (this.#running ??= fill(call).finally(() => (this.#running = undefined)));
+    if (this.#running === undefined)
+      return (this.#running = fill(call).finally(() => (this.#running = undefined)));
+    // The running refill has the time limit of an earlier caller.
+    return this.#running.catch((error: unknown) => {
+      if (!QuorateError.is(error, "TIMEOUT")) throw error;
+    });
   }
 }

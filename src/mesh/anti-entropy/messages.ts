@@ -1,9 +1,9 @@
 /** The request and the reply of anti-entropy. The member that answers keeps no state between them. */
 import {
   arrayCodec,
-  booleanCodec,
   listOf,
   Malformed,
+  oneOf,
   optional,
   struct,
   textCodec,
@@ -39,9 +39,12 @@ export interface Request {
   readonly questions: readonly Question[];
 }
 
+/** A member that is `leaving` merges what it gets, but may not pass it on. */
+export type Receipt = "refused" | "kept" | "leaving";
+
 /** `fetched` and `answers` follow the order of the request. They end early if the reply is full. */
 export interface Reply {
-  readonly isServed: boolean;
+  readonly receipt: Receipt;
   /** How many entries of the request could not be merged, read or sent. */
   readonly skipped: number;
   readonly fetched: readonly { readonly bytes?: Uint8Array | undefined }[];
@@ -77,7 +80,7 @@ export const requestCodec: Codec<Request> = struct<Request>({
 });
 
 export const replyCodec: Codec<Reply> = struct<Reply>({
-  isServed: booleanCodec,
+  receipt: oneOf(["refused", "kept", "leaving"]),
   skipped: uintCodec,
   fetched: boundedList(struct<Reply["fetched"][number]>({ bytes: optional(arrayCodec) })),
   answers: boundedList(

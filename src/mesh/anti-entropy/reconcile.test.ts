@@ -111,6 +111,6 @@ test("[ANTI-4] damaged messages end the run with an error, or not at all", async
 });
 
 test("[ANTI-4] a member that answers no question cannot keep the caller busy", async () => {
-  const reply = encode(replyCodec, { isServed: true, skipped: 0, fetched: [], answers: [] });
+  const reply = encode(replyCodec, { receipt: "kept", skipped: 0, fetched: [], answers: [] });
   await assert.rejects(reconcile({ call: async () => reply }, "b", "s", setOf([])), Malformed);
 });

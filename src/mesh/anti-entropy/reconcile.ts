@@ -8,6 +8,7 @@
  * - I2 Equal sets cost one round trip. d differences among n keys cost O(d log n) bytes.
  * - I3 A message, and the number of round trips, are bounded whatever the other side says.
  * - I4 An entry that cannot be read, sent or merged is counted, and does not stop the others.
+ * - I5 The last receipt of a run was given after the other side had merged all that it was sent.
  */
 import { Malformed } from "../../base/codec.ts";
 import { fail } from "../../base/errors.ts";
@@ -22,6 +23,7 @@ import {
   type Answer,
   type Entry,
   type Question,
+  type Receipt,
   type Reply,
   type Request,
 } from "./messages.ts";
@@ -30,6 +32,7 @@ import {
 export interface Reconcilable {
   /** Its owner updates it after every change, and before `merge` resolves. */
   readonly tree: MerkleTree;
+  readonly isLeaving?: boolean;
   /** Returns what the other side has to merge. It is also asked for keys that `tree` lacks. */
   read(key: string): Uint8Array | undefined | Promise<Uint8Array | undefined>;
   /**
@@ -48,7 +51,7 @@ export interface ReconcileOptions {
 }
 
 /** What one run did. `bytes` counts the bodies of requests and replies. */
-export interface Reconciled {
+interface Counts {
   differences: number;
   fetched: number;
   sent: number;
@@ -62,6 +65,7 @@ export interface Reconciled {
 export const ENTRY_BYTES_MAX: number = 2.5 * 1024 * 1024;
 /** A list of entries, or of answers, takes no further item once it has this size. */
 const LIST_BYTES = 256 * 1024;
+const READS_MAX = 32;
 const GIVE_TIMEOUT_MS = 2_000;
 const ROUND_TRIPS_MAX = 50_000;
 /** Listing up to this many keys costs about as much as sending the digests of 16 branches. */
@@ -80,10 +84,11 @@ export function serveReconcile(
   return peers.serve(service, async (body, { from }) => {
     const { scope, give: given, fetch, questions } = decode(requestCodec, body);
     const set = setOf(scope, from);
-    const reply = { isServed: set !== undefined, skipped: 0, fetched: [], answers: [] };
+    const reply = { receipt: "refused" as Receipt, skipped: 0, fetched: [], answers: [] };
     if (set === undefined) return encode(replyCodec, reply);
     reply.skipped = await mergeAll(set, given, from);
     const fetched = (await readSome(set, fetch, reply)).map((bytes) => ({ bytes }));
+    reply.receipt = set.isLeaving === true ? "leaving" : "kept";
     return encode(replyCodec, { ...reply, fetched, answers: answerSome(set.tree, questions) });
   });
 }
@@ -98,8 +103,9 @@ export async function reconcile(
   service: string,
   set: Reconcilable,
   { scope = "", timeoutMs = 5_000, signal }: ReconcileOptions = {},
-): Promise<Reconciled> {
+): Promise<Counts & { readonly receipt: Receipt }> {
   const done = { differences: 0, fetched: 0, sent: 0, skipped: 0, roundTrips: 0, bytes: 0 };
+  let receipt: Receipt = "refused";
   const paths: Path[] = [""];
   const toFetch: Difference[] = [];
   const toGive: string[] = [];
@@ -121,6 +127,7 @@ export async function reconcile(
     done.bytes += body.length + replied.length;
     const reply = requireProgress(to, request, decode(replyCodec, replied));
     const { fetched, answers } = reply;
+    receipt = reply.receipt;
 
     toFetch.push(...differences.splice(fetched.length));
     const entries = differences.flatMap(({ key }, at) => entryOf(key, fetched[at]?.bytes));
@@ -133,7 +140,7 @@ export async function reconcile(
     paths.push(...asked.splice(answers.length));
     asked.forEach((path, at) => follow(set.tree, path, answers[at] as Answer, paths, toFetch));
   }
-  return done;
+  return { ...done, receipt };
 }
 
 /** Packs `entries` into requests that only give. The same requests can go to many members. */
@@ -154,22 +161,24 @@ export function requestsToGive(entries: readonly Entry[]): Uint8Array[] {
   );
 }
 
-/** Sends what `requestsToGive` returned, and reports whether the member `to` took all of it. */
+/** Sends what `requestsToGive` returned. It is `refused` unless the member `to` took all of it. */
 export async function give(
   peers: Pick<Peers, "call">,
   to: string,
   service: string,
   requests: readonly Uint8Array[],
-): Promise<boolean> {
+): Promise<Receipt> {
+  let receipt: Receipt = "refused";
   try {
     for (const request of requests) {
-      const reply = await peers.call(to, service, request, { timeoutMs: GIVE_TIMEOUT_MS });
-      const { isServed, skipped } = decode(replyCodec, reply);
-      if (!isServed || skipped > 0) return false;
+      const body = await peers.call(to, service, request, { timeoutMs: GIVE_TIMEOUT_MS });
+      const reply = decode(replyCodec, body);
+      receipt = reply.skipped > 0 ? "refused" : reply.receipt;
+      if (receipt === "refused") break;
     }
-    return true;
+    return receipt;
   } catch {
-    return false;
+    return "refused";
   }
 }
 
@@ -224,7 +233,7 @@ function answerSome(tree: MerkleTree, questions: readonly Question[]): Answer[] 
 }
 
 function requireProgress(to: string, { fetch, questions }: Request, reply: Reply): Reply {
-  if (!reply.isServed) {
+  if (reply.receipt === "refused") {
     const [what, remedy] = ["does not compare this data now", "Try again, or ask another member."];
     throw fail("UNAVAILABLE", { object: `member ${to}`, what, remedy });
   }
@@ -235,7 +244,7 @@ function requireProgress(to: string, { fetch, questions }: Request, reply: Reply
 }
 
 /** Removes as many of `keys` as fit into one request, and returns their entries. */
-async function takeEntries(set: Reconcilable, keys: string[], done: Reconciled): Promise<Entry[]> {
+async function takeEntries(set: Reconcilable, keys: string[], done: Counts): Promise<Entry[]> {
   const taken = keys.splice(-ITEMS_MAX);
   const read = await readSome(set, taken, done);
   keys.push(...taken.splice(read.length));
@@ -252,16 +261,16 @@ async function readSome(
 ): Promise<(Uint8Array | undefined)[]> {
   const read: (Uint8Array | undefined)[] = [];
   let total = 0;
-  for (const key of keys) {
-    if (total >= LIST_BYTES) break;
-    try {
-      const bytes = await set.read(key);
-      if ((bytes?.length ?? 0) > ENTRY_BYTES_MAX) throw new RangeError("the entry is too large");
-      read.push(bytes);
-      total += key.length + (bytes?.length ?? 0);
-    } catch {
-      read.push(undefined);
-      tally.skipped++;
+  while (read.length < keys.length && total < LIST_BYTES) {
+    // One read at a time would not end within a request's timeout on a slow storage.
+    const batch = keys.slice(read.length, read.length + Math.min(read.length + 1, READS_MAX));
+    for (const result of await Promise.allSettled(batch.map(async (key) => await set.read(key)))) {
+      if (total >= LIST_BYTES) break;
+      const isRead =
+        result.status === "fulfilled" && (result.value?.length ?? 0) <= ENTRY_BYTES_MAX;
+      if (isRead) total += (keys[read.length] as string).length + (result.value?.length ?? 0);
+      else tally.skipped++;
+      read.push(isRead ? result.value : undefined);
     }
   }
   return read;

@@ -7,6 +7,7 @@
  * - I2 Nothing is queued for a member that does not answer. It is marked, and repaired later.
  * - I3 At most one repair runs with each member, and at most `REPAIRS_MAX` run in the background.
  * - I4 A member that neither uses the set nor has any of its keys sends nothing.
+ * - I5 A member that is leaving never counts as having a copy.
  *
  * Source: Demers et al., "Epidemic Algorithms for Replicated Database Maintenance" (1987): direct
  * mail, backed up by push-pull anti-entropy.
@@ -18,16 +19,14 @@ import { onAbort } from "../../base/ports/on-abort.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
 import type { Refused } from "../../mechanisms/kit/object.ts";
 import type { Peers } from "../peers.ts";
-import type { Entry } from "./messages.ts";
+import type { Entry, Receipt } from "./messages.ts";
 import { give, reconcile, requestsToGive, serveReconcile, type Reconcilable } from "./reconcile.ts";
 
-const HAND_OVER_TRIES = 4;
-const HAND_OVER_PAUSE_MS = 250;
 export interface ReplicatedKeys extends Reconcilable {
   /** Returns the local changes since the last call, for `merge` on the other members. */
   takeChanges(): Entry[];
-  /** Reports whether the set can take changes from this member now. */
-  accepts(from: string): boolean;
+  /** Reports whether the set can take changes from this member now. Default: always. */
+  accepts?(from: string): boolean;
 }
 
 export interface SyncOptions {
@@ -36,15 +35,16 @@ export interface SyncOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** `members` counts the other members that were compared. `missing` names those that were not. */
+/** `members` counts the others that were compared and are not leaving. `missing` were not compared. */
 export type Synced =
   | { readonly ok: true; readonly members: number }
   | (Refused<"timeout"> & { readonly missing: readonly string[] });
 
+const SNAPSHOT = "the snapshot";
 const GAP_MS = 20;
 const UNANSWERED_MAX = 8;
 const REPAIRS_MAX = 4;
-const HEAD_START_MS = 5_000;
+const HEAD_START_MS = { sync: 5_000, leave: 250 };
 /** The pause between two repairs grows while the members are equal. */
 const REPAIR_PAUSE = { minMs: 1_000, maxMs: 8_000 };
 
@@ -56,10 +56,13 @@ export class Replicator {
   /** The members that may have missed a change, the one that has waited longest first. */
   readonly #behind = new Set<string>();
   readonly #unanswered = new Map<string, number>();
-  readonly #repairs = new Map<string, { done: Promise<boolean>; next?: Promise<boolean> }>();
+  readonly #repairs = new Map<string, { done: Promise<Receipt>; next?: Promise<Receipt> }>();
+  /** The sends during a leave that no member has kept. */
+  readonly #unkept = new Map<readonly Uint8Array[], Promise<unknown>>();
   #timer: { readonly atMs: number; readonly cancel: Cancel } | undefined;
   #isSendPlanned = false;
-  #isLeaving = false;
+  #state: "running" | "leaving" | "closed" = "running";
+  #hasHeir = false;
   #sentAtMs = -Infinity;
 
   constructor(peers: Peers, service: string, keys: ReplicatedKeys) {
@@ -67,10 +70,20 @@ export class Replicator {
     this.#service = service;
     this.#keys = keys;
     this.#pauses = new Backoff({ clock: peers.clock, entropy: peers.random }, REPAIR_PAUSE);
-    serveReconcile(peers, service, (_, from) => (keys.accepts(from) ? keys : undefined));
+    serveReconcile(peers, service, (_, from) =>
+      keys.accepts?.(from) === false ? undefined : keys,
+    );
     peers.onView(() => this.#hurry());
-    peers.beforeLeave(() => this.#handOver());
     onAbort(peers.signal, () => this.#timer?.cancel());
+  }
+
+  get isLeaving(): boolean {
+    return this.#state !== "running";
+  }
+
+  /** Whether members that are not leaving have confirmed all that this one had at its leave. */
+  get isHandedOver(): boolean {
+    return this.#hasHeir && this.#unkept.size === 0 && !this.#isSendPlanned;
   }
 
   /** Starts the repairs. Call it when the set is first used, or gets its first key. */
@@ -88,48 +101,32 @@ export class Replicator {
     else clock.soon(() => void this.#send());
   }
 
-  /** Repairs with each member of the view, and runs `also` until it returns true. */
+  /** Repairs with each member of the view, and runs `restore` until it returns true. */
   async sync(
     object: string,
     options: SyncOptions = {},
-    also: ReadonlyMap<string, () => Promise<boolean>> = new Map(),
+    restore: () => Promise<boolean> = async () => true,
   ): Promise<Synced> {
     requireKnownOptions(object, options, { waitMs: true, signal: true });
     const { waitMs = 10_000, signal } = options;
-    const { clock, random: entropy } = this.#peers;
+    const { clock } = this.#peers;
     this.#requireGoing(object, signal);
     const ended = new AbortController();
-    const missing = new Set([...this.#others(), ...also.keys()]);
+    const missing = new Set([...this.#others(), SNAPSHOT]);
     let members = 0;
-    const persist = async (name: string, attempt: () => Promise<boolean>): Promise<void> => {
-      const backoff = new Backoff({ clock, entropy });
-      while (!ended.signal.aborted && !(await attempt())) await backoff.pause(ended.signal);
+    const headStartMs = Math.min(waitMs / 2, HEAD_START_MS.sync);
+    const compared = this.#repairAll(headStartMs, ended.signal, (name, receipt) => {
       missing.delete(name);
-    };
-    const compare = async (name: string): Promise<boolean> => {
-      if (!this.#others().includes(name)) return true;
-      const isEqual = await this.#repair(name);
-      if (isEqual) members++;
-      return isEqual;
-    };
-    const compareAll = async (): Promise<void> => {
-      const [first, ...rest] = this.#shuffledOthers();
-      if (first === undefined) return;
-      // One member gets a head start, so that a new member does not fetch every key from each.
-      const leading = persist(first, () => compare(first));
-      await Promise.race([
-        leading,
-        sleep(clock, Math.min(waitMs / 2, HEAD_START_MS), ended.signal),
-      ]);
-      await Promise.all([leading, ...rest.map((name) => persist(name, () => compare(name)))]);
-    };
+      if (receipt === "kept") members++;
+    });
+    const restored = this.#persist(ended.signal, restore).then(() => missing.delete(SNAPSHOT));
 
     const stops: Cancel[] = [];
     await new Promise<unknown>((resolve) => {
       const end = (): void => resolve(undefined);
       stops.push(onAbort(signal, end), onAbort(this.#peers.signal, end));
       if (waitMs !== Infinity) stops.push(clock.after(waitMs, end));
-      void Promise.all([compareAll(), ...[...also].map((each) => persist(...each))]).then(end);
+      void Promise.all([compared, restored]).then(end);
     });
     const names = [...missing];
     for (const stop of stops) stop();
@@ -140,9 +137,34 @@ export class Replicator {
     return { ok: false, reason: "timeout", why, missing: names };
   }
 
-  /** Throws CLOSED if this member is leaving, because a change could no longer be handed over. */
+  /** Begins a leave: sends the last changes to all, and repairs until a member keeps everything. */
+  async handOver(): Promise<void> {
+    const sending = this.#send();
+    this.#state = "leaving";
+    this.#hasHeir = this.#keys.tree.size === 0;
+    // An empty set that is in use takes part, because its snapshot can save what others hand over.
+    if (this.#timer === undefined) return;
+    const ended = new AbortController();
+    onAbort(this.#peers.signal, () => ended.abort());
+    const found = new Promise<void>((resolve) => onAbort(ended.signal, resolve));
+    const repairs = this.#repairAll(HEAD_START_MS.leave, ended.signal, (_, receipt) => {
+      if (receipt !== "kept") return;
+      this.#hasHeir = true;
+      ended.abort();
+    });
+    await Promise.all([sending, Promise.race([found, repairs])]);
+  }
+
+  /** Ends a leave: refuses further changes, and waits for those since `handOver` to arrive. */
+  async close(): Promise<void> {
+    this.#state = "closed";
+    void this.#send();
+    await Promise.all(this.#unkept.values());
+  }
+
+  /** Throws CLOSED if a change could no longer be handed over. */
   requireMember(object: string): void {
-    if (!this.#isLeaving && !this.#peers.signal.aborted) return;
+    if (this.#state !== "closed" && !this.#peers.signal.aborted) return;
     const what = `this member has left the mesh ${this.#peers.mesh}`;
     throw fail("CLOSED", { object, what, remedy: "Join again with mesh()." });
   }
@@ -159,7 +181,9 @@ export class Replicator {
     this.#sentAtMs = this.#peers.clock.monotonicMs();
     const requests = requestsToGive(this.#keys.takeChanges());
     if (requests.length === 0 || this.#peers.signal.aborted) return;
-    await Promise.all(this.#others().map((name) => this.#sendTo(name, requests)));
+    const sending = Promise.all(this.#others().map((name) => this.#sendTo(name, requests)));
+    if (this.isLeaving) this.#unkept.set(requests, sending);
+    await sending;
   }
 
   async #sendTo(name: string, requests: readonly Uint8Array[]): Promise<void> {
@@ -170,9 +194,10 @@ export class Replicator {
       return unanswered;
     };
     const hasRoom = count(1) <= UNANSWERED_MAX;
-    const hasArrived = hasRoom && (await give(this.#peers, name, this.#service, requests));
+    const receipt = hasRoom ? await give(this.#peers, name, this.#service, requests) : "refused";
     count(-1);
-    if (hasArrived) return;
+    if (receipt === "kept") this.#unkept.delete(requests);
+    if (receipt !== "refused") return;
     this.#behind.add(name);
     this.#hurry();
   }
@@ -203,40 +228,52 @@ export class Replicator {
     this.#planRepair(this.#pauses.nextMs());
   }
 
-  /** Reports whether a repair that began after this call has succeeded. */
-  #repair(name: string): Promise<boolean> {
+  /**
+   * Repairs with each member of the view until that succeeds, and then calls `done`. The receipt is
+   * undefined for a member that has dropped out.
+   */
+  async #repairAll(
+    headStartMs: number,
+    signal: AbortSignal,
+    done: (name: string, receipt: Receipt | undefined) => void,
+  ): Promise<void> {
+    const repair = (name: string): Promise<void> =>
+      this.#persist(signal, async () => {
+        const receipt = this.#peers.member(name) && (await this.#repair(name));
+        if (receipt !== "refused") done(name, receipt);
+        return receipt !== "refused";
+      });
+    const [first, ...rest] = this.#shuffledOthers();
+    if (first === undefined) return;
+    // One member gets a head start, so that a new member does not fetch every key from each.
+    const leading = repair(first);
+    await Promise.race([leading, sleep(this.#peers.clock, headStartMs, signal)]);
+    await Promise.all([leading, ...rest.map(repair)]);
+  }
+
+  async #persist(signal: AbortSignal, attempt: () => Promise<boolean>): Promise<void> {
+    const backoff = new Backoff({ clock: this.#peers.clock, entropy: this.#peers.random });
+    while (!signal.aborted && !(await attempt())) await backoff.pause(signal);
+  }
+
+  /** Returns the receipt of a repair that began after this call. One that failed is `refused`. */
+  #repair(name: string): Promise<Receipt> {
     const running = this.#repairs.get(name);
     if (running !== undefined)
       return (running.next ??= running.done.then(() => this.#repair(name)));
     const wasBehind = this.#behind.delete(name);
     const done = reconcile(this.#peers, name, this.#service, this.#keys)
-      .then(({ fetched, sent, skipped }) => {
+      .then(({ fetched, sent, skipped, receipt }) => {
         if (fetched + sent > skipped) this.#hurry();
-        return skipped === 0;
+        return skipped === 0 ? receipt : "refused";
       })
-      .catch(() => {
+      .catch((): Receipt => {
         if (wasBehind) this.#behind.add(name);
-        return false;
+        return "refused";
       })
       .finally(() => this.#repairs.delete(name));
     this.#repairs.set(name, { done });
     return done;
-  }
-
-  /** Sends the last changes to all members, and everything else to the first of three that answers. */
-  async #handOver(): Promise<void> {
-    this.#isLeaving = true;
-    if (this.#timer === undefined) return;
-    const sending = this.#send();
-    const heirs = this.#shuffledOthers().slice(0, 3);
-    const isHandedOver = async (name: string): Promise<void> => {
-      // An entry is skipped while a transfer of it is under way, or for good if it is refused.
-      for (let tries = 0; tries < HAND_OVER_TRIES; tries++) {
-        if ((await reconcile(this.#peers, name, this.#service, this.#keys)).skipped === 0) return;
-        await sleep(this.#peers.clock, HAND_OVER_PAUSE_MS, this.#peers.signal);
-      }
-    };
-    await Promise.allSettled([sending, Promise.any(heirs.map(isHandedOver))]);
   }
 
   #others(): string[] {

@@ -19,7 +19,7 @@ import type { Crdt } from "../../structures/convergence/crdt.ts";
 import type { Synced, SyncOptions } from "../anti-entropy/replicator.ts";
 import type { HasPeers } from "../peers.ts";
 import { replicationOf, shortName, type Replication } from "../replication.ts";
-import { subscribe } from "../subscribe.ts";
+import { ifChanged, subscribe } from "../subscribe.ts";
 import { SnapshotStore } from "./snapshot-store.ts";
 import { Snapshots } from "./snapshots.ts";
 import { conflictText, DESTROYED, TOO_LARGE } from "./table.ts";
@@ -113,11 +113,7 @@ export function handleOf<C extends Crdt, Methods extends object>(
     },
     sync: (syncing) => {
       const kept = snapshots();
-      return replicator.sync(
-        key,
-        syncing,
-        kept && new Map([["the snapshot", () => kept.restore()]]),
-      );
+      return replicator.sync(key, syncing, kept && (() => kept.restore()));
     },
     save: async (saving) => {
       requireCallOptions(key, saving, {});
@@ -155,15 +151,9 @@ function watch(
       objects.get(key) === DESTROYED ? destroyed.abort() : push(true),
     );
   };
-  let previous: string | undefined;
-  const signals = [signal, destroyed.signal];
-  return subscribe({ listen, unreadMax: 1, closing: peers.signal, signals }, () => {
-    const { value } = objects.stateOf(key);
-    const text = JSON.stringify(value) ?? "";
-    const isNew = text !== previous;
-    previous = text;
-    return isNew ? [value] : [];
-  });
+  const ends = { closing: peers.signal, signals: [signal, destroyed.signal] };
+  const read = ifChanged(() => objects.stateOf(key).value);
+  return subscribe({ listen, unreadMax: 1, ...ends }, read);
 }
 
 function keepSnapshots(replication: Replication, key: ObjectKey, options: ReplicatedOptions): void {

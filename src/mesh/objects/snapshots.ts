@@ -55,7 +55,7 @@ export class Snapshots {
     const soon = (): number => (this.settings.everyMs * (1 + peers.random.u32() / 2 ** 32)) / 2;
     table.listen(key, () => this.#plan(soon));
     peers.beforeLeave(async () => void (await this.#saveIfChanged()));
-    // Members that leave at the same time hand their changes over after that save.
+    // Running handlers, and members that leave at the same time, make changes after that save.
     peers.beforeClose(async () => {
       const stop = onAbort(peers.signal, () =>
         this.#report("the leave could not wait for the save"),
@@ -69,6 +69,10 @@ export class Snapshots {
 
   get isRestored(): boolean {
     return this.#restoredFrom === this.settings.store;
+  }
+
+  get isSaved(): boolean {
+    return this.isRestored && this.#digest() === this.#savedDigest;
   }
 
   /** Takes the settings of the object's latest handle. Another backend has another snapshot. */
@@ -106,18 +110,14 @@ export class Snapshots {
       this.#cancelTimer = undefined;
       if (hasSaved) this.#retries.reset();
       if (!hasSaved) this.#plan(() => this.#retries.nextMs());
-      else if (this.#hasChanged()) this.#plan(() => this.settings.everyMs);
+      else if (!this.isSaved) this.#plan(() => this.settings.everyMs);
     };
     this.#cancelTimer = this.#peers.clock.after(delayMs(), () => void run(), { idle: true });
   }
 
-  #hasChanged(): boolean {
-    return !this.isRestored || this.#digest() !== this.#savedDigest;
-  }
-
   async #saveIfChanged(): Promise<boolean> {
     try {
-      if (this.#hasChanged()) await this.save({ signal: this.#peers.signal });
+      if (!this.isSaved) await this.save({ signal: this.#peers.signal });
       return true;
     } catch {
       return false;

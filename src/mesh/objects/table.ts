@@ -1,7 +1,7 @@
 /**
  * All replicated objects of one member. Each object is one key of the Merkle tree. A small object is
  * repaired by its whole state. A large set, map or sequence is represented by its summary, and the
- * member that gets a summary answers with the deltas that the sender lacks.
+ * member that gets either answers with the deltas that the sender lacks.
  *
  * Invariants:
  * - I1 All that a member sends is a state or a delta, so any order and any repetition end equal.
@@ -60,6 +60,12 @@ export class ObjectTable implements ReplicatedKeys {
     this.#peers = peers;
     this.#writer = { id: id63(peers.random).toString(36), clock: peers.clock };
     this.replicator = new Replicator(peers, SERVICE, this);
+    peers.beforeLeave(() => this.replicator.handOver());
+    peers.beforeClose(() => this.replicator.close());
+  }
+
+  get isLeaving(): boolean {
+    return this.replicator.isLeaving;
   }
 
   get tree(): MerkleTree {
@@ -144,10 +150,6 @@ export class ObjectTable implements ReplicatedKeys {
     });
   }
 
-  accepts(): boolean {
-    return true;
-  }
-
   read(given: string): Uint8Array {
     const key = given as ObjectKey;
     if (this.#objects.get(key) === DESTROYED) return messageOf("destroyed");
@@ -174,9 +176,9 @@ export class ObjectTable implements ReplicatedKeys {
     if (kind === "summary") return deltasFor(key, this.stateOf(key), bytes);
     const theirs = kind === "destroyed" ? DESTROYED : readPart(key, bytes);
     this.absorb(key, theirs);
-    // A large state cannot be sent back whole, so the sender's small state serves as its summary.
-    if (kind !== "state" || isWhole(this.stateOf(key))) return undefined;
-    return deltasFor(key, this.stateOf(key), must(summaryOf(theirs as Crdt), "it is not whole"));
+    // A state is answered like a summary, because an object can change its size during a run.
+    const summary = kind === "state" ? summaryOf(theirs as Crdt) : undefined;
+    return summary && deltasFor(key, this.stateOf(key), summary);
   }
 
   /** Sends the deltas that `to` lacks, each after the one before has arrived (I2). */
@@ -187,11 +189,9 @@ export class ObjectTable implements ReplicatedKeys {
     if (this.#transfers.has(transfer)) throw unfinished();
     this.#transfers.add(transfer);
     try {
-      for (const delta of deltas) {
-        const requests = requestsToGive([delta]);
-        if (requests.length === 0 || !(await give(this.#peers, to, SERVICE, requests)))
+      for (const delta of deltas)
+        if ((await give(this.#peers, to, SERVICE, requestsToGive([delta]))) === "refused")
           throw unfinished();
-      }
     } finally {
       this.#transfers.delete(transfer);
     }

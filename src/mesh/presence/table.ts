@@ -121,7 +121,7 @@ export class PresenceTable implements ReplicatedKeys {
 
   /** A member that is not in the view yet is refused, so that it sends its entries again. */
   accepts(from: string): boolean {
-    return this.#peers.view().members.some(({ name }) => name === from);
+    return this.#peers.member(from) !== undefined;
   }
 
   read(key: string): Uint8Array | undefined {

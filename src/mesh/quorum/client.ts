@@ -10,6 +10,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import type { Vector } from "../../structures/ordering/logical.ts";
+import type { QuorumWritten } from "./api.ts";
 import { BACKGROUND_TIMEOUT_MS, problemOf, type Gathered, type Links } from "./links.ts";
 import type { Quorum, Write } from "./messages.ts";
 import { merged, recordBytes, tooLarge, WRITTEN_BYTES_MAX, type KeyRecord } from "./record.ts";
@@ -46,14 +47,14 @@ async function repair(links: Links, key: string, { answers }: Gathered<KeyRecord
   );
 }
 
-/** Returns the replicas that have stored the write. Without `value`, it deletes. */
+/** Without `value`, it deletes. */
 export async function writeRecord(
   links: Links,
   key: string,
   { value, context }: { readonly value?: Bytes | undefined; readonly context: Vector },
   quorum: Quorum,
   signal: AbortSignal | undefined,
-): Promise<readonly string[]> {
+): Promise<QuorumWritten> {
   if (value !== undefined && value.length > WRITTEN_BYTES_MAX) throw tooLarge(links.object);
   const { clock } = links.peers;
   const deadlineMs = clock.monotonicMs() + quorum.timeoutMs;
@@ -65,7 +66,7 @@ export async function writeRecord(
     const write: Write = { kind: "write", value, context, quorum: share };
     try {
       const reply = await links.ask(coordinator, key, write, { timeoutMs, signal });
-      if (reply.storedAt.length >= quorum.size) return reply.storedAt;
+      if (reply.storedAt.length >= quorum.size) return { storedAt: reply.storedAt };
       problems.push(reply.problems.slice(0, 1_000));
       break;
     } catch (error) {

@@ -1,7 +1,6 @@
 /** The handle of a quorum store. It checks each call, and runs this member's replica if it has one. */
-import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
-import { sleep, type Cancel } from "../../base/ports/clock.ts";
+import type { Cancel } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { plural } from "../../base/plural.ts";
 import {
@@ -15,6 +14,7 @@ import { invalid } from "../../structures/arguments.ts";
 import type { Vector } from "../../structures/ordering/logical.ts";
 import { serveReconcile } from "../anti-entropy/reconcile.ts";
 import type { Peers } from "../peers.ts";
+import { ifChanged, subscribe } from "../subscribe.ts";
 import type {
   QuorumOptions,
   QuorumRead,
@@ -26,7 +26,7 @@ import type {
 } from "./api.ts";
 import { readRecord, writeRecord } from "./client.ts";
 import { Links } from "./links.ts";
-import { isKey, type Quorum } from "./messages.ts";
+import { isKey } from "./messages.ts";
 import { contextText, parseContext } from "./record.ts";
 import { Replica } from "./replica.ts";
 import { quorumOf, type Settings } from "./settings.ts";
@@ -83,19 +83,15 @@ export class Handle implements QuorumStore {
     this.#requireCall(key, options, { w: true, quorum: true, context: true });
     const context = options.context === undefined ? {} : this.#vectorOf(key, options.context);
     const quorum = quorumOf(this.#settings, "w", options);
-    return await this.#write(key, await this.#values.encode(value), context, quorum, options);
+    const write = { value: await this.#values.encode(value), context };
+    return await writeRecord(this.#links, key, write, quorum, options.signal);
   }
 
   async delete(key: string, options: QuorumWriteOptions = {}): Promise<QuorumWritten> {
     this.#requireCall(key, options, { w: true, quorum: true, context: true });
-    const context = this.#vectorOf(key, options.context);
-    return await this.#write(
-      key,
-      undefined,
-      context,
-      quorumOf(this.#settings, "w", options),
-      options,
-    );
+    const write = { context: this.#vectorOf(key, options.context) };
+    const quorum = quorumOf(this.#settings, "w", options);
+    return await writeRecord(this.#links, key, write, quorum, options.signal);
   }
 
   async update(
@@ -113,8 +109,9 @@ export class Handle implements QuorumStore {
     try {
       this.#requireOpen();
       const { values, vector } = await this.#read(key, { ...options, timeoutMs: leftMs() });
-      const value = await this.#values.update(key, values, change);
-      return await this.#write(key, value, vector, { ...quorum, timeoutMs: leftMs() }, options);
+      const write = { value: await this.#values.update(key, values, change), context: vector };
+      const rest = { ...quorum, timeoutMs: leftMs() };
+      return await writeRecord(this.#links, key, write, rest, options.signal);
     } finally {
       release?.();
     }
@@ -152,17 +149,23 @@ export class Handle implements QuorumStore {
     };
   }
 
-  async *watch(
+  watch(
     options: { readonly signal?: AbortSignal | undefined } = {},
   ): AsyncGenerator<QuorumStoreExplanation, void> {
-    requireKnownOptions(this.#links.object, options, { signal: true });
-    for (let last = ""; options.signal?.aborted !== true && !this.#closing.signal.aborted;) {
-      const now = this.explain();
-      const isNew = JSON.stringify(now) !== last;
-      last = JSON.stringify(now);
-      if (isNew) yield now;
-      await sleep(this.#links.peers.clock, 1_000, options.signal);
-    }
+    const { object, peers } = this.#links;
+    requireKnownOptions(object, options, { signal: true });
+    const listen = (push: (changed: true) => void): Cancel => {
+      let cancel: Cancel;
+      const poll = (): void => {
+        push(true);
+        cancel = peers.clock.after(1_000, poll);
+      };
+      poll();
+      return () => cancel();
+    };
+    const ends = { closing: peers.signal, signals: [options.signal, this.#closing.signal] };
+    const read = ifChanged(() => this.explain());
+    return subscribe({ listen, unreadMax: 1, ...ends }, read);
   }
 
   async close(): Promise<void> {
@@ -201,16 +204,6 @@ export class Handle implements QuorumStore {
       const remedy = `${error.help} To replace or delete it, use the details.context of this error.`;
       throw new QuorateError({ ...error.failure, remedy, details }, error.cause);
     }
-  }
-
-  async #write(
-    key: string,
-    value: Bytes | undefined,
-    context: Vector,
-    quorum: Quorum,
-    { signal }: CallOptions,
-  ): Promise<QuorumWritten> {
-    return { storedAt: await writeRecord(this.#links, key, { value, context }, quorum, signal) };
   }
 
   #vectorOf(key: string, context: unknown): Vector {

@@ -78,7 +78,7 @@ export class Links {
   }
 
   isMember(name: string): boolean {
-    return this.peers.view().members.some((member) => member.name === name);
+    return this.peers.member(name) !== undefined;
   }
 
   /** Returns the replicas that may coordinate a write, the most promising first. */
@@ -131,7 +131,7 @@ export class Links {
   #isInDoubt(name: string): boolean {
     const { clock } = this.peers;
     if (clock.monotonicMs() < (this.#failedAtMs.get(name) ?? -Infinity) + DOUBT_MS) return true;
-    return this.peers.view().members.find((member) => member.name === name)?.state !== "alive";
+    return this.peers.member(name)?.state !== "alive";
   }
 
   #selfFirst(names: string[]): string[] {

@@ -107,9 +107,14 @@ export class Upkeep {
     });
   }
 
-  /** Ends early if a whole batch fails, unless its keys were to blame. */
+  /**
+   * Ends early if a whole batch fails, unless its keys were to blame. It begins at a random key,
+   * because the keys that keep failing collect at the front.
+   */
   async #inBatches(given: Iterable<string>, work: (key: string) => Promise<void>): Promise<void> {
     const keys = [...given];
+    const start = keys.length > BATCH ? this.#replica.links.peers.random.u32() % keys.length : 0;
+    for (const key of keys.splice(0, start)) keys.push(key);
     for (let at = 0; at < keys.length && !this.#call.signal.aborted; at += BATCH) {
       const results = await Promise.allSettled(keys.slice(at, at + BATCH).map(work));
       const isAway = results.every(

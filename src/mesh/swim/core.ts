@@ -175,7 +175,7 @@ export function pickMembers(core: Core, waiting: string[], count: number): Repor
   return [...chosen];
 }
 
-/** Deletes the oldest entry of a map that has outgrown `sizeMax`. Returns true if it did. */
-export function trim(map: Map<string, unknown>, sizeMax: number): boolean {
+/** Deletes the oldest entry of a map or set that has outgrown `sizeMax`. Returns true if it did. */
+export function trim(map: Map<string, unknown> | Set<string>, sizeMax: number): boolean {
   return map.size > sizeMax && map.delete(map.keys().next().value ?? "");
 }

@@ -21,11 +21,12 @@ import { OPEN_END } from "../../contract/requests.ts";
 import { validateRequest } from "../../contract/validate.ts";
 import { leaseId } from "../../mechanisms/kit/schema.ts";
 import { allProcedures } from "../../mechanisms/procedures.ts";
-import { RESPONSE_BYTES_MAX } from "../../wire/http/messages.ts";
+import { RESPONSE_BYTES_MAX, SQL_CALL } from "../../wire/http/messages.ts";
 import { type Grant, requireWrite } from "../access.ts";
 import { Leases } from "./leases.ts";
 import { mapEntries, operationWithin, Outgoing } from "./namespace.ts";
 import { runReadOnly } from "./read-only-run.ts";
+import { performSql } from "./sql.ts";
 
 /** The most keys in one response. */
 const KEYS_MAX = 100_000;
@@ -117,6 +118,10 @@ export class ConfinedCall {
   async #run(request: contract.RunRequest): Promise<contract.RunResponse> {
     const { access, commitment } = this.#grant;
     const { prefix: below = EMPTY } = request;
+    if (request.procedure === SQL_CALL) {
+      const result = await performSql(this.#grant, parseArguments(request), this.#options);
+      return { revision: 0, result: encodeArgs(result ?? null, SQL_CALL) };
+    }
     const procedure = findProcedure(request.procedure);
     const args = parseArguments(request);
     if (access !== "write") {
@@ -127,7 +132,8 @@ export class ConfinedCall {
     // A procedure gets a lease only from this argument (R6), and refuses any other form of it.
     const lease = leaseId.read((args as { readonly lease?: unknown } | null | undefined)?.lease);
     if (lease !== undefined) await this.#leases.require(BigInt(lease));
-    const options = { ...this.#options, prefix: (commitment.prefix + below) as Bytes };
+    const prefix = (commitment.prefix + below) as Bytes;
+    const options = { ...this.#options, prefix };
     const { result, revision } = await commitment.keyspace.run(procedure, args, options);
     return { revision, result: encodeArgs(result, procedure.name) };
   }

@@ -10,7 +10,13 @@ import {
   type HttpResponse,
   type IdempotentOptions,
 } from "./idempotency.ts";
-import { handleNode, nodeRequest, type NodeRequest, type NodeResponse } from "./node-response.ts";
+import {
+  handleNode,
+  nodeRequest,
+  sendNode,
+  type NodeRequest,
+  type NodeResponse,
+} from "./node-response.ts";
 import { checkFence, FENCING_TOKEN, type FencedOptions } from "./fencing.ts";
 import { checkLimit, type Limit, type RateLimitOptions } from "./rate-limit.ts";
 import { waitingResponse, type WaitInLineOptions } from "./wait-in-line.ts";
@@ -47,6 +53,7 @@ export interface FastifyReply {
   getHeader(name: string): number | string | string[] | undefined;
   getHeaders(): Readonly<Record<string, unknown>>;
   header(name: string, value: string): unknown;
+  hijack(): unknown;
   send(body?: Uint8Array): unknown;
 }
 
@@ -73,7 +80,11 @@ export function idempotent<R = FastifyRequest>(
       const storage = { scope: await scope(request as R), replayHeaders };
       const read = nodeRequest(raw, method, url, body, reply.getHeaders());
       const replacement = await handleNode(once, storage, read, { raw, res: reply.raw }, begin);
-      if (replacement !== undefined) send(reply, replacement);
+      if (replacement === undefined) return;
+      if (replacement.isReplay !== true) return send(reply, replacement);
+      // A replay has been through the `onSend` hooks, which must not change it a second time.
+      reply.hijack();
+      sendNode(reply.raw, replacement);
     };
     respond().catch(done);
   };

@@ -22,6 +22,7 @@ export type { GuardedObject, GuardedObjectOptions } from "./guarded-object.ts";
 export { idempotentFetch } from "./idempotent-fetch.ts";
 export type { IdempotentFetchOptions } from "./idempotent-fetch.ts";
 export type { Guarded, Owner } from "../../mechanisms/selection/guard/guard.ts";
+export type { JsonOf } from "../../contract/json-data.ts";
 export type { RetryOptions } from "../../contract/retry-options.ts";
 export type { Name } from "../../mechanisms/kit/name.ts";
 export type {

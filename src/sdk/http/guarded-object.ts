@@ -9,6 +9,7 @@
  */
 import { fail, type Outcome, type QuorateError } from "../../base/errors.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
+import { JSON_REMEDY, type JsonOf, toJsonData } from "../../contract/json-data.ts";
 import {
   accepts,
   ownerOf,
@@ -33,11 +34,12 @@ export interface GuardedObject<T> {
    * Stores the owner's token and returns the current value, if any. From then on, earlier holders
    * are refused.
    */
-  claim(): Promise<T | undefined>;
+  claim(): Promise<JsonOf<T> | undefined>;
+  /** Stores the JSON form of `value`. Throws INVALID (definite) if JSON would lose a part of it. */
   put(value: T): Promise<void>;
 }
 
-type Stored<T> = Guarded & { readonly value?: T };
+type Stored = Guarded & { readonly value?: unknown };
 const CONFLICTS_MAX = 16;
 
 /**
@@ -73,11 +75,11 @@ export function guardedObject<T = unknown>(
       response.status < 500 ? "definite" : outcome,
     );
   };
-  const change = async (next: (value?: T) => T | undefined): Promise<T | undefined> => {
+  const change = async (next: (value: unknown) => unknown): Promise<unknown> => {
     for (let conflicts = 0; conflicts < CONFLICTS_MAX; conflicts++) {
       // A compressed response may have a weak ETag, which never matches.
       const read = await send({ headers: { "accept-encoding": "identity" } }, [404]);
-      const last = read.ok ? parseStored<T>(object, read) : undefined;
+      const last = read.ok ? parseStored(object, read) : undefined;
       if (!accepts(last, token, holder)) throw staleToken(object, token, holder, last);
       const condition = read.ok ? { "if-match": read.etag } : { "if-none-match": "*" };
       const headers = { "content-type": "application/json", ...condition };
@@ -90,8 +92,13 @@ export function guardedObject<T = unknown>(
     throw fail("CONTENTION", { object, what, remedy: "Try again later." });
   };
   return {
-    claim: () => change((value) => value),
-    put: async (value) => void (await change(() => value)),
+    claim: () => change((value) => value) as Promise<JsonOf<T> | undefined>,
+    put: async (value) => {
+      const copy = toJsonData(value, "value");
+      if ("problem" in copy)
+        throw fail("INVALID", { object, what: copy.problem, remedy: JSON_REMEDY });
+      await change(() => copy.value);
+    },
   };
 }
 
@@ -107,11 +114,11 @@ async function readResponse(response: Response): Promise<BufferedResponse> {
   return { ok, status, etag: headers.get("etag") ?? "", body: await response.text() };
 }
 
-function parseStored<T>(object: string, { etag, body }: BufferedResponse): Stored<T> {
+function parseStored(object: string, { etag, body }: BufferedResponse): Stored {
   if (etag === "")
     throw fail("LAYOUT", { object, what: "has no ETag", remedy: "Use a store that sends one." });
   try {
-    const stored = JSON.parse(body) as Stored<T>;
+    const stored = JSON.parse(body) as Stored;
     return { ...stored, ...ownerOf(object, stored) };
   } catch (error) {
     const what = "was not written by guardedObject";

@@ -80,7 +80,8 @@ export function idempotent<C = ScopeContext>(
     const storage = { scope: await scope(c as C), replayHeaders };
     const request = fetchRequest(raw, body, withPresetHeaders(c, new Response()).headers);
     const response = await handleFetch(once, storage, request, run);
-    if (!hasBegun) return withPresetHeaders(c, response);
+    if (!hasBegun && !response.headers.has("idempotent-replayed"))
+      return withPresetHeaders(c, response);
     // Clear the old response first. Otherwise Hono would merge its headers into the new response.
     c.res = undefined;
     c.res = response;

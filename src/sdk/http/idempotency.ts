@@ -46,12 +46,16 @@ export interface HttpResponse {
   readonly headers: readonly (readonly [name: string, value: string])[];
   /** Undefined if the body is unknown or too large to store. */
   readonly body: Uint8Array | undefined;
+  /** A replay has all its headers, including those that earlier middleware has set. */
+  readonly isReplay?: true;
 }
 
 /** A stored response. The body is stored as text or as base64, whichever is shorter. */
 interface StoredResponse {
   readonly status: number;
   readonly headers: HttpResponse["headers"];
+  /** The headers of earlier middleware that the response did not have. */
+  readonly removedHeaders?: readonly string[];
   readonly text?: string;
   readonly base64?: string;
 }
@@ -136,13 +140,7 @@ export async function handleIdempotent(
     // A refusal tells the client that this request did nothing, so it must not follow the handler.
     if (!result.ok)
       return own.hasBegun ? undefined : refusalResponse(result.reason, result.retryAfterMs);
-    if (!result.duplicate) return undefined;
-    const response = replayResponse(result.value);
-    // If the handler has already run, sending the stored response discards all headers set so far.
-    // Add back the headers that earlier middleware set.
-    return own.hasBegun
-      ? { ...response, headers: mergeHeaders(request.presetHeaders, response.headers) }
-      : response;
+    return result.duplicate ? replayResponse(result.value, request.presetHeaders) : undefined;
   } catch (error) {
     if (own.response !== undefined) return undefined;
     if (own.hasBegun === undefined && isOutage(error)) return unavailableResponse();
@@ -198,11 +196,14 @@ function payloadOf({ method, path, header, body }: HttpRequest): unknown {
 
 /** Removes the multipart boundary, which changes each time that a form is sent. */
 function withoutBoundary(body: Uint8Array, type: string): Uint8Array {
-  const boundary = /^multipart\/.*;\s*boundary="?([^";]+)/i.exec(type)?.[1];
-  if (boundary === undefined) return body;
+  if (!/^(multipart\/|application\/x-www-form-urlencoded)/i.test(type)) return body;
   // Latin-1 maps each byte to one character.
   const text = new TextDecoder("latin1").decode(body);
-  return new TextEncoder().encode(text.replaceAll(boundary, ""));
+  // The body knows best. Hono encodes a form that it has parsed again, with a boundary of its own.
+  const boundary =
+    /^--([^\r\n]{1,70}?)(--)?\r\n/.exec(text)?.[1] ?? /;\s*boundary="?([^";]+)/i.exec(type)?.[1];
+  if (boundary === undefined) return body;
+  return new TextEncoder().encode(`\r\n${text}`.replaceAll(`\r\n--${boundary}`, "\r\n--"));
 }
 
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
@@ -228,37 +229,42 @@ const NOT_STORED = new Set([
 const CREDENTIALS =
   /(^|-)(cookie2?|authorization|authentication-info|api-?key|secret|jwt|session-id|(access|auth|[cx]srf|id|refresh|security|session)-?token)$/;
 
-function mergeHeaders(
-  presetHeaders: HttpResponse["headers"],
-  own: HttpResponse["headers"],
-): HttpResponse["headers"] {
-  const names = new Set(own.map(([name]) => name.toLowerCase()));
-  return [...presetHeaders.filter(([name]) => name === "set-cookie" || !names.has(name)), ...own];
-}
-
 function toStoredResponse(
   { status, headers, body }: HttpResponse,
   presetHeaders: HttpResponse["headers"],
   named: ReadonlySet<string>,
 ): StoredResponse {
   if (body === undefined) return { status, headers: [] };
-  const others = new Set(presetHeaders.map((field) => field.join(":")));
-  const kept = headers.filter(([name, value]) => {
-    const field = name.toLowerCase();
-    if (CREDENTIALS.test(field) && !named.has(field)) return false;
-    return !NOT_STORED.has(field) && !others.has(`${field}:${value}`);
+  const valuesOf = (fields: HttpResponse["headers"], name: string): readonly string[] =>
+    fields.filter(([each]) => each.toLowerCase() === name).map(([, value]) => value);
+  const isStored = (name: string): boolean =>
+    !NOT_STORED.has(name) && (!CREDENTIALS.test(name) || named.has(name));
+  const kept = headers.filter(([field, value]) => {
+    const name = field.toLowerCase();
+    const preset = valuesOf(presetHeaders, name);
+    if (!isStored(name)) return false;
+    // A replay adds its cookies to those of earlier middleware. Any other header replaces theirs.
+    if (name === "set-cookie") return !preset.includes(value);
+    return preset.length === 0 || preset.join() !== valuesOf(headers, name).join();
   });
+  const removedHeaders = presetHeaders
+    .map(([name]) => name)
+    .filter((name) => isStored(name) && valuesOf(headers, name).length === 0);
+  const head = { status, headers: kept, ...(removedHeaders.length > 0 && { removedHeaders }) };
   try {
     const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(body);
     const { length } = new TextEncoder().encode(JSON.stringify(text));
-    if (length - 2 <= (body.length * 4) / 3) return { status, headers: kept, text };
+    if (length - 2 <= (body.length * 4) / 3) return { ...head, text };
   } catch {
     // The body is not valid UTF-8, so store it as base64.
   }
-  return { status, headers: kept, base64: toBase64(fromArray(body)) };
+  return { ...head, base64: toBase64(fromArray(body)) };
 }
 
-function replayResponse(record: StoredResponse | null): HttpResponse {
+function replayResponse(
+  record: StoredResponse | null,
+  presetHeaders: HttpResponse["headers"],
+): HttpResponse {
   const { status, headers, text, base64 } = record ?? { status: 204, headers: [], text: "" };
   if (text === undefined && base64 === undefined) {
     const detail = `The first request was answered with status ${status}. That response was not stored, because it was larger than ${BODY_BYTES_MAX} bytes or the handler bypassed its framework.`;
@@ -268,7 +274,10 @@ function replayResponse(record: StoredResponse | null): HttpResponse {
     text === undefined
       ? toArray(fromBase64(base64 ?? "") as Bytes)
       : new TextEncoder().encode(text);
-  return { status, headers: [...headers, ["idempotent-replayed", "true"]], body };
+  const own = new Set([...headers.map(([name]) => name), ...(record?.removedHeaders ?? [])]);
+  const preset = presetHeaders.filter(([name]) => name === "set-cookie" || !own.has(name));
+  const all = [...preset, ...headers, ["idempotent-replayed", "true"] as const];
+  return { status, headers: all, body, isReplay: true };
 }
 
 function refusalResponse(

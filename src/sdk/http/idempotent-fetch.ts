@@ -2,6 +2,7 @@
  * A client for servers that honour `Idempotency-Key`. It retries a request until the outcome is
  * known.
  */
+import { fail } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { sleep } from "../../base/ports/clock.ts";
 import { requireKnownOptions } from "../../contract/call-options.ts";
@@ -30,7 +31,10 @@ const RETRY_AFTER_MS_MAX = 300_000;
  * which means that the first attempt is still running. Returns the response instead if no attempts
  * are left or `Retry-After` exceeds 5 minutes.
  *
- * Throws the error of the last attempt, or the abort reason of the request's signal.
+ * 429 and 503 say that a request had no effect. They are never returned after an attempt whose
+ * outcome is unknown. Both are then retried, and end in an indefinite UNAVAILABLE.
+ *
+ * Also throws the error of the last attempt, or the abort reason of the request's signal.
  */
 export async function idempotentFetch(
   input: string | URL | Request,
@@ -47,24 +51,39 @@ export async function idempotentFetch(
     request.headers.set("idempotency-key", crypto.randomUUID());
   const { signal } = request;
   const backoff = new Backoff({ clock: hostClock, entropy: hostEntropy }, { minMs, maxMs });
+  let mayHaveRun = false;
   for (let attempt = 1; ; attempt++) {
     const isLast = attempt >= attempts;
-    let pauseMs = backoff.nextMs();
-    try {
-      const response = await fetch(isLast ? request : request.clone());
-      const after = response.headers.get("retry-after");
-      const isStillRunning = response.status === 409 && after !== null;
-      if (isLast || !(isStillRunning || [502, 503, 504].includes(response.status))) return response;
-      const retryAfterMs = parseRetryAfter(after);
-      if (retryAfterMs > RETRY_AFTER_MS_MAX) return response;
-      pauseMs = Math.max(pauseMs, retryAfterMs);
-      await response.body?.cancel();
-    } catch (error) {
+    const response = await fetch(isLast ? request : request.clone()).catch((error: unknown) => {
       if (isLast || signal.aborted) throw error;
+    });
+    let pauseMs = backoff.nextMs();
+    if (response === undefined) mayHaveRun = true;
+    else {
+      const { status } = response;
+      const after = response.headers.get("retry-after");
+      const isUnknown = status === 502 || status === 504 || (status === 409 && after !== null);
+      if (!isUnknown && status !== 503 && !(status === 429 && mayHaveRun)) return response;
+      const retryAfterMs = parseRetryAfter(after);
+      const givesUp = isLast || retryAfterMs > RETRY_AFTER_MS_MAX;
+      if (givesUp && (isUnknown || !mayHaveRun)) return response;
+      await response.body?.cancel().catch(() => {});
+      if (givesUp) throw unknownOutcome(request, status);
+      mayHaveRun ||= isUnknown;
+      pauseMs = Math.max(pauseMs, retryAfterMs);
     }
     await sleep(hostClock, pauseMs, signal);
     signal.throwIfAborted();
   }
+}
+
+function unknownOutcome({ headers }: Request, status: number): Error {
+  return fail("UNAVAILABLE", {
+    object: "idempotentFetch",
+    what: `an attempt may have taken effect, and its retry was refused with ${status}`,
+    remedy: `Send the request again later, with the key ${headers.get("idempotency-key")}.`,
+    outcome: "indefinite",
+  });
 }
 
 /** Converts a `Retry-After` header, which holds seconds or a date, to a delay in ms. */

@@ -3,11 +3,12 @@
  * until the idempotency record is stored.
  *
  * Invariants:
- * - I1 The record is completed however the response ends: by `end`, by `destroy`, or by a piped
- *   stream that finishes or fails.
+ * - I1 The record is completed however the response ends: by `end`, by `destroy`, by a piped
+ *   stream that finishes or fails, or by an application that destroys the request's socket.
  * - I2 Chunks written before the end are sent immediately.
  * - I3 A client disconnect does not stop the handler. The response appears open until the handler
  *   ends it.
+ * - I4 Middleware that wraps the response after the recorder runs as it would without it.
  */
 import type { OnceHandle, OnceAttempt } from "../../mechanisms/suppression/once/once.ts";
 import {
@@ -26,6 +27,7 @@ type Method = (...args: never[]) => unknown;
 export interface NodeRequest {
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly readableDidRead?: boolean;
+  readonly socket?: object;
 }
 
 /** The parts of Node's `ServerResponse` that the middleware uses. */
@@ -92,7 +94,7 @@ export async function handleNode(
   let recorder: ResponseRecorder | undefined;
   try {
     const replacement = await handleIdempotent(once, storage, request, (work) => {
-      recorder = new ResponseRecorder(res);
+      recorder = new ResponseRecorder(raw, res);
       next(work);
       return recorder.ended;
     });
@@ -112,6 +114,7 @@ type InterceptedMethods = Pick<NodeResponse, "writeHead" | "write" | "end" | "de
 class ResponseRecorder {
   /** Resolves with the handler's complete response. Rejects if the response is interrupted. */
   readonly ended: Promise<HttpResponse>;
+  readonly #request: NodeRequest;
   readonly #res: NodeResponse;
   readonly #original: InterceptedMethods;
   readonly #parts: Uint8Array[] = [];
@@ -122,9 +125,11 @@ class ResponseRecorder {
   #isDisconnected: boolean;
   #resolve = (_response: HttpResponse): void => {};
   #reject = (_error: Error): void => {};
+  #restoreSocket = (): void => {};
 
-  constructor(res: NodeResponse) {
+  constructor(request: NodeRequest, res: NodeResponse) {
     const { writeHead, write, end, destroy, emit } = res;
+    this.#request = request;
     this.#res = res;
     this.#original = { writeHead, write, end, destroy, emit };
     this.#isDisconnected = res.destroyed;
@@ -154,7 +159,7 @@ class ResponseRecorder {
     if (this.#isDisconnected) this.#res.emit("close");
     else if (this.#res.headersSent || this.#head === undefined) this.#res.end(this.#last);
     else {
-      for (const name of Object.keys(this.#res.getHeaders())) this.#res.removeHeader(name);
+      clearHeaders(this.#res);
       sendNode(this.#res, replacement ?? { ...this.#head, body: this.#last });
     }
   }
@@ -173,6 +178,28 @@ class ResponseRecorder {
     this.#reject(new Error("the response was interrupted"));
   }
 
+  /**
+   * After an error in a response that has begun, Express destroys `req.socket` and never ends the
+   * response. Node destroys the same socket when the client leaves, but not through the request.
+   */
+  #watchSocket(): void {
+    const request = this.#request;
+    const { socket } = request;
+    if (socket === undefined) return;
+    const get = (_socket: object, name: string | symbol): unknown => {
+      const value: unknown = Reflect.get(socket, name);
+      if (typeof value !== "function") return value;
+      return (...args: unknown[]): unknown => {
+        if (name === "destroy") this.#onInterrupted();
+        return Reflect.apply(value, socket, args);
+      };
+    };
+    const expose = (value: object): void =>
+      void Object.defineProperty(request, "socket", { value, configurable: true, writable: true });
+    expose(new Proxy(socket, { get }));
+    this.#restoreSocket = () => expose(socket);
+  }
+
   /** Overrides the response's closed flags, because streams stop writing to a closed response. */
   #setOpenFlags(isOpen: boolean): void {
     Object.assign(this.#res, { destroyed: !isOpen, _closed: !isOpen });
@@ -180,6 +207,7 @@ class ResponseRecorder {
 
   #restore(): void {
     Object.assign(this.#res, this.#original);
+    this.#restoreSocket();
     Reflect.deleteProperty(this.#res, "writableEnded");
     if (this.#isDisconnected) this.#setOpenFlags(false);
   }
@@ -193,9 +221,12 @@ class ResponseRecorder {
   }
 
   #recordChunk(part: unknown, encoding: unknown): void {
+    // Node calls `writeHead` before the first chunk, and later middleware adds its headers then.
+    if (this.#head === undefined && !this.#res.headersSent)
+      Reflect.apply(this.#res.writeHead, this.#res, [this.#res.statusCode]);
     this.#recordHead(this.#res.statusCode);
-    const isText = typeof part === "string";
-    this.#last = isText ? Buffer.from(part, encoding as "utf8") : (part as Uint8Array);
+    // The handler may reuse its buffer, so this is a copy.
+    this.#last = Buffer.from(part as string, encoding as "utf8");
     this.#size += this.#last.length;
     if (this.#size <= BODY_BYTES_MAX) this.#parts.push(this.#last);
     else this.#parts.length = 0;
@@ -204,6 +235,9 @@ class ResponseRecorder {
   #writeHead(status: number, args: readonly unknown[]): unknown {
     setHeaders(this.#res, args.at(-1));
     this.#recordHead(status);
+    // The head of a complete response is sent with its body, once that is stored.
+    if (this.#hasEnded) return this.#res;
+    if (!this.#res.headersSent) this.#watchSocket();
     return this.#call("writeHead", [status, ...args.filter((each) => typeof each === "string")]);
   }
 
@@ -241,8 +275,16 @@ class ResponseRecorder {
   }
 }
 
-/** Sends a complete response, including the headers that were already set on `res`. */
-export function sendNode(res: NodeResponse, { status, headers, body }: HttpResponse): void {
+function clearHeaders(res: NodeResponse): void {
+  for (const name of Object.keys(res.getHeaders())) res.removeHeader(name);
+}
+
+/** Sends a complete response. It keeps the headers that are set on `res`, unless it is a replay. */
+export function sendNode(
+  res: NodeResponse,
+  { status, headers, body, isReplay }: HttpResponse,
+): void {
+  if (isReplay) clearHeaders(res);
   res.statusCode = status;
   addHeaders(res, headers);
   res.end(body);

@@ -24,7 +24,7 @@ import {
   type Task,
 } from "../../store/service/fair-scheduler.ts";
 import { type CallOwner, GrpcCall, type LargeResponse } from "../grpc/call.ts";
-import { ETCD_API_OFF, etcdError } from "../grpc/etcd-statuses.ts";
+import { etcdError } from "../grpc/etcd-statuses.ts";
 import type { Methods, MethodsFor } from "../grpc/method.ts";
 import type { RpcMetrics } from "../grpc/metrics.ts";
 import { httpRefusal, isGrpc, type Route, routeOf } from "../grpc/route.ts";
@@ -48,8 +48,7 @@ const GOAWAY_TIMEOUT_MS = 1_000;
 
 /** What a connection needs from its server. */
 export interface Http2Parts {
-  /** Undefined if the etcd API is off. */
-  readonly methodsFor: MethodsFor | undefined;
+  readonly methodsFor: MethodsFor;
   readonly metrics: RpcMetrics;
   readonly scheduler: FairScheduler;
   readonly resetLimiter: ResetLimiter;
@@ -191,8 +190,6 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
 
   #routeOf(headers: IncomingHttpHeaders): Route {
     const { methodsFor, metrics } = this.#parts;
-    if (methodsFor === undefined)
-      return { method: ETCD_API_OFF, counter: undefined, timeoutMs: undefined };
     const token = headers["token"]?.toString() ?? headers.authorization;
     if (this.#methods === undefined || this.#methods.token !== token)
       this.#methods = { token, of: methodsFor(token) };

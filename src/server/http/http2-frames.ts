@@ -17,12 +17,14 @@ export const FRAME = {
 } as const;
 export const FLAG = { endStream: 1, endHeaders: 4, padded: 8 } as const;
 
+export const PREFACE_BYTES = 24;
 const HEADER_BYTES = 9;
 /** The header, and enough of the payload for an error code. */
 const HEAD_BYTES = HEADER_BYTES + 8;
 
 export interface FrameHead {
   readonly type: number;
+  readonly streamId: number;
   /** Valid for RST_STREAM and GOAWAY. */
   readonly errorCode: number;
   /** True for DATA that has no content and does not end its stream. */
@@ -70,6 +72,7 @@ function parseHead(head: Buffer, length: number): FrameHead {
   const padding = (flags & FLAG.padded) === 0 ? 0 : 1 + head.readUInt8(HEADER_BYTES);
   return {
     type,
+    streamId: head.readUInt32BE(5),
     errorCode: head.readUInt32BE(HEADER_BYTES + (type === FRAME.goAway ? 4 : 0)),
     isEmptyData: type === FRAME.data && length <= padding && (flags & FLAG.endStream) === 0,
   };

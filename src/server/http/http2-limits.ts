@@ -9,6 +9,7 @@
  * Sources: CVE-2023-44487 (rapid reset), CVE-2025-8671 (made you reset), CVE-2019-9512 to 9518
  * (floods); grpc-go's ping policy (two strikes), as etcd enforces it.
  */
+import type { ServerOptions } from "node:http2";
 import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { FRAME, type FrameHead } from "./http2-frames.ts";
 
@@ -34,7 +35,7 @@ export const UNSENT_BYTES_FULL: number = 64 << 20;
 export const UNSENT_BYTES_MAX: number = 256 << 20;
 
 /** The options of `http2.createServer`. */
-export const SESSION_OPTIONS: object = {
+export const SESSION_OPTIONS: ServerOptions & Record<`streamReset${"Burst" | "Rate"}`, number> = {
   settings: {
     maxConcurrentStreams: STREAMS_MAX,
     initialWindowSize: 1 << 20,

@@ -13,12 +13,11 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import { closeGracefully } from "../../host/graceful-close.ts";
-import { FRAME, FrameScanner } from "./http2-frames.ts";
+import { FRAME, FrameScanner, PREFACE_BYTES } from "./http2-frames.ts";
 import type { FloodGuard } from "./http2-limits.ts";
 import { repairUrlAuthority } from "./url-authority.ts";
 
 const SLICE_BYTES: number = 2 << 10;
-const PREFACE_BYTES = 24;
 /** Idle time before the first TCP keepalive probe. */
 const KEEPALIVE_MS = 30_000;
 

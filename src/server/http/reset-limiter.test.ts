@@ -1,7 +1,7 @@
 /** Tests the per-address limit on stream resets. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { networkOf, ResetLimiter } from "./reset-limiter.ts";
+import { subnetOf, ResetLimiter } from "./reset-limiter.ts";
 
 /** Records `tries` resets at one instant, and returns how many were allowed. */
 function allowed(
@@ -58,5 +58,5 @@ test("[H2-11] IPv6 addresses are grouped by their /64 prefix", () => {
     ["::1", "0:0:0:0"],
     ["", ""],
   ] as const)
-    assert.equal(networkOf(address), network);
+    assert.equal(subnetOf(address), network);
 });

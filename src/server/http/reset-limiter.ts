@@ -38,12 +38,12 @@ export class ResetLimiter {
 
   /** Returns how long to wait before reading a new connection from `address`. */
   penaltyMs(address: string, nowMs: number): number {
-    const state = this.#byNetwork.get(networkOf(address)) ?? this.#byNetwork.get(OTHERS);
+    const state = this.#byNetwork.get(subnetOf(address)) ?? this.#byNetwork.get(OTHERS);
     return Math.max(0, (state?.penaltyUntilMs ?? -Infinity) - nowMs);
   }
 
   #stateOf(address: string, nowMs: number): AddressState {
-    const network = networkOf(address);
+    const network = subnetOf(address);
     const known = this.#byNetwork.get(network);
     if (known !== undefined) return known;
     if (this.#byNetwork.size >= ADDRESSES_MAX) this.#evictIdle(nowMs);
@@ -64,7 +64,7 @@ export class ResetLimiter {
 }
 
 /** Returns an IPv4 address in full, or the /64 prefix of an IPv6 address. */
-export function networkOf(address: string): string {
+export function subnetOf(address: string): string {
   const mapped = /^::ffff:([\d.]+)$/i.exec(address)?.[1];
   if (mapped !== undefined) return mapped;
   if (!address.includes(":")) return address;

@@ -17,10 +17,11 @@ import { ETCD_API_OFF, etcdError } from "../grpc/etcd-statuses.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import { sendError, serveJson, type JsonCall } from "./gateway.ts";
 import type { ProtocolParts, ServeProtocol } from "./protocol.ts";
+import { onDemand } from "../on-demand.ts";
 import { peerNameOf } from "../net/tls.ts";
-import { asFailure } from "../../base/errors.ts";
+import { asFailure, type Failure, QuorateError } from "../../base/errors.ts";
 import { refuseForeignName } from "../../protocol/browsers.ts";
-import { HEADERS, PROBLEM_TYPE, problemOf } from "../../protocol/problem.ts";
+import { HEADERS, PROBLEM_TYPE, problemOf, STATUSES } from "../../protocol/problem.ts";
 import { pageAt, type PageSource } from "./status-pages.ts";
 
 /** Timeout for receiving the headers of the next request, including idle time. */
@@ -43,8 +44,7 @@ type Protocol = Omit<ProtocolParts, "stopping"> & { readonly isLoopback: boolean
 
 export class HttpRouter {
   readonly #protocol: Protocol;
-  /** Loaded at the first request, because its schemas would slow down every start. */
-  #serveProtocol: Promise<ServeProtocol> | undefined;
+  readonly #loadProtocol: () => Promise<ServeProtocol>;
   readonly #stopping = new AbortController();
   readonly #server: Server;
   readonly #methodsFor: MethodsFor | undefined;
@@ -65,6 +65,10 @@ export class HttpRouter {
     protocol: Protocol,
   ) {
     this.#protocol = protocol;
+    this.#loadProtocol = onDemand("the HTTP protocol and the console", protocol.warn, async () => {
+      const { protocolServer } = await import("./protocol.ts");
+      return protocolServer({ ...protocol, stopping: this.#stopping.signal });
+    });
     this.#scheduler = scheduler;
     this.#methodsFor = methodsFor;
     this.#source = source;
@@ -121,12 +125,15 @@ export class HttpRouter {
     const [path = "", search = ""] = (request.url ?? "").split("?", 2);
     if (this.#refuseForeignName(request, response)) return;
     // An unhandled rejection would end the process.
-    const drop = (): void => void response.destroy();
+    const onError = (error: unknown): void =>
+      QuorateError.is(error) && !response.headersSent
+        ? sendProblem(response, error.failure)
+        : void response.destroy();
     if (PROTOCOL_PATH.test(path))
-      return void this.#toProtocol(request, response, socket).catch(drop);
+      return void this.#toProtocol(request, response, socket).catch(onError);
     if (isCrossSite(request)) return sendStatus(response, 403);
     if (isGateway(path)) return this.#gateway(path, request, response);
-    this.#page(path, search, request, response, socket).catch(drop);
+    this.#page(path, search, request, response, socket).catch(onError);
   }
 
   /** Reports whether it has refused the request. */
@@ -138,21 +145,15 @@ export class HttpRouter {
       refuseForeignName({ host, origin }, allowOrigins, isLoopback);
       return false;
     } catch (error) {
-      const type = { ...HEADERS, "content-type": PROBLEM_TYPE };
-      response.writeHead(403, type);
-      response.end(JSON.stringify(problemOf(asFailure(error, "request"))));
+      sendProblem(response, asFailure(error, "request"));
       return true;
     }
   }
 
   async #toProtocol(request: HttpRequest, response: HttpResponse, socket: Socket): Promise<void> {
     this.#track({ drain: () => {} }, response);
-    this.#serveProtocol ??= import("./protocol.ts").then(({ protocolServer }) =>
-      protocolServer({ ...this.#protocol, stopping: this.#stopping.signal }),
-    );
-    await (
-      await this.#serveProtocol
-    )(request, response, peerNameOf(socket));
+    const serveProtocol = await this.#loadProtocol();
+    await serveProtocol(request, response, peerNameOf(socket));
   }
 
   #routesOf(methodsFor: MethodsFor, token: string | undefined): Routes {
@@ -194,6 +195,11 @@ export class HttpRouter {
     response.writeHead(status, { ...HEADERS, "Content-Type": type, "Content-Length": length });
     response.end(method === "HEAD" ? undefined : body);
   }
+}
+
+function sendProblem(response: HttpResponse, failed: Failure): void {
+  response.writeHead(STATUSES[failed.code], { ...HEADERS, "content-type": PROBLEM_TYPE });
+  response.end(JSON.stringify(problemOf(failed)));
 }
 
 function sendStatus(

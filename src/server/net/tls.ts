@@ -42,10 +42,11 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Maximum concurrent handshakes. */
 const HANDSHAKES_MAX = 1_024;
 /**
- * The protocols offered through ALPN. Whichever is negotiated, the server detects the protocol from
- * the connection's first bytes.
+ * The protocols offered through ALPN, by preference. A client that also speaks HTTP/1 gets it, because
+ * only a server with the etcd API serves HTTP/2. Whichever is negotiated, the server detects the
+ * protocol from the connection's first bytes.
  */
-const PROTOCOLS = ["h2", "http/1.1", "quorate"];
+const PROTOCOLS = ["http/1.1", "h2", "quorate"];
 
 /**
  * Returns a `TlsGate`, or undefined if TLS is not configured. Throws CONFIG if an option or a file

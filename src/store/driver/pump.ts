@@ -507,8 +507,9 @@ export class Pump implements Driver {
     if (idleMsMax === undefined || this.#cluster !== undefined || this.#stopped !== undefined)
       return;
     const leaseInMs = this.#replica.base.leases.nextExpiryMs - nowMs;
+    const restMs = Math.max(idleMsMax, this.#clock.rest?.(() => this.#ticker.resume()) ?? 0);
     // Keyspace time can run faster than the monotonic clock.
-    this.#ticker.rest(Math.min(idleMsMax, leaseInMs, this.#replica.dueInMs() / (1 + SLEW)));
+    this.#ticker.rest(Math.min(restMs, leaseInMs, this.#replica.dueInMs() / (1 + SLEW)));
   }
 
   #stop(reason: Failure): void {

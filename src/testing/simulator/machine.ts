@@ -14,7 +14,7 @@ import type { Cancel, Clock } from "../../base/ports/clock.ts";
 import type { EventQueue, ScheduledEvent } from "./event-queue.ts";
 
 /** The wall clock time at the start of a simulation: 2026-01-01T00:00:00Z. */
-const EPOCH_MS = 1_767_225_600_000;
+export const EPOCH_MS = 1_767_225_600_000;
 
 /**
  * Minimum delay when a timer is rescheduled. A smaller delay could be lost to floating-point

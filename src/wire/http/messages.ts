@@ -8,8 +8,9 @@
  *   buffer this type, and a reader can tell a whole event from a cut one.
  */
 import { fromBase64, toBase64 } from "../../base/base64.ts";
-import { fromArray, toArray } from "../../base/bytes.ts";
+import { type Bytes, fromArray, toArray } from "../../base/bytes.ts";
 import {
+  booleanCodec,
   ByteReader,
   ByteWriter,
   Malformed,
@@ -36,6 +37,7 @@ import {
   responseCodecs,
 } from "../../contract/request-codec.ts";
 import type { Request, Response } from "../../contract/requests.ts";
+import type { GuardState, JoinOptions } from "../../contract/sql.ts";
 import { watchBatchCodec, watchRequestCodec } from "../native/messages.ts";
 
 /** Increment it whenever the encoding of a message changes. */
@@ -52,13 +54,24 @@ export const CALL_MS_MAX = 60_000;
 /** The route sends a message on each watch at least this often. */
 export const PING_MS = 5_000;
 
+/** A `run` request with this procedure name carries an `SqlCall`. */
+export const SQL_CALL = "sql";
+
+/** A method of `SqlSupport` or of its `GuardTable`, with its arguments. */
+export type SqlCall =
+  | { readonly do: "awaitStaged"; readonly of?: JoinOptions | undefined }
+  | { readonly do: "refusals"; readonly of: JoinOptions }
+  | { readonly do: "peek"; readonly of: JoinOptions; readonly keys: readonly Bytes[] }
+  | { readonly do: "last" | "clear"; readonly key: Bytes }
+  | ({ readonly do: "raise"; readonly key: Bytes } & GuardState);
+
 export type ClientMessage =
   | { readonly kind: "hello" }
   | { readonly kind: "call"; readonly request: Request; readonly timeoutMs: number }
   | { readonly kind: "watch"; readonly request: WatchRequest };
 
 export type ServerMessage =
-  | { readonly kind: "hello"; readonly guarantee: Guarantee }
+  | { readonly kind: "hello"; readonly guarantee: Guarantee; readonly hasSql: boolean }
   | { readonly kind: "response"; readonly of: Request["kind"]; readonly response: Response }
   /** Ends a call or a watch. SHUTDOWN means that the handler stops, and another may take over. */
   | { readonly kind: "failed"; readonly failure: Failure }
@@ -92,7 +105,7 @@ const guaranteeCodec = struct<Guarantee>({
 });
 
 const serverCodec: Codec<ServerMessage> = union<ServerMessage>({
-  hello: struct({ guarantee: guaranteeCodec }),
+  hello: struct({ guarantee: guaranteeCodec, hasSql: booleanCodec }),
   response: responseCodec,
   failed: struct({ failure: failureCodec }),
   started: struct({ revision: uintCodec }),

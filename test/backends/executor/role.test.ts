@@ -141,6 +141,23 @@ test("[EXE-11] an executor that closes resigns, and the waiting callers go on at
   assert.ok((await scene.finish(call, 20)).reply);
 });
 
+test("[EXE-14] a call whose posts stay unanswered is committed directly", async () => {
+  const scene = new Scene();
+  await scene.addExecutor();
+  const caller = await scene.addCaller(NEVER);
+  const { store } = scene;
+  const post = store.post.bind(store);
+  store.post = (given) => {
+    const term = post(given);
+    store.withdraw(given.caller, given);
+    return term;
+  };
+  const { reply, requests } = await scene.call(caller, UPDATE);
+  assert.ok(reply);
+  assert.equal(requests.filter((kind) => kind === "post").length, 3);
+  scene.history.check();
+});
+
 test("[EXE-12] an executor hands back a procedure that it lacks, and runs the rest of the post", async () => {
   const scene = new Scene();
   await scene.addExecutor(ALWAYS, OLD_PROCEDURES);

@@ -12,7 +12,7 @@ import { failsWith } from "../../../src/conformance/keyspace/fixture.ts";
 import { SimClock } from "../../support/sim-clock.ts";
 
 const key = utf8("a");
-const HELLO = { kind: "hello", guarantee: FILE_GUARANTEE } as const;
+const HELLO = { kind: "hello", guarantee: FILE_GUARANTEE, hasSql: false } as const;
 
 const hang = (signal: AbortSignal): Promise<never> =>
   new Promise((_, reject) =>

@@ -205,10 +205,10 @@ onPostgres(
         () => "",
       );
       const call = JSON.stringify({ procedure: added.name, args: null, prefix: "" });
-      await pool.query(`insert into ${schema}.staged (at, procedure, call) values (0, $1, $2)`, [
-        added.name,
-        call,
-      ]);
+      await pool.query(
+        `insert into ${schema}.staged (at, object, procedure, call) values (0, 'queue%20any', $1, $2)`,
+        [added.name, call],
+      );
       await old.queue("any").explain();
       assert.equal(await count(`select count(error) from ${schema}.staged`), 1);
       const newer = await openPostgres({
@@ -294,20 +294,14 @@ onPostgres(
           way === "tx"
             ? inTransaction(pool, (tx) => payments(a, name).run("order", work, { tx }))
             : payments(b, name).run("order", work);
-        const results = [];
-        for (const together of ways) results.push(...(await Promise.allSettled(together.map(run))));
-        const errors = results.flatMap((each) => (each.status === "rejected" ? [each.reason] : []));
+        for (const together of ways) await Promise.all(together.map(run));
         assert.equal(runs, 1);
-        assert.match(
-          errors.join("\n"),
-          new RegExp(`^.*INVALID \\(definite\\) once ${name}: has keys that were used with.*$`),
-        );
       };
       await attempt("first", ["tx"], ["plain"]);
       await attempt("second", ["plain"], ["tx"]);
       for (let round = 0; round < 10; round++) await attempt(`race-${round}`, ["tx", "plain"]);
-      assert.equal((await payments(a, "first").explain()).keys, 0);
-      assert.equal((await payments(a, "first").list().next()).done, true);
+      assert.equal((await payments(a, "first").explain()).keys, 1);
+      assert.equal((await payments(a, "first").list().next()).value?.key, "order");
     });
 
     test("[UTX-1] [UTX-7] [RES-1] calls with tx work behind a transaction pooler", (fixture) =>

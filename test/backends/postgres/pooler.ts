@@ -10,7 +10,11 @@ import { until } from "../../support/until.ts";
 import { ownedDirectory, owner } from "./postgres-process.ts";
 
 /** Starts a pooler in front of `url`, and calls `use` with the pooler's URL. */
-export async function withPooler(url: string, use: (url: string) => Promise<void>): Promise<void> {
+export async function withPooler(
+  url: string,
+  use: (url: string) => Promise<void>,
+  poolSize = 6,
+): Promise<void> {
   const [target, port, directory] = [new URL(url), await freePort(), ownedDirectory()];
   const file = join(directory, "pgbouncer.ini");
   const settings = `[databases]
@@ -21,7 +25,7 @@ listen_port = ${port}
 unix_socket_dir =
 auth_type = any
 pool_mode = transaction
-default_pool_size = 6
+default_pool_size = ${poolSize}
 server_round_robin = 1
 `;
   writeFileSync(file, settings);

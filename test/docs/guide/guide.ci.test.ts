@@ -159,7 +159,8 @@ test("[DOC-15] the example tests in tests.md pass", limits, async () => {
       return built.ok ? built.value : "somebody else is building";
     };`;
   using recipe = new Recipe("tests", { "report.mjs": report });
-  for (const file of ["report.test.mjs", "lease.test.mjs", "saga.test.mjs"])
+  const withVirtualTime = ["lease.test.mjs", "import.test.mjs", "receipt.test.mjs"];
+  for (const file of ["report.test.mjs", "saga.test.mjs", ...withVirtualTime])
     assert.match(
       await recipe.run(file, { NODE_TEST_CONTEXT: "" }).waitForExit(),
       /^# pass 1$|^ℹ pass 1$/m,

@@ -111,6 +111,21 @@ for (const variant of variants) {
       assert.deepEqual(seen, ["put p/2", "put p/1", "delete p/1"]);
     });
 
+    test("[PLAIN-4] 0 as a limit or a revision, and a key as a range, select nothing else", async ({
+      a,
+    }) => {
+      for (const key of ["z", "zz\0"]) await a.kv.put(key, "old");
+      await assert.rejects(a.kv.range("z", { limit: 0 }), { code: "INVALID" });
+      assert.deepEqual((await a.kv.range("z", { after: "zz" })).entries, []);
+      const changes = a.kv.watch("z", { fromRevision: 0, signal: AbortSignal.timeout(20_000) });
+      const first = await changes.next().then(
+        ({ value }) => value?.kind,
+        (error: { code: string }) => error.code,
+      );
+      await changes.return();
+      assert.match(String(first), /^(put|COMPACTED)$/);
+    });
+
     test("[PLAIN-5] each namespace has its own keys", async ({ a }) => {
       const tenant = a.namespace("tenant");
       await tenant.kv.put("k", "inside");

@@ -50,6 +50,18 @@ test("[MESH-2] two groups that started apart become one when their DNS name list
   assert.deepEqual(new Set(members.map(names)), new Set(["abcd"]));
 });
 
+test("[MESH-2] a member that is left alone reads DNS again within 5 s", async () => {
+  const net = virtualNetwork();
+  const b = await net.start("web", "b");
+  net.setDns("web", ["b"]);
+  const a = await net.start("web", "a", { seeds: ["web:7946"] });
+  await net.clock.advance(1_000);
+  await net.clock.runUntil(b.leave());
+  await net.start("web", "c", { seeds: [] });
+  net.setDns("web", ["c"]);
+  await within(net, 6_000, () => names(a) === "ac");
+});
+
 test("[MESH-2] members that start together meet in a registry, and then do not need it", async () => {
   await using store = await virtual();
   const net = virtualNetwork({ clock: store.clock });

@@ -49,6 +49,41 @@ test("[QS-7] [QS-13] anti-entropy refills an empty replica and replaces an unrea
   assert.equal(s.total("hints"), 0);
 });
 
+test("[QS-7] anti-entropy merges many differences although each read of a storage takes 20 ms", async () => {
+  const s = await started({ replicas: [A, B] });
+  const keys = Array.from({ length: 600 }, (_, at) => `key/${at}`);
+  s.net.partition([A], [B]);
+  for (const host of [A, B])
+    await s.run(Promise.all(keys.map((key) => s.at(host).put(key, host, { w: 1 }))));
+  await s.net.clock.advance(20_000);
+  for (const host of [A, B]) s.storage(host).readMs = 20;
+  s.net.heal();
+  const isCompared = (): boolean =>
+    s
+      .at(A)
+      .explain()
+      .replicas.some((each) => each.comparedAt);
+  assert.ok(await s.until(isCompared, 30_000));
+  assert.equal((await s.run(s.at(A).get("key/0", { r: 1 }))).values.length, 2);
+});
+
+test("[QS-8] tombstones that wait for one replica do not keep the others from being removed", async () => {
+  const s = await started({ keepDeletedMs: 1_000, antiEntropyMs: NEVER });
+  await s.run(s.at(B).close());
+  const store = s.at(A);
+  const keys = Array.from({ length: 1_000 }, (_, at) => `key/${at}`);
+  const ofA = keys.filter((key) => store.owners(key)[0] === A);
+  const waiting = ofA.filter((key) => store.owners(key).includes(B)).slice(0, 40);
+  const free = ofA.filter((key) => !store.owners(key).includes(B)).slice(0, 20);
+  const putAndDelete = async (key: string): Promise<void> => {
+    await store.put(key, "value");
+    await store.delete(key, { context: (await store.get(key)).context });
+  };
+  for (const each of [waiting, free]) await s.run(Promise.all(each.map(putAndDelete)));
+  assert.equal(store.explain().tombstones, 60);
+  assert.ok(await s.until(() => store.explain().tombstones === 40, 30_000));
+});
+
 test("[QS-8] [QS-9] an old deletion on a returning fallback does not remove a later write", async () => {
   const s = await started({ quorum: "sloppy", keepDeletedMs: 5_000 });
   for (let at = 1; at <= 5; at++) await replace(s, A, `old ${at}`);

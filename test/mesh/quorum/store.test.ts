@@ -214,6 +214,17 @@ test("[QS-13] random and cut requests are counted and change nothing", async () 
   assert.deepEqual(await valuesAt(s, A), ["kept"]);
 });
 
+test("[QS-15] watch throws LOST if its member loses its name, like the other loops", async () => {
+  const s = await started({ replicas: [A, B] });
+  const states = s.at(A).watch();
+  await states.next();
+  const ended = assert.rejects(async () => {
+    for await (const _ of states);
+  }, /LOST/);
+  await s.net.start("test", "later", { name: A });
+  await s.run(ended);
+});
+
 test("[QS-15] watch begins with the present state, and ends when the store closes", async () => {
   const s = await started();
   const states = s.at(A).watch();

@@ -140,15 +140,31 @@ test("[REPL-7] sync() is not content with another new member, and names whom it 
   assert.equal(likes(b).value, 1);
 });
 
+test("[REPL-7] sync() brings the other side's writes also if it makes a large set small", async () => {
+  const { network, clock, a, b } = await threeMembers();
+  const tags = (m: Mesh) => replicated.orSet(m, "tags");
+  network.kill("c");
+  await becomes(network, () => a.view().members.length, 2);
+  for (let at = 0; at < 100; at++) tags(a).add(at);
+  await clock.runUntil(tags(a).sync());
+  await clock.advance(100);
+  tags(a).clear();
+  tags(b).add("new");
+  for (const m of [a, b]) replicationOf("test", m).objects.takeChanges();
+  assert.ok((await clock.runUntil(tags(a).sync())).ok);
+  assert.deepEqual([tags(a).value, tags(b).value], [["new"], ["new"]]);
+});
+
 test("[REPL-8] a leave hands over unsent and lost changes, and refuses later ones", async () => {
   const { clock, a, b, c } = await threeMembers();
   replicated.gCounter(a, "lost").increment();
   replicationOf("test", a).objects.takeChanges();
   likes(a).increment();
   const leaving = a.leave();
+  likes(a).increment();
+  assert.deepEqual(await clock.runUntil(leaving), { ok: true });
   assert.throws(() => likes(a).increment(), { code: "CLOSED", outcome: "definite" });
-  await clock.runUntil(leaving);
-  assert.deepEqual([likes(b).value, likes(c).value], [1, 1]);
+  assert.deepEqual([likes(b).value, likes(c).value], [2, 2]);
   assert.ok([b, c].some((m) => replicated.gCounter(m, "lost").value === 1));
 });
 

@@ -114,7 +114,7 @@ test("[PRES-3] late messages bring back neither an earlier start's entries nor a
   room(again).track("dan");
   await becomes(network, () => [again, b, c].map(online), [["dan@a"], ["dan@a"], ["dan@a"]], 3_000);
   for (const to of ["a", "b", "c"])
-    assert.ok(await clock.runUntil(give(c[PEERS], to, "quorate/presence", late)));
+    assert.equal(await clock.runUntil(give(c[PEERS], to, "quorate/presence", late)), "kept");
   assert.deepEqual([again, b, c].map(online), [["dan@a"], ["dan@a"], ["dan@a"]]);
 });
 

@@ -49,12 +49,12 @@ test("[REPL-11] scattered insertions arrive in parts, and a message with too man
     for (let at = 0; at < count; at++) text.insert(0, "x");
     return messageOf("delta", text.toBytes());
   };
-  const send = (...all: Uint8Array[]): Promise<boolean> => {
+  const send = (...all: Uint8Array[]) => {
     const entries = all.map((bytes, at) => ({ key: `fugueSequence ${at}`, bytes }));
     const request = encode(requestCodec, { scope: "", give: entries, fetch: [], questions: [] });
     return clock.runUntil(give(a[PEERS], "b", "quorate/objects", [request]));
   };
-  assert.equal(await send(backwards(9_000)), false);
+  assert.equal(await send(backwards(9_000)), "refused");
   assert.equal(replicated.fugueSequence(b, "0").length, 0);
   const long = messageOf(
     "delta",
@@ -62,7 +62,7 @@ test("[REPL-11] scattered insertions arrive in parts, and a message with too man
       .insert(0, ["x".repeat(300_000)])
       .toBytes(),
   );
-  assert.equal(await send(long, backwards(1)), false);
+  assert.equal(await send(long, backwards(1)), "refused");
   assert.equal(replicated.fugueSequence(b, "1").length, 0);
 
   for (let at = 0; at < 9_000; at++) log(a).insert(0, "x");

@@ -130,6 +130,18 @@ test("[RES-4] claim() returns the object's value and fences out other holders, a
   await assert.rejects(as(3, "c", cut).put(0), { code: "UNAVAILABLE", outcome: "indefinite" });
 });
 
+test("[RES-4] [JSON-2] put() stores the value that it was given, and refuses one that JSON would lose", async () => {
+  const owner = { token: 1, holder: "a" };
+  const object = guardedObject("http://s3/a", { owner, fetch: objectStore([]) });
+  const value = { offset: 1 };
+  const putting = object.put(value);
+  value.offset++;
+  await putting;
+  for (const offsets of [new Map([[0, 7]]), NaN, 7n])
+    await assert.rejects(object.put({ offsets }), { code: "INVALID", message: /value\.offsets/ });
+  assert.deepEqual(await object.claim(), { offset: 1 });
+});
+
 test("[RES-4] a 404 for a deleted object is a conflict, and other errors name the server's code", async () => {
   const versions: string[] = [];
   const store = objectStore(versions);

@@ -518,3 +518,74 @@ test("a refusal by a later Fastify hook stops the handler", async () => {
   await app.close();
   assert.deepEqual({ status, calls }, { status: 403, calls: 0 });
 });
+
+for (const hasLeft of [false, true])
+  test(`[HTT-6] in Express, an error after the first chunk leaves the outcome unknown${hasLeft ? ", also if the client has left" : ""}`, async () => {
+    await using q = await connect("memory:");
+    const [begun, mayWrite] = [gate(), gate()];
+    const app = express().set("env", "test").use(express.json());
+    const once = q.once("o", { ...hold, inFlight: "reject" });
+    app.post("/payments", idempotent(once, { scope: () => "ann" }), async (_req, res) => {
+      begun.open();
+      await mayWrite.opened;
+      res.write("row 1\n");
+      throw new Error("the query failed");
+    });
+    await using server = await listen(createServer(app));
+    const leaving = new AbortController();
+    const first = post(server, { key: "k", signal: leaving.signal }).then((each) => each.text());
+    const failed = assert.rejects(first);
+    await begun.opened;
+    if (hasLeft) leaving.abort();
+    await until(
+      () => !hasLeft || server.disconnects() > 0,
+      () => "the server has not noticed the disconnect",
+    );
+    mayWrite.open();
+    await failed;
+    await until(
+      async () => /outcome-unknown/.test(await (await post(server, { key: "k" })).text()),
+      () => "the outcome is not unknown",
+    );
+  });
+
+test("[HTT-16] in Express, later middleware that wraps writeHead sets its cookie", async () => {
+  await using q = await connect("memory:");
+  const app = express().use(express.json(), idempotent(q.once("o", rerun), { scope: () => "ann" }));
+  app.post("/payments", (_req, res) => {
+    const writeHead = res.writeHead.bind(res) as (...all: unknown[]) => typeof res;
+    res.writeHead = (...all: unknown[]) => (
+      res.setHeader("set-cookie", "cart=1"),
+      writeHead(...all)
+    );
+    res.json({});
+  });
+  await using server = await listen(createServer(app));
+  assert.equal((await post(server, { key: "k" })).headers.get("set-cookie"), "cart=1");
+});
+
+test("[HTT-2] in Hono, a repeated form is replayed although earlier middleware has read it", async () => {
+  await using q = await connect("memory:");
+  const app = new Hono().use((c, next) => c.req.formData().then(next));
+  app.use(forHono.idempotent(q.once("o", rerun), { scope: () => "ann" }));
+  app.post("/", (c) => c.text("paid", 201));
+  const request = { method: "POST", body: new FormData(), headers: { "idempotency-key": "k" } };
+  request.body.set("cents", "42");
+  await app.request("/", request);
+  const { status, headers } = await app.request("/", request);
+  assert.deepEqual([status, headers.get("idempotent-replayed")], [201, "true"]);
+});
+
+test("[HTT-2] a short multipart boundary hides no difference between two forms", async () => {
+  await using q = await connect("memory:");
+  const app = new Hono().use(forHono.idempotent(q.once("o", rerun), { scope: () => "ann" }));
+  app.post("/", (c) => c.text("paid", 201));
+  const headers = { "idempotency-key": "k", "content-type": "multipart/form-data; boundary=0" };
+  for (const [cents, status] of [
+    [1, 201],
+    [100, 422],
+  ]) {
+    const body = `--0\r\ncontent-disposition: form-data; name="cents"\r\n\r\n${cents}\r\n--0--\r\n`;
+    assert.equal((await app.request("/", { method: "POST", headers, body })).status, status);
+  }
+});

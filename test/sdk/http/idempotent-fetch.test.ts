@@ -36,11 +36,11 @@ const status =
   (code: number, headers: Record<string, string> = {}): Responder =>
   (response) =>
     void response.writeHead(code, headers).end();
+const breaks: Responder = (_response, request) => void request.socket.destroy();
 const post = { method: "POST", body: "a=1" };
 
 describe("idempotentFetch", () => {
   test("[HTT-13] retries with the same key and body until the outcome is known", async () => {
-    const breaks: Responder = (_response, request) => void request.socket.destroy();
     const inFlight = status(409, { "retry-after": "1" });
     await withServer(
       [breaks, status(502), status(504), inFlight, status(201)],
@@ -57,8 +57,23 @@ describe("idempotentFetch", () => {
     );
   });
 
-  test("[HTT-13] does not retry 422, 500, or 409 without Retry-After", async () => {
-    for (const code of [422, 409, 500])
+  test("[HTT-13] never reports 429 or 503 for a request that may have taken effect", async () => {
+    const options = { key: "mine", retry: { attempts: 3, minMs: 1, maxMs: 1 } };
+    await withServer([breaks, status(429), status(201)], async (url) => {
+      assert.equal((await idempotentFetch(url, post, options)).status, 201);
+    });
+    for (const responders of [
+      [status(504), status(429), status(503)],
+      [breaks, status(429, { "retry-after": "3600" })],
+    ])
+      await withServer(responders, async (url) => {
+        const error = { code: "UNAVAILABLE", outcome: "indefinite", message: /key mine/ };
+        await assert.rejects(idempotentFetch(url, post, options), error);
+      });
+  });
+
+  test("[HTT-13] does not retry 422, 429, 500, or 409 without Retry-After", async () => {
+    for (const code of [422, 429, 409, 500])
       await withServer([status(code)], async (url, seen) => {
         const response = await idempotentFetch(url, post, { key: "mine" });
         assert.equal(response.status, code);

@@ -27,6 +27,19 @@ const BOTH = `
   console.log(common.QuorateError.is(await failed(module), "CONFIG"));
 `;
 
+const LOSES_LIBRARY = `
+  import { renameSync } from "node:fs";
+  import { startServer } from "quorate/server";
+  const warnings = [];
+  const server = await startServer({ listen: "127.0.0.1:0", warn: (line) => warnings.push(line) });
+  const get = () => fetch(server.clientUrls[0] + "/v1/objects");
+  renameSync("node_modules/hono", "away");
+  await get().finally(() => renameSync("away", "node_modules/hono"));
+  const response = await get();
+  console.log([response.status, await response.text(), ...warnings].join("\\n"));
+  await server.close();
+`;
+
 describe("the installed package", { timeout: 480_000 }, () => {
   let folder = "";
   let installed = "";
@@ -90,6 +103,14 @@ describe("the installed package", { timeout: 480_000 }, () => {
         "200 true true\n",
       );
     }
+  });
+
+  test("[SRV-7] a server whose library is missing says so in its log and its replies", () => {
+    const [status, body, ...warnings] = run("module", LOSES_LIBRARY).trim().split("\n");
+    assert.equal(status, "503");
+    assert.match(String(body), /"outcome":"definite".*restart the server/);
+    assert.equal(warnings.length, 1);
+    assert.match(String(warnings), /cannot load the HTTP protocol.*hono/);
   });
 
   test("[PKG-7] the ES module and CommonJS builds recognise each other's errors", () => {

@@ -23,7 +23,7 @@ import type {
   FencingToken,
   guard,
   GuardHandle,
-  HandOverOptions,
+  HandoverOptions,
   Held,
   HeldExclusive,
   LeaseOptions,
@@ -143,12 +143,12 @@ test("[API-10] only options without a safe default are required, and the rest ac
     proof<Equal<Required<Parameters<ElectionHandle["lead"]>[1]>, "signal">>(),
     proof<Equal<Extends<"waitMs", keyof LockWaitOptions>, false>>(),
     proof<Equal<Required<RevokeOptions>, "reason">>(),
-    proof<Equal<Required<HandOverOptions>, never>>(),
+    proof<Equal<Required<HandoverOptions>, never>>(),
     // A campaign has no `within` option, because the locks that it names could be lost before the
     // next campaign.
     proof<Equal<Extends<"within", keyof CampaignOptions>, false>>(),
     proof<TakesUndefined<ConnectOptions>>(),
-    proof<TakesUndefined<HandOverOptions>>(),
+    proof<TakesUndefined<HandoverOptions>>(),
     proof<TakesUndefined<LockClaim>>(),
     proof<TakesUndefined<LocksOptions>>(),
     proof<TakesUndefined<RevokeOptions>>(),

@@ -139,6 +139,7 @@ export const MISTAKES: readonly (readonly [line: string, message: RegExp])[] = [
   [`q.queue(Sums).add("1", { children: email.to ? [{ payload: 1 }] : undefined })`, NOT_A_STRING],
   [`q.saga(Bills).start(1)`, NOT_A_STRING],
   [`q.saga(Bills).signal("a", "tip", 1)`, NOT_A_STRING],
+  [`q.saga(Bills).skip("a", "pay", { result: 1 })`, /not assignable to type .string/],
   [`q.saga(Orders).signal("a", "typo", true)`, /'"typo"' is not assignable/],
   [`q.saga(Orders).signal("a", "ok", 5)`, /parameter of type 'boolean'/],
   [`steps(Orders).signal("typo")`, /'"typo"' is not assignable/],

@@ -109,6 +109,13 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
     assert.equal(await code(mine.backfill(new Date(0), new Date(0))), "PERMISSION_DENIED definite");
   });
 
+  test("[QUE-43] a worker needs no access to the queue of a job's grandparent", async () => {
+    const [root, q] = [await connectAs({ user: "root", password: "rp" }), await connectAs(ann)];
+    const below = { queue: "anns", priority: 1, children: [{ payload: "leaf", priority: 1 }] };
+    await root.queue("bobs").add(null, { children: [below] });
+    assert.equal((await q.queue("anns").claim()).jobs[0]?.payload, "leaf");
+  });
+
   test("[AUTH-17] a URL can carry credentials, but the password never appears in labels or errors", async () => {
     const url = server.url.replace("//", "//ann:a%3Ap%2F%40@");
     const q = await connect(url);

@@ -39,6 +39,8 @@ function record(name: string, tx: Tx, args: unknown, run: (tx: Tx) => unknown): 
   const result = run({
     now: tx.now,
     tokenBase: tx.tokenBase,
+    writeBytesMax: tx.writeBytesMax,
+    mayRead: (key) => tx.mayRead(key),
     commitRevision: tx.commitRevision,
     get: (key) => note(tx.get(key)),
     range: (...all) => tx.range(...all).map(note),

@@ -107,7 +107,15 @@ test("[PROC-BYTES] anything but a byte string is refused, and nothing is written
 
 test("[PROC-BYTES] a wide key of once, or a list as a worker's name, leaves snapshots intact", () => {
   const store = new SharedStore();
-  const begin = { do: "begin", claim: "c", print: "", claimMs: 1, keepMs: 1e6, hold: false };
+  const begin = {
+    do: "begin",
+    claim: "c",
+    print: "",
+    claimMs: 1,
+    keepMs: 1e6,
+    hold: false,
+    salt: "s",
+  };
   const steps = ["o/x/\u0141", "o/x/B"].map((key) => ({ ...begin, key }));
   const turn = {
     do: "turn",

@@ -165,7 +165,7 @@ class Ownership {
       return { ...found, state: "owns", created };
     }
     await this.#run(leave, { key: this.#key, created: Number(created) });
-    return { state: "refused", created: 0, tokenBase: 0, waiting: 0 };
+    return { state: "refused", created: 0, tokenBase: 0, now: 0, waiting: 0 };
   }
 
   /**

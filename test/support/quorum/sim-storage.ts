@@ -16,12 +16,16 @@ export interface Write {
 export class SimStorage {
   kvs: Map<Bytes, KeyValue> = new Map();
   nextWrite: () => Write = () => ({ flushMs: 1, ackMs: 0 });
+  readMs = 0;
   #revision = 1;
 
   /** Connects a process. When its clock stops, its unflushed writes are lost. */
   connect(clock: Clock): OnCommitment {
-    const call = async (request: RangeRequest | TxnRequest): Promise<unknown> =>
-      request.kind === "range" ? this.#range(request) : await this.#txn(request, clock);
+    const call = async (request: RangeRequest | TxnRequest): Promise<unknown> => {
+      if (request.kind !== "range") return await this.#txn(request, clock);
+      if (this.readMs > 0) await sleep(clock, this.readMs);
+      return this.#range(request);
+    };
     const keyspace = { guarantee: { consistency: "linearizable" }, call };
     return { commitment: { keyspace, prefix: "" } } as unknown as OnCommitment;
   }

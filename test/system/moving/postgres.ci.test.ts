@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import pg from "pg";
-import { connect } from "../../../src/sdk/index.ts";
+import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import {
   postgresMissing,
   startPostgres,
@@ -60,7 +60,7 @@ describe("moves on PostgreSQL", { skip: postgresMissing, timeout: 300_000 }, () 
     await sql.query("rollback to undone; commit");
 
     const refused = await quorate(`migrate --from '${from}' --to file:./small --yes`, 2);
-    assert.match(refused, /refused: 3 calls with { tx }[^]*refused: 1 records of once/);
+    assert.match(refused, /refused: 3 calls with { tx }[^]*refused: .*inbox/);
     assert.equal(existsSync(join(shell.directory, "small")), false);
     await quorate(`export rows --url '${from}' --yes`, 0);
     await quorate(`import rows --url '${to}' --yes`, 0);
@@ -84,6 +84,24 @@ describe("moves on PostgreSQL", { skip: postgresMissing, timeout: 300_000 }, () 
     assert.equal((await q.inventory("seats").explain()).sold, 1);
     for await (const hold of q.inventory("seats").list({ state: "confirming" }))
       assert.fail(`${hold.id} is still confirming`);
+  });
+
+  test("[MIG-9] a key of once that was used with { tx } moves to another backend with its effectKey", async () => {
+    const payments = (q: Quorate) => q.once("payments", { keepMs: 600_000, onUnknown: "rerun" });
+    const old = await connect(urlOf("paid"));
+    await sql.query("begin");
+    const first = await payments(old).run("a", ({ effectKey }) => effectKey, { tx: sql });
+    await sql.query("commit");
+    await payments(old).explain();
+    await old.close();
+    await quorate(`migrate --from '${urlOf("paid")}' --to file:./paid --yes`, 0);
+    await using q = await connect(`file:${join(shell.directory, "paid")}`);
+    assert.deepEqual(await payments(q).run("a", () => assert.fail()), {
+      ...first,
+      duplicate: true,
+    });
+    assert.equal((await payments(q).get("a"))?.effectKey, first.ok && first.value);
+    assert.equal((await payments(q).run("b", () => 2)).ok, true);
   });
 
   test("[MIG-5] [MIG-11] the command asks first, creates nothing for a plan, and stores no password", async () => {

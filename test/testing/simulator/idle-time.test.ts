@@ -1,6 +1,7 @@
 /** Tests that `virtual()` skips the time in which nothing is due. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { define, steps } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { Trace } from "../../../src/testing/simulator/trace.ts";
 
@@ -20,6 +21,29 @@ test("[VIR-11] three days of a nightly schedule take fewer than 10,000 events", 
   stop.abort();
   assert.deepEqual(runs, ["01T02:00:00.0", "02T02:00:00.0", "03T02:00:00.0"]);
   assert.ok(count > 0 && count < 10_000, `${count} events`);
+});
+
+test("[VIR-11] idle workers cost few events, start work at once, and expire on time", async (t) => {
+  await using world = await virtual();
+  const { clock } = world;
+  const other = await world.another("workers");
+  const Order = define.saga("orders");
+  const startedAt: number[] = [];
+  other.q.queue("jobs").work(() => void startedAt.push(clock.elapsedMs));
+  other.q.outbox("hooks").relay(() => {});
+  other.q.saga(Order).work(steps(Order).step("pay", { run: () => {} }));
+  other.q.topic("events").work(() => {}, { group: "billing" });
+  const jobs = world.q.queue("jobs");
+  const workers = async (): Promise<number> => (await jobs.explain()).workers;
+  const meanwhile = clock.sleep(DAY_MS / 2).then(async () => [await workers(), await jobs.add(1)]);
+  const events = t.mock.method(Trace.prototype, "event");
+  await clock.advance(3 * DAY_MS);
+  assert.ok(events.mock.callCount() < 2_000, `${events.mock.callCount()} events`);
+  assert.equal((await meanwhile)[0], 1);
+  assert.deepEqual(startedAt, [DAY_MS / 2]);
+  other.kill();
+  await clock.advance(120_000);
+  assert.equal(await workers(), 0);
 });
 
 test("[VIR-11] a session that was opened in an idle store ends on time", async () => {

@@ -7,14 +7,15 @@ import { text, type Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import type * as joined from "../../../contract/sql.ts";
 import { asciiJson, encodeArgs } from "../../../contract/json-data.ts";
+import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";
 import { type Entropy, randomId } from "../../../base/ports/entropy.ts";
 import { notServing } from "../errors.ts";
 import type { Store } from "../install.ts";
 import { NOT_SERVING } from "../move-sql.ts";
+import { DIALECT } from "../rows.ts";
 import { type Execute, executeOn, requireTransaction, sqlStateOf } from "./libraries.ts";
-import type { Mover, SqlKeyspace } from "./mover.ts";
 import { ELSEWHERE } from "./sql.ts";
 import { parseJsonAfterWord, PENDING, withPendingKey } from "./staged.ts";
 
@@ -35,16 +36,17 @@ const WAIT_MS_MAX = 0x7fff_ffff;
  */
 const WRONG_DATABASE_STATES = [ELSEWHERE, "3F000", "42883"];
 
-interface Backend {
-  readonly keyspace: SqlKeyspace;
-  readonly store: Store;
-  readonly mover: Mover;
+export interface JoinedBackend {
+  readonly keyspace: Pick<Keyspace, "label" | "run">;
+  readonly schema: string;
+  readonly store: Pick<Store, "id" | "database">;
   readonly entropy: Entropy;
+  readonly onStage: () => void;
 }
 
 /** Joins the user's transaction. Throws INVALID unless `tx` is an open transaction. */
 export async function join(
-  backend: Backend,
+  backend: JoinedBackend,
   tx: unknown,
   options: joined.JoinOptions,
 ): Promise<joined.JoinedTransaction> {
@@ -56,26 +58,22 @@ export async function join(
 }
 
 class Transaction implements joined.JoinedTransaction {
-  readonly #backend: Backend;
+  readonly #backend: JoinedBackend;
   readonly #execute: Execute;
-  readonly #schema: string;
   readonly #prefix: Bytes;
   readonly #object: string;
+  readonly #owner: string;
 
-  constructor(backend: Backend, execute: Execute, { prefix, object }: joined.JoinOptions) {
+  constructor(backend: JoinedBackend, execute: Execute, of: joined.JoinOptions) {
     this.#backend = backend;
     this.#execute = execute;
-    this.#schema = backend.keyspace.schema;
-    this.#prefix = prefix;
-    this.#object = object;
+    this.#prefix = of.prefix;
+    this.#object = of.object;
+    this.#owner = ownerText(of);
   }
 
-  async stage({ procedure, args }: joined.DeferredCall): Promise<void> {
-    const call = asciiJson({ procedure, args, prefix: this.#prefix });
-    // The escaped length is an upper bound, so most calls can skip computing the exact size.
-    if (call.length > REQUEST_BYTES_MAX && encodeArgs(args, procedure).length > REQUEST_BYTES_MAX)
-      throw tooLarge(this.#object, "the payload", REQUEST_BYTES_MAX);
-    await this.#stage(procedure, call, null);
+  async stage(call: joined.DeferredCall): Promise<void> {
+    await this.#stage(call.procedure, this.#callText(call), null);
   }
 
   async prepare<A, R>(
@@ -90,31 +88,34 @@ class Transaction implements joined.JoinedTransaction {
     return (await keyspace.run(withKey, args(transactionId))).result;
   }
 
-  async claim(
-    key: Bytes,
-    fingerprint: string,
-    keepMs: number,
-    waitMs: number,
-  ): Promise<joined.OnceClaim> {
+  async read(keys: readonly Bytes[], mayBeStale = false): Promise<joined.Values> {
+    const values = [keysText(this.#prefix, keys), `${mayBeStale}`];
+    return parseValues(await this.#call("read_keys($1, $2, $3)", values), this.#backend.store);
+  }
+
+  async lock(keys: readonly Bytes[], waitMs: number): Promise<joined.Values | undefined> {
     const limit = waitMs > WAIT_MS_MAX ? null : `${Math.max(WAIT_MS_MIN, Math.ceil(waitMs))}`;
-    const values = [this.#keyText(key), fingerprint, `${Math.ceil(keepMs)}`, limit];
-    const reply = await this.#call(
-      `claim_once($1, ${hashSql("$2")}, $3, $4::text::bigint, $5)`,
-      values,
-    );
-    if (reply.startsWith("done ")) return { is: "done", ...(parseJsonAfterWord(reply) as object) };
-    return { is: reply } as joined.OnceClaim;
+    const values = [this.#owner, keysText(this.#prefix, keys), limit];
+    const reply = await this.#call("lock_key($1, $2, $3, $4)", values);
+    return reply === LOCKED ? undefined : parseValues(reply, this.#backend.store);
   }
 
-  async finish(key: Bytes, result: unknown): Promise<void> {
-    const sql = `update ${this.#schema}.once set result = $2 where key = ${hashSql("$1")}`;
-    await this.#execute(sql, [this.#keyText(key), this.#resultText(result)]);
+  async finish(key: Bytes, write?: joined.StagedWrite): Promise<void> {
+    const escaped = (part: Bytes): string => DIALECT.encode((this.#prefix + part) as Bytes);
+    const staged = write && [
+      write.call.procedure,
+      this.#callText(write.call),
+      escaped(write.key),
+      DIALECT.encode(write.value),
+    ];
+    this.#backend.onStage();
+    const values = [this.#owner, escaped(key), ...(staged ?? [null, null, null, null])];
+    await this.#call("finish_key($1, $2, $3, $4, $5, $6, $7)", values);
   }
 
-  async forget(key: Bytes): Promise<void> {
-    await this.#execute(`delete from ${this.#schema}.once where key = ${hashSql("$1")}`, [
-      this.#keyText(key),
-    ]);
+  async remember(key: Bytes, keepMs: number): Promise<boolean> {
+    const values = [this.#keyText(key), `${Math.ceil(keepMs)}`];
+    return (await this.#call("remember($1, $2, $3)", values)) === "new";
   }
 
   async raise(key: Bytes, token: number, holder: string): Promise<joined.GuardState> {
@@ -133,15 +134,23 @@ class Transaction implements joined.JoinedTransaction {
    * id of that transaction.
    */
   #stage(procedure: string, call: string, pending: string | null): Promise<string> {
-    this.#backend.mover.expectRows();
-    return this.#call("stage($1, $2, $3, $4)", [procedure, call, pending]);
+    this.#backend.onStage();
+    return this.#call("stage($1, $2, $3, $4, $5)", [this.#owner, procedure, call, pending]);
+  }
+
+  #callText({ procedure, args }: joined.DeferredCall): string {
+    const call = asciiJson({ procedure, args, prefix: this.#prefix });
+    // The escaped length is an upper bound, so most calls can skip computing the exact size.
+    if (call.length > REQUEST_BYTES_MAX && encodeArgs(args, procedure).length > REQUEST_BYTES_MAX)
+      throw tooLarge(this.#object, "the payload", REQUEST_BYTES_MAX);
+    return call;
   }
 
   /** Calls a SQL function, passing the store's identity as `$1`. */
   async #call(call: string, values: readonly (string | null)[]): Promise<string> {
-    const { store, keyspace } = this.#backend;
+    const { store, keyspace, schema } = this.#backend;
     try {
-      const [row = {}] = await this.#execute(`select ${this.#schema}.${call}`, [
+      const [row = {}] = await this.#execute(`select ${schema}.${call}`, [
         store.id + store.database,
         ...values,
       ]);
@@ -160,15 +169,24 @@ class Transaction implements joined.JoinedTransaction {
   #keyText(key: Bytes): string {
     return keyText(this.#prefix + key);
   }
+}
 
-  #resultText(result: unknown): string {
-    try {
-      return asciiJson({ result });
-    } catch (error) {
-      const what = `the result cannot be serialized as JSON: ${String(error)}`;
-      throw fail("INVALID", { object: this.#object, what, remedy: "Return JSON data." }, error);
-    }
-  }
+/** Returns the value of the column `object` for an object's staged calls. */
+export function ownerText({ prefix, object }: joined.JoinOptions): string {
+  return encodeURIComponent(text(prefix) + object).slice(0, NAME_BYTES_MAX);
+}
+
+export function keysText(prefix: Bytes, keys: readonly Bytes[]): string {
+  return JSON.stringify(keys.map((key) => DIALECT.encode((prefix + key) as Bytes)));
+}
+
+/** The reply of `lock_key` and `peek` if they have no values. */
+export const LOCKED = "locked";
+
+export function parseValues(reply: string, store: JoinedBackend["store"]): joined.Values {
+  const shown = parseJsonAfterWord(reply) as readonly (string | null)[];
+  const values = shown.map((each) => (each === null ? undefined : DIALECT.decode(each)));
+  return { values, now: Number.parseInt(reply, 10), storeId: store.id };
 }
 
 export function keyText(key: string): string {
@@ -177,10 +195,6 @@ export function keyText(key: string): string {
 
 export function parseAdmitted(reply: string): joined.GuardState {
   return { token: Number.parseInt(reply, 10), holder: parseJsonAfterWord(reply) as string };
-}
-
-function hashSql(parameter: string): string {
-  return `sha256(convert_to(${parameter}, 'UTF8'))`;
 }
 
 export function tooLarge(object: string, part: string, bytesMax: number): QuorateError {

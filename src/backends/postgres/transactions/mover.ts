@@ -12,35 +12,30 @@
  * - I4 The mover rolls back a prepared change only if the user's transaction has ended and left no
  *   staged row. Both facts must come from the same snapshot.
  * - I5 Waiting for new rows does not keep the process alive.
- * - I6 `awaitMoved` calls resolve in order. Each call waits for a new read of the table, not one
- *   already in flight.
  *
  * Cost: one read every 50 ms while this client stages or moves calls, otherwise two per second.
  * None while the client is idle.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { crc32c } from "../../../base/crc32c.ts";
-import { fail, QuorateError } from "../../../base/errors.ts";
-import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
+import { QuorateError } from "../../../base/errors.ts";
+import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { asciiJson } from "../../../contract/json-data.ts";
-import { causeSuffix } from "../../../contract/await-reply.ts";
 import type { Procedure, ProcedureSet } from "../../../contract/procedure.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { idle, sleep, type Clock } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
-import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { SqlRow } from "../../../base/ports/sql.ts";
 import { failureOf, isCancelled, isTransient } from "../errors.ts";
 import { jsonLiteral } from "../rows.ts";
-import { NOW_MS } from "./sql.ts";
+import { isMovableSql, NOW_MS } from "./sql.ts";
 import { createMoveProcedure, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
 
 const BUSY_POLL_MS = 50;
 const IDLE_POLL_MS = 500;
 const BUSY_MS = 5_000;
 const AFTER_ERROR = { minMs: IDLE_POLL_MS };
-const WHILE_WAITING = { minMs: 4, maxMs: BUSY_POLL_MS };
 /** The minimum interval between warnings about a persistent error. */
 const WARN_MS = 60_000;
 const ROWS_MAX = 96;
@@ -51,7 +46,7 @@ const PAGE_BYTES = 1 << 20;
  * upgrade, a newer client can then run them all in order.
  */
 const UPGRADE_MS = 60_000;
-/** The maximum number of expired idempotency keys that one cleanup deletes. */
+/** The maximum number of expired message ids and locks that one cleanup deletes. */
 const CLEANUP_KEYS_MAX = 2_000;
 /**
  * Settings for reading the table `staged`. They select read committed, because serializable reads
@@ -62,7 +57,7 @@ const SETTINGS = `set transaction isolation level read committed;
   set local enable_seqscan = off; set local enable_bitmapscan = off; set local jit = off;`;
 
 /** The backend methods needed to read and run the calls in the table `staged`. */
-export interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"> {
+interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"> {
   readonly schema: string;
   query(text: string): Promise<readonly SqlRow[]>;
 }
@@ -76,17 +71,12 @@ interface MoverOptions {
 
 export class Mover {
   readonly move: Procedure<readonly StagedRow[], void>;
+  /** Identifies the set of procedures that this client can run. */
+  readonly release: number;
   readonly #keyspace: SqlKeyspace;
   readonly #options: MoverOptions;
   readonly #clock: Clock;
-  /** Identifies the set of procedures that this client can run. */
-  readonly #release: number;
-  /** The SQL condition for the rows that this client should move. */
-  readonly #isMovable: string;
   readonly #warnedAt = new Map<string, number>();
-  /** Callers of `awaitMoved`, oldest first. */
-  readonly #waiters = new Set<() => void>();
-  #isPolling = false;
   #busyUntil = 0;
   #cleanupAt = 0;
   /** Aborting this controller wakes the poll loop immediately. */
@@ -97,9 +87,8 @@ export class Mover {
     this.#keyspace = keyspace;
     this.#options = options;
     this.#clock = clock;
-    this.#release = crc32c(utf8([...procedures.keys()].sort().join()));
-    this.move = createMoveProcedure(procedures, this.#release);
-    this.#isMovable = `(error is null or ${this.#release} <> all (refused_by))`;
+    this.release = crc32c(utf8([...procedures.keys()].sort().join()));
+    this.move = createMoveProcedure(procedures, this.release);
   }
 
   /** Switches to fast polling for the next `BUSY_MS`. */
@@ -129,61 +118,9 @@ export class Mover {
     }
   }
 
-  /**
-   * Waits for the calls that are already committed to the table `staged`. Resolves when each has
-   * either run or been marked as failed. Stops waiting if `closing` aborts.
-   */
-  async awaitMoved(options: CallOptions, closing: AbortSignal): Promise<void> {
-    const { signal, timeoutMs = TIMEOUT_MS } = options;
-    const over = new AbortController();
-    const end = (): void => over.abort();
-    const stops = [onAbort(signal, end), onAbort(closing, end)];
-    if (timeoutMs !== Infinity) stops.push(this.#clock.after(timeoutMs, end));
-    const isMoved = await new Promise<boolean>((resolve) => {
-      if (closing.aborted || signal?.aborted === true) return resolve(false);
-      const waiter = (): void => resolve(true);
-      onAbort(over.signal, () => {
-        this.#waiters.delete(waiter);
-        resolve(false);
-      });
-      this.#waiters.add(waiter);
-      if (!this.#isPolling) void this.#serveWaiters();
-    });
-    for (const stop of stops) stop();
-    if (isMoved || closing.aborted) return;
-    const { label: object, schema } = this.#keyspace;
-    const what = `was still waiting for the calls that committed transactions have staged${causeSuffix(this.#keyspace.connectionError?.())}`;
-    const remedy = `Try again. The table ${schema}.staged lists these calls.`;
-    const about = { object, what, remedy, outcome: "definite" } as const;
-    throw fail(signal?.aborted === true ? "ABORTED" : "TIMEOUT", about, signal?.reason);
-  }
-
-  async #serveWaiters(): Promise<void> {
-    this.#isPolling = true;
-    while (this.#waiters.size > 0) {
-      // Callers in the same event-loop turn share one read.
-      await new Promise<void>((resolve) => this.#clock.soon(resolve));
-      const served = [...this.#waiters];
-      await this.#pollUntilMoved(() => served.some((each) => this.#waiters.has(each)));
-      for (const waiter of served) if (this.#waiters.delete(waiter)) waiter();
-    }
-    this.#isPolling = false;
-  }
-
-  async #pollUntilMoved(isWanted: () => boolean): Promise<void> {
-    // Ignore rows inserted after the first read. Otherwise steady traffic would keep this loop
-    // running forever.
-    let bound = "";
-    const backoff = new Backoff(this.#options, WHILE_WAITING);
-    while (isWanted()) {
-      const sql = `${SETTINGS} select id::text as last from ${this.#keyspace.schema}.staged
-        where ${this.#isMovable} ${bound} order by id desc limit 1`;
-      const rows = await this.#keyspace.query(sql).catch(() => undefined);
-      if (rows?.length === 0) return;
-      if (rows !== undefined) bound = `and id <= ${String(rows[0]?.["last"])}`;
-      this.#pause.abort();
-      await backoff.pause();
-    }
+  /** Reads the next page now. */
+  wake(): void {
+    this.#pause.abort();
   }
 
   /** Reports whether `error` comes from an outage, which the connection logs once for all its work. */
@@ -235,7 +172,7 @@ export class Mover {
   #readPage(): Promise<readonly SqlRow[]> {
     const { schema } = this.#keyspace;
     const read = (cleanup = ""): Promise<readonly SqlRow[]> =>
-      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema, this.#isMovable)}`);
+      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema, this.release)}`);
     const now = this.#clock.monotonicMs();
     if (now < this.#cleanupAt) return read();
     this.#cleanupAt = now + IDLE_POLL_MS;
@@ -260,7 +197,7 @@ export class Mover {
         return await this.#moveAll(rows.slice(rows.length >> 1));
       }
       await this.#keyspace.query(`update ${this.#keyspace.schema}.staged
-        set error = ${jsonLiteral(asciiJson(error.message))}::json #>> '{}', refused_by = refused_by || ${this.#release}::bigint
+        set error = ${jsonLiteral(asciiJson(error.message))}::json #>> '{}', refused_by = refused_by || ${this.release}::bigint
         where id = ${rows[0]?.id}`);
       this.#warn(`staged row ${rows[0]?.id} is set aside`, error);
     }
@@ -272,21 +209,24 @@ function isCausedByRow(error: unknown): error is QuorateError {
   return codes.some((code) => QuorateError.is(error, code));
 }
 
-function pageSql(schema: string, isMovable: string): string {
+function pageSql(schema: string, release: number): string {
   return `select id::text, procedure, call, pending, (at > ${NOW_MS} - ${UPGRADE_MS})::text as recent from (
     select *, sum(octet_length(call)) over (order by id) - octet_length(call) as bytes_before
-    from (select * from ${schema}.staged where ${isMovable} order by id limit ${ROWS_MAX}) oldest
+    from (select * from ${schema}.staged where ${isMovableSql(`${release}`)} order by id limit ${ROWS_MAX}) oldest
   ) page where bytes_before < ${PAGE_BYTES} order by page.id`;
 }
 
 /**
- * Returns the cleanup SQL. It deletes expired idempotency keys. It also queues a rollback for each
+ * Returns the cleanup SQL. It deletes expired message ids and locks. It also queues a rollback for each
  * keyspace change that a user's transaction prepared but never committed. The SQL cannot use
  * `pg_xact_status`, which reports "committed" even after a rollback to a savepoint.
  *
  * A transaction has ended unless the snapshot lists it as running. Its id is below the snapshot's
  * `xmax`, because the commit that wrote the pending key began later. A higher id comes from the
  * restored dump of another server, and has ended too.
+ *
+ * Rows of `once` are deleted by `ctid`. That spares a row that was changed since the snapshot, whose
+ * new staged call this statement cannot see.
  */
 function cleanupSql(schema: string): string {
   const isServing = `(select ${schema}.is_serving(move_phase) from ${schema}.meta)`;
@@ -296,8 +236,9 @@ function cleanupSql(schema: string): string {
       and substring(encode(value, 'escape') from '^[0-9]{1,18}')::xid8 <> all (array(select pg_snapshot_xip(pg_current_snapshot())))
       and encode(value, 'escape') ~ '^[0-9]'
       and not exists (select from ${schema}.staged where pending = encode(key, 'escape'));
-  delete from ${schema}.once where key = any (array(
-    select key from ${schema}.once where ${isServing} and expires <= ${NOW_MS}
+  delete from ${schema}.once where ctid = any (array(
+    select ctid from ${schema}.once o where ${isServing} and expires <= ${NOW_MS}
+      and not exists (select from ${schema}.staged where id = o.staged)
     order by expires limit ${CLEANUP_KEYS_MAX} for update skip locked
   ));`;
 }

@@ -2,9 +2,16 @@
  * The tables and functions that run in users' transactions. They take no keyspace lock. They also
  * send no notifications, because PostgreSQL commits notifying transactions one at a time.
  */
+import { settingsSql } from "../read-sql.ts";
 
 /** The SQLSTATE that these functions raise if the caller is connected to a different store. */
 export const ELSEWHERE = "QR002";
+/** A block raises this SQLSTATE to undo its own writes and locks. Its variables keep their values. */
+const UNDO = "QR003";
+/** The most errors that `refusals` returns. */
+const REFUSALS_MAX = 100;
+/** How long `peek` waits for a row. Other reads wait behind it, so this is short. */
+const PEEK_MS = 3;
 export const NOW_MS = "(extract(epoch from statement_timestamp()) * 1000)::bigint";
 
 /** Returns the key of the advisory lock with which a move waits for users' transactions. */
@@ -25,15 +32,22 @@ create table ${schema}.staged (
   call text not null,
   pending text,
   error text,
-  refused_by bigint[]
+  refused_by bigint[],
+  object text
 );
+create index staged_object on ${schema}.staged (object, id);
+create index staged_refused on ${schema}.staged (object, id) where error is not null;
 
--- SHA-256 hashes of idempotency keys and inbox message ids. The result is null while the work runs.
+-- SHA-256 hashes of inbox message ids, and of the keys that transactions have locked.
+-- The row of a lock expires at once, but stays until its staged call has run. Meanwhile it shows
+-- the key and value that this call will write.
 create table ${schema}.once (
   key bytea primary key,
-  print text not null,
-  expires bigint not null,
-  result text
+  expires bigint not null default 0,
+  is_running boolean not null default false,
+  staged bigint,
+  written text,
+  value text
 );
 create index once_expires on ${schema}.once (expires);
 
@@ -54,53 +68,158 @@ export function transactionsSql(schema: string): string {
     raise 'Quorate is connected to another database' using errcode = '${ELSEWHERE}';
   end if;
   perform ${schema}.hold_serving();`;
-  return [stagedSql, onceSql, guardsSql].map((part) => part(schema, requireStore)).join("");
+  return [stagedSql, readsSql, onceSql, guardsSql]
+    .map((part) => part(schema, requireStore))
+    .join("");
+}
+
+/** Returns the SQL condition for the staged rows that a client of `release` should move. */
+export function isMovableSql(release: string): string {
+  return `(error is null or ${release} <> all (refused_by))`;
 }
 
 function stagedSql(schema: string, requireStore: string): string {
+  const isWanted = `id <= up_to and ${isMovableSql("(step->>'release')::bigint")}`;
   return `
-create or replace function ${schema}.stage(store text, name text, body text, key text)
+create or replace function ${schema}.stage(store text, owner text, name text, body text, key text)
 returns text language plpgsql as $$ begin
   ${requireStore}
-  insert into ${schema}.staged (procedure, call, pending) values (name, body, key);
+  insert into ${schema}.staged (object, procedure, call, pending) values (owner, name, body, key);
   return pg_current_xact_id();
+end $$;
+
+-- Returns the id of the last call that waits for a move, of one object or of all.
+create or replace function ${schema}.last_staged(step jsonb) returns text language plpgsql stable as $$
+declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
+begin
+  if not step ? 'object' then return (select id from staged where ${isWanted} order by id desc limit 1); end if;
+  -- The row comparisons make the planner use the index of the object, whatever the statistics say.
+  return (select id from staged where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
+    and ${isWanted} order by object desc, id desc limit 1);
+end $$;
+
+create or replace function ${schema}.refusals(owner text) returns json language plpgsql stable as $$ begin
+  return to_json(array(select error from staged where object = owner and error is not null order by id limit ${REFUSALS_MAX}));
+end $$;
+`;
+}
+
+/**
+ * A select could miss a change since the snapshot. At the serializable level, it would also make
+ * transactions with neighbouring keys fail. An upsert has neither fault, so it is used as a read.
+ */
+function readsSql(schema: string, requireStore: string): string {
+  return `
+-- Returns the time and the values of keys. Leaves no lock, because that would stop rewrite_keys.
+create or replace function ${schema}.values_of(names text, may_be_stale boolean, held ${schema}.once)
+returns text language plpgsql ${settingsSql(schema)} as $$
+declare
+  has_old_snapshot boolean := current_setting('transaction_isolation') in ('repeatable read', 'serializable');
+  name text; shown text; every text[] := '{}'; now_ms bigint;
+begin
+  if held.staged is not null then
+    if not exists (select from staged where id = held.staged) then held := null; end if;
+  end if;
+  for name in select json_array_elements_text(names::json) loop
+    begin
+      if name = held.written then
+        shown := held.value;
+      elsif has_old_snapshot and not may_be_stale then
+        insert into keys as k values (bytes(name), '', 0, 0, 0, 0) on conflict (key) do update set version = k.version
+          returning case when k.version > 0 then encode(k.value, 'escape') end into shown;
+      else
+        lock table keys in access share mode;
+        shown := (select encode(value, 'escape') from keys where key = bytes(name));
+      end if;
+      if now_ms is null then now_ms := (select at from present); end if;
+      raise sqlstate '${UNDO}';
+    exception when sqlstate '${UNDO}' then every := array_append(every, shown);
+    end;
+  end loop;
+  return now_ms || ' ' || to_json(every)::text;
+end $$;
+
+create or replace function ${schema}.read_keys(store text, names text, may_be_stale text)
+returns text language plpgsql as $$ begin
+  ${requireStore}
+  return ${schema}.values_of(names, may_be_stale::boolean, null);
 end $$;
 `;
 }
 
 function onceSql(schema: string, requireStore: string): string {
+  // One advisory lock for each key could fill PostgreSQL's lock table.
+  const inUse = `hashtextextended('quorate ${schema} keys of ' || owner, 0)`;
   return `
-create or replace function ${schema}.claim_once(store text, hash bytea, payload text, keep_ms bigint, wait_ms text)
+create or replace function ${schema}.remember(store text, name text, keep_ms text)
+returns text language plpgsql as $$
+declare
+  hash bytea := ${hashSql("name")};
+  now_ms bigint := ${NOW_MS};
+begin
+  ${requireStore}
+  if exists (select from ${schema}.once where key = hash and expires > now_ms) then return 'known'; end if;
+  insert into ${schema}.once as o values (hash, now_ms + keep_ms::bigint) on conflict (key)
+    do update set expires = excluded.expires where o.expires <= now_ms;
+  return case when found then 'new' else 'known' end;
+end $$;
+
+create or replace function ${schema}.lock_key(store text, owner text, names text, wait_ms text)
 returns text language plpgsql as $$
 declare
   usual text := current_setting('lock_timeout');
-  now_ms bigint := ${NOW_MS};
-  known ${schema}.once;
-  outcome text;
+  held ${schema}.once;
 begin
-  if wait_ms is not null then
-    -- A wait for a move must not count as a wait for the key.
-    ${requireStore}
-    begin
-      perform set_config('lock_timeout', wait_ms, true);
-      outcome := ${schema}.claim_once(store, hash, payload, keep_ms, null);
-      perform set_config('lock_timeout', usual, true);
-      return outcome;
-    exception when lock_not_available then return 'running';
-    end;
-  end if;
   ${requireStore}
-  loop
-    select * into known from ${schema}.once where key = hash and expires > now_ms;
-    exit when found;
-    insert into ${schema}.once as o values (hash, payload, now_ms + keep_ms) on conflict (key)
-      do update set print = payload, expires = excluded.expires, result = null where o.expires <= now_ms;
-    if found then return 'yours'; end if;
-  end loop;
-  if known.print <> payload then return 'mismatch'; end if;
-  return coalesce('done ' || known.result, 'running');
+  perform pg_advisory_xact_lock_shared(${inUse});
+  begin
+    perform set_config('lock_timeout', coalesce(wait_ms, usual), true);
+    insert into ${schema}.once as o values (${hashSql("names::json->>0")}, 0, true) on conflict (key)
+      do update set is_running = true where not o.is_running returning * into held;
+    perform set_config('lock_timeout', usual, true);
+  exception when lock_not_available then
+    if wait_ms is null then raise; end if;
+  end;
+  if held.key is null then return 'locked'; end if;
+  return ${schema}.values_of(names, false, held);
+end $$;
+
+create or replace function ${schema}.finish_key(store text, owner text, name text, callee text, body text, target text, content text)
+returns text language plpgsql as $$
+declare row_id bigint;
+begin
+  ${requireStore}
+  if body is not null then
+    insert into ${schema}.staged (object, procedure, call) values (owner, callee, body) returning id into row_id;
+  end if;
+  insert into ${schema}.once as o values (${hashSql("name")}) on conflict (key) do update set is_running = false,
+    staged = coalesce(row_id, o.staged), written = coalesce(target, o.written), value = coalesce(content, o.value);
+  return 'finished';
+end $$;
+
+-- It is volatile, so that it sees what a transaction has committed while it tested the lock.
+create or replace function ${schema}.peek(owner text, names text) returns text language plpgsql as $$
+declare
+  hash bytea := ${hashSql("names::json->>0")};
+begin
+  begin
+    if not pg_try_advisory_xact_lock(${inUse}) then
+      -- Only a write can tell that an open transaction has inserted the row.
+      perform set_config('lock_timeout', '${PEEK_MS}', true);
+      insert into once values (hash) on conflict do nothing;
+    end if;
+    raise sqlstate '${UNDO}';
+  exception
+    when sqlstate '${UNDO}' then null;
+    when lock_not_available then return 'locked';
+  end;
+  return values_of(names, true, (select o from once o where key = hash));
 end $$;
 `;
+}
+
+function hashSql(text: string): string {
+  return `sha256(convert_to(${text}, 'UTF8'))`;
 }
 
 function guardsSql(schema: string, requireStore: string): string {

@@ -65,8 +65,8 @@ export function RunPage({ subject, id }: { readonly subject: Subject; readonly i
 function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Run }) {
   const { id, state, steps, cause } = run;
   const action = { subject, given: { id } };
-  const ask = (method: string, title?: string): ReactNode => (
-    <ActionButton {...action} method={method} title={title} affects="1 run" />
+  const ask = (method: string): ReactNode => (
+    <ActionButton {...action} method={method} affects="1 run" />
   );
   const awaited = steps.find((step) => step.kind === "signal" && step.state === "waiting");
   return (
@@ -74,7 +74,18 @@ function Buttons({ subject, run }: { readonly subject: Subject; readonly run: Ru
       {state === "needs-attention" && (
         <>
           <ActionButton {...action} method="retry" isPrimary />
-          {ask("skip", "Skip the step")}
+          {steps
+            .filter((step) => step.state === (cause ? "compensation-failed" : "failed"))
+            .map(({ name }) => (
+              <ActionButton
+                key={name}
+                subject={subject}
+                method="skip"
+                title={`Skip ${name}`}
+                given={{ id, step: name }}
+                affects="1 run"
+              />
+            ))}
           {cause === undefined && ask("compensate")}
         </>
       )}

@@ -2,7 +2,8 @@
  * Decides whether a call fits its policies. The backend runs this code, and so does a process that
  * admits calls by itself during an outage.
  */
-import { RULES, UNUSED, type Policy, type State } from "./algorithms.ts";
+import { RULES } from "./algorithms.ts";
+import { type Policy, type State, UNUSED } from "./rules.ts";
 
 export interface TakeRequest {
   /** The call must fit every policy. */
@@ -11,6 +12,8 @@ export interface TakeRequest {
   readonly cost: number;
   /** The longest delay that the caller accepts. */
   readonly waitMs: number;
+  /** The call may not run before this delay has passed. */
+  readonly afterMs?: number | undefined;
   /** Extra capacity to take in advance, if plenty is available. */
   readonly ahead?: number | undefined;
   /** If true, the reply has the marks that a refund needs. */
@@ -26,10 +29,7 @@ export interface Reply {
    * can retry.
    */
   readonly delayMs: number;
-  /**
-   * The index of the policy that requires the longest wait. Meaningful only if the call was
-   * refused.
-   */
+  /** 1 if the group's policy alone requires the delay, and otherwise 0. */
   readonly refusedBy: number;
   readonly taken: number;
   /**
@@ -39,7 +39,7 @@ export interface Reply {
   readonly left: readonly Left[];
 }
 
-interface Left {
+export interface Left {
   readonly free: number;
   readonly resetMs: number;
   readonly mark: State;
@@ -51,35 +51,57 @@ interface Left {
  */
 const SHARE_OF_FREE = 1 / 8;
 
-/**
- * Admits or refuses a request, given the states of its keys. The returned `states` is undefined if
- * nothing changes.
- */
-export function decide(
-  found: readonly State[],
-  { policies, cost, waitMs, ahead = 0, mayRefund = false, back }: TakeRequest,
-  backendNow: number,
-): { readonly reply: Reply; readonly states: readonly State[] | undefined } {
+/** Each round of the search for a time that fits both policies skips a booked stretch. */
+const ROUNDS_MAX = 32;
+
+/** Returns the earliest time from `from` at which a call fits every policy. */
+function fitsAt(states: readonly State[], request: TakeRequest, from: number): number {
+  const { policies, cost } = request;
+  let at = from;
+  // `fitting` counts the policies in a row that accept `at`.
+  for (let turn = 0, fitting = 0; fitting < policies.length; turn++) {
+    // No call counts once the entries have expired.
+    if (turn === 2 * ROUNDS_MAX) return Math.max(at, ...states.map(([end = 0]) => end));
+    const i = turn % policies.length;
+    const policy = policies[i] as Policy;
+    const next = RULES[policy.algorithm].availableAt(states[i] ?? UNUSED, at, policy, cost);
+    [at, fitting] = [next, next > at ? 1 : fitting + 1];
+  }
+  return at;
+}
+
+export interface Decided {
+  readonly reply: Reply;
+  /** Undefined if nothing changes. */
+  readonly states: readonly State[] | undefined;
+  /** True if the first policy alone refuses the call. */
+  readonly exceedsOwn: boolean;
+}
+
+/** Admits or refuses a request, given the states of its keys. */
+export function decide(found: readonly State[], request: TakeRequest, backendNow: number): Decided {
+  const { policies, cost, waitMs, afterMs = 0, ahead = 0, mayRefund = false, back } = request;
   let now = backendNow;
   for (const state of found) now = Math.max(now, state[1] ?? 0);
-  let at = -Infinity;
-  let refusedBy = 0;
   let free = Infinity;
   const states = policies.map((policy, i) => {
     const rules = RULES[policy.algorithm];
-    const mark = back?.left[i]?.mark;
+    const mark = back?.left[i]?.mark ?? UNUSED;
     let state = found[i] ?? UNUSED;
-    if (back !== undefined && mark !== undefined && state.length > 0)
+    if (back !== undefined && mark.length > 0 && state.length > 0)
       state = rules.refund(state, now, policy, back.taken, mark);
-    const fitsAt = rules.availableAt(state, now, policy, cost);
-    if (fitsAt > at) {
-      at = fitsAt;
-      refusedBy = i;
-    }
-    free = Math.min(free, rules.free(state, now, policy));
+    if (ahead > 0) free = Math.min(free, rules.free(state, now, policy));
     return state;
   });
+  const at = fitsAt(states, request, now + afterMs);
   const ok = at - now <= waitMs;
+  const [ownAt = at, groupAt = now] =
+    at > now && policies.length > 1
+      ? policies.map((each, i) =>
+          RULES[each.algorithm].availableAt(states[i] ?? [], now, each, cost),
+        )
+      : [];
+  const refusedBy = groupAt >= at && groupAt > ownAt ? 1 : 0;
   const spare = Math.floor((free - cost) * SHARE_OF_FREE);
   const taken = ok && cost > 0 ? cost + Math.max(0, Math.min(ahead, spare)) : 0;
   const left = policies.map((policy, i) => {
@@ -93,7 +115,8 @@ export function decide(
     };
   });
   const reply = { ok, delayMs: Math.ceil(at - now), refusedBy, taken, left };
-  return { reply, states: taken > 0 || back !== undefined ? states : undefined };
+  const hasChanged = taken > 0 || back !== undefined;
+  return { reply, states: hasChanged ? states : undefined, exceedsOwn: ownAt - now > waitMs };
 }
 
 /**

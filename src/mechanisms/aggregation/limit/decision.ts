@@ -74,8 +74,9 @@ export async function decideCall(
   }
   const refusal = refusals.find(on.layer, step);
   if (refusal !== undefined && refusal.delayMs > step.waitMs) return [refusal, false];
-  const reply = decideLocally(on.layer, outcome.is === "outage" ? onOutage : "closed", step);
-  return [{ ...reply, delayMs: Math.max(reply.delayMs, refusal?.delayMs ?? 0) }, true];
+  // A refund in the step belongs to the backend's count, and not to the local one.
+  const local = { ...step, back: undefined, afterMs: refusal?.delayMs };
+  return [decideLocally(on.layer, outcome.is === "outage" ? onOutage : "closed", local), true];
 }
 
 /** Forgets that `keys` were refused. Call this after freeing their capacity. */

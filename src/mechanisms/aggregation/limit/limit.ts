@@ -13,6 +13,7 @@ import { formatValue, requireCallOptions } from "../../../contract/call-options.
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { sleep } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import { plural } from "../../../base/plural.ts";
 import { boundedKey } from "../../kit/bounded-key.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
@@ -24,7 +25,7 @@ import { interruptionError } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { unpackReply } from "./admission.ts";
 import { decideCall, type Decision, forgetRefusals } from "./decision.ts";
-import { shareOf } from "./local.ts";
+import { decideLocally, shareOf } from "./local.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { take, type TakeStep } from "./procedures.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
@@ -80,7 +81,7 @@ export interface LimitHandle {
    */
   reserve(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
   /**
-   * Waits until the rate allows the call. Waiters are admitted in arrival order. Returns `limited`
+   * Waits until the rate allows the call. A later call never delays a waiter. Returns `limited`
    * immediately if the wait would exceed `waitMs` (default: no limit).
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
@@ -142,28 +143,16 @@ class Limit implements LimitHandle {
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
     const step = { ...this.#step(key, call), mayRefund: true };
-    const [reply, isOutage] = await this.#decide(step, call);
-    const result = this.#result(key, [reply, isOutage]);
+    const decision = await this.#book(step, call);
+    const result = this.#result(key, decision);
     if (!result.ok) return result;
-    const refund: Reservation["cancel"] = async () => {
-      try {
-        if (!isOutage) {
-          await this.#object.step(take, { ...step, cost: 0, back: reply });
-          forgetRefusals(this.#object, step.keys);
-        }
-        return { ok: true, duplicate: false };
-      } catch (error) {
-        // If the refund is lost, the capacity still refills over time.
-        return { ok: false, reason: "outage", why: String(error) };
-      }
-    };
-    let cancelling: ReturnType<typeof refund> | undefined;
+    let cancelling: ReturnType<Reservation["cancel"]> | undefined;
     const cancel: Reservation["cancel"] = async () => {
       const duplicate = cancelling !== undefined;
-      const first = await (cancelling ??= refund());
+      const first = await (cancelling ??= this.#refund(step, decision));
       return first.ok ? { ok: true, duplicate } : first;
     };
-    return { ...result, delayMs: reply.delayMs, cancel };
+    return { ...result, delayMs: decision[0].delayMs, cancel };
   }
 
   async wait(key: Name, call?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted> {
@@ -172,6 +161,8 @@ class Limit implements LimitHandle {
     const { layer } = this.#object;
     const endsAt = layer.clock.monotonicMs() + waitMs;
     const following = layer.anySignal([signal, layer.closing]);
+    // A connection that closes waits for this call, and so for its refund.
+    const untrack = layer.trackCallback(this.#object.object);
     try {
       for (;;) {
         const leftMs = Math.max(0, endsAt - layer.clock.monotonicMs());
@@ -190,6 +181,7 @@ class Limit implements LimitHandle {
       }
     } finally {
       following.stop();
+      untrack();
     }
   }
 
@@ -261,6 +253,48 @@ class Limit implements LimitHandle {
 
   #decide(step: TakeStep, call: CallOptions | undefined): Promise<Decision> {
     return decideCall(this.#object, this.#options.onOutage, step, call);
+  }
+
+  /**
+   * Decides a call that can be refunded. An abort does not stop the request, because only its reply
+   * tells what to refund.
+   */
+  #book(step: TakeStep, { signal, timeoutMs }: CallOptions = {}): Promise<Decision> {
+    if (signal === undefined || signal.aborted) return this.#decide(step, { signal, timeoutMs });
+    const deciding = this.#decide(step, { timeoutMs });
+    return new Promise((resolve, reject) => {
+      const stopListening = onAbort(signal, () => {
+        const untrack = this.#object.layer.trackCallback(this.#object.object);
+        const refunding = deciding.then((decision) => this.#refund(step, decision));
+        refunding.then(untrack, untrack);
+        reject(interruptionError(this.#object, signal));
+      });
+      // The listener goes in the same turn, so that an abort cannot refund a returned decision.
+      void deciding.then(
+        (decision) => (stopListening(), resolve(decision)),
+        (error) => (stopListening(), reject(error)),
+      );
+    });
+  }
+
+  /** Gives back what `step` has taken, to the backend or to the local count. Never throws. */
+  async #refund(step: TakeStep, [back, isOutage]: Decision): ReturnType<Reservation["cancel"]> {
+    const { layer, object } = this.#object;
+    const refund = { ...step, cost: 0, back };
+    const untrack = layer.trackCallback(object);
+    try {
+      if (isOutage) decideLocally(layer, this.#options.onOutage, refund);
+      else if (back.ok) {
+        await this.#object.step(take, refund);
+        forgetRefusals(this.#object, step.keys);
+      }
+      return { ok: true, duplicate: false };
+    } catch (error) {
+      // If the refund is lost, the capacity still refills over time.
+      return { ok: false, reason: "outage", why: String(error) };
+    } finally {
+      untrack();
+    }
   }
 
   #result(key: Name, [reply, outage]: Decision): Admitted | NotAdmitted {

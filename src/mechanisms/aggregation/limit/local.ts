@@ -10,7 +10,7 @@
 import type { CommitmentLayer } from "../../../contract/layer.ts";
 import { lru } from "../../kit/lru.ts";
 import { decide, type Reply, type TakeRequest } from "./admission.ts";
-import type { State } from "./algorithms.ts";
+import type { State } from "./rules.ts";
 import type { LimitOptions } from "./policy.ts";
 import type { TakeStep } from "./procedures.ts";
 
@@ -75,10 +75,11 @@ export function shareOf({ keyspace, prefix }: CommitmentLayer, step: TakeStep): 
 export function decideLocally(
   { keyspace, prefix, clock }: CommitmentLayer,
   onOutage: LimitOptions["onOutage"],
-  step: TakeStep,
+  step: TakeStep & TakeRequest,
 ): Reply {
   if (onOutage !== "local-share") {
-    const [ok, delayMs] = onOutage === "open" ? [true, 0] : [false, OUTAGE_RETRY_MS];
+    const ok = onOutage === "open";
+    const delayMs = Math.max(step.afterMs ?? 0, ok ? 0 : OUTAGE_RETRY_MS);
     return { ok, delayMs, refusedBy: 0, taken: 0, left: [{ free: 0, resetMs: 0, mark: [] }] };
   }
   const policies = step.policies.map((policy) => {

@@ -3,7 +3,8 @@ import { requireKnownOptions, type OptionNames } from "../../../contract/call-op
 import { requireDuration } from "../../kit/arguments.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { parseRate, RATE_REMEDY, type Rate } from "../../kit/rate.ts";
-import { RULES, type Algorithm, type Policy } from "./algorithms.ts";
+import { RULES } from "./algorithms.ts";
+import type { Algorithm, Policy } from "./rules.ts";
 
 export interface LimitOptions {
   /** Such as `100/min` or `5/15min`. Under one name, each period has its own count. */

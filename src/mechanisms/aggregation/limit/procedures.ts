@@ -1,10 +1,12 @@
 /**
- * The procedures of rate limits. Each key is stored as one entry that holds a few numbers.
+ * The procedures of rate limits. Each key is stored as one entry that holds a few numbers, and
+ * more while calls wait.
  *
  * Invariants:
  * - I1 A step counts against all of its keys or against none. A refusal writes nothing, unless
  *   it starts a block.
  * - I2 The time of a key never goes backwards, even if its calls use different clocks.
+ * - I3 A refund applies only to the entry that counted its call, and not to one made after a reset.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -12,8 +14,16 @@ import { BATCH_KEYS_MAX, type Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { parseNumbers } from "../../kit/numbers.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
-import { decide, packReply, type PackedReply, type Reply } from "./admission.ts";
-import { RULES, UNUSED, type Policy, type State } from "./algorithms.ts";
+import {
+  decide,
+  type Decided,
+  type Left,
+  packReply,
+  type PackedReply,
+  type Reply,
+} from "./admission.ts";
+import { RULES } from "./algorithms.ts";
+import { type Policy, type State, UNUSED } from "./rules.ts";
 import * as is from "../../kit/schema.ts";
 
 /** A call has the policy of its key, and may have one for its group. */
@@ -25,7 +35,7 @@ const policySchema = is.struct<Policy>({
   burst: is.positive,
 });
 const amount = is.between(0, Number.MAX_SAFE_INTEGER);
-const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 2) });
+const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 4) });
 
 const takeStep = is.where(
   is.shape({
@@ -60,7 +70,7 @@ export const take: BatchProcedure<TakeStep, PackedReply> = batchProcedure(
 
 function takeOne(tx: Tx, step: TakeStep): Reply {
   const { now } = tx;
-  const { prefix, keys, blockMs } = step;
+  const { prefix, keys, blockMs, cost, mayRefund } = step;
   const kvs = keys.map((key) => tx.get(key as Bytes));
   if (!kvs.includes(undefined)) tx.useReserve("work");
   const found = kvs.map((kv) => entryOf(kv, now));
@@ -73,14 +83,38 @@ function takeOne(tx: Tx, step: TakeStep): Reply {
     } else if (kvs[i] !== undefined) tx.delete(key);
   };
   const before = found.map(({ state }) => state);
-  const blockedMs = (found[0]?.blockedUntil ?? 0) - now;
+  const back = step.back && { ...step.back, left: step.back.left.map(markedFor(found)) };
   // No delay is short enough for a blocked key, so its call takes nothing.
-  const { reply, states } = decide(before, blockedMs > 0 ? { ...step, waitMs: -1 } : step, now);
-  states?.forEach((state, i) => write(i, { state, blockedUntil: found[i]?.blockedUntil ?? 0 }));
-  if (blockedMs > 0) return blocked(reply, blockedMs);
-  if (reply.ok || reply.refusedBy !== 0 || blockMs === undefined || step.cost === 0) return reply;
-  write(0, { state: (states ?? before)[0] ?? UNUSED, blockedUntil: Math.ceil(now) + blockMs });
-  return blocked(reply, Math.ceil(now) + blockMs - now);
+  const decideUntil = (blockedUntil: number): Decided =>
+    blockedUntil > now
+      ? decide(before, { ...step, back, waitMs: -1, afterMs: blockedUntil - now }, now)
+      : decide(before, back === undefined ? step : { ...step, back }, now);
+  let blockedUntil = found[0]?.blockedUntil ?? 0;
+  let decided = decideUntil(blockedUntil);
+  const blocks = blockMs !== undefined && blockedUntil <= now && decided.exceedsOwn && cost > 0;
+  if (blocks) decided = decideUntil((blockedUntil = Math.ceil(now) + blockMs));
+  const { reply, states = blocks ? before.slice(0, 1) : [] } = decided;
+  const entries = states.map((state, i): Entry => {
+    const old = found[i] ?? NO_ENTRY;
+    const since = old.since || (mayRefund === true ? Math.ceil(now) : 0);
+    return { state, since, blockedUntil: i === 0 ? blockedUntil : 0 };
+  });
+  entries.forEach((entry, i) => write(i, entry));
+  if (blockedUntil > now) return blocked(reply);
+  if (mayRefund !== true) return reply;
+  const left = reply.left.map((each, i) => ({
+    ...each,
+    mark: [entries[i]?.since ?? 0, ...each.mark],
+  }));
+  return { ...reply, left };
+}
+
+/** Returns a function that keeps a mark only if it was made for the entry of its policy (I3). */
+function markedFor(entries: readonly Entry[]): (left: Left, i: number) => Left {
+  return ({ mark: [since, ...mark], ...left }, i) => ({
+    ...left,
+    mark: since === entries[i]?.since ? mark : UNUSED,
+  });
 }
 
 /** Joins neighbouring steps that differ only in their keys. */
@@ -116,39 +150,43 @@ function unfold(step: TakeStep): readonly TakeStep[] {
 }
 
 /** Turns a refusal by the rate into a refusal by the block of the first key. */
-function blocked(reply: Reply, forMs: number): Reply {
-  const delayMs = Math.max(reply.delayMs, Math.ceil(forMs));
+function blocked(reply: Reply): Reply {
+  const { delayMs } = reply;
   const left = reply.left.map((each, i) =>
     i > 0 ? each : { ...each, free: 0, resetMs: Math.max(each.resetMs, delayMs) },
   );
-  return { ...reply, refusedBy: 0, delayMs, left };
+  return { ...reply, refusedBy: 0, left };
 }
 
-/** Stored as the numbers of `state`. While the key is blocked, `;` and `blockedUntil` follow. */
+/** Stored as the numbers of `state`. The other fields follow, each after `;`, unless both are 0. */
 interface Entry {
   readonly state: State;
   readonly blockedUntil: number;
+  /** When the entry first counted a call that can be refunded. It tells the entries of a key apart. */
+  readonly since: number;
 }
 
-const NO_ENTRY: Entry = { state: UNUSED, blockedUntil: 0 };
+const NO_ENTRY: Entry = { state: UNUSED, blockedUntil: 0, since: 0 };
 
-function encodeEntry({ state, blockedUntil }: Entry, now: number): Bytes {
+function encodeEntry({ state, blockedUntil, since }: Entry, now: number): Bytes {
   // Fractions are slow to write and to read, and an entry may expire a little late.
-  const numbers = state
-    .map((each, i) =>
-      i === 0 || Number.isInteger(each) ? Math.ceil(each) : Number(each.toFixed(6)),
-    )
-    .join(" ");
-  return (blockedUntil > now ? `${numbers};${blockedUntil}` : numbers) as Bytes;
+  const numbers = state.map((each, i) => (i === 0 ? Math.ceil(each) : shorten(each))).join(" ");
+  const until = blockedUntil > now ? blockedUntil : 0;
+  return (until > 0 || since > 0 ? `${numbers};${until} ${since}` : numbers) as Bytes;
+}
+
+/** Rounds to six decimals. A number as large as a time has fewer already. */
+function shorten(value: number): number {
+  return Number.isInteger(value) || value > 1e10 ? value : Number(value.toFixed(6));
 }
 
 /** Returns undefined for a malformed value. */
 function parseEntry({ value }: KeyValue): Entry | undefined {
   const end = value.indexOf(";");
   const state = parseNumbers(end < 0 ? value : value.slice(0, end));
-  const blockedUntil = end < 0 ? 0 : Number(value.slice(end + 1));
-  const isValid = state !== undefined && state.length % 2 === 0 && Number.isFinite(blockedUntil);
-  return isValid ? { state, blockedUntil } : undefined;
+  const more = end < 0 ? [] : parseNumbers(value.slice(end + 1), 2);
+  if (state === undefined || state.length < 2 || more === undefined) return undefined;
+  return { state, blockedUntil: more[0] ?? 0, since: more[1] ?? 0 };
 }
 
 function expiryOf({ state, blockedUntil }: Entry): number {

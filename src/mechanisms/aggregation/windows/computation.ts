@@ -9,10 +9,11 @@
  * - I3 The next event comes from the partition that is furthest behind in event time, among those
  *   with unread events. So a backlog opens no more windows than live input does.
  * - I4 The outputs of a commit are bounded, however many windows are due.
- * - I5 An event that the schema refuses stops the job for `REFUSED_MS`. Then it fails, and so do
+ * - I5 An event that the schema refuses stops the job for `schemaWaitMs`. Then it fails, and so do
  *   later ones at once, until the source has had none for that long.
+ * - I6 An event moves the watermark no further than the time of its publishing. A failed event does
+ *   not move it, and does not keep its partition from becoming idle.
  */
-import { REFUSED_MS } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import type { Aggregate } from "./aggregates.ts";
 import { Changelog } from "./changelog.ts";
@@ -30,6 +31,7 @@ export interface Plan {
   /** The name of each item in a result of `aggregate`. */
   readonly names: readonly string[];
   readonly policy: WatermarkPolicy;
+  readonly schemaWaitMs: number;
 }
 
 /** What the definition's functions have read from an event, or why they could not. */
@@ -195,15 +197,15 @@ export class Computation {
     this.#isRefusing = this.#mustWait(partition, event);
     if (this.#isRefusing) return false;
     from.buffer.pop();
-    const { position, payload, reading } = event;
+    const { position, publishedAt, payload, reading } = event;
     from.position = from.buffer.at(-1)?.position ?? from.next;
-    from.activeAt = event.publishedAt;
     this.#counts.events++;
     if ("problem" in reading)
       outputs.failedEvent({ partition, position, payload }, reading.problem);
     else {
       const { key, timeMs, value } = reading;
-      from.highestMs = Math.max(from.highestMs, timeMs);
+      from.activeAt = publishedAt;
+      from.highestMs = Math.max(from.highestMs, Math.min(timeMs, publishedAt));
       if (this.#operator.add(key, timeMs, value)) return true;
       const times = { at: dateOf(timeMs), watermarkAt: dateOf(this.#watermarkMs) };
       outputs.late({ partition, position, key, ...times, payload });
@@ -214,11 +216,12 @@ export class Computation {
   /** Records the event if the schema has refused it, and applies I5. */
   #mustWait(partition: number, { position, publishedAt, reading }: InputEvent): boolean {
     if (!("problem" in reading) || reading.isRefused !== true) return false;
-    const last = this.#openRefusal();
-    const isSameRun = last !== undefined && publishedAt < (last.failedAt ?? Infinity) + REFUSED_MS;
+    const [last, waitMs] = [this.#openRefusal(), this.#plan.schemaWaitMs];
+    const isSameRun = last !== undefined && publishedAt < (last.failedAt ?? Infinity) + waitMs;
     const since = isSameRun ? last.since : this.#nowMs;
-    const failedAt = this.#nowMs - since < REFUSED_MS ? undefined : this.#nowMs;
-    this.#refusal = { partition, position, why: reading.problem, since, failedAt };
+    const until = since + waitMs;
+    const failedAt = this.#nowMs < until ? undefined : this.#nowMs;
+    this.#refusal = { partition, position, why: reading.problem, since, until, failedAt };
     return failedAt === undefined;
   }
 

@@ -9,6 +9,7 @@ import {
   requireKnownOptions,
 } from "../../../contract/call-options.ts";
 import { YEAR_MS } from "../../kit/arguments.ts";
+import { REFUSED_MS } from "../../kit/attempt-history.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import * as is from "../../kit/schema.ts";
@@ -66,7 +67,7 @@ export interface WindowsOptions<T, A> {
   readonly whenQuiet?: "wait" | "advance" | undefined;
   /**
    * An event whose time is further ahead of its publishing goes to `failed`. It would otherwise
-   * close windows early, and make the events after it late. Default: 60,000.
+   * keep a window open until that time. Default: 60,000.
    */
   readonly maxAheadMs?: number | undefined;
   /** What each of the topics `results`, `late` and `failed` keeps. Default: 7 days. */
@@ -208,6 +209,7 @@ export function parseDefinition({
     aggregate: combine(parts),
     policy: { delayMs, idleMs: idleMs === Infinity ? undefined : idleMs, whenQuiet },
     maxAheadMs,
+    schemaWaitMs: source.schemaWaitMs ?? REFUSED_MS,
     form: { source: source.name, window, aggregates, hasKey: key !== undefined, hasTime },
   };
 }

@@ -4,7 +4,6 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import { explainGroup } from "../../assignment/group/explanation.ts";
 import { groupObject } from "../../assignment/group/partitions.ts";
 import { survey as surveyGroup } from "../../assignment/group/procedures.ts";
-import { REFUSED_MS } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -19,7 +18,7 @@ export interface WindowsPartition {
   readonly state: "holding" | "active" | "idle";
   /** The number of its events that the job has not processed. */
   readonly lag: number;
-  /** The highest event time that the job has processed. */
+  /** The highest event time that the job has processed, or the time of its publishing if that is earlier. */
   readonly highestAt?: Date | undefined;
 }
 
@@ -101,9 +100,9 @@ export async function explainWindows(
   };
 }
 
-export function describeRefusal({ partition, position, since }: Refusal): string {
-  const until = dateOf(since + REFUSED_MS).toISOString();
-  return `waits until ${until} for a worker that accepts event ${position} of partition ${partition}`;
+export function describeRefusal({ partition, position, until }: Refusal): string {
+  const end = dateOf(until).toISOString();
+  return `waits until ${end} for a worker that accepts event ${position} of partition ${partition}`;
 }
 
 interface Workers {

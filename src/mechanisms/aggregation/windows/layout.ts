@@ -59,8 +59,9 @@ const refusalSchema = is.shape({
   partition: is.count,
   position: is.count,
   why: is.shortText,
-  /** When the job began to wait for a worker that accepts it. */
+  /** When the job began to wait for a worker that accepts it, and when that wait ends. */
   since: is.instantMs,
+  until: is.instantMs,
   /** When the event went to `failed`. Absent while the job waits. */
   failedAt: is.optional(is.instantMs),
 });

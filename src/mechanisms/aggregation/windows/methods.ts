@@ -55,7 +55,7 @@ export const windowsApi: Api = {
     delete: write({
       summary: "delete it with its open windows",
       destructive: true,
-      cost: "4 round trips, 2 flushes",
+      cost: "6 round trips, 2 flushes",
       input: {},
       result: z.union([is.ok(), is.refused(["running", "not-found"])]),
       call: (at) => windows(at, at.name).delete(at.options),

@@ -116,7 +116,7 @@ export class Processor {
         if (refusal.since !== knownSince)
           warn(this.#on, describeRefusal(refusal), refusal.why, logger);
         knownSince = refusal.since;
-        if (await this.#waitForStandby()) return STEP_ASIDE;
+        if (await this.#waitForStandby(refusal.until - polled.nowMs)) return STEP_ASIDE;
         continue;
       }
       const restMs = computation.restMs() - (layer.clock.monotonicMs() - polledAt);
@@ -137,9 +137,9 @@ export class Processor {
   }
 
   /** Pauses, and returns true if another worker stands by. A sole worker keeps its loaded state. */
-  async #waitForStandby(): Promise<boolean> {
+  async #waitForStandby(leftMs: number): Promise<boolean> {
     const [on, signal] = [this.#on, this.#signal];
-    await sleep(on.layer.clock, REFUSED_RETRY_MS, signal);
+    await sleep(on.layer.clock, Math.min(REFUSED_RETRY_MS, leftMs), signal);
     const { source } = this.#definition.form;
     return (await this.#retry(() => readWorkers(on, source, { signal }))).count > 1;
   }

@@ -14,9 +14,9 @@
 export interface PartitionState {
   /** The position of the next event to read. */
   readonly position: number;
-  /** The highest event time so far, or 0. */
+  /** The highest event time so far, or 0. No event counts as later than its publishing. */
   readonly highestMs: number;
-  /** When the last event that was read had been published. Before that, when the job was created. */
+  /** When the last valid event was published. Before that, when the job was created. */
   readonly activeAt: number;
 }
 

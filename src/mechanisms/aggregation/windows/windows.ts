@@ -11,7 +11,14 @@ import { isDefinition } from "../../kit/definition.ts";
 import { warn } from "../../kit/error-text.ts";
 import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject, type Refused, runProcedure } from "../../kit/object.ts";
+import {
+  objectOf,
+  type PrimitiveObject,
+  type Refused,
+  runProcedure,
+  waitForStaged,
+} from "../../kit/object.ts";
+import { deleteObject, rangeOfPrefix } from "../../kit/delete-pages.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
@@ -144,7 +151,8 @@ async function flush(
 ): Promise<Flushed> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { prefix } = on;
-  const call = { signal: options.signal, timeoutMs: options.timeoutMs };
+  // The events that a transaction has published come before the flush.
+  const call = await waitForStaged(on, { signal: options.signal, timeoutMs: options.timeoutMs });
   // A worker that has just been started may not have created the job yet.
   if (definition) await on.run(declare, { prefix, form: parseDefinition(definition).form }, call);
   const { result, revision } = await runProcedure(on, requestFlush, { prefix }, call);
@@ -159,7 +167,7 @@ async function flush(
   return { ok: false, reason: "timeout", why };
 }
 
-/** Deletes all keys in one step, so that no worker loads half a job. */
+/** The job's record goes last, so that no worker takes the pages of half a job for its own. */
 async function deleteJob(
   on: PrimitiveObject,
   options: CallOptions = {},
@@ -172,5 +180,8 @@ async function deleteJob(
       return { ok: false, reason: "running", why: "it has a worker, which would start it again" };
     await on.delete(groupKey({ prefix: sourcePrefix(form), group: groupName(on.name) }), options);
   }
-  return deleteResult(on.object, await on.deleteAll(options));
+  return deleteResult(
+    on.object,
+    await deleteObject(on, [rangeOfPrefix(on, on.key("p/"))], options),
+  );
 }

@@ -13,6 +13,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { isDefinition } from "../../kit/definition.ts";
+import { deleteObject } from "../../kit/delete-pages.ts";
 import { watchKey } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import type { Refused } from "../../kit/object.ts";
@@ -77,7 +78,7 @@ export interface ConfigHandle<In = unknown, Out = In> {
    * the connection closes. Throws like `get`. Cost: 1 round trip and 1 watch.
    */
   follow(options?: CallOptions): Promise<LiveConfig<Out>>;
-  /** Deletes the value and its history, so the default applies. Cost: 1 round trip and 1 flush. */
+  /** Deletes the value and its history, so the default applies. Cost: 3 round trips and 1 flush. */
   delete(options?: CallOptions): Promise<Deleted>;
   /** Describes the current version, even if the schema refuses it. Cost: 1 round trip. */
   explain(options?: CallOptions): Promise<ConfigExplanation>;
@@ -134,7 +135,7 @@ export function config(
     },
     history: (call) => document.history(call),
     follow: (call) => followConfig(document, call),
-    delete: async (call) => deleteResult(document.object, await document.deleteAll(call)),
+    delete: async (call) => deleteResult(document.object, await deleteObject(document, [], call)),
     explain: async (call) => await document.explain(await document.readCurrent(call)),
     async *watch(call) {
       for await (const kv of watchKey(document, currentKey(document.prefix), call, ({ kv }) => kv))

@@ -13,7 +13,8 @@ import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import { isReadable } from "../../kit/list.ts";
 import { type Kind, PrimitiveObject } from "../../kit/object.ts";
-import { validateWithSchema } from "../../kit/standard-schema.ts";
+import type { Checked } from "../../kit/standard-schema.ts";
+import { tryValidate } from "../../kit/typed-values.ts";
 import type { ConfigDefinition } from "./definition.ts";
 import { currentKey, currentVersion, pastKey, pastVersion, type Version } from "./procedures.ts";
 
@@ -125,9 +126,9 @@ export class ConfigDocument<Out> extends PrimitiveObject {
   }
 
   /** Validates a copy, because a schema may change its input or return it to the caller. */
-  #validate(value: unknown): ReturnType<typeof validateWithSchema<Out>> {
+  #validate(value: unknown): Promise<Checked<Out>> {
     const copy: unknown = value === undefined ? value : JSON.parse(JSON.stringify(value));
-    return validateWithSchema(this.definition.schema, copy);
+    return tryValidate(this.definition.schema, copy);
   }
 
   async #requireValid(value: unknown, what: string): Promise<Out> {

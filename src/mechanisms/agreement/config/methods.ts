@@ -95,7 +95,9 @@ export const configApi: Api = {
       result: pageOf(version),
       call: (at, { limit, after }) => page(versionsBefore(at, Number(after ?? Infinity)), limit),
     }),
-    delete: deletion("delete the value and its history", (at) => config(at, at.name)),
+    delete: deletion("delete the value and its history", (at) => config(at, at.name), {
+      cost: "3 round trips, 1 flush",
+    }),
   },
   streams: {
     follow: stream({

@@ -46,7 +46,7 @@ export interface GuardedCall {
 
 /**
  * "compensated": the compensation has arrived, so this call ran nothing. The other reasons occur only
- * without `tx`. "unknown": an earlier call threw or died during the step, and this call ran nothing.
+ * without `tx`. "unknown": an earlier call began the step and stored no result. This call ran nothing.
  * "lost": this call ran the step, but lost its claim, so the compensation may have overtaken it.
  */
 export type GuardedStep<T> =
@@ -55,7 +55,6 @@ export type GuardedStep<T> =
 
 /**
  * `T` is the result of the steps. With `tx`, the guard's records commit together with your writes.
- * Pass `tx` to all calls of a guard or to none. Mixing them throws INVALID (definite).
  */
 export interface SagaGuardHandle<T = unknown> {
   readonly name: string;
@@ -64,7 +63,7 @@ export interface SagaGuardHandle<T = unknown> {
    * for the first call, and gets its result in JSON form. Rethrows any error from `step`. With `tx`,
    * a step that was rolled back can run again. After `step` has begun, every error is indefinite.
    *
-   * Cost: two round trips and two flushes, or two statements in `tx`.
+   * Cost: two round trips and two flushes, or three statements in `tx`.
    */
   run(
     key: string,
@@ -79,7 +78,7 @@ export interface SagaGuardHandle<T = unknown> {
    * Rethrows any error from `undo`, and the next call runs it again. A definite error means that this
    * call has not run `undo`. It may have barred the step.
    *
-   * Cost: three round trips and two flushes, or three statements in `tx`.
+   * Cost: three round trips and two flushes, or four statements in `tx`.
    */
   compensate(
     key: string,
@@ -126,7 +125,7 @@ class SagaGuard implements SagaGuardHandle {
     const fate = await this.#decide(key, call(), async ({ signal }) => {
       hasRun = true;
       return { is: "done", value: await step({ signal }) };
-    });
+    }).catch((error: unknown) => (hasRun ? Promise.reject(error) : unlessUnstorable(error)));
     if (hasRun && fate?.is === "done") return { ok: true, duplicate: false, value: fate.value };
     if (hasRun) return refusal("lost", `the step ${key} ran, but its claim was lost meanwhile`);
     if (fate?.is === "barred" || (await this.#hasCompensation(key, call())))
@@ -172,7 +171,7 @@ class SagaGuard implements SagaGuardHandle {
   async #hasCompensation(key: string, options: TxOptions): Promise<boolean> {
     if (options.tx === undefined)
       return (await this.#records.get(`undo/${key}`, options)) !== undefined;
-    // Records in SQL can be read only by claiming them.
+    // Inside a transaction, a record can be read only by claiming it.
     let isFree = false;
     await this.#record(`undo/${key}`, ({ forget }) => ((isFree = true), forget()), options);
     return !isFree;
@@ -203,7 +202,7 @@ class SagaGuard implements SagaGuardHandle {
   }
 }
 
-/** `once` throws for a step whose result could not be stored. That step still needs compensation. */
+/** `once` throws for a step whose result could not be stored. That step has begun all the same. */
 function unlessUnstorable(error: unknown): Fate {
   if (QuorateError.is(error, "INVALID") && error.outcome === "indefinite") return { is: "unknown" };
   throw error;

@@ -12,7 +12,12 @@ import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
 
-export const SAGA: Kind = { name: "saga", itemName: "run", requires: QUEUE.requires };
+export const SAGA: Kind = {
+  name: "saga",
+  itemName: "run",
+  isStaged: true,
+  requires: QUEUE.requires,
+};
 
 /** The schemas of signals or of results, by the names of their steps. */
 export type NamedSchemas = Readonly<Record<string, StandardSchema>>;
@@ -120,6 +125,14 @@ export function defineSaga(given: Name, options: SagaOptions = {}): SagaDefiniti
     });
   policyOf(definition, "saga");
   return definition;
+}
+
+/** Returns the schema of a step's result. The result of a signal step is the signal. */
+export function stepSchemaOf(
+  { signals, results }: SagaDefinition,
+  { name, kind }: { readonly name: string; readonly kind?: string | undefined },
+): StandardSchema | undefined {
+  return schemaOf(kind === "signal" ? signals : results, name);
 }
 
 export function schemaOf(

@@ -6,7 +6,7 @@ import { ranges } from "../../assignment/queue/layout.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { STATE_PARTS } from "./layout.ts";
-import { survey } from "./procedures.ts";
+import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
 
 /** The number of runs in each state, and the workers. */
@@ -19,7 +19,7 @@ export interface SagaExplanation extends Explanation<"saga"> {
   readonly compensated: number;
   /** The steps that a worker has refused, with one of their runs and the reason. Absent if none. */
   readonly refused?: { readonly steps: number; readonly id: string; readonly why: string };
-  /** The number of workers. A dead one counts for 90 s. */
+  /** The number of workers. A dead one counts for up to 90 s. */
   readonly workers: number;
   /** The workers by their steps. Only the first entry begins new runs. */
   readonly versions: readonly WorkerVersion[];
@@ -30,7 +30,7 @@ export async function explainSaga(
   call: CallOptions,
 ): Promise<SagaExplanation> {
   const counts = await on.countEach({ ...STATE_PARTS, refused: ranges.refused }, call);
-  const { versions, refused: job } = await on.step(survey, { prefix: on.prefix }, call);
+  const { versions, refused: job, stuck } = await on.step(survey, { prefix: on.prefix }, call);
   const { "needs-attention": needsAttention, refused: steps, ...runs } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
   const refused = job && {
@@ -38,19 +38,24 @@ export async function explainSaga(
     id: text(String(job.job.payload) as Bytes),
     why: job.tries.error ?? "a worker has just claimed it again",
   };
-  const stuck =
+  const attention =
     needsAttention > 0 && `${plural(needsAttention, "run needs", "runs need")} attention`;
   const states = Object.entries(runs).map(([state, count]) => count > 0 && `${count} ${state}`);
   const summary = joinFacts(
-    joinFacts(stuck, ...states) || "no runs",
+    joinFacts(attention, ...states) || "no runs",
     workers === 0 ? "no worker" : plural(workers, "worker"),
   );
   const active = runs.running + runs.compensating;
   const trouble = joinFacts(
-    stuck,
+    stuck && describeStuck(stuck, needsAttention - 1),
     workers === 0 && active > 0 && `${plural(active, "run has", "runs have")} no worker`,
     refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
   );
   const shared = explanationOf("saga", on, summary, trouble);
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
+}
+
+function describeStuck({ id, why }: NonNullable<Survey["stuck"]>, others: number): string {
+  const more = others > 0 ? ` (and ${plural(others, "other run")})` : "";
+  return `run ${text(id as Bytes)}${more}: ${why ?? "this version cannot read it"}`;
 }

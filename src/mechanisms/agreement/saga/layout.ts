@@ -47,8 +47,12 @@ export type StepState = (typeof STEP_STATES)[number];
 
 export type StepKind = "step" | "pivot" | "sleep" | "signal" | "lock";
 
-/** "prepare" evaluates a step's condition, or the arguments of a sleep, a signal or a lock. */
-export type StepAction = "prepare" | "run" | "compensate";
+export const STEP_ACTIONS = ["prepare", "run", "compensate", "skip"] as const;
+/**
+ * "prepare" evaluates a step's condition, or the arguments of a sleep, a signal or a lock. "skip"
+ * checks the result that an operator has given for a step against its schema.
+ */
+export type StepAction = (typeof STEP_ACTIONS)[number];
 
 export const STEPS_MAX = 64;
 /** A transaction on etcd has room to start this many steps, and to release this many locks. */
@@ -70,6 +74,8 @@ export interface Step extends PlannedStep {
   /** How often a worker was given the step to run. Above 0, the step may have had an effect. */
   claims?: number | undefined;
   result?: unknown;
+  /** Set while a worker checks the result with which an operator skips the step. */
+  skip?: { readonly result?: unknown } | undefined;
   error?: string | undefined;
   /** When a wait ends. `isOptional` is set if the run then continues without the signal. */
   until?: number | undefined;
@@ -133,6 +139,8 @@ const plannedFields = {
   kind: is.optional(is.oneOf("pivot", "sleep", "signal", "lock")),
   hasCondition: isSet,
   hasCompensation: isSet,
+  /** Set if the definition has a schema for the step's result or signal. */
+  hasSchema: isSet,
   /** Set if the step runs beside the one before it. */
   isParallel: isSet,
 };
@@ -177,6 +185,7 @@ const stepSchema = is.struct<Step>({
   isPrepared: isSet,
   claims: is.optional(is.count),
   result: is.optional(is.json),
+  skip: is.optional(is.shape({ result: is.optional(is.json) })),
   error: is.optional(is.text),
   until: is.optional(is.instantMs),
   isOptional: is.optional(is.flag),
@@ -189,7 +198,7 @@ const stepSchema = is.struct<Step>({
 const attemptSchema = is.shape({
   ...attemptFields,
   step: stepName,
-  action: is.oneOf("prepare", "run", "compensate"),
+  action: is.oneOf(...STEP_ACTIONS),
 });
 export type StepAttempt = is.Read<typeof attemptSchema>;
 
@@ -238,6 +247,7 @@ export function isWait({ kind }: Pick<PlannedStep, "kind">): boolean {
 /** Returns what the step's job does. */
 export function actionOf(step: Step): StepAction {
   if (step.state === "compensating") return "compensate";
+  if (step.skip !== undefined) return "skip";
   const needsPreparing = isWait(step) || step.hasCondition === true;
   return needsPreparing && step.isPrepared === undefined ? "prepare" : "run";
 }
@@ -253,6 +263,14 @@ export function stageAt(steps: readonly PlannedStep[], index: number): [from: nu
 /** Returns the steps that keep a run from going on. */
 export function stuckSteps({ steps, cause }: Run): readonly Step[] {
   return steps.filter(({ state }) => state === (cause ? "compensation-failed" : "failed"));
+}
+
+/** Says why a run needs attention. */
+export function failuresOf(run: Run): string {
+  const action = run.cause === undefined ? "run" : "compensate";
+  return stuckSteps(run)
+    .map(({ name, error }) => `${actionText(action, name)} failed: ${error}`)
+    .join("; ");
 }
 
 export function jsonBytes(value: unknown): number {

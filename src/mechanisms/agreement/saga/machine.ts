@@ -35,8 +35,10 @@ export interface Effects {
   readonly now: number;
   /** Returns the name of the new job. */
   addJob(): string;
-  /** Returns false if a worker has claimed the job. Its end is then reported later. */
-  cancelJob(name: string, reason: string): boolean;
+  /** Returns the job's attempts, or undefined if a worker has claimed it. Its end is then reported later. */
+  cancelJob(name: string, reason: string): Tries | undefined;
+  /** Stores the failure of a wait for a worker's listener. */
+  reportTimeout(run: Run, step: Step): void;
   setDeadline(atMs: number): void;
   cancelDeadline(atMs: number): void;
   /** Takes the locks, or queues for the first that is held. Returns true if it has all. */
@@ -103,13 +105,15 @@ export class Machine {
     const all = [...(run.history ?? []), ...attempts];
     // The first attempts often show the real cause, so a long history loses its middle.
     run.history = all.toSpliced(HISTORY_MAX / 2, Math.max(0, all.length - HISTORY_MAX));
-    step.job = undefined;
+    const { skip } = step;
+    [step.job, step.skip] = [undefined, undefined];
     if (action === "compensate") {
       step.state = end.is === "done" ? "compensated" : "compensation-failed";
       if (end.is !== "done") step.error = error;
     } else if (end.is === "failed") {
       // A refusal says that this attempt had no effect. An earlier one may still have had.
-      if (step.kind === "pivot" && end.isRejected === true) this.countClaim(step, -1);
+      if (step.kind === "pivot" && action === "run" && end.isRejected === true)
+        this.countClaim(step, -1);
       this.#fail(step, error);
     } else if (end.is === "cancelled") {
       if (action === "run") this.setResult(step, end.result);
@@ -117,8 +121,8 @@ export class Machine {
       else step.state = "cancelled";
     } else if (action === "prepare") this.#prepared(step, end.result);
     else {
-      const problem = this.setResult(step, end.result);
-      if (problem === undefined) step.state = "done";
+      const problem = this.setResult(step, (skip ?? end).result);
+      if (problem === undefined) step.state = skip === undefined ? "done" : "skipped";
       else this.#fail(step, `the handler succeeded, but its result cannot be stored: ${problem}`);
     }
   }
@@ -150,8 +154,16 @@ export class Machine {
     if (isWait(step)) step.isPrepared = undefined;
   }
 
-  skip(step: Step): void {
-    step.state = this.run.cause === undefined ? "skipped" : "compensation-skipped";
+  /** Only workers have the schemas. So a step with a schema is skipped once one accepts `result`. */
+  skip(step: Step, result: unknown): void {
+    if (this.run.cause !== undefined) step.state = "compensation-skipped";
+    else if (step.hasSchema) {
+      step.skip = { result };
+      this.#startJob(step, "running");
+    } else {
+      this.setResult(step, result);
+      step.state = "skipped";
+    }
   }
 
   #current(): Step | undefined {
@@ -184,8 +196,8 @@ export class Machine {
     run.firstJob = undefined;
     for (const step of run.steps) {
       if (step.state === "waiting") this.#endWait(step, "cancelled");
-      if (step.state === "running" && this.#effects.cancelJob(step.job ?? "", reason))
-        [step.state, step.job] = ["cancelled", undefined];
+      const tries = step.state === "running" && this.#effects.cancelJob(step.job ?? "", reason);
+      if (tries) this.jobEnded(step, tries, { is: "cancelled" });
     }
     if (run.steps.some(({ state }) => state === "running")) return "compensating";
     const last = run.steps.findLast(
@@ -239,6 +251,7 @@ export class Machine {
     if (step.isOptional === true) return this.#endWait(step, "skipped");
     this.#endWait(step, "failed");
     step.error = `timed out while waiting for the ${step.kind} ${step.name}`;
+    this.#effects.reportTimeout(run, step);
   }
 
   #endWait(step: Step, state: Step["state"]): void {

@@ -7,7 +7,7 @@ import { type Api, explains, read, stream, type Target, write } from "../../kit/
 import { notFound } from "../../kit/results.ts";
 import { sagaDescriptor } from "./descriptor.ts";
 import type { SagaExplanation } from "./explanation.ts";
-import { RUN_STATES, type RunState, STEP_STATES } from "./layout.ts";
+import { RUN_STATES, type RunState, STEP_ACTIONS, STEP_STATES } from "./layout.ts";
 import type { RunInfo } from "./run-info.ts";
 import { saga, type SagaHandle } from "./saga.ts";
 
@@ -31,7 +31,7 @@ const step = is.object({
 const stepAttempt = is.object({
   ...is.attempt,
   step: z.string(),
-  action: z.enum(["prepare", "run", "compensate"]),
+  action: z.enum(STEP_ACTIONS),
 });
 const stepError = { step: z.string().optional(), error: z.string() };
 const runOutline = {
@@ -189,14 +189,11 @@ export const sagaApi: Api = {
       summary: "continue a run that needs attention without its failed step",
       input: {
         id,
-        step: z
-          .string()
-          .optional()
-          .describe("the step to skip, if several have failed; default all"),
+        step: z.string().describe("the name of the step that has failed"),
         result: is.userValue.optional().describe("the result that later steps see"),
       },
       result: resolved,
-      call: (at, { id, step, result }) => handle(at).skip(id, { step, result, ...at.options }),
+      call: (at, { id, step, result }) => handle(at).skip(id, step, { result, ...at.options }),
     }),
     compensate: write({
       ...decisive,

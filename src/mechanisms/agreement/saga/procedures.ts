@@ -18,9 +18,13 @@ import { expireArgs, expireWorker } from "../../assignment/queue/worker-records.
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
+import { canonicalJson } from "../../kit/fingerprint.ts";
 import * as is from "../../kit/schema.ts";
 import {
+  actionOf,
+  actionText,
   entryOf,
+  failuresOf,
   jsonBytes,
   type PlannedStep,
   planSchema,
@@ -28,11 +32,11 @@ import {
   requireFits,
   RUN_STATES,
   runId,
+  shortened,
   sizeProblem,
   STATE_PARTS,
   stepName,
   STEPS_MAX,
-  isWait,
   runPart,
   type Step,
   stuckSteps,
@@ -40,13 +44,13 @@ import {
 import { type RunRef, runRefSchema } from "./locks.ts";
 import type { Machine } from "./machine.ts";
 import { BEGUN_PRIORITY, Runs } from "./runs.ts";
-import { liveVersions, registerVersion, type WorkerVersion } from "./versions.ts";
+import { Versions, type WorkerVersion } from "./versions.ts";
 
 export type RunRequest =
   | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs" | "traceparent">)
   | { readonly do: "signal"; readonly name: string; readonly value?: unknown }
   | { readonly do: "cancel" | "compensate"; readonly reason: string }
-  | { readonly do: "skip"; readonly step?: string | undefined; readonly result?: unknown }
+  | { readonly do: "skip"; readonly step: string; readonly result?: unknown }
   | { readonly do: "retry" | "delete" | "look" };
 
 const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
@@ -62,7 +66,7 @@ const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
     signal: { name: stepName, value: is.optional(is.json) },
     cancel: { reason: is.shortText },
     compensate: { reason: is.shortText },
-    skip: { step: is.optional(is.text), result: is.optional(is.json) },
+    skip: { step: is.shortText, result: is.optional(is.json) },
     retry: {},
     delete: {},
     look: {},
@@ -80,7 +84,7 @@ export interface FoundRun {
 export type RunReply =
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined }
   | { readonly is: "none" }
-  /** The run or the signal exists, with this input or value. */
+  /** The run exists, or the signal exists with this value. */
   | { readonly is: "exists"; readonly value?: unknown }
   | ({ readonly is: "found" } & FoundRun)
   /** `why` continues a sentence that starts with the run's name. */
@@ -96,7 +100,8 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
     if (request.do === "delete") return remove(runs, id);
     const run = runs.decode(id);
     if (request.do === "start") {
-      if (run !== undefined) return { is: "exists", value: run.input };
+      if (run !== undefined && !hasExpired(run, tx.now)) return startAgain(id, run, request.input);
+      if (run !== undefined) remove(runs, id);
       const [{ input, nonce, keepMs, traceparent }, bytes] = [request, jsonBytes(request.input)];
       requireFits("saga", sizeProblem("the input", bytes));
       runs.create(id, { input, nonce, keepMs, bytes, traceparent });
@@ -133,9 +138,15 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
       return withAssignments(claimsOf(jobs, step.worker, step.knows), (name, id) =>
         runs.assignment(name, id),
       );
-    const { version, isNewest } = registerVersion(jobs, step.plan);
-    const priority = isNewest ? undefined : BEGUN_PRIORITY;
-    const turn = takeTurn(jobs, { ...step, version, priority });
+    const versions = new Versions(jobs);
+    const version = versions.arrive(step.plan, step);
+    const priority = versions.isNewest(version) ? undefined : BEGUN_PRIORITY;
+    const turn = versions.count(step.worker, () => {
+      const taken = takeTurn(jobs, { ...step, version, priority });
+      const isIdle = taken.is === "claimed" && taken.idleSince !== undefined;
+      if (priority !== undefined && isIdle && jobs.hasReady()) versions.awaitNewerThan(version);
+      return taken;
+    });
     const { lastNumber } = jobs;
     const result = withAssignments(turn, (name, id) => runs.claim(name, id, step.plan));
     // A run that begins with parallel steps has added jobs. The worker comes back for them at once.
@@ -143,24 +154,30 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
   },
 );
 
-/** Summarises the workers, and finds a step that they refuse. Writes nothing. */
+/** Summarises the workers, and finds a refused step and a run that needs attention. Writes nothing. */
 export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
   "agreement/saga/survey@1",
   is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
-    const { jobs } = runsOf(tx, prefix);
+    const runs = runsOf(tx, prefix);
+    const { jobs } = runs;
+    const id = jobs.scan(STATE_PARTS["needs-attention"], 1)[0]?.rest;
+    const run = id === undefined ? undefined : runs.read(id);
     const name = jobs.firstRefused();
     const reply = name === undefined ? undefined : inspect(jobs, name);
     return {
-      versions: liveVersions(jobs),
+      versions: new Versions(jobs).live,
       refused: reply?.is === "found" ? reply.found : undefined,
+      stuck: id === undefined ? undefined : { id, why: run && shortened(failuresOf(run)) },
     };
   },
 );
 
-interface Survey {
+export interface Survey {
   readonly versions: readonly WorkerVersion[];
   readonly refused?: FoundJob | undefined;
+  /** `why` is absent if the run is unreadable. */
+  readonly stuck?: { readonly id: string; readonly why?: string | undefined } | undefined;
 }
 
 /** Continues a run whose deadline has fired, or that may now hold a lock. */
@@ -182,7 +199,7 @@ export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
   (tx, args) => {
     const { jobs } = runsOf(tx, args.prefix);
     // The end of one step can start or cancel all steps of a stage, which fills a transaction.
-    expireWorker(jobs, args, 1);
+    new Versions(jobs).count(args.worker, () => expireWorker(jobs, args, 1));
     // Older workers may begin runs once the last newer one has left.
     if (!jobs.hasWorker(args.worker)) jobs.wakeIfReady();
   },
@@ -226,6 +243,13 @@ function withAssignments(
   return { ...result, jobs };
 }
 
+/** Throws for another input, so that a staged call is set aside and not dropped. */
+function startAgain(id: string, run: Run, input: unknown): RunReply {
+  if (canonicalJson(run.input) === canonicalJson(input)) return { is: "exists" };
+  const what = `run ${id} exists with another input`;
+  throw fail("INVALID", { object: "saga", what, remedy: "Give each run its own id." });
+}
+
 function refuse(reason: string, why: string): RunReply {
   return { is: "refused", reason, why };
 }
@@ -251,6 +275,7 @@ function signal(runs: Runs, machine: Machine, name: string, value: unknown): Run
     const isUnseen = steps.slice(steps.indexOf(step) + 1).every(isUntouched);
     if (!isUnseen || run.cause !== undefined || unrunnable(runs, run).length === 0)
       return { is: "exists", value: step.result };
+    run.bytes = Math.max(0, run.bytes - jsonBytes(step.result));
     requireFits("saga", machine.setResult(step, value));
     return { is: "ok" };
   }
@@ -279,14 +304,19 @@ function cancelRun(machine: Machine, reason: string): RunReply {
 /** Applies an operator's decision to a run that is stuck. */
 function resolve(runs: Runs, machine: Machine, request: RunRequest): RunReply {
   const { run } = machine;
-  // An operator need not wait for these steps to fail by themselves.
-  for (const { step, job, found } of unrunnable(runs, run)) {
+  if (request.do === "skip" && run.steps.some((s) => s.name === request.step && isSkipped(s)))
+    return { is: "ok", duplicate: true };
+  const refused = unrunnable(runs, run);
+  const stuck = [...stuckSteps(run), ...refused.map(({ step }) => step)];
+  if (stuck.length === 0 || run.steps.some((s) => s.job && !isSkipped(s) && !stuck.includes(s)))
+    return refuse("not-stuck", `does not need attention: it is ${run.state}`);
+  // An operator need not wait for these steps to fail by themselves. Those beside a skipped one
+  // keep waiting, because their failure would turn the run back.
+  for (const { step, job, found } of refused) {
+    if (request.do === "skip" && request.step !== step.name) continue;
     cancel(runs.jobs, job, "");
     machine.jobEnded(step, found?.tries ?? { count: 0 }, { is: "failed" });
   }
-  const stuck = stuckSteps(run);
-  if (stuck.length === 0 || run.steps.some(({ job }) => job !== undefined))
-    return refuse("not-stuck", `does not need attention: it is ${run.state}`);
   if (request.do === "skip") skip(machine, stuck, request);
   else if (request.do === "compensate" && run.cause === undefined)
     machine.turnBack(`compensated by an operator: ${request.reason}`);
@@ -294,35 +324,32 @@ function resolve(runs: Runs, machine: Machine, request: RunRequest): RunReply {
   return { is: "ok" };
 }
 
+function isSkipped(step: Step): boolean {
+  if (step.state === "running") return actionOf(step) === "skip";
+  return step.state === "skipped" || step.state === "compensation-skipped";
+}
+
 function skip(
   machine: Machine,
   stuck: readonly Step[],
-  request: RunRequest & { readonly do: "skip" },
+  { step: name, result }: RunRequest & { readonly do: "skip" },
 ): void {
-  const chosen = stuck.filter(({ name }) => name === (request.step ?? name));
-  const choose = `Set step to one of: ${stuck.map(({ name }) => name).join(", ")}.`;
-  if (chosen.length === 0)
-    throw fail("INVALID", {
-      object: "saga",
-      what: `step ${request.step} has not failed`,
-      remedy: choose,
-    });
-  if (
-    request.result !== undefined &&
-    (chosen.length > 1 || chosen.some(isWait) || machine.run.cause)
-  )
-    throw fail("INVALID", {
-      object: "saga",
-      what: "a result can stand in only for a single failed step that is not a wait",
-      remedy:
-        chosen.length > 1
-          ? choose
-          : "Skip without a result, or retry. For a signal, send it before you retry.",
-    });
-  for (const step of chosen) {
-    requireFits("saga", machine.setResult(step, request.result));
-    machine.skip(step);
-  }
+  const invalid = (what: string, remedy: string): Error =>
+    fail("INVALID", { object: "saga", what, remedy });
+  const step = stuck.find((each) => each.name === name);
+  const { cause, bytes } = machine.run;
+  if (step === undefined)
+    throw invalid(
+      `step ${name} does not need attention, unlike ${stuck.map((each) => each.name).join(" and ")}`,
+      "Look at the run with get, then name the step that you mean.",
+    );
+  if (result !== undefined && (cause || step.kind === "sleep" || step.kind === "lock"))
+    throw invalid(
+      `${actionText(cause ? "compensate" : "run", name)} has no result`,
+      "Skip it without a result.",
+    );
+  requireFits("saga", sizeProblem(`the result of ${name}`, jsonBytes(result), bytes));
+  machine.skip(step, result);
 }
 
 /** Returns the steps in progress if none can run, because it is refused or its job is damaged. */
@@ -333,10 +360,15 @@ function unrunnable(
   const active = steps.flatMap((step) =>
     step.job === undefined ? [] : { step, job: step.job, found: jobs.find(step.job) },
   );
-  const isStuck = active.every(
+  const stuck = active.filter(
     ({ found }) => !found || found.state === "failed" || found.tries.refusedAt !== undefined,
   );
-  return isStuck ? active : [];
+  return active.every((each) => stuck.includes(each) || isSkipped(each.step)) ? stuck : [];
+}
+
+/** `purge` may come late, by a share of `keepMs`. */
+function hasExpired({ endedAt = Infinity, keepMs }: Run, now: number): boolean {
+  return endedAt + keepMs <= now;
 }
 
 function remove(runs: Runs, id: string): RunReply {

@@ -16,6 +16,7 @@ export type {
   RunResolved,
   SagaHandle,
   Signalled,
+  SkipStepOptions,
   StartOptions,
   StartedRun,
 } from "./saga.ts";

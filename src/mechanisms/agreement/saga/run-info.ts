@@ -11,6 +11,7 @@ import type { Mismatch } from "../../kit/typed-values.ts";
 import {
   actionOf,
   actionText,
+  failuresOf,
   type Run,
   type RunState,
   type Step,
@@ -84,7 +85,7 @@ export type StepResults<S extends NamedSchemas, Results extends NamedSchemas> = 
 
 /** How a run ended, or why it cannot go on. */
 export type SagaRunResult<Results = Readonly<Record<string, unknown>>> =
-  /** `results` has the result of each step, by name. */
+  /** `results` has the result of each step, by name. A step that never ran has none. */
   | { readonly ok: true; readonly results: Results }
   /** `step` is absent if the run was cancelled before a worker began it. */
   | (Refused<"compensated" | "needs-attention"> & {
@@ -119,11 +120,11 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
   });
 }
 
-/** Returns undefined while the run goes on by itself. */
+/** Returns undefined while the run goes on by itself. `results` has a field for each step that ran. */
 export function resultOf(run: Run): SagaRunResult | undefined {
   const { state, steps, cause } = run;
   if (state === "done") {
-    const results = steps.filter(({ result }) => result !== undefined);
+    const results = steps.filter((step) => step.state === "done" || step.result !== undefined);
     return { ok: true, results: Object.fromEntries(results.map((s) => [s.name, s.result])) };
   }
   if (state !== "compensated" && state !== "needs-attention") return undefined;
@@ -160,13 +161,7 @@ function whyOf(found: FoundRun): string {
   if (state === "done") return "all steps are done";
   const turnedBack = `${cause?.step === undefined ? "" : `at ${cause.step}: `}${cause?.error}`;
   if (state === "compensated") return `turned back ${turnedBack}`;
-  if (state === "needs-attention") {
-    const action = cause === undefined ? "run" : "compensate";
-    const failures = stuckSteps(run).map(
-      ({ name, error }) => `${actionText(action, name)} failed: ${error}`,
-    );
-    return failures.join("; ");
-  }
+  if (state === "needs-attention") return failuresOf(run);
   const doing = steps.flatMap((step) => {
     if (step.state === "waiting") return describeWait(step, found.lock);
     return step.job === undefined ? [] : describeJob(step, jobOf(step, jobs));

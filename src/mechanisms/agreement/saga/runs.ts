@@ -17,6 +17,7 @@ import {
   type QueueArgs,
 } from "../../assignment/queue/jobs.ts";
 import type { Job, Tries } from "../../assignment/queue/layout.ts";
+import { addNotice } from "../../assignment/queue/notices.ts";
 import { cancel } from "../../assignment/queue/procedures.ts";
 import {
   actionOf,
@@ -57,6 +58,8 @@ export class Runs implements JobOwner {
   readonly #deadlines: SagaDeadlines;
   /** True while a run is being changed. The jobs that it cancels then need no report. */
   #isChanging = false;
+  /** The attempts of the jobs that have ended, by job name. */
+  readonly #attempts = new Map<string, Tries>();
   /** A turn ends one step of a run and claims the next. This saves decoding the run twice. */
   readonly #stored = new Map<string, Run>();
 
@@ -98,7 +101,13 @@ export class Runs implements JobOwner {
   }
 
   ended(name: string, job: Job, tries: Tries, end: End): void {
-    this.#changeStep(name, job, (machine, step) => machine.jobEnded(step, tries, end));
+    this.#attempts.set(name, tries);
+    this.#changeStep(name, job, (machine, step) => {
+      const payload = assignmentOf(String(job.payload), machine.run, step);
+      machine.jobEnded(step, tries, end);
+      if (step.state === "failed" || step.state === "compensation-failed")
+        addNotice(this.jobs, name, { ...job, payload }, { ...tries, error: step.error });
+    });
   }
 
   returned(name: string, job: Job): void {
@@ -120,14 +129,15 @@ export class Runs implements JobOwner {
       machine.countClaim(step, 1);
       // This worker's code may have an effect that the code of the run's first worker had not.
       step.hasCompensation ??= plan.find((each) => each.name === step.name)?.hasCompensation;
-      return assignmentOf(id, run, name);
+      return assignmentOf(id, run, step);
     });
   }
 
   /** Returns the assignment of a job that is claimed already. */
   assignment(name: string, payload: unknown): Assignment | undefined {
     const { id, run } = this.#runOf(payload);
-    return run && assignmentOf(id, run, name);
+    const step = run?.steps.find(({ job }) => job === name);
+    return run && step && assignmentOf(id, run, step);
   }
 
   locksOf(id: string): Locks {
@@ -176,7 +186,11 @@ export class Runs implements JobOwner {
       addJob: () => this.#addJob(id, BEGUN_PRIORITY),
       cancelJob: (name, reason) => {
         if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
-        return !jobs.isCancelled(name);
+        return jobs.isCancelled(name) ? undefined : (this.#attempts.get(name) ?? { count: 0 });
+      },
+      reportTimeout: (run, step) => {
+        const job = { payload: assignmentOf(id, run, step), addedAt: tx.now, retry: [1], keep: [] };
+        addNotice(jobs, `${step.name}/${id}`, job, { count: 1, error: step.error });
       },
       setDeadline: (atMs) =>
         tx.setDeadline(atMs, prefix + runPart(id), this.#deadlines.wake, { prefix, id }),
@@ -187,16 +201,15 @@ export class Runs implements JobOwner {
   }
 }
 
-function assignmentOf(id: string, run: Run, job: string): Assignment | undefined {
+function assignmentOf(id: string, run: Run, found: Step): Assignment {
   const { input, nonce, traceparent, steps } = run;
-  const at = steps.findIndex((each) => each.job === job);
-  const found = steps[at];
-  if (found === undefined) return undefined;
-  const { name, kind, hasCompensation, result } = found;
+  const { name, kind, hasCompensation } = found;
+  const action = actionOf(found);
+  const result = action === "skip" ? found.skip?.result : found.result;
   const earlier = steps
-    .slice(0, stageAt(steps, at)[0])
+    .slice(0, stageAt(steps, steps.indexOf(found))[0])
     .filter((each) => each.result !== undefined)
     .map((each) => ({ name: each.name, kind: each.kind, result: each.result }));
   const step = { name, kind, hasCompensation, result };
-  return { id, input, nonce, traceparent, action: actionOf(found), step, earlier };
+  return { id, input, nonce, traceparent, action, step, earlier };
 }

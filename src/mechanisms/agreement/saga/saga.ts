@@ -26,13 +26,8 @@ import { type Listed, listItems, type ListOptions, requireListOptions } from "..
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
-import { type Accepted, notFound } from "../../kit/results.ts";
-import {
-  joinTransaction,
-  retryAfterStaged,
-  type TxOptions,
-  waitForStaged,
-} from "../../kit/sql-transaction.ts";
+import { type Accepted, notFound, withoutUndefined } from "../../kit/results.ts";
+import { joinTransaction, type TxOptions, withRefusals } from "../../kit/sql-transaction.ts";
 import {
   type InputOf,
   type StandardSchema,
@@ -40,7 +35,7 @@ import {
 } from "../../kit/standard-schema.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Work, WorkOptions } from "../../kit/worker.ts";
-import { readResult, withSchemas } from "../../kit/typed-values.ts";
+import { readResult, tryValidate, withSchemas } from "../../kit/typed-values.ts";
 import {
   defineSaga,
   SAGA,
@@ -98,6 +93,13 @@ export type Signalled = Accepted | Refused<"not-found" | "conflict" | "late" | "
 export type RunCancelled = Accepted | Refused<"not-found" | "done" | "pivot">;
 export type RunResolved = Accepted | Refused<"not-found" | "not-stuck">;
 
+type DeclaredInput<S extends NamedSchemas, N> = N extends keyof S ? InputOf<S[N]> : unknown;
+
+export interface SkipStepOptions<Result = unknown> extends CallOptions {
+  /** What later steps see as the step's result or signal. Default: `undefined`. */
+  readonly result?: Result | undefined;
+}
+
 export type ReasonOptions = CallOptions & {
   /** Says why, for people who inspect the run. Default: "no reason given". */
   readonly reason?: string | undefined;
@@ -153,18 +155,15 @@ export interface SagaHandle<
    */
   retryAll(options?: BulkOptions): Promise<number>;
   /**
-   * Continues without the failed step or compensation. Later steps see `result` as the step's. If
-   * the definition has `results`, it reads the run first, and throws INVALID (definite) for a result
-   * that the step's schema refuses.
+   * Continues without the failed step or compensation named `step`. `duplicate` is true if it was
+   * skipped before. Throws INVALID (definite) if another step needs attention, or for a result that
+   * the step's schema refuses. A worker checks that schema again, for callers without the definition.
+   * If it refuses the result, the step has failed again.
    */
-  skip(
+  skip<N extends string>(
     id: string,
-    options?: CallOptions & {
-      /** The step to skip, if several parallel steps have failed. Default: all of them. */
-      readonly step?: string | undefined;
-      /** What later steps see as the step's result. */
-      readonly result?: unknown;
-    },
+    step: N,
+    options?: SkipStepOptions<DeclaredInput<S, N> & DeclaredInput<Results, N>>,
   ): Promise<RunResolved>;
   /** Compensates a run that needs attention, even after its pivot. The pivot itself stays. */
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
@@ -224,8 +223,6 @@ class Saga implements SagaHandle {
       return { ok: true, duplicate: false, id, result };
     }
     const reply = await this.#send(id, request, { signal, timeoutMs });
-    if (reply.is === "exists" && canonicalJson(reply.value) !== canonicalJson(input))
-      throw on.invalid(`run ${id} exists with another input`, "Give each run its own id.");
     return { ok: true, duplicate: reply.is === "exists", id, result };
   }
 
@@ -250,22 +247,21 @@ class Saga implements SagaHandle {
       (await waitForKey(this.#on, this.#keyOf(id), options, (kv) =>
         kv === undefined ? notFound(`run ${id}`) : resultOf(runRecord.decode(kv)),
       )) ?? { ok: false, reason: "timeout", why: `run ${id} has not ended` };
-    const call = { signal: options?.signal, timeoutMs: options?.timeoutMs };
-    const ended = await retryAfterStaged(
-      this.#on,
-      wait,
-      call,
-      (end) => !end.ok && end.reason === "not-found",
-    );
+    const ended = await wait();
     if (!ended.ok) return ended;
     const { signals = {}, results: declared = {} } = this.#definition;
     const results = { ...ended.results };
-    const taken = Object.entries(signals).filter(([name]) => Object.hasOwn(results, name));
-    for (const [name, schema] of [...taken, ...Object.entries(declared)]) {
+    for (const [name, schema] of Object.entries({ ...signals, ...declared })) {
       const what = { item: `run ${id}`, name: `results.${name}` };
-      results[name] = await readResult(this.#on, what, schema, results[name]);
+      if (Object.hasOwn(results, name))
+        results[name] = await readResult(this.#on, what, schema, results[name]);
+      else if (Object.hasOwn(declared, name)) {
+        // The step never ran, so there is nothing to refuse. The schema may have a default.
+        const parsed = await tryValidate(schema, undefined);
+        if ("value" in parsed) results[name] = parsed.value;
+      }
     }
-    return { ok: true, results };
+    return { ok: true, results: withoutUndefined(results) };
   }
 
   async signal(id: string, name: string, given: unknown, call?: CallOptions): Promise<Signalled> {
@@ -323,15 +319,15 @@ class Saga implements SagaHandle {
     return count;
   }
 
-  async skip(id: string, options: Parameters<SagaHandle["skip"]>[1] = {}): Promise<RunResolved> {
-    requireCallOptions(this.#on.object, options, { step: true, result: true });
-    const { step, result: given, ...call } = options;
-    const result = await this.#storable("result", given, undefined);
-    const { results } = this.#definition;
-    if (results !== undefined)
-      for (const name of await this.#skippable(id, call))
-        if (name === (step ?? name))
-          await this.#storable(`result of ${name}`, result, schemaOf(results, name));
+  async skip(id: string, step: string, options: SkipStepOptions = {}): Promise<RunResolved> {
+    if (stepName.read(step) === undefined)
+      throw this.#on.invalidValue("step", step, "Give the name of the step that has failed.");
+    requireCallOptions(this.#on.object, options, { result: true });
+    const { result: given, ...call } = options;
+    const { signals, results } = this.#definition;
+    // A skipped compensation has no result, so only a worker can tell that one is missing.
+    const schema = given === undefined ? undefined : schemaOf({ ...signals, ...results }, step);
+    const result = await this.#storable(`result of ${step}`, given, schema);
     return toResult(id, await this.#send(id, { do: "skip", step, result }, call));
   }
 
@@ -347,8 +343,7 @@ class Saga implements SagaHandle {
   async *list(options: ListOptions<RunState> = {}): AsyncGenerator<Listed<RunInfo>, void> {
     const on = this.#on;
     requireListOptions(on, options, RUN_STATES);
-    const { state, signal, timeoutMs } = options;
-    await waitForStaged(on, { signal, timeoutMs });
+    const { state } = options;
     const part = state === undefined ? runPart("") : STATE_PARTS[state];
     const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
       const rest = key.slice(on.withNamespace(on.key(part)).length);
@@ -367,7 +362,6 @@ class Saga implements SagaHandle {
 
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<RunInfo, void> {
     requireCallOptions(this.#on.object, options, {});
-    await waitForStaged(this.#on, options);
     let last: string | undefined;
     for await (const kv of watchKey(this.#on, this.#keyOf(id), options, (change) => change.kv)) {
       if (kv === undefined) return;
@@ -381,21 +375,11 @@ class Saga implements SagaHandle {
 
   async explain(options: CallOptions = {}): Promise<SagaExplanation> {
     requireCallOptions(this.#on.object, options, {});
-    return await explainSaga(this.#on, await waitForStaged(this.#on, options));
+    return await withRefusals(this.#on, await explainSaga(this.#on, options), options);
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<SagaExplanation, void> {
     return watchExplanation(this.#on, options, () => this.explain(options));
-  }
-
-  /** Returns the steps whose result `skip` would set: those that have failed or are refused. */
-  async #skippable(id: string, call: CallOptions): Promise<readonly string[]> {
-    const reply = await this.#send(id, { do: "look" }, call);
-    if (reply.is !== "found" || reply.run.cause !== undefined) return [];
-    const refused = (reply.jobs ?? []).filter(({ tries }) => tries.refusedAt !== undefined);
-    return reply.run.steps
-      .filter(({ state, job }) => state === "failed" || refused.some(({ name }) => name === job))
-      .map(({ name }) => name);
   }
 
   #typed(run: RunInfo): Promise<RunInfo> {
@@ -429,7 +413,7 @@ class Saga implements SagaHandle {
     if (!("problem" in parsed)) return copy.value;
     throw on.invalid(
       `the ${what} does not match the schema: ${parsed.problem}`,
-      `Fix the ${what} or the schema.`,
+      "Fix the value or the schema.",
     );
   }
 
@@ -443,7 +427,7 @@ class Saga implements SagaHandle {
 
   #send(id: string, request: RunRequest, options: CallOptions | undefined): Promise<RunReply> {
     const step = { ...request, prefix: this.#on.prefix, id: this.#idOf(id) };
-    return retryAfterStaged(this.#on, () => this.#on.step(sagaRequests, step, options), options);
+    return this.#on.step(sagaRequests, step, options);
   }
 }
 

@@ -14,7 +14,7 @@ import { type Name, nameText } from "../../kit/name.ts";
 import type { InputOf, OutputOf } from "../../kit/standard-schema.ts";
 import type { FencingToken } from "../../kit/token.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
-import type { SagaDefinition, NamedSchemas } from "./definition.ts";
+import { type NamedSchemas, type SagaDefinition, stepSchemaOf } from "./definition.ts";
 import {
   LOCKS_MAX,
   PARALLEL_MAX,
@@ -324,7 +324,8 @@ export class StepList {
       when === undefined || (await when(context))
         ? await prepareWait(context)
         : { isSkipped: true };
-    const planned = { ...step, hasCondition: when && (true as const) };
+    const hasSchema = stepSchemaOf(this.definition, step) && (true as const);
+    const planned = { ...step, hasCondition: when && (true as const), hasSchema };
     return new StepList(this.definition, [...this.list, { planned, prepare, ...code }]);
   }
 }

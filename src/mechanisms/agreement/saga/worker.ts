@@ -13,18 +13,18 @@ import type { JobData, JobTask } from "../../assignment/queue/running-job.ts";
 import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
 import { JobSource } from "../../assignment/queue/worker.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { unstorableResult } from "../../kit/outcome.ts";
+import { JobError, unstorableResult } from "../../kit/outcome.ts";
 import { type StandardSchema, validateWithSchema } from "../../kit/standard-schema.ts";
 import { fencingToken } from "../../kit/token.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
-import { schemaOf } from "./definition.ts";
+import { schemaOf, stepSchemaOf } from "./definition.ts";
 import { actionText, isWait, jsonBytes, type PlannedStep, sizeProblem } from "./layout.ts";
 import { sagaTurns } from "./procedures.ts";
 import type { Assignment } from "./runs.ts";
 import type { StepCode, StepContext, StepList } from "./steps.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
-import { storedResult } from "../../kit/typed-values.ts";
+import { storedResult, tryValidate } from "../../kit/typed-values.ts";
 
 /** One call of a user's function. */
 interface Call {
@@ -65,7 +65,7 @@ class SagaSource extends JobSource<Call> {
   }
 
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
-    return this.#on.step(
+    return this.#on.unordered.step(
       sagaTurns,
       { ...step, prefix: this.#on.prefix, plan: this.#plan },
       options,
@@ -98,7 +98,8 @@ class SagaSource extends JobSource<Call> {
     const assignment = job.payload as Assignment | undefined;
     if (assignment === undefined) return { problem: "its run is missing or unreadable" };
     const { id, nonce, action, step } = assignment;
-    const code = this.#codeOf(assignment);
+    // A stored failure has no claim. It goes to the listener, which needs no code of its step.
+    const code = job.claim === 0 ? () => {} : this.#codeOf(assignment);
     if (typeof code === "string") return { problem: code };
     const data = await this.#validate(assignment);
     if ("problem" in data) return data;
@@ -119,8 +120,11 @@ class SagaSource extends JobSource<Call> {
   }
 
   /** Returns the function for an action, or why this worker has none. */
-  #codeOf({ action, step: { name, kind, hasCompensation } }: Assignment): Call["code"] | string {
+  #codeOf({ action, step }: Assignment): Call["code"] | string {
+    const { name, kind, hasCompensation } = step;
     const code = this.#code.get(name);
+    if (action === "skip")
+      return () => checkSkip(stepSchemaOf(this.#definition, step), step.result);
     if (action === "compensate") {
       if (code?.compensate !== undefined) return code.compensate;
       return hasCompensation ? `the worker has no compensation for the step ${name}` : () => {};
@@ -151,6 +155,13 @@ class SagaSource extends JobSource<Call> {
     }
     return { input: input.value, results };
   }
+}
+
+async function checkSkip(schema: StandardSchema | undefined, result: unknown): Promise<void> {
+  const parsed = await tryValidate(schema, result);
+  if ("value" in parsed) return;
+  const what = `the result that skip has given does not match the schema: ${parsed.problem}`;
+  throw new JobError(what, { retry: false });
 }
 
 async function storable(

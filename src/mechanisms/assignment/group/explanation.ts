@@ -11,7 +11,7 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { assignPartitions, partitionsOf } from "./assignor.ts";
 import type { Hold, Member } from "./members.ts";
 import type { Survey } from "./procedures.ts";
-import { RECOVERED_MS } from "./step.ts";
+import { isFailing } from "./step.ts";
 
 export interface GroupMember {
   /** For a member with a deadline, this is the id of its lease. */
@@ -59,7 +59,6 @@ export interface GroupExplanation extends Explanation<"group", GroupMember> {
 
 /** A partition may be without an owner for this long after a join, a claim or a revocation. */
 const SETTLE_MS = 5_000;
-const RESTARTS_FAILING = 3;
 const NAMED_MAX = 3;
 const RANGES_MAX = 6;
 
@@ -101,15 +100,12 @@ function assignmentOf({ members, isPartial, now }: Survey, partitions: number): 
     for (const hold of member.holds) {
       const { unit, token } = hold;
       const stays = hold.revokedAt === undefined && (isPartial || target?.get(unit) === member.id);
-      const state = stays ? stateOfKept(hold, now) : stateOfMoving(member, hold, now);
+      const kept = isFailing(hold, now) ? "failing" : "owned";
+      const state = stays ? kept : stateOfMoving(member, hold, now);
       const next = stays ? undefined : target?.get(unit);
       byUnit.set(unit, { partition: Number(unit), state, owner: member.id, token, next });
     }
   return [...byUnit.values()].toSorted((a, b) => a.partition - b.partition);
-}
-
-function stateOfKept({ restarts = 0, since }: Hold, now: number): "owned" | "failing" {
-  return restarts >= RESTARTS_FAILING && now - since < RECOVERED_MS ? "failing" : "owned";
 }
 
 function stateOfMoving({ drainMs }: Member, hold: Hold, now: number): "moving" | "stuck" {
@@ -118,7 +114,6 @@ function stateOfMoving({ drainMs }: Member, hold: Hold, now: number): "moving" |
 
 function memberOf(member: Member, partitions: number, now: number): GroupMember {
   const { id, who, since, weight, zone, holds, expiresAt, isLeaving } = member;
-  const isFailing = holds.some((hold) => stateOfKept(hold, now) === "failing");
   const staying = member.partitions === partitions ? "active" : "other-count";
   return {
     id,
@@ -130,7 +125,7 @@ function memberOf(member: Member, partitions: number, now: number): GroupMember 
     owns: holds.length,
     ranges: rangesOf(holds),
     expiresAt: optionalDate(expiresAt),
-    error: isFailing ? member.error : undefined,
+    error: holds.some((hold) => isFailing(hold, now)) ? member.error : undefined,
   };
 }
 

@@ -74,7 +74,7 @@ export function group(
     work: (callback, given = {}) => {
       requireCallback(object.object, callback);
       if (topic === undefined) requirePartitions();
-      const partitioning = { group: name, topic, count: counting(true) };
+      const partitioning = { group: name, topic, count: counting(true), followsTopic: true };
       return workPartitions(on, partitioning, (owned) => callback(owned), given);
     },
     ...groupLeases(object, counting(false)),

@@ -16,6 +16,7 @@ import { onAbort } from "../../../base/ports/on-abort.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
+import { keepWatching } from "../../kit/run-loop.ts";
 import { Call, type CallContext } from "./call.ts";
 import { type Hold, type Profile, rosterOf } from "./members.ts";
 import { Pacer } from "./pacer.ts";
@@ -56,7 +57,7 @@ export class Membership<J, R extends Stepped> {
   readonly #resting = new Set<Call<J>>();
   readonly #restarts: Backoff;
   readonly #pacer: Pacer;
-  #forgetSession = (): void => {};
+  readonly #ended = new AbortController();
   #cancelRestart: Cancel | undefined;
   #restartedAt = -Infinity;
   #intent: MemberStep["intent"] = "join";
@@ -74,8 +75,16 @@ export class Membership<J, R extends Stepped> {
     this.firstJoin = profile.firstJoin;
     this.#restarts = new Backoff({ clock, entropy }, RESTART_PAUSES);
     const { signal } = session;
-    if (signal.aborted) this.isLost = true;
-    else this.#forgetSession = onAbort(signal, () => this.#lose(signal.reason as QuorateError));
+    this.isLost = signal.aborted;
+    if (this.isLost) return;
+    const forget = onAbort(signal, () => this.#lose(signal.reason as QuorateError));
+    onAbort(this.#ended.signal, forget);
+    const { untilOutdated } = context.source;
+    const watch = async (until: AbortSignal): Promise<void> => {
+      await untilOutdated?.(until);
+      if (!until.aborted) this.#rejoin(`the number of ${context.source.unitName}s has changed`);
+    };
+    if (untilOutdated !== undefined) void keepWatching(context.on.layer, watch, this.#ended.signal);
   }
 
   /** True if no callback of this membership runs. */
@@ -173,7 +182,9 @@ export class Membership<J, R extends Stepped> {
   #start(hold: Hold, stepped: R, lost: readonly Call<J>[]): Call<J> {
     const { source, running, wake } = this.#context;
     const call = new Call(this.#context, this.#session, hold);
-    const earlier = lost.filter(({ ownership }) => ownership.unit === hold.unit);
+    const others = lost.length === 0 ? undefined : source.overlapping?.(hold.unit, stepped);
+    const units = new Set(others).add(hold.unit);
+    const earlier = lost.filter(({ ownership }) => units.has(ownership.unit));
     this.#calls.set(hold.unit, call);
     running.add(call);
     const run = async (): Promise<void> => {
@@ -236,6 +247,6 @@ export class Membership<J, R extends Stepped> {
 
   #end(): void {
     this.#cancelRestart?.();
-    this.#forgetSession();
+    this.#ended.abort();
   }
 }

@@ -12,6 +12,7 @@ import { assignPartitions } from "./assignor.ts";
 import { type GroupMemberOptions, startMember } from "./member.ts";
 import { MEMBERS } from "./members.ts";
 import { step } from "./procedures.ts";
+import { untilOtherNumber } from "./topic-partitions.ts";
 import type { Ownership, UnitSource } from "./unit-source.ts";
 
 export const GROUP: Kind = {
@@ -45,6 +46,8 @@ export interface Partitioning {
   readonly topic?: string | undefined;
   /** Runs before each join. */
   readonly count: (options: CallOptions) => Promise<number>;
+  /** True if `count` returns the topic's number. The member then joins again when that changes. */
+  readonly followsTopic?: boolean | undefined;
   readonly explainDelay?: UnitSource<OwnedPartition>["explainDelay"];
 }
 
@@ -83,7 +86,7 @@ export function groupHolding(
 /** Starts a member that calls `callback` for each partition that it owns. See `Ownership.overdue`. */
 export function workPartitions(
   on: OnCommitment,
-  { group, topic, count, explainDelay }: Partitioning,
+  { group, topic, count, followsTopic, explainDelay }: Partitioning,
   callback: (owned: OwnedPartition, overdue: Ownership["overdue"]) => unknown,
   options: GroupMemberOptions<OwnedPartition>,
 ): Work {
@@ -97,6 +100,10 @@ export function workPartitions(
     unitName: "partition",
     follows: MEMBERS,
     prepare: async (call) => ({ partitions: (partitions = await count(call)) }),
+    untilOutdated:
+      followsTopic === true && topic !== undefined
+        ? (signal) => untilOtherNumber(on, topic, partitions, signal)
+        : undefined,
     step: (args, call) => object.run(step, args, call),
     plannerOf: () => assignPartitions,
     explainDelay,

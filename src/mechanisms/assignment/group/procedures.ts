@@ -19,7 +19,7 @@ import { type MemberStep, memberStepFields, stepMember, type Stepped } from "./s
 export const step: Procedure<MemberStep, Stepped> = lockProcedure(
   "assignment/group/step@1",
   is.shape(memberStepFields),
-  (tx, args) => stepMember(tx, args, assignPartitions),
+  (tx, args) => stepMember(tx, args, { plan: assignPartitions }),
   byPrefix,
 );
 
@@ -60,7 +60,7 @@ export const leaseStep: Procedure<LeaseStep, { readonly lease?: LeaseStepped }> 
       tx.cancelDeadline(stored.expiresAt, key);
     }
     const expiresAt = Math.ceil(tx.now + args.ttlMs);
-    const stepped = stepMember(tx, args, assignPartitions, expiresAt);
+    const stepped = stepMember(tx, args, { plan: assignPartitions, expiresAt });
     if (stepped.isMember)
       tx.setDeadline(expiresAt, key, expire, { prefix: args.prefix, id: args.id });
     const partitions = (stored ?? args.profile)?.partitions ?? 0;

@@ -29,6 +29,7 @@ import {
 
 /** A callback that has run this long has recovered, and its restarts are no longer counted. */
 export const RECOVERED_MS = 30_000;
+const RESTARTS_FAILING = 3;
 
 /**
  * Computes the target from the members, which are listed oldest first. It must be pure. To make a
@@ -76,11 +77,17 @@ export function firstJoinOf({ firstJoin, tokenBase, revision }: Stepped): number
   return firstJoin ?? (revision === undefined ? undefined : tokenBase + revision);
 }
 
-/**
- * Takes one step. `expiresAt` replaces the deadline of a member without a session. Cost: one read of
- * all members, and at most one write.
- */
-export function stepMember(tx: Tx, step: MemberStep, plan: Planner, expiresAt?: number): Stepped {
+interface StepRules {
+  readonly plan: Planner;
+  /** Replaces the deadline of a member without a session. */
+  readonly expiresAt?: number;
+  /** False for a callback that has not begun its real work, however long it has run. */
+  readonly hasWorked?: (hold: Hold) => boolean;
+}
+
+/** Takes one step. Cost: one read of all members, and at most one write. */
+export function stepMember(tx: Tx, step: MemberStep, rules: StepRules): Stepped {
+  const { expiresAt } = rules;
   const key = memberKey(step.prefix, step.id);
   const { tokenBase, now } = tx;
   if (step.intent === "leave") {
@@ -93,7 +100,7 @@ export function stepMember(tx: Tx, step: MemberStep, plan: Planner, expiresAt?: 
   if (before === undefined) return { isMember: false, holds: [], tokenBase };
   const { firstJoin } = before;
   const starting = step.intent === "drain" ? { ...before, isLeaving: true } : before;
-  const holds = nextHolds(roster, starting, new Map(step.ended), plan, now);
+  const holds = nextHolds(roster, starting, new Map(step.ended), rules, now);
   const isSame = starting.isLeaving === before.isLeaving && isSameHolds(holds, before.holds);
   // A new token needs the commit's revision, even if an earlier step of this commit has claimed it.
   const hasNewToken = holds.some(({ token }) => token === NEW_TOKEN);
@@ -121,7 +128,7 @@ function newMember(tx: Tx, step: MemberStep, roster: Roster): Member | undefined
 
 /** Reports whether a step of `member` would write, even if none of its callbacks has ended. */
 export function isBehind(roster: Roster, member: Member, plan: Planner): boolean {
-  return !isSameHolds(nextHolds(roster, member, new Map(), plan, 0), member.holds);
+  return !isSameHolds(nextHolds(roster, member, new Map(), { plan }, 0), member.holds);
 }
 
 /** Returns what `member` holds after a step. A hold that has not changed is the same object. */
@@ -129,7 +136,7 @@ function nextHolds(
   { members, isPartial }: Roster,
   member: Member,
   ended: ReadonlyMap<string, number>,
-  plan: Planner,
+  { plan, hasWorked = () => true }: StepRules,
   now: number,
 ): Hold[] {
   const hasEnded = ({ unit, token }: Hold): boolean => ended.get(unit) === token;
@@ -146,7 +153,7 @@ function nextHolds(
     member.isLeaving !== true && (isPartial || target.get(unit) === member.id);
 
   const holds = remaining.flatMap((hold): Hold[] => {
-    if (hasEnded(hold)) return isMine(hold.unit) ? [restarted(hold, now)] : [];
+    if (hasEnded(hold)) return isMine(hold.unit) ? [restarted(hold, now, hasWorked(hold))] : [];
     return [isMine(hold.unit) || hold.revokedAt !== undefined ? hold : { ...hold, revokedAt: now }];
   });
   if (isPartial) return holds;
@@ -156,9 +163,14 @@ function nextHolds(
   return holds;
 }
 
-function restarted({ unit, since, restarts = 0 }: Hold, now: number): Hold {
-  const earlier = now - since < RECOVERED_MS ? restarts : 0;
+function restarted({ unit, since, restarts = 0 }: Hold, now: number, hasWorked: boolean): Hold {
+  const earlier = hasWorked && now - since >= RECOVERED_MS ? 0 : restarts;
   return { unit, token: NEW_TOKEN, since: now, restarts: earlier + 1 };
+}
+
+/** True while the callback of a unit keeps ending early. */
+export function isFailing({ restarts = 0, since }: Hold, now: number): boolean {
+  return restarts >= RESTARTS_FAILING && now - since < RECOVERED_MS;
 }
 
 function isSameHolds(a: readonly Hold[], b: readonly Hold[]): boolean {

@@ -2,6 +2,7 @@
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { must } from "../../../base/assert.ts";
+import { follow } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf } from "../../kit/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../../ordering/topic/definition.ts";
@@ -32,4 +33,16 @@ export async function topicPartitions(
   const { partitions } = settingsRecord.decode(must(kv, "the topic's settings"));
   requirePartitions(topic.object, definition.partitions, partitions);
   return partitions;
+}
+
+/** Resolves when the topic has been deleted and created with another number, or `signal` aborts. */
+export async function untilOtherNumber(
+  on: OnCommitment,
+  name: string,
+  partitions: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const topic = objectOf(on, TOPIC, name);
+  for await (const { kv } of follow(topic, settingsKey(topic.prefix), { signal }))
+    if (kv !== undefined && settingsRecord.decode(kv).partitions !== partitions) return;
 }

@@ -29,6 +29,8 @@ export interface UnitSource<J, R extends Stepped = Stepped> {
   readonly unitName: string;
   /** Runs before each join, and adds to the member's record. If it throws, the loop retries it. */
   prepare?(options: CallOptions): Promise<Pick<Profile, "partitions" | "meta">>;
+  /** Runs after each join, and resolves when the result of `prepare` is out of date. */
+  readonly untilOutdated?: ((signal: AbortSignal) => Promise<void>) | undefined;
   /** Runs a procedure that calls `stepMember`. `lease` must stay a top-level argument. */
   step(step: MemberStep, options: CallOptions): Promise<R>;
   /** The member follows the object's keys that start with this. It must cover `MEMBERS`. */
@@ -41,6 +43,8 @@ export interface UnitSource<J, R extends Stepped = Stepped> {
   plannerOf(keys: ReadonlyMap<string, KeyValue>): Planner;
   /** Builds the callback's argument. `stepped` is the result of a step that listed the unit. */
   argumentOf(ownership: Ownership, stepped: R): J;
+  /** Returns the other units of running callbacks that share work with `unit`. */
+  overlapping?(unit: string, stepped: R): readonly string[];
   /** Says why a unit's callback has not ended, unless the user's code is running. For a warning. */
   readonly explainDelay?: ((unit: string) => string | undefined) | undefined;
 }

@@ -12,7 +12,10 @@ export type ChildJobs<Given, Parent> = [Given] extends [never]
     ? { readonly [At in keyof Given]: Child<Given[At], Parent> }
     : readonly LiteralChild[];
 
-/** The context of a call such as `map` while `Given` is unknown. It keeps `"a"` from becoming `string`. */
+/**
+ * The expected type while the compiler infers `Given`, for example inside `map`. It keeps `"a"` from
+ * becoming `string`.
+ */
 type LiteralChild = Omit<ChildJob, "payload" | "children"> & {
   readonly payload?: Literal;
   readonly children?: readonly LiteralChild[] | undefined;

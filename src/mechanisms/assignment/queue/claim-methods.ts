@@ -28,6 +28,7 @@ export const claims: z.ZodType<readonly (Omit<JobClaim<unknown>, "token"> & { to
       is.object({
         claimId: z.string().describe("names this claim in extend, complete, fail and release"),
         id: z.string().describe("the same for all attempts"),
+        effectKey: z.string().describe("an idempotency key that no other job has"),
         payload: is.userValue.optional(),
         attempt: is.positive,
         lostClaims: is.count.describe("earlier claims that expired; from 2 on, run it alone"),
@@ -35,9 +36,7 @@ export const claims: z.ZodType<readonly (Omit<JobClaim<unknown>, "token"> & { to
         expiresAt: is.instant,
         traceparent: z.string().optional().describe("the W3C trace context of the producer"),
         plannedAt: is.instant.optional().describe("the planned time, if a schedule has added it"),
-        attemptTimeoutMs: is.durationMs
-          .optional()
-          .describe("after this time, extend fails the attempt"),
+        attemptTimeoutMs: is.durationMs.optional().describe("the attempt fails after this time"),
       }),
     )
     .describe("empty if waitMs has passed") as z.ZodType as never;

@@ -6,6 +6,7 @@
  * - I1 Each claim has its own deadline. Extending or ending one changes no other.
  * - I2 A step names a claim by its job and token. It reaches only keys of that job and its queue.
  * - I3 A caller that waits is an idle worker, so it is woken in turn with the others.
+ * - I4 No claim lasts beyond its job's `timeoutMs`, and no later success counts.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -13,7 +14,18 @@ import { type Failure, failureFields, outageGraceMs } from "../../kit/attempt-hi
 import { keyPart } from "../../kit/name.ts";
 import * as is from "../../kit/schema.ts";
 import type { Jobs } from "./jobs.ts";
-import { CALLER_SIGN, holderOf, keys, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
+import {
+  CALLER_SIGN,
+  holderOf,
+  type Job,
+  jobOfHolder,
+  keys,
+  rateSchema,
+  type Tries,
+  triesOf,
+  workerId,
+  workerOf,
+} from "./layout.ts";
 import { type ClaimedJob, claimJobs } from "./claiming.ts";
 import { applyLateReport, applyReport } from "./reports.ts";
 import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
@@ -75,8 +87,8 @@ export interface Taken {
   readonly is: "taken-jobs";
   readonly tokenBase: number;
   readonly jobs: readonly ClaimedJob[];
-  /** When the claims expire, in ms. */
-  readonly until: number;
+  /** When the jobs were claimed, in ms. See `claimEnd`. */
+  readonly at: number;
   /** Set if the caller is idle: when it must ask again even if nothing wakes it, in ms. */
   readonly pauseMs?: number | undefined;
 }
@@ -91,6 +103,17 @@ export interface ClaimEnded {
 export type Renewed = { readonly is: "renewed"; readonly until: number } | ClaimEnded;
 export type Reported = { readonly is: "ok"; readonly duplicate: boolean } | ClaimEnded;
 
+const TIMEOUT_ERROR = "TIMEOUT: ";
+
+/** Returns `until`, or the end of the attempt's time limit if that is earlier. */
+export function claimEnd(
+  { timeoutMs = Infinity }: Pick<Job, "timeoutMs">,
+  startedAt: number,
+  until: number,
+): number {
+  return Math.ceil(Math.min(until, startedAt + timeoutMs));
+}
+
 export function claim(jobs: Jobs, step: ClaimStep): Taken {
   const [{ tx }, { by, claimMs, waits }] = [jobs, step];
   const waiter = CALLER_SIGN + step.waiter;
@@ -98,13 +121,20 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   tx.useReserve("locks");
   jobs.isInTurn = true;
   jobs.idle.arrive(waiter);
-  const result = claimJobs(jobs, { ...step, worker: undefined }, 0);
-  const until = Math.ceil(tx.now + claimMs);
-  const held = { by, turn: 0, claims: 1, until, graceMs: outageGraceMs(claimMs) };
-  for (const { name } of result.taken) storeWorker(jobs, holderOf(name), held, undefined);
+  const result = claimJobs(jobs, { ...step, worker: undefined });
+  const held = { by, turn: 0, claims: 1, graceMs: outageGraceMs(claimMs) };
+  for (const job of result.taken) {
+    const until = claimEnd(job, tx.now, tx.now + claimMs);
+    storeWorker(jobs, holderOf(job.name), { ...held, until }, undefined);
+  }
   // The process counts as a worker between its calls too.
   keepRegistered(jobs, CALLER_SIGN + utf8(keyPart(by)), by);
-  const taken = { is: "taken-jobs", tokenBase: tx.tokenBase, jobs: result.taken, until } as const;
+  const taken = {
+    is: "taken-jobs",
+    tokenBase: tx.tokenBase,
+    jobs: result.taken,
+    at: tx.now,
+  } as const;
   if (waits && result.taken.length === 0 && !result.isCutShort) {
     keepRegistered(jobs, waiter, by);
     return { ...taken, pauseMs: goIdle(jobs, waiter, step, result).pauseMs ?? IDLE_TURN_MS };
@@ -131,23 +161,51 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   const [entry, record] = [entryOf(jobs, step), workerOf(jobs.get(keys.worker(holderOf(name))))];
   const job = jobs.job(name);
   if (job === undefined) return { is: "claim-ended", reason: "not-found" };
-  if (entry === undefined || record === undefined) return { is: "claim-ended", reason: "lost" };
+  if (entry === undefined || record === undefined) return endOf(jobs, step);
   if (jobs.isCancelled(name)) return cancellationOf(jobs, name);
-  const [{ startedAt = now }, { timeoutMs = Infinity }] = [triesOf(entry.value), job];
-  if (now - startedAt >= timeoutMs) {
-    const why = `took longer than ${timeoutMs} ms`;
-    report(jobs, { ...step, is: "failed", error: `TIMEOUT: ${why}` });
-    return { is: "claim-ended", reason: "timeout", why };
-  }
+  const { startedAt = now } = triesOf(entry.value);
+  if (now - startedAt >= (job.timeoutMs ?? Infinity)) return timeOut(jobs, step, job);
   // A delayed request must not end the claim before a deadline that its holder has been given.
-  const until = Math.max(record.until, Math.ceil(now + claimMs));
+  const until = claimEnd(job, startedAt, Math.max(record.until, now + claimMs));
   const renewed = { ...record, until, graceMs: outageGraceMs(claimMs) };
   storeWorker(jobs, holderOf(name), renewed, record.dueAt);
   return { is: "renewed", until };
 }
 
+/** Fails the attempt of a claim by id whose deadline is that of its job's time limit. */
+export function timeOutHolder(jobs: Jobs, worker: string): void {
+  const name = jobOfHolder(worker);
+  if (name === undefined) return;
+  const [entry, job] = [jobs.get(keys.claim(worker, name)), jobs.job(name)];
+  const { until = 0 } = workerOf(jobs.get(keys.worker(worker))) ?? {};
+  if (entry === undefined || job?.timeoutMs === undefined) return;
+  const { startedAt = Infinity } = triesOf(entry.value);
+  if (Math.min(until, jobs.tx.now) >= startedAt + job.timeoutMs)
+    timeOut(jobs, { job: name, token: jobs.tx.tokenBase + entry.modRevision }, job);
+}
+
+function timeOut(jobs: Jobs, { job, token }: ClaimRef, { timeoutMs }: Job): ClaimEnded {
+  const why = `took longer than ${timeoutMs} ms`;
+  report(jobs, { job, token, is: "failed", error: TIMEOUT_ERROR + why });
+  return { is: "claim-ended", reason: "timeout", why };
+}
+
+/** Returns when the attempt of a claim began, if its outcome can still count. */
+function startOf(jobs: Jobs, ref: ClaimRef): number | undefined {
+  const entry = entryOf(jobs, ref);
+  if (entry !== undefined) return triesOf(entry.value).startedAt;
+  const { lostClaim, history } = jobs.find(ref.job)?.tries ?? {};
+  return lostClaim === ref.token - jobs.tx.tokenBase ? history?.at(-1)?.startedAt : undefined;
+}
+
 export function report(jobs: Jobs, step: ReportStep): Reported {
   const { job: name, token } = step;
+  const job = step.is === "done" && !jobs.isCancelled(name) ? jobs.job(name) : undefined;
+  if (
+    job?.timeoutMs !== undefined &&
+    jobs.tx.now - (startOf(jobs, step) ?? Infinity) >= job.timeoutMs
+  )
+    return timeOut(jobs, step, job);
   if (step.is === "release") jobs.tx.useReserve("locks");
   const [entry, receipt] = [entryOf(jobs, step), `${step.is} ${token}`];
   const given = { ...step, claim: token - jobs.tx.tokenBase };
@@ -159,7 +217,7 @@ export function report(jobs: Jobs, step: ReportStep): Reported {
     if (!applyReport(jobs, given, entry, record?.by ?? "", receipt))
       return { is: "claim-ended", reason: "not-found" };
     removeWorker(jobs, holderOf(name), record);
-  } else if (!applyLateReport(jobs, given, receipt)) return refusalOf(jobs, name, receipt);
+  } else if (!applyLateReport(jobs, given, receipt)) return refusalOf(jobs, step, receipt);
   jobs.wakeIfReady();
   return cancellation ?? { is: "ok", duplicate: false };
 }
@@ -176,11 +234,23 @@ function cancellationOf(jobs: Jobs, name: string): ClaimEnded {
 }
 
 /** Explains why a report has changed nothing. */
-function refusalOf(jobs: Jobs, name: string, receipt: string): Reported {
-  const found = jobs.find(name);
-  if (found === undefined) return { is: "claim-ended", reason: "not-found" };
+function refusalOf(jobs: Jobs, ref: ClaimRef, receipt: string): Reported {
+  return storedTries(jobs, ref.job)?.receipt === receipt
+    ? { is: "ok", duplicate: true }
+    : endOf(jobs, ref);
+}
+
+/** Explains why a claim no longer holds its job. */
+function endOf(jobs: Jobs, { job, token }: ClaimRef): ClaimEnded {
+  const tries = storedTries(jobs, job);
+  if (tries === undefined) return { is: "claim-ended", reason: "not-found" };
+  const { receipt, error = "" } = tries;
+  if (receipt !== `failed ${token}` || !error.startsWith(`${TIMEOUT_ERROR}took longer`))
+    return { is: "claim-ended", reason: "lost" };
+  return { is: "claim-ended", reason: "timeout", why: error.slice(TIMEOUT_ERROR.length) };
+}
+
+function storedTries(jobs: Jobs, name: string): Tries | undefined {
   const running = jobs.get(keys.claim(holderOf(name), name));
-  const tries = running === undefined ? found.tries : triesOf(running.value);
-  if (tries.receipt === receipt) return { is: "ok", duplicate: true };
-  return { is: "claim-ended", reason: "lost" };
+  return running === undefined ? jobs.find(name)?.tries : triesOf(running.value);
 }

@@ -19,18 +19,18 @@ export interface ClaimOptions extends QueueExtendOptions, WaitOptions {
 /** A job that is held until `expiresAt`. */
 export interface JobClaim<T> extends Pick<
   RunningJob<T>,
-  "id" | "payload" | "attempt" | "token" | "plannedAt"
+  "id" | "effectKey" | "payload" | "attempt" | "token" | "plannedAt"
 > {
   /** Names this claim in `extend`, `complete`, `fail` and `release`, in any process. It is opaque. */
   readonly claimId: string;
   /** When another worker may get the job, by the backend's clock. */
   readonly expiresAt: Date;
   /**
-   * How many earlier claims have expired. From 2 on, the job may be what kills its workers. It is
-   * then the only job of its call, and should run alone.
+   * How many earlier claims have expired. From 2 on, the job may be what kills its workers. Until
+   * it reports a failed attempt, it is the only job of its call, and should run alone.
    */
   readonly lostClaims: number;
-  /** The time limit of the attempt, if the job has one. After it, `extend` fails the attempt. */
+  /** The time limit of the attempt, if the job has one. The claim ends then at the latest. */
   readonly attemptTimeoutMs?: number | undefined;
   /** The W3C trace context of the producer, if it has one. */
   readonly traceparent?: string | undefined;
@@ -56,7 +56,8 @@ export interface FailOptions extends CallOptions, When {
 }
 
 /**
- * - "lost": the job was claimed again, or this claim has already reported another outcome.
+ * - "lost": the job was claimed again or has failed for good, the attempt has exceeded its time limit,
+ *   or this claim has already reported another outcome.
  * - "cancelled": the job was cancelled while it ran, and has now ended as cancelled.
  * - "not-found": the job has ended and was deleted. A repeated `complete` gets this too, unless the
  *   job has `keepResultMs`.
@@ -88,14 +89,17 @@ export interface ClaimMethods<T, Result = unknown> {
    * Cost: one round trip and flush. Waiting adds two round trips, one flush and one watch.
    */
   claim(options?: ClaimOptions): Promise<Claimed<T>>;
-  /** Moves the deadline of a claim to `claimMs` from now. It never shortens the claim. */
+  /**
+   * Moves the deadline of a claim to `claimMs` from now. It never shortens the claim, and the
+   * claim never outlasts the job's time limit.
+   */
   extend(claimId: string, options?: QueueExtendOptions): Promise<QueueExtended>;
   /**
-   * Ends the job successfully. This counts after the deadline too, unless the job was claimed again
-   * or cancelled. The same holds for `fail` and `release`.
+   * Ends the job successfully. This counts after the deadline too, unless the job was claimed again,
+   * was cancelled or has failed for good. The same holds for `fail` and `release`.
    *
-   * If the schema refuses the result, or a result to be kept is not JSON data, the job fails without
-   * a retry, and the call throws INVALID (indefinite).
+   * If the schema refuses the result, or a result to be kept is too large or not JSON data, the job
+   * fails without a retry, and the call throws INVALID (indefinite).
    */
   complete(
     this: undefined extends Result ? unknown : "complete needs a result",

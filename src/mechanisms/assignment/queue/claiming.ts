@@ -1,7 +1,6 @@
 /** Chooses the jobs that a worker gets, within the limits of the queue and of their keys. */
-import { LOST_BEFORE_ALONE } from "../../kit/attempt-history.ts";
 import {
-  CALLER_SIGN,
+  aloneMsOf,
   claimText,
   holderOf,
   type Job,
@@ -9,12 +8,13 @@ import {
   priorityText,
   ranges,
   readJob,
+  type Tries,
   triesOf,
-  workerOf,
-  WORKERS_MAX,
+  triesText,
 } from "./layout.ts";
-import type { Jobs } from "./jobs.ts";
-import { chargeKeyRate, chargeRate } from "./key-slots.ts";
+import { cancelledAncestorTest, PARENT_CANCELLED } from "./flows.ts";
+import type { FoundJob, Jobs } from "./jobs.ts";
+import { chargeKeyRate, chargeRate, noteStart } from "./key-slots.ts";
 import { nextTenant, requeueTenant } from "./tenants.ts";
 import type { Turn } from "./turn.ts";
 
@@ -29,9 +29,13 @@ export interface ClaimedJob extends Pick<
   readonly attempt: number;
   /** The number of earlier claims that were lost. */
   readonly lost?: number | undefined;
+  readonly aloneMs?: number | undefined;
+  /** Set if the job's key has a rate, or several slots whose jobs must start in order. */
+  readonly claimIsStart?: true | undefined;
   readonly attempts: number;
   /** Set if the job's result is stored. */
   readonly hasResult?: true | undefined;
+  readonly salt?: string | undefined;
 }
 
 /** A turn stops claiming jobs once their payloads total this many bytes. */
@@ -44,7 +48,8 @@ export function claimedJob(
   job: Job,
   claim: number,
   attempt: number,
-  lost?: number,
+  tries: Tries,
+  salt: string | undefined,
 ): ClaimedJob {
   const { payload, id, addedAt, plannedAt, timeoutMs, traceparent } = job;
   const attempts = job.retry[0] ?? 1;
@@ -53,9 +58,12 @@ export function claimedJob(
     name,
     claim,
     attempt,
-    lost,
+    lost: tries.lost,
+    aloneMs: aloneMsOf(tries),
+    claimIsStart: job.rate !== undefined || (job.slots ?? 1) > 1 || undefined,
     attempts,
     hasResult,
+    salt,
     payload,
     id,
     addedAt,
@@ -72,57 +80,68 @@ export interface ClaimResult {
   readonly isCutShort: boolean;
   /** True if the queue's concurrency limit lets no other worker claim a job. */
   readonly isAtLimit?: boolean | undefined;
+  /** The job that is delayed until the worker can run it alone. */
+  readonly awaits?: string | undefined;
 }
 
 /** Without `worker`, each job is claimed by a holder of its own. */
-type Wanted = Pick<Turn, "want" | "concurrency" | "rate" | "priority"> & {
+type Wanted = Pick<Turn, "want" | "claimMs" | "busyMs" | "concurrency" | "rate" | "priority"> & {
   readonly worker: string | undefined;
+  readonly waiter?: string | undefined;
 };
 
-/** Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. */
+/**
+ * Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. The ready
+ * job `first` goes before all others.
+ */
 export function claimJobs(
   jobs: Jobs,
-  { worker, want, concurrency, rate, priority }: Wanted,
-  claims: number,
+  { worker, waiter, want, claimMs, busyMs = Infinity, concurrency, rate, priority }: Wanted,
+  first?: FoundJob,
 ): ClaimResult {
-  const { tx } = jobs;
+  const [{ tx }, onlyPriority] = [jobs, priority === undefined ? "" : priorityText(priority)];
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
-  let allowed = Infinity;
-  if (concurrency !== undefined) {
-    // Callers hold no claims, and can be many. Each claim that is held by id has its own record.
-    const loops = jobs
-      .scan(ranges.workers, WORKERS_MAX, CALLER_SIGN)
-      .filter(({ rest }) => rest !== worker);
-    const holders = Math.min(WORKERS_MAX + concurrency, Number.MAX_SAFE_INTEGER);
-    const others = [...loops, ...jobs.scan(keys.worker(holderOf("")), holders)];
-    const running = others.reduce((sum, each) => sum + (workerOf(each)?.claims ?? 0), claims);
-    allowed = concurrency - running;
-  }
+  const allowed =
+    concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
   const limit = Math.min(want, allowed);
   let [bytes, pauseMs, left] = [0, 0, limit + SKIPPED_MAX];
-  // A job that must run alone is the last of its turn.
-  const isTurnFull = (): boolean =>
-    bytes >= PAYLOAD_BYTES || (taken.at(-1)?.lost ?? 0) >= LOST_BEFORE_ALONE;
+  let awaits: string | undefined;
+  const isTurnFull = (): boolean => bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
   let started: readonly number[] = (rate && jobs.numbers(keys.rate)) ?? [];
-  while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0) {
-    const next = nextTenant(jobs);
+  const hasCancelledAncestor = cancelledAncestorTest(jobs);
+  while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0 && !awaits) {
+    const next = first
+      ? { tenant: first.job.tenant ?? "", turns: 1, ticketAfter: () => 0 }
+      : nextTenant(jobs);
     if (next === undefined) break;
     const { tenant } = next;
     const room = Math.min(limit - taken.length, next.turns, left);
     let served = 0;
-    for (const { rest, value } of jobs.scan(ranges.ready(tenant), room)) {
-      if (isTurnFull() || (priority !== undefined && !rest.startsWith(priorityText(priority))))
-        break;
+    const entries = first
+      ? [{ rest: priorityText(first.job.priority) + first.name, value: triesText(first.tries) }]
+      : jobs.scan(ranges.ready(tenant), room);
+    first = undefined;
+    for (const { rest, value } of entries) {
+      if (isTurnFull() || !rest.startsWith(onlyPriority)) break;
       const name = rest.slice(2);
       const kv = jobs.get(keys.job(name));
+      // A reply has room for one job of the largest size, but for little else.
+      if (taken.length > 0 && (kv?.value.length ?? 0) > PAYLOAD_BYTES) bytes = Infinity;
+      if (isTurnFull()) break;
       const job = kv === undefined ? undefined : readJob(kv);
       const tries = triesOf(value);
-      // Only a worker loop can hold back a job until the others have ended.
-      if (worker === undefined && taken.length > 0 && (tries.lost ?? 0) >= LOST_BEFORE_ALONE) break;
-      if (job?.isUnreadable === true) {
+      if ((taken.length > 0 ? 0 : busyMs) < (aloneMsOf(tries) ?? 0)) {
+        // Only a worker loop comes back for the job when its other jobs have ended.
+        if (worker === undefined) break;
         jobs.delete(ranges.ready(tenant) + rest);
-        jobs.setAside(name, job, tries, true);
+        jobs.delay((awaits = name), { ...tries, slot: true }, tx.now + claimMs);
+        break;
+      }
+      if (job !== undefined && (job.isUnreadable === true || hasCancelledAncestor(job))) {
+        jobs.delete(ranges.ready(tenant) + rest);
+        if (job.isUnreadable === true) jobs.setAside(name, job, tries, true);
+        else jobs.end(name, job, tries, { is: "cancelled", reason: PARENT_CANCELLED });
         bytes += kv?.value.length ?? 0;
         served++;
         continue;
@@ -141,9 +160,13 @@ export function claimJobs(
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
-      jobs.put(keys.claim(worker ?? holderOf(name), name), claimText(job, tries, tx.now));
-      taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries.lost));
+      jobs.addClaim(keys.claim(worker ?? holderOf(name), name), claimText(job, tries, tx.now));
+      const salt = jobs.salt(worker ?? waiter);
+      taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries, salt));
       bytes += kv.value.length;
+      noteStart(jobs, name, job, next.ticketAfter(served));
+      // The next job of its key may now be ready, and come before the rest of this scan.
+      if ((job.slots ?? 1) > 1) break;
     }
     requeueTenant(jobs, tenant, served);
     left -= served;
@@ -152,7 +175,7 @@ export function claimJobs(
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
-  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort, isAtLimit };
+  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort, isAtLimit, awaits };
 }
 
 /** A result is stored only for `result`, or for the job's parent. */

@@ -39,18 +39,19 @@ import type {
   JobClaim,
   Settled,
 } from "./claim-types.ts";
-import type {
-  CallerStep,
-  ClaimEnded,
-  ClaimRef,
-  Renewed,
-  Reported,
-  ReportStep,
-  Taken,
+import {
+  type CallerStep,
+  claimEnd,
+  type ClaimEnded,
+  type ClaimRef,
+  type Renewed,
+  type Reported,
+  type ReportStep,
+  type Taken,
 } from "./claim-steps.ts";
 import { keepsResult } from "./claiming.ts";
 import { CLAIM_MS_MIN, policyOf, type QueueDefinition } from "./definition.ts";
-import { CALLER_SIGN, formatJobId, formatJobNumber, keys } from "./layout.ts";
+import { CALLER_SIGN, effectKeyOf, formatJobId, formatJobNumber, keys } from "./layout.ts";
 import { queueSteps, queueTurns } from "./procedures.ts";
 
 /** The maximum number of jobs that one call claims. */
@@ -86,7 +87,7 @@ export class Claims<T> implements ClaimMethods<T> {
           this.#take({ ...step, waits }, Math.min(TIMEOUT_MS, time.requestTimeoutMs));
         const taken = await retryWhileWaiting(on, time, signal, take);
         mayBeIdle = taken.pauseMs !== undefined;
-        const jobs = await this.#accept(taken);
+        const jobs = await this.#accept(taken, step.claimMs);
         if (isStopped()) await this.#releaseAll(jobs);
         else if (jobs.length > 0 || !waits) return { ok: true, jobs };
         else if (taken.pauseMs !== undefined)
@@ -110,15 +111,27 @@ export class Claims<T> implements ClaimMethods<T> {
   async complete(claimId: string, options: CompleteOptions = {}): Promise<Settled> {
     requireCallOptions(this.#on.object, options, { result: true });
     const stored = await storedResult("result", this.#definition.result, options.result);
-    if ("value" in stored) return await this.#report(claimId, { is: "done", ...stored }, options);
-    if (this.#definition.result === undefined && !(await this.#keepsResult(claimId, options)))
-      return await this.#report(claimId, { is: "done" }, options);
-    // A claim that is left open would expire, and another worker would repeat the work.
-    const failure = failureOf(unstorableResult(stored.problem));
-    const settled = await this.#report(claimId, failure, options);
+    if ("problem" in stored) {
+      if (this.#definition.result === undefined && !(await this.#keepsResult(claimId, options)))
+        return await this.#report(claimId, { is: "done" }, options);
+      return await this.#failForResult(claimId, stored.problem, options);
+    }
+    try {
+      return await this.#report(claimId, { is: "done", ...stored }, options);
+    } catch (error) {
+      if (stored.value === undefined || !QuorateError.is(error, "TOO_LARGE")) throw error;
+      if (!(await this.#keepsResult(claimId, options)))
+        return await this.#report(claimId, { is: "done" }, options);
+      return await this.#failForResult(claimId, "the result is too large", options);
+    }
+  }
+
+  /** A claim that is left open would expire, and another worker would repeat the work. */
+  async #failForResult(claimId: string, problem: string, call: CallOptions): Promise<Settled> {
+    const settled = await this.#report(claimId, failureOf(unstorableResult(problem)), call);
     if (!settled.ok) return settled;
     const remedy = `The attempt has failed. Fix the result or the schema before you retry the ${this.#on.itemName}.`;
-    throw asIndefinite(this.#on.invalid(stored.problem, remedy));
+    throw asIndefinite(this.#on.invalid(problem, remedy));
   }
 
   async fail(claimId: string, error: unknown, options: FailOptions = {}): Promise<Settled> {
@@ -167,7 +180,7 @@ export class Claims<T> implements ClaimMethods<T> {
   }
 
   /** Returns the jobs whose payload matches the schema. The others wait for another worker. */
-  async #accept({ jobs, tokenBase, until }: Taken): Promise<readonly JobClaim<T>[]> {
+  async #accept({ jobs, tokenBase, at }: Taken, claimMs: number): Promise<readonly JobClaim<T>[]> {
     const claims = jobs.map(async (job): Promise<JobClaim<T>[]> => {
       const { name, attempt, lost = 0, plannedAt, timeoutMs, traceparent } = job;
       const token = fencingToken(tokenBase, job.claim);
@@ -184,11 +197,12 @@ export class Claims<T> implements ClaimMethods<T> {
         {
           claimId,
           id: formatJobId(name, job),
+          effectKey: effectKeyOf(job),
           payload: parsed.value,
           attempt,
           lostClaims: lost,
           token,
-          expiresAt: dateOf(until),
+          expiresAt: dateOf(claimEnd(job, at, at + claimMs)),
           ...(plannedAt !== undefined && { plannedAt: dateOf(plannedAt) }),
           ...(timeoutMs !== undefined && { attemptTimeoutMs: timeoutMs }),
           ...(traceparent !== undefined && { traceparent }),
@@ -227,7 +241,8 @@ export class Claims<T> implements ClaimMethods<T> {
     const step = { do: "report", ...ref, ...outcome } as const;
     const reply = await this.#send<Reported>(step, { signal, timeoutMs });
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
-    return this.#refusal(ref, reply) as Settled;
+    const reason = reply.reason === "timeout" ? "lost" : reply.reason;
+    return { ...this.#refusal(ref, reply), reason };
   }
 
   #parse(claimId: string): ClaimRef {

@@ -26,14 +26,19 @@ export const QUEUE: Kind & { readonly name: "queue" } = {
   name: "queue",
   keyPrefix: "q",
   itemName: "job",
+  isStaged: true,
   requires: { consistency: "linearizable" },
 };
+
+/** What the prefix of an outbox begins with. */
+export const OUTBOX_PREFIX = "outbox";
 
 /** `T` is the payload type that the handler receives. */
 export interface QueueOptions<T> {
   /**
    * Returns the ordering key of a job. Jobs with the same key start in the order they were added.
-   * If a job first waits for a delay or for its children, it counts as added when that wait ends.
+   * Later jobs may start while a job waits for a delay, for its children or for a running job with
+   * its id.
    */
   readonly key?: ((payload: T) => string) | undefined;
   /** Limits for each key: the number of concurrent jobs (default 1), and the rate of job starts. */
@@ -47,10 +52,7 @@ export interface QueueOptions<T> {
    * jobs as a tenant with the default weight of 1.
    */
   readonly weight?: ((tenant: string) => number) | undefined;
-  /**
-   * The maximum number of concurrent jobs across all workers. On etcd, this option supports up to
-   * about 100 workers. Default: no limit.
-   */
+  /** The maximum number of concurrent jobs across all workers. Default: no limit. */
   readonly concurrency?: number | undefined;
   /** The maximum rate of job starts across all workers. Default: no limit. */
   readonly rate?: Rate | undefined;
@@ -70,7 +72,7 @@ export interface QueueOptions<T> {
    * how long a job may run. Default: 10,000.
    */
   readonly claimMs?: number | undefined;
-  /** How long the result of a job is kept. Default: 0 (not kept). */
+  /** How long `result` knows that a job is done, cancelled or replaced. Default: 0 (not kept). */
   readonly keepResultMs?: number | undefined;
   /** How long a permanently failed job is kept. Default: 14 days. */
   readonly keepFailedMs?: number | undefined;

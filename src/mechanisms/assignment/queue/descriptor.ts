@@ -21,7 +21,7 @@ export const queueDescriptor: Descriptor = {
   guarantee:
     "a job completes at least once, unless it is cancelled or all of its attempts fail; only one worker at a time has a valid claim on it",
   failureModes: [
-    "if a worker dies between the effect and its report, the job runs again with the same id and a higher token",
+    "if a worker dies between the effect and its report, the job runs again with the same effectKey and a higher token",
     "a job that has lost two claims runs alone in its worker, so a job that kills its process fails alone",
     "a payload that the worker's schema refuses waits up to an hour for another worker, and then fails",
     "a permanently failed job needs a manual retry, and is deleted after keepFailedMs",

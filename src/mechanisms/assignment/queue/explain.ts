@@ -15,7 +15,7 @@ import {
   type Party,
 } from "../../kit/explanation.ts";
 import { prefixEnd } from "../../kit/name.ts";
-import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
 import { count } from "../../kit/schema.ts";
 import type { JobInfo } from "./job-info.ts";
 import {
@@ -44,7 +44,7 @@ export interface QueueExplanation<Kind extends string = "queue"> extends Explana
 > {
   readonly ready: number;
   readonly delayed: number;
-  /** Jobs that are waiting for earlier jobs with the same key. */
+  /** Jobs that are waiting for earlier jobs with the same key or id. */
   readonly parked: number;
   /** Jobs that are waiting for their children. */
   readonly blocked: number;
@@ -138,7 +138,7 @@ export async function explainQueue<Kind extends string>(
   const failures = joinFacts(
     counts.failed > 0 && `${counts.failed} failed`,
     refused > 0 && `${refused} refused by a ${worker}'s schema`,
-    describeStuck(on, found.delayed),
+    describeStuck(on, found.delayed, oldest),
   );
   const standstill = counts.ready > 0 && (paused ? "paused" : workers === 0 && `no ${worker}`);
   const trouble =
@@ -150,7 +150,7 @@ export async function explainQueue<Kind extends string>(
     added: count.read(Number(found.lastNumber.entries[0]?.value)) ?? 0,
     ...(unreadable > 0 && { unreadable }),
     ...(refused > 0 && { refused }),
-    ...(oldest && { oldest }),
+    ...(oldest && { oldest: summaryOf(oldest) }),
     workers,
     paused,
   };
@@ -166,7 +166,7 @@ async function readAll(
     return { kind: "range", key, end: prefixEnd(key), ...range };
   });
   const request = { kind: "txn", compare: [], success, failure: [] } as const;
-  const { responses } = await withObjectName(on, on.layer.keyspace.call(request, call));
+  const { responses } = await on.call(request, call);
   const found = Object.keys(READS).map((name, at) => {
     const [response, length] = [responses[at], success[at]?.key.length];
     const { count = 0, kvs = [] } = response?.kind === "range" ? response : {};
@@ -192,20 +192,30 @@ function workersIn({ entries }: Found): Pick<QueueExplanation, "workers" | "hold
 async function findOldest(
   found: Record<"ready" | "running", Found>,
   get: (number: string) => Promise<JobInfo | undefined>,
-): Promise<QueueExplanation["oldest"]> {
+): Promise<JobInfo | undefined> {
   const numbers = (["ready", "running"] as const)
     .flatMap((state) => found[state].entries.map(({ rest }) => jobAt(STATE_LETTERS[state], rest)))
     .map(jobNumber)
     .filter(Number.isSafeInteger);
-  const job = numbers.length === 0 ? undefined : await get(`#${Math.min(...numbers)}`);
-  if (job === undefined) return undefined;
-  const { id, state, addedAt, startedAt, by } = job;
+  return numbers.length === 0 ? undefined : await get(`#${Math.min(...numbers)}`);
+}
+
+function summaryOf({ id, state, addedAt, startedAt, by }: JobInfo): QueueExplanation["oldest"] {
   return { id, state, addedAt, ...(startedAt && { startedAt, by }) };
 }
 
 /** An outbox retries without limit, so its messages would never show up as failed. */
-function describeStuck({ itemName }: PrimitiveObject, { entries }: Found): string | undefined {
-  const stuck = entries.map(({ value }) => triesOf(value)).find((t) => t.count >= STUCK_ATTEMPTS);
+function describeStuck(
+  { itemName }: PrimitiveObject,
+  { entries }: Found,
+  oldest: JobInfo | undefined,
+): string | undefined {
+  const ended = (oldest?.attempts ?? 0) - (oldest?.state === "running" ? 1 : 0);
+  const all = [
+    ...entries.map(({ value }) => triesOf(value)),
+    { count: ended, error: oldest?.error },
+  ];
+  const stuck = all.find((each) => each.count >= STUCK_ATTEMPTS);
   const error = stuck?.error?.slice(0, ERROR_LENGTH_MAX) ?? "no error";
   return stuck && `a ${itemName} has failed ${stuck.count} times (${error})`;
 }

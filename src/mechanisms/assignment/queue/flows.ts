@@ -11,7 +11,12 @@
  *   further, so transaction size does not depend on flow size.
  * - I5 A link is valid only if parent and child refer to each other. This matters because users can
  *   forge records, and a user with more permissions may act on them.
+ * - I6 A cancelled parent keeps its `Family` until all of its children are cancelled. So a claim can
+ *   see the cancellation before it has reached the job.
+ * - I7 A deleted parent keeps its `Family` while an ancestor can be cancelled, unless all of its
+ *   descendants are done.
  */
+import type { Bytes } from "../../../base/bytes.ts";
 import type { Jobs, JobToAdd } from "./jobs.ts";
 import {
   addFields,
@@ -20,6 +25,8 @@ import {
   keys,
   queueOf,
   refFields,
+  type Tries,
+  triesOf,
   triesText,
   type ChildPolicy,
   type Job,
@@ -47,6 +54,13 @@ export interface Family {
   openUntil?: number | undefined;
   /** The earliest start time of the parent, in ms. */
   readonly runAt: number;
+  /** The parent's own parent. */
+  readonly above?: JobRef | undefined;
+  /** Set once a child has ended without being done, or before its own descendants were. */
+  hasLeftovers?: true | undefined;
+  /** Set once the children must not start. With `isDetached`, their outcomes no longer count. */
+  readonly isCancelled?: true | undefined;
+  readonly isDetached?: true | undefined;
 }
 
 export interface Outcome {
@@ -77,6 +91,10 @@ const familySchema = is.struct<Family>({
   error: is.optional(is.text),
   openUntil: is.optional(is.number),
   runAt: is.number,
+  above: is.optional(is.shape(refFields)),
+  hasLeftovers: is.optional(is.oneOf(true)),
+  isCancelled: is.optional(is.oneOf(true)),
+  isDetached: is.optional(is.oneOf(true)),
 });
 
 export const partSchema: is.Schema<FlowPart> = is.either(
@@ -93,6 +111,10 @@ export const partSchema: is.Schema<FlowPart> = is.either(
  * them.
  */
 const OPEN_MS = 30_000;
+/** The number of ancestors that a claim checks. Each costs a read, and etcd allows few. */
+const ANCESTORS_MAX = 16;
+/** How often a deleted parent checks I7. The workers of its ancestors may have no access to it. */
+const LEFTOVERS_CHECK_MS = 3_600_000;
 
 /**
  * Adds the next page of jobs to a job tree. `open` is the stack of parents that still expect
@@ -124,26 +146,61 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
   root.settleAt(openUntil, name);
 }
 
-/**
- * Makes a parent job wait until its children end. `known` holds its child counts, and is omitted
- * for a new parent.
- */
-export function block(jobs: Jobs, name: string, runAt: number, known?: Family): void {
-  const openUntil = jobs.tx.now + OPEN_MS;
-  jobs.put(keys.blocked(name), triesText({ count: 0 }));
-  updateParent(
-    jobs,
-    name,
-    known ?? { added: 0, pending: 0, failing: 0, starting: 0, runAt, openUntil },
-  );
+/** Returns the counts of a new parent, whose children are still to be added. */
+export function newFamily(now: number, runAt: number, { parent }: Job): Family {
+  const above = parent && { prefix: parent.prefix, name: parent.name };
+  return { added: 0, pending: 0, failing: 0, starting: 0, runAt, openUntil: now + OPEN_MS, above };
+}
+
+/** Makes a parent job wait until its children end. */
+export function block(jobs: Jobs, name: string, family: Family, tries: Tries): void {
+  jobs.put(keys.blocked(name), triesText(tries));
+  updateParent(jobs, name, family);
 }
 
 export function familyOf(jobs: Jobs, name: string): Family | undefined {
-  return jobs.getJson(keys.family(name), familySchema);
+  const family = jobs.getJson(keys.family(name), familySchema);
+  return family?.isDetached === true ? undefined : family;
+}
+
+export const PARENT_CANCELLED = "its parent was cancelled";
+
+/** Keeps the children of a running parent from starting. They are cancelled when it has ended. */
+export function stopChildren(jobs: Jobs, name: string): void {
+  const family = familyOf(jobs, name);
+  if (family !== undefined) jobs.putJson(keys.family(name), { ...family, isCancelled: true });
+}
+
+/** Returns a test for jobs that have a cancelled ancestor. It reads each ancestor once. */
+export function cancelledAncestorTest(jobs: Jobs): (job: Job) => boolean {
+  let known: Map<string, Family | undefined> | undefined;
+  return ({ parent }) => {
+    let above: JobRef | undefined = parent;
+    for (let level = 0; above !== undefined && level < ANCESTORS_MAX; level++) {
+      const key = above.prefix + above.name;
+      if (!(known ??= new Map()).has(key)) known.set(key, readableFamily(jobs, above));
+      const family: Family | undefined = known.get(key);
+      if (family?.isCancelled === true) return true;
+      above = family?.above;
+    }
+    return false;
+  };
+}
+
+/** A worker need not have access to the queues of all ancestors. */
+function readableFamily(jobs: Jobs, { prefix, name }: JobRef): Family | undefined {
+  if (!jobs.tx.mayRead((prefix + keys.family(name)) as Bytes)) return undefined;
+  return jobs.other(prefix).getJson(keys.family(name), familySchema);
+}
+
+/** Reports whether a descendant may still run, now or after a retry. */
+export function hasLeftovers(family: Family | undefined): boolean {
+  return family !== undefined && (family.pending > 0 || family.hasLeftovers === true);
 }
 
 /** Records in the parent that a child has ended or was requeued. */
-export function notifyParent(own: Jobs, name: string, { parent }: Job, outcome: Outcome): void {
+export function notifyParent(own: Jobs, name: string, job: Job, outcome: Outcome): void {
+  const { parent, isParent } = job;
   if (parent === undefined) return;
   const [jobs, key] = [own.other(parent.prefix), keys.child(parent.name, parent.index)];
   const family = familyOf(jobs, parent.name);
@@ -158,6 +215,8 @@ export function notifyParent(own: Jobs, name: string, { parent }: Job, outcome: 
   const { failing } = family;
   count(entry, -1);
   count(outcome, 1);
+  if (outcome.state !== "done" || (isParent === true && hasLeftovers(familyOf(own, name))))
+    family.hasLeftovers = true;
   const what = outcome.state === "failed" ? `failed: ${outcome.error ?? ""}` : "was cancelled";
   if (family.failing > failing)
     family.error = `child ${formatJobNumber(name)} of ${queueOf(entry)} ${what}`.slice(0, 2_000);
@@ -168,13 +227,14 @@ export function notifyParent(own: Jobs, name: string, { parent }: Job, outcome: 
 /** Stores the child counts, and unblocks the parent if it no longer needs to wait. */
 function updateParent(jobs: Jobs, name: string, family: Family): void {
   jobs.putJson(keys.family(name), family);
-  if (family.openUntil !== undefined || jobs.get(keys.blocked(name)) === undefined) return;
+  const blocked = family.openUntil === undefined ? jobs.get(keys.blocked(name)) : undefined;
+  if (blocked === undefined) return;
   if (family.failing > 0) return jobs.settleAt(jobs.tx.now, name);
   const job = family.pending === 0 || family.starting > 0 ? jobs.job(name) : undefined;
   if (job === undefined) return;
   jobs.delete(keys.blocked(name));
-  if (family.runAt > jobs.tx.now) jobs.delay(name, { count: 0 }, family.runAt);
-  else jobs.admit(name, job, { count: 0 });
+  if (family.runAt > jobs.tx.now) jobs.delay(name, triesOf(blocked.value), family.runAt);
+  else jobs.admit(name, job, triesOf(blocked.value));
 }
 
 /**
@@ -182,18 +242,27 @@ function updateParent(jobs: Jobs, name: string, family: Family): void {
  * were not all added in time.
  */
 export function failIfDue(jobs: Jobs, name: string, { openUntil, failing, error }: Family): void {
-  const job = jobs.get(keys.blocked(name)) === undefined ? undefined : jobs.job(name);
+  const blocked = jobs.get(keys.blocked(name));
+  if (blocked === undefined) return;
+  const job = jobs.job(name);
   const isOpen = openUntil !== undefined;
   if (job === undefined || (isOpen ? openUntil > jobs.tx.now : failing === 0)) return;
   jobs.delete(keys.blocked(name));
   if (isOpen) detachChildren(jobs, name, true);
   const why = isOpen ? "the process that added the flow stopped before the last job" : error;
-  jobs.end(name, job, { count: 0, error: why }, { is: "failed" }, false);
+  jobs.end(name, job, { ...triesOf(blocked.value), error: why }, { is: "failed" }, false);
 }
 
 /** Detaches the children from a parent. If `cancels` is true, also cancels unfinished children. */
 export function detachChildren(jobs: Jobs, name: string, cancels: boolean): void {
   if (jobs.get(keys.family(name)) === undefined) return;
-  jobs.delete(keys.family(name));
+  const family = jobs.getJson(keys.family(name), familySchema);
+  if (family?.isDetached === true) return;
+  const above = !cancels && hasLeftovers(family) ? family?.above : undefined;
+  if (above !== undefined && readableFamily(jobs, above) !== undefined)
+    return jobs.settleAt(jobs.tx.now + LEFTOVERS_CHECK_MS, name);
+  if (cancels && family !== undefined)
+    jobs.putJson(keys.family(name), { ...family, isCancelled: true, isDetached: true });
+  else jobs.delete(keys.family(name));
   jobs.settleAt(jobs.tx.now, name, cancels ? "cancel" : "forget");
 }

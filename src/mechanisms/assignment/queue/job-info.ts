@@ -6,8 +6,16 @@ import { readPages, type Paging } from "../../kit/pages.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { withoutUndefined } from "../../kit/results.ts";
 import type { QueueDefinition } from "./definition.ts";
+import type { Ending } from "./endings.ts";
 import { childSchema, type Outcome } from "./flows.ts";
-import { formatJobId, formatJobNumber, type JobState, queueOf, ranges } from "./layout.ts";
+import {
+  endedAtOf,
+  formatJobId,
+  formatJobNumber,
+  type JobState,
+  queueOf,
+  ranges,
+} from "./layout.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { decodeKeyPart, type Name } from "../../kit/name.ts";
@@ -65,6 +73,14 @@ export interface JobInfo<T = unknown, Result = unknown> {
   readonly mismatch?: { readonly payload?: Mismatch; readonly result?: Mismatch } | undefined;
 }
 
+/** A job as `follow` yields it. The `error` of a cancelled job is the reason of the cancellation. */
+export interface FollowedJob<T = unknown, Result = unknown> extends Omit<
+  JobInfo<T, Result>,
+  "state"
+> {
+  readonly state: JobState | "cancelled" | "replaced";
+}
+
 /** A child of a job, with its result or error once it has ended. */
 export interface ChildInfo<Result = unknown> extends Outcome {
   readonly queue: string;
@@ -80,7 +96,7 @@ export type ChildQueue<Result> =
   | Name;
 
 export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: FoundJob): JobInfo {
-  const { payload, parent, end, keep } = job;
+  const { payload, parent, end } = job;
   return withoutUndefined({
     id: formatJobId(name, job),
     number: formatJobNumber(name),
@@ -89,7 +105,7 @@ export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: Fou
     addedAt: dateOf(job.addedAt),
     plannedAt: optionalDate(job.plannedAt),
     runAt: optionalDate(runAt),
-    endedAt: end && dateOf(end.until - (keep[end.is === "done" ? 0 : 1] ?? 0)),
+    endedAt: optionalDate(endedAtOf(job)),
     startedAt: optionalDate(tries.startedAt),
     by,
     key: job.key === undefined ? undefined : decodeKeyPart(text(job.key as Bytes)),
@@ -103,6 +119,32 @@ export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: Fou
     result: end?.result,
     parent: parent && { queue: queueOf(parent), number: formatJobNumber(parent.name) },
   });
+}
+
+/** Describes a deleted job by its ending, and by its `last` known state if there is one. */
+export function endedInfoOf(
+  ending: Ending & { readonly name: string },
+  last?: JobInfo,
+): FollowedJob {
+  const { name, is: state, why: error, addedAt, endedAt } = ending;
+  const names = { id: formatJobId(name, ending), number: formatJobNumber(name) };
+  const known = {
+    ...names,
+    payload: undefined,
+    addedAt: dateOf(addedAt),
+    attempts: 0,
+    lostClaims: 0,
+  };
+  return asEnded(last ?? known, { state, error, endedAt: dateOf(endedAt) });
+}
+
+/** Returns a job's last known state with an end, and without the fields of an unfinished job. */
+export function asEnded(
+  last: Omit<JobInfo, "state">,
+  end: Pick<FollowedJob, "state" | "error" | "endedAt">,
+): FollowedJob {
+  const { runAt: _runAt, startedAt: _startedAt, by: _by, waitsFor: _waitsFor, ...kept } = last;
+  return withoutUndefined({ ...kept, error: undefined, ...end });
 }
 
 export async function* childrenOf(

@@ -14,12 +14,12 @@ import { IdleWorkers } from "../../kit/idle-workers.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { PAGE_BYTES } from "../../kit/procedure.ts";
 import { readJson } from "../../kit/record.ts";
-import { count, type Schema, struct } from "../../kit/schema.ts";
+import { count, type Schema } from "../../kit/schema.ts";
 import type { Start } from "../../kit/when.ts";
-import { block, detachChildren, notifyParent } from "./flows.ts";
+import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
+import { block, detachChildren, newFamily, notifyParent } from "./flows.ts";
 import { freeSlot, takeSlot } from "./key-slots.ts";
 import {
-  addFields,
   encodeInstant,
   instantOf,
   type Job,
@@ -31,6 +31,7 @@ import {
   type Notes,
   ranges,
   readJob,
+  requireRoom,
   SET_ASIDE,
   STATE_LETTERS,
   type TimedKind,
@@ -38,6 +39,7 @@ import {
   triesOf,
   triesText,
 } from "./layout.ts";
+import { addNotice, type FailedJob } from "./notices.ts";
 import { addTenant, requeueTenant } from "./tenants.ts";
 
 /**
@@ -50,6 +52,9 @@ const KEPT_STEP_MS = 1_000;
 const JOBS_PER_WAKE_UP = 36;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
+/** A deadline may read 96 times. After this many reads, the rest is enough for one more job. */
+const PAGE_READS = 44;
+const SALT_LENGTH = 10;
 
 export interface Entry {
   /** The rest of the key, after the queue's prefix and the scanned prefix. */
@@ -58,9 +63,13 @@ export interface Entry {
   readonly modRevision: number;
 }
 
-/** How a job ended. A cancelled job is deleted immediately. */
+/** How a job ended. A job that is cancelled or replaced is deleted immediately. */
 export interface End {
   readonly is: "done" | "failed" | "cancelled";
+  /** Set if the job is cancelled because a later job has taken its id. */
+  readonly isReplaced?: boolean | undefined;
+  /** Why a job that was not running is cancelled. */
+  readonly reason?: string | undefined;
   /** The handler's result. A cancelled job has one if its handler returned. */
   readonly result?: unknown;
   /** True if the handler itself has failed the job for good, with a `JobError`. */
@@ -85,14 +94,9 @@ export interface FoundJob {
 
 export type NewJob = Omit<Job, "addedAt">;
 
-/**
- * A job to add. If it replaces a running job, it is stored in this form until the running job ends.
- */
 export interface JobToAdd extends Start {
   readonly job: NewJob;
 }
-
-const replacementSchema = struct<JobToAdd>(addFields);
 
 export interface QueueArgs {
   readonly prefix: string;
@@ -136,12 +140,19 @@ export class Jobs {
   readonly idle: IdleWorkers;
   /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
   isInTurn = false;
+  /** Set during a worker's turn. That worker gets the failures that its reports cause. */
+  reporter: { worker: string; failures: FailedJob[]; claims: number } | undefined;
   readonly deadlines: Deadlines;
   readonly owner: JobOwner | undefined;
   /** Shared with the queues that `other` returns. */
-  #read = { bytes: 0 };
+  #read = { bytes: 0, count: 0 };
   /** Whether any running job is cancelled. One read of this replaces a read for each job. */
   #hasCancelled: boolean | undefined;
+  /** False once it is known that the queue does not count its claims. */
+  #mayCountClaims = true;
+  /** The number of claims, if they were counted and no counter is stored yet. */
+  #claims: number | undefined;
+  #salt: string | undefined;
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines, owner?: JobOwner) {
     [this.tx, this.prefix, this.deadlines, this.owner] = [tx, prefix, deadlines, owner];
@@ -158,7 +169,7 @@ export class Jobs {
 
   /** True once a deadline has read so much that it must leave other jobs to its next run. */
   get isPageFull(): boolean {
-    return this.#read.bytes >= PAGE_BYTES;
+    return this.#read.bytes >= PAGE_BYTES || this.#read.count >= PAGE_READS;
   }
 
   /** Returns undefined if the key does not exist or its value does not match `schema`. */
@@ -176,6 +187,7 @@ export class Jobs {
   }
   get(part: string): KeyValue | undefined {
     const kv = this.tx.get((this.prefix + part) as Bytes);
+    this.#read.count++;
     this.#read.bytes += kv?.value.length ?? 0;
     return kv;
   }
@@ -188,6 +200,7 @@ export class Jobs {
   /** Returns the first `limit` entries whose keys start with `part`, in key order, up to `part + before`. */
   scan(part: string, limit: number, before?: string): readonly Entry[] {
     const from = (this.prefix + part) as Bytes;
+    this.#read.count++;
     return this.tx
       .range(from, before === undefined ? prefixEnd(from) : ((from + before) as Bytes), { limit })
       .map(({ key, value, modRevision }) => ({ rest: key.slice(from.length), value, modRevision }));
@@ -228,6 +241,51 @@ export class Jobs {
     return Number(this.get(keys.lastNumber)?.value ?? 0);
   }
 
+  /**
+   * Returns the number of claimed jobs. Without a counter, it counts up to `most` of them. If there
+   * are fewer, the next claim starts the counter.
+   */
+  countClaims(most: number): number {
+    const [stored] = this.numbers(keys.running);
+    // If a counter is damaged, it must not stop the queue for ever.
+    if (stored !== undefined && (stored < most || this.scan(STATE_LETTERS.running, 1).length > 0))
+      return stored;
+    const found = this.scan(STATE_LETTERS.running, most).length;
+    if (found < most) [this.#claims, this.#mayCountClaims] = [found, true];
+    return found;
+  }
+
+  /** Returns the salt of the effect keys. `random` becomes the salt if there is none yet. */
+  salt(random?: string): string | undefined {
+    // An owner has keys of its own.
+    if (this.owner !== undefined) return undefined;
+    this.#salt ??= this.get(keys.salt)?.value.slice(0, SALT_LENGTH);
+    if (this.#salt === undefined && random !== undefined)
+      this.put(keys.salt, (this.#salt = random.slice(0, SALT_LENGTH)));
+    return this.#salt;
+  }
+
+  /** Stores a claim. `entry` is its key without the queue's prefix. */
+  addClaim(entry: string, value: Bytes): void {
+    this.put(entry, value);
+    this.#changeClaims(1);
+  }
+
+  /** Deletes a claim. `key` is its whole key. */
+  removeClaim(key: string): void {
+    this.tx.delete(key as Bytes);
+    this.#changeClaims(-1);
+  }
+
+  #changeClaims(by: number): void {
+    if (!this.#mayCountClaims) return;
+    const before = this.#claims ?? this.numbers(keys.running)[0];
+    [this.#claims, this.#mayCountClaims] = [undefined, before !== undefined];
+    if (before === undefined) return;
+    if (before + by > 0) this.put(keys.running, String(before + by));
+    else this.delete(keys.running);
+  }
+
   /** Changes the priority of a claimed job. It applies when the job becomes ready again. */
   setPriority(name: string, priority: number): void {
     const job = this.job(name);
@@ -235,9 +293,31 @@ export class Jobs {
     this.put(keys.job(name), jobRecord.encode({ ...job, priority }));
   }
 
-  /** Returns the name of the job that has this id. */
+  /** Returns the name of the latest job with this id. It may have ended or been deleted. */
   ownerOf(id: string): string | undefined {
-    return this.get(keys.id(id))?.value;
+    return this.holdersOf(id)[0];
+  }
+
+  /** Returns the latest job with this id, and the earlier one if that still runs. */
+  holdersOf(id: string | undefined): readonly [latest?: string, earlier?: string] {
+    const names = id === undefined ? undefined : this.get(keys.id(id))?.value.split(" ", 2);
+    return (names ?? []) as [string?, string?];
+  }
+
+  /** Gives an id to a job. It cannot start until the running job `earlier` has ended. */
+  giveId(name: string, id: string | undefined, earlier?: string): void {
+    if (id !== undefined)
+      this.put(keys.id(id), earlier === undefined ? name : `${name} ${earlier}`);
+  }
+
+  /** Frees the id of a deleted job, unless another job has it too. */
+  dropId(name: string, id: string | undefined): void {
+    if (id !== undefined && this.get(keys.id(id))?.value === name) this.delete(keys.id(id));
+  }
+
+  /** Reports whether a later job has taken the id of this running job. */
+  isReplaced(name: string, { id }: Job): boolean {
+    return this.holdersOf(id)[1] === name;
   }
 
   /**
@@ -260,6 +340,7 @@ export class Jobs {
     const waits =
       at("ready", keys.ready(tenant, priority, name)) ??
       (key === undefined ? undefined : at("parked", keys.parked(key, name))) ??
+      (job.id === undefined ? undefined : at("parked", keys.parkedForId(name))) ??
       (job.isParent === true ? at("blocked", keys.blocked(name)) : undefined) ??
       at("failed", SET_ASIDE + name);
     return waits ?? { name, state: "running", job, tries: { count: 0 } };
@@ -272,8 +353,8 @@ export class Jobs {
     if (state === "delayed") this.delete(keys.delay(name));
   }
 
-  /** Creates a job and returns its name. */
-  create(given: NewJob, { atMs, delayMs }: Start): string {
+  /** Creates a job and returns its name. See `giveId` for `earlier`. */
+  create(given: NewJob, { atMs, delayMs }: Start, earlier?: string): string {
     const runAt = atMs ?? this.tx.now + delayMs;
     const number = this.lastNumber + 1;
     if (count.read(number) === undefined)
@@ -283,31 +364,36 @@ export class Jobs {
         remedy: "Set the key to the highest job number in use.",
       });
     const [name, job] = [jobName(number), { ...given, addedAt: this.tx.now }];
+    const stored = jobRecord.encode(job);
+    requireRoom(this.tx, stored);
     this.put(keys.lastNumber, String(number));
-    this.put(keys.job(name), jobRecord.encode(job));
-    if (job.id !== undefined) this.put(keys.id(job.id), name);
-    if (job.isParent === true) block(this, name, runAt);
+    this.put(keys.job(name), stored);
+    this.giveId(name, job.id, earlier);
+    if (job.isParent === true) block(this, name, newFamily(this.tx.now, runAt, job), { count: 0 });
     else if (runAt > this.tx.now) this.delay(name, { count: 0 }, runAt);
     else this.admit(name, job, { count: 0 });
     return name;
   }
 
   /**
-   * Makes a job ready to run. The job waits in the `parked` state instead if its ordering key is at
-   * the concurrency limit, or if other jobs already wait for that key.
+   * Makes a job ready to run. It is parked instead while an earlier job with its id runs, or if it
+   * gets no slot of its ordering key.
    */
   admit(name: string, job: Job, before: Tries): void {
     const [{ key }, { slot }] = [job, before];
     const tries = slot === true ? { ...before, slot: undefined } : before;
+    const [, earlier] = this.holdersOf(job.id);
+    if (earlier !== undefined && this.find(earlier)?.state === "running")
+      return this.put(keys.parkedForId(name), triesText(tries));
     if (key !== undefined && slot !== true && !takeSlot(this, name, key, job.slots))
       return this.put(keys.parked(key, name), triesText(tries));
     this.ready(name, job, tries);
   }
 
-  /** Marks a job as ready to be claimed, and wakes a worker if one is needed. */
-  ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries): void {
+  /** Marks a job as ready to be claimed, and wakes a worker if one is needed. See `addTenant`. */
+  ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries, ticket = 0): void {
     this.put(keys.ready(tenant, priority, name), triesText(tries));
-    const isFirst = addTenant(this, tenant, weight);
+    const isFirst = addTenant(this, tenant, weight, ticket);
     if (this.isInTurn) return;
     if (isFirst) this.idle.wake();
     else if (jobNumber(name) % JOBS_PER_WAKE_UP === 0) this.idle.wakeAnother();
@@ -340,54 +426,64 @@ export class Jobs {
       return this.setAside(name, job, tries, hasSlot);
     const [keepResultMs = 0, keepFailedMs = 0] = job.keep;
     const keepMs = is === "done" ? keepResultMs : keepFailedMs;
-    if (this.isCancelled(name)) this.delete(keys.cancelled(name));
+    const reason = this.isCancelled(name) ? this.cancelReason(name) : undefined;
+    if (reason !== undefined) this.delete(keys.cancelled(name));
+    // The replacement joins the jobs of its key before the slot is free, and so keeps its place.
+    this.#handOverId(name, job);
     if (tries.refusedAt !== undefined) this.delete(keys.refused(name));
     if (is !== "cancelled" && keepMs > 0) {
       const until = this.tx.now + keepMs;
       this.put(keys.job(name), jobRecord.encode({ ...job, end: { is, result, until } }));
       this.put(keys.timed(is, until, name), triesText(tries));
       this.scheduleRipen(is, until);
-    } else this.forget(name, job, is === "cancelled");
-    if (job.key !== undefined && hasSlot) freeSlot(this, job.key);
+    } else if (is === "done") this.forget(name, job);
+    else {
+      const why = is === "failed" ? tries.error : (reason ?? end.reason);
+      const how = { is: end.isReplaced ? "replaced" : is, why, endedAt: this.tx.now } as const;
+      this.forget(name, job, how, is === "cancelled");
+    }
+    if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
     notifyParent(this, name, job, {
       state: is,
       result,
       error: is === "failed" ? tries.error : undefined,
     });
-    this.owner?.ended(name, job, tries, end);
-    if (job.id === undefined) return;
-    const next = this.replacement(job.id);
-    if (next === undefined) return;
-    this.delete(keys.replacement(job.id));
-    this.create(next.job, next);
+    if (this.owner !== undefined) this.owner.ended(name, job, tries, end);
+    else if (is === "failed") addNotice(this, name, job, tries);
+  }
+
+  /** Lets the job start that has taken the id of this one. */
+  #handOverId(name: string, { id }: Job): void {
+    const [latest = "", earlier] = this.holdersOf(id);
+    if (earlier !== name) return;
+    const [next, parked] = [this.job(latest), this.get(keys.parkedForId(latest))];
+    this.giveId((next ?? endingOf(this, latest)) === undefined ? name : latest, id);
+    if (next === undefined || parked === undefined) return;
+    this.delete(keys.parkedForId(latest));
+    this.admit(latest, next, triesOf(parked.value));
   }
 
   /**
    * Lists an unreadable job as failed until a user retries or cancels it. Its parent keeps waiting.
    * The caller must already have deleted the job's state entry.
    */
-  setAside(name: string, job: Job, { count, lost, refusedAt }: Tries, hasSlot: boolean): void {
+  setAside(name: string, job: Job, tries: Tries, hasSlot: boolean): void {
+    const { count, lost, refusedAt, wasClaimed } = tries;
     if (refusedAt !== undefined) this.delete(keys.refused(name));
     if (this.isCancelled(name)) return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
     const error = `this version cannot read the record ${text((this.prefix + keys.job(name)) as Bytes)}`;
-    this.put(SET_ASIDE + name, triesText({ count, lost, error }));
-    if (job.key !== undefined && hasSlot) freeSlot(this, job.key);
+    this.put(SET_ASIDE + name, triesText({ count, lost, error, wasClaimed }));
+    this.#handOverId(name, job);
+    if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
   }
 
-  /** Returns the job that replaces the running job with this id. */
-  replacement(id: string): JobToAdd | undefined {
-    return this.getJson(keys.replacement(id), replacementSchema);
-  }
-
-  /**
-   * Deletes a job's record and related keys. Keeps the id-to-job mapping if another job now has the
-   * id.
-   */
-  forget(name: string, { id, isParent, hasNotes }: Job, isCancelled = false): void {
-    if (isParent === true) detachChildren(this, name, isCancelled);
-    if (hasNotes === true) this.delete(keys.notes(name));
+  /** Deletes a job's record and related keys. `how` says how it has ended, unless it is done. */
+  forget(name: string, job: Job, how?: HowEnded, cancelsChildren = false): void {
+    if (job.end?.is === "failed") this.delete(keys.timed("notice", job.end.until, name));
+    if (job.isParent === true) detachChildren(this, name, cancelsChildren);
+    if (job.hasNotes === true) this.delete(keys.notes(name));
     this.delete(keys.job(name));
-    if (id !== undefined && this.ownerOf(id) === name) this.delete(keys.id(id));
+    if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);
   }
 
   settleAt(atMs: number, name: string, children?: SettleArgs["children"]): void {

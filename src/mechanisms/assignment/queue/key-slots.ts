@@ -5,15 +5,15 @@
  * Invariants:
  * - I1 A job holds a slot while it is ready or claimed. It keeps the slot while it waits for a
  *   retry or for the key's rate limit. It holds no slot at any other time.
- * - I2 A job is in the `parked` state only while every slot of its key is taken.
+ * - I2 A job is parked only while every slot of its key is taken, or the latest holder bars it.
+ * - I3 A holder bars later jobs until it is claimed, so that no priority or tenant can reorder them.
+ *   A holder that allows one job at a time bars them until it ends.
  */
 import { type Policy, RULES, type State } from "../../aggregation/limit/algorithms.ts";
 import type { Jobs } from "./jobs.ts";
 import { type Job, jobName, jobNumber, keys, ranges, triesOf } from "./layout.ts";
 
-/**
- * The maximum number of waiting jobs that become ready when a job with the same ordering key ends.
- */
+/** The maximum number of parked entries that are read to find one whose job exists. */
 const UNPARK_MAX = 2;
 
 /**
@@ -23,19 +23,31 @@ interface KeyUsage {
   readonly slots: number;
   /** The number of the job that took a slot most recently. */
   readonly holder: number;
+  /** 1 while that job bars later ones, and otherwise 0. */
+  readonly bars: number;
+  /** The tenant's ticket after the latest start, or 0. See `addTenant`. */
+  readonly ticket: number;
   readonly rate: State;
 }
 
 function keyUsage(jobs: Jobs, key: string): KeyUsage {
-  const [slots = 0, holder = 0, ...rate] = jobs.numbers(keys.keyUsage(key));
-  return { slots, holder, rate };
+  const [slots = 0, holder = 0, bars = 0, ticket = 0, ...rate] = jobs.numbers(keys.keyUsage(key));
+  return { slots, holder, bars, ticket, rate };
+}
+
+function hasRoom({ slots, bars }: KeyUsage, slotsMax = 1): boolean {
+  return slots <= 0 || (slots < slotsMax && bars === 0);
+}
+
+function withHolder(usage: KeyUsage, name: string): KeyUsage {
+  return { ...usage, slots: usage.slots + 1, holder: jobNumber(name), bars: 1 };
 }
 
 /** Takes a slot of `key` for a job. Returns false if all are taken, or other jobs wait for one. */
 export function takeSlot(jobs: Jobs, name: string, key: string, slots = 1): boolean {
   const usage = keyUsage(jobs, key);
-  if (usage.slots >= slots || jobs.scan(ranges.parked(key), 1).length > 0) return false;
-  setKeyUsage(jobs, key, { ...usage, slots: usage.slots + 1, holder: jobNumber(name) });
+  if (!hasRoom(usage, slots) || jobs.scan(ranges.parked(key), 1).length > 0) return false;
+  setKeyUsage(jobs, key, withHolder(usage, name));
   return true;
 }
 
@@ -46,10 +58,14 @@ export function slotHolder(jobs: Jobs, key: string): string | undefined {
   return job === undefined || job.end !== undefined ? undefined : name;
 }
 
-function setKeyUsage(jobs: Jobs, key: string, { slots, holder, rate }: KeyUsage): void {
+function setKeyUsage(
+  jobs: Jobs,
+  key: string,
+  { slots, holder, bars, ticket, rate }: KeyUsage,
+): void {
   const [until = 0] = rate;
   if (slots > 0 || until > jobs.tx.now)
-    jobs.put(keys.keyUsage(key), [slots, holder, ...rate].join(" "));
+    jobs.put(keys.keyUsage(key), [slots, holder, bars, ticket, ...rate].join(" "));
   else jobs.delete(keys.keyUsage(key));
   // If no job uses the ordering key, schedule its usage record to be deleted when the rate-limit
   // state expires.
@@ -64,19 +80,36 @@ export function expireKeyUsage(jobs: Jobs, key: string): void {
   if (usage.slots === 0) setKeyUsage(jobs, key, usage);
 }
 
-/** Frees a slot of `key`, and makes the next parked jobs ready. */
-export function freeSlot(jobs: Jobs, key: string): void {
-  const usage = keyUsage(jobs, key);
-  let [slots, { holder }] = [Math.max(0, usage.slots - 1), usage];
+/** Frees the slot of the job `name`, and makes the next parked job ready. */
+export function freeSlot(jobs: Jobs, name: string, key: string): void {
+  const usage = withoutBar(keyUsage(jobs, key), name);
+  unpark(jobs, key, { ...usage, slots: Math.max(0, usage.slots - 1) });
+}
+
+/** Records that a job was claimed, after which its tenant has `ticket`. */
+export function noteStart(jobs: Jobs, name: string, job: Job, ticket: number): void {
+  const { key, slots = 1, tenant } = job;
+  if (key === undefined || (slots === 1 && tenant === undefined)) return;
+  const usage = { ...keyUsage(jobs, key), ticket };
+  if (slots === 1) setKeyUsage(jobs, key, usage);
+  else unpark(jobs, key, withoutBar(usage, name));
+}
+
+function withoutBar(usage: KeyUsage, name: string): KeyUsage {
+  return usage.holder === jobNumber(name) ? { ...usage, bars: 0 } : usage;
+}
+
+/** Stores the usage of a key, and gives a slot to the first parked job if there is room. */
+function unpark(jobs: Jobs, key: string, usage: KeyUsage): void {
   for (const { rest: name, value } of jobs.scan(ranges.parked(key), UNPARK_MAX)) {
     const job = jobs.job(name);
-    if (job !== undefined && slots >= (job.slots ?? 1)) break;
+    if (job !== undefined && !hasRoom(usage, job.slots)) break;
     jobs.delete(keys.parked(key, name));
     if (job === undefined) continue;
-    [slots, holder] = [slots + 1, jobNumber(name)];
-    jobs.ready(name, job, triesOf(value));
+    jobs.ready(name, job, triesOf(value), usage.ticket);
+    return setKeyUsage(jobs, key, withHolder(usage, name));
   }
-  setKeyUsage(jobs, key, { ...usage, slots, holder });
+  setKeyUsage(jobs, key, usage);
 }
 
 /**

@@ -4,7 +4,8 @@
  * Each job has a record, `j<job>`, and exactly one of these state entries:
  * - `r<tenant>/<priority><job>`: ready.
  * - `d<instant><job>`: delayed, or waiting for a retry. `i<job>` also stores the instant.
- * - `p<key>/<job>`: parked, because all slots of its ordering key are taken.
+ * - `p<key>/<job>`: parked, because it has no slot of its ordering key. `p/<job>`: parked, because
+ *   an earlier job with its id still runs.
  * - `h<job>`: blocked until its children end.
  * - `c<worker>/<job>`: claimed. The fencing token comes from the revision of this entry.
  * - `f<instant><job>`: permanently failed, and kept until the instant. A job with an unreadable
@@ -13,9 +14,11 @@
  *
  * Other keys:
  * - `n`: the last job number assigned.
- * - `u<id>`: the job that has this id.
- * - `v<id>`: the replacement for the running job with this id.
- * - `k<key>`: the slots in use, their latest holder and the rate-limit state of an ordering key.
+ * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
+ * - `ns`: the random part of the effect keys, from the id of the first worker that claimed a job.
+ * - `u<id>`: the latest job with this id, and then the earlier one if that still runs.
+ * - `v<job>`: how a deleted job has ended. `s<instant><job>`: when that is forgotten.
+ * - `k<key>`: the usage of an ordering key. See `KeyUsage`.
  * - `z<instant><key>`: when the rate-limit state of an idle key expires.
  * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that have ready jobs.
  * - `g<tenant>`: a tenant's ticket, which is its position in the tenant queue.
@@ -26,11 +29,14 @@
  * - `l<job>`: a job's progress and log.
  * - `m<job>`: a parent's child counts.
  * - `o<job>/<index>`: the outcome of one child.
+ * - `!<instant><job>`: a failure that no listener has had yet. See `notices.ts`.
  * - `q`: exists while the queue is paused.
  * - `a`: the rate-limit state of the whole queue.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
-import { type AttemptRecord, historySchema } from "../../kit/attempt-history.ts";
+import { fail } from "../../../base/errors.ts";
+import type { Tx } from "../../../contract/procedure.ts";
+import { type AttemptRecord, historySchema, LOST_BEFORE_ALONE } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
 import { readJson, record, type StoredRecord } from "../../kit/record.ts";
@@ -53,8 +59,10 @@ export const STATE_LETTERS = {
 export type JobState = keyof typeof STATE_LETTERS;
 
 /** The entries whose keys begin with an instant, in the order in which `ripen` visits them. */
-export const TIMED_KINDS = ["delayed", "done", "failed", "idleKey"] as const;
+export const TIMED_KINDS = ["delayed", "done", "failed", "idleKey", "ending", "notice"] as const;
 export type TimedKind = (typeof TIMED_KINDS)[number];
+
+const TIMED_LETTERS = { ...STATE_LETTERS, idleKey: "z", ending: "s", notice: "!" } as const;
 
 /** What the keys of each range begin with. */
 export const ranges = {
@@ -67,7 +75,7 @@ export const ranges = {
   ready: (tenant: string): string => `${STATE_LETTERS.ready}${tenant}/`,
   parked: (key: string): string => `${STATE_LETTERS.parked}${key}/`,
   claims: (worker: string): string => `${STATE_LETTERS.running}${worker}/`,
-  timed: (kind: TimedKind): string => (kind === "idleKey" ? "z" : STATE_LETTERS[kind]),
+  timed: (kind: TimedKind): string => TIMED_LETTERS[kind],
   children: (job: string): string => `o${job}/`,
 } as const;
 
@@ -80,11 +88,14 @@ export const keys = {
     ranges.timed(kind) + encodeInstant(atMs) + jobOrKey,
   delay: (job: string): string => `i${job}`,
   parked: (key: string, job: string): string => ranges.parked(key) + job,
+  parkedForId: (job: string): string => ranges.parked("") + job,
   blocked: (job: string): string => STATE_LETTERS.blocked + job,
   claim: (worker: string, job: string): string => ranges.claims(worker) + job,
   lastNumber: "n",
+  running: "nr",
+  salt: "ns",
   id: (id: string): string => `u${id}`,
-  replacement: (id: string): string => `v${id}`,
+  ending: (job: string): string => `v${job}`,
   keyUsage: (key: string): string => `k${key}`,
   tenant: (ticket: string, tenant: string): string => `${ranges.tenants}${ticket}/${tenant}`,
   ticket: (tenant: string): string => `g${tenant}`,
@@ -148,6 +159,22 @@ export interface Job {
 type JobRequest = Omit<Job, "addedAt" | "parent" | "hasNotes" | "isUnreadable" | "end">;
 
 export const PRIORITY_MAX = 500;
+/** The transaction that ends a job stores it again, with its progress, log and 128 KiB of history. */
+const JOB_MARGIN_BYTES: number = 512 << 10;
+export const PROGRESS_BYTES_MAX: number = 64 << 10;
+export const LOG_BYTES_MAX: number = 256 << 10;
+
+/** Throws TOO_LARGE unless one transaction has room for `copies` of a job's record, and its end. */
+export function requireRoom(tx: Tx, { length }: Bytes, copies = 1): void {
+  const most = (tx.writeBytesMax - JOB_MARGIN_BYTES) / copies;
+  if (length <= most) return;
+  const what = `the limit is ${most / 2 ** 20} MiB for a job`;
+  throw fail("TOO_LARGE", { object: "queue", what, remedy: "Store large data elsewhere." });
+}
+
+export function jsonBytes(value: unknown): number {
+  return utf8(JSON.stringify(value) ?? "").length;
+}
 
 export const rateSchema: is.Schema<readonly number[]> = is.tuple(is.positive, is.positive);
 
@@ -228,8 +255,8 @@ export interface Tries {
   readonly lost?: number | undefined;
   /** The revision of the expired claim, until the job is claimed again. Its outcome still counts. */
   readonly lostClaim?: number | undefined;
-  /** Set with `lostClaim` if the job was waiting to run alone, so that the claim was not counted. */
-  readonly wasWaiting?: true | undefined;
+  /** The value of `lost` when the job last ran alone, and its process survived. */
+  readonly cleared?: number | undefined;
   /** The latest outcome that was reported by claim id, so that a repetition is recognised. */
   readonly receipt?: string | undefined;
   /** When the running attempt was claimed. */
@@ -239,13 +266,27 @@ export interface Tries {
   /** The most recent error. */
   readonly error?: string | undefined;
   readonly history?: readonly AttemptRecord[] | undefined;
+  /** Set once a worker has claimed the job. Unlike `count`, it is never taken back. */
+  readonly wasClaimed?: true | undefined;
   /** Set if this delayed job still counts against the concurrency limit of its ordering key. */
   readonly slot?: true | undefined;
 }
 
+const ALONE_MS_MIN = 60_000;
+export const ALONE_MS_MAX: number = 64 * ALONE_MS_MIN;
+
+/**
+ * Returns how long a job runs alone, or undefined unless it may be what kills its workers. The time
+ * is limited because a handler may hang. It doubles, because a job may kill its process slowly.
+ */
+export function aloneMsOf({ lost = 0, cleared = 0 }: Tries): number | undefined {
+  const doublings = lost - cleared - LOST_BEFORE_ALONE;
+  return doublings < 0 ? undefined : Math.min(ALONE_MS_MIN * 2 ** doublings, ALONE_MS_MAX);
+}
+
 export function triesText(tries: Tries): Bytes {
-  const { count, error, slot, history, receipt } = tries;
-  const isNew = count === 0 && (error ?? slot ?? history ?? receipt) === undefined;
+  const { count, error, slot, history, wasClaimed } = tries;
+  const isNew = count === 0 && (error ?? slot ?? history ?? wasClaimed) === undefined;
   return utf8(isNew ? "0" : JSON.stringify(tries));
 }
 
@@ -255,12 +296,13 @@ const triesSchema = is.either(
     count: is.count,
     lost: is.optional(is.count),
     lostClaim: is.optional(is.count),
-    wasWaiting: is.optional(is.oneOf(true)),
+    cleared: is.optional(is.count),
     receipt: is.optional(is.shortText),
     startedAt: is.optional(is.instantMs),
     refusedAt: is.optional(is.instantMs),
     error: is.optional(is.text),
     history: is.optional(historySchema),
+    wasClaimed: is.optional(is.oneOf(true)),
     slot: is.optional(is.oneOf(true)),
   }),
 );
@@ -271,8 +313,8 @@ const triesSchema = is.either(
  */
 export function claimText(job: Job, before: Tries, startedAt: number): Bytes {
   if (before === NO_TRIES) return `${isPlain(job) ? PLAIN : "@"}${Math.floor(startedAt)}` as Bytes;
-  const count = before.count + 1;
-  return triesText({ ...before, count, startedAt, lostClaim: undefined, wasWaiting: undefined });
+  const started = { count: before.count + 1, startedAt, wasClaimed: true } as const;
+  return triesText({ ...before, ...started, lostClaim: undefined });
 }
 
 export const PLAIN = "!";
@@ -287,7 +329,7 @@ const NO_TRIES: Tries = { count: 0 };
 export function triesOf(value: Bytes): Tries {
   if (value === "0") return NO_TRIES;
   if (value.startsWith("@") || value.startsWith(PLAIN))
-    return { count: 1, startedAt: is.instantMs.read(Number(value.slice(1))) };
+    return { count: 1, startedAt: is.instantMs.read(Number(value.slice(1))), wasClaimed: true };
   const read = readJson(value, triesSchema) ?? 0;
   return typeof read === "number" ? { count: read } : read;
 }
@@ -315,6 +357,8 @@ const workerSchema = is.shape({
   graceMs: is.durationMs,
   /** Identifies the worker's code, for the owner of the jobs. */
   version: is.optional(is.count),
+  /** The job that the worker runs alone once its handlers have ended. See `alone.ts`. */
+  awaits: is.optional(is.key),
 });
 export type WorkerRecord = is.Read<typeof workerSchema>;
 
@@ -328,6 +372,11 @@ const HOLDER_SIGN = "~";
 /** Returns the worker that holds the job `name` for a caller of `claim`. */
 export function holderOf(name: string): string {
   return HOLDER_SIGN + name;
+}
+
+/** The inverse of `holderOf`. Returns undefined for any other worker. */
+export function jobOfHolder(worker: string): string | undefined {
+  return worker.startsWith(HOLDER_SIGN) ? worker.slice(HOLDER_SIGN.length) : undefined;
 }
 
 export function isCaller(worker: string): boolean {
@@ -357,6 +406,20 @@ export function formatJobNumber(name: string): string {
 /** Returns the id that the caller chose, or else the job number. */
 export function formatJobId(name: string, { id }: Pick<Job, "id">): string {
   return id === undefined ? formatJobNumber(name) : text(id as Bytes);
+}
+
+/** The time tells apart the jobs that get the same number after a restore, or in a copy of the store. */
+export function effectKeyOf(job: {
+  salt?: string | undefined;
+  name: string;
+  addedAt: number;
+}): string {
+  return `${job.salt}-${Math.floor(job.addedAt).toString(36)}-${job.name}`;
+}
+
+/** Returns when a job that is kept has ended, in ms. */
+export function endedAtOf({ end, keep }: Job): number | undefined {
+  return end && end.until - (keep[end.is === "done" ? 0 : 1] ?? 0);
 }
 
 export function queueOf({ prefix }: JobRef): string {

@@ -101,7 +101,7 @@ export const queueApi: Api = {
       input: { id, waitMs: is.waitMs },
       result: z.union([
         is.ok({ value: is.userValue.optional() }),
-        is.refused(["failed", "not-found", "timeout"]),
+        is.refused(["failed", "cancelled", "replaced", "not-found", "timeout"]),
       ]),
       // Each job has its own retention. The handle's only says that a missing job is no mistake.
       call: (at, { id, waitMs }) =>

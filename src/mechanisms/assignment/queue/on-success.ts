@@ -1,10 +1,12 @@
 /** Collects the changes that commit in the same transaction as a job's success. */
 import { utf8 } from "../../../base/bytes.ts";
+import { idle, sleep } from "../../../base/ports/clock.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import { type Name, nameText } from "../../kit/name.ts";
-import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { objectOf, type PrimitiveObject, waitForStaged } from "../../kit/object.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
+import { isTransient } from "../../kit/transient.ts";
 import { definitionOf, QUEUE, type QueueDefinition } from "./definition.ts";
 import { JOB_OPTIONS, type JobOptions, prepareJob } from "./producer.ts";
 import { type Change, CHANGES_MAX } from "./reports.ts";
@@ -14,7 +16,8 @@ import { type Change, CHANGES_MAX } from "./reports.ts";
  * the attempt fails, the job is cancelled, or another worker has claimed it.
  *
  * The methods do no I/O, and throw INVALID for invalid arguments. If the backend refuses the
- * changes, the job fails for good. Cost: none, because they travel with the job's outcome.
+ * changes, the job fails for good. Cost: they travel with the job's outcome. On PostgreSQL, that
+ * first waits one round trip for the calls that transactions have committed to each queue of `add`.
  */
 export interface OnSuccess {
   /** Writes a key of `q.kv`. */
@@ -29,9 +32,12 @@ export interface OnSuccess {
   ): Promise<void>;
 }
 
+const RETRY_MS = 250;
+
 export class StagedChanges implements OnSuccess {
   readonly #on: PrimitiveObject;
   readonly #changes: (Change | Promise<Change>)[] = [];
+  readonly #targets = new Map<string, PrimitiveObject>();
   #isFinished = false;
 
   constructor(on: PrimitiveObject) {
@@ -57,6 +63,7 @@ export class StagedChanges implements OnSuccess {
     requireKnownOptions(target.object, options, JOB_OPTIONS);
     await this.#stage(async () => {
       const job = await prepareJob(target, definition, payload, options);
+      this.#targets.set(target.prefix, target);
       return { do: "add", prefix: target.prefix, ...job };
     });
   }
@@ -68,6 +75,13 @@ export class StagedChanges implements OnSuccess {
     return await Promise.all(changes).catch((error: unknown) => {
       throw unstorableResult(errorText(error));
     });
+  }
+
+  /** Waits until the added jobs cannot overtake a call with `tx`. It waits out an outage. */
+  async awaitCommitted(): Promise<void> {
+    for (const target of this.#targets.values())
+      while (await waitForStaged(target, {}, target.inSql).then(() => false, isTransient))
+        await sleep(idle(this.#on.layer.clock), RETRY_MS);
   }
 
   #stage<C extends Change | Promise<Change>>(create: () => C): C {

@@ -2,7 +2,7 @@
  * The procedures of a queue. They handle the requests of producers and workers, and deadlines.
  * The modules that they call list the invariants.
  */
-import { type Bytes, EMPTY } from "../../../base/bytes.ts";
+import type { Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
@@ -11,21 +11,28 @@ import {
   claim,
   renew,
   report,
+  timeOutHolder,
   type CallerStep,
   type Renewed,
   type Taken,
 } from "./claim-steps.ts";
+import { deleteEnding, type Ending, endingOf, type HowEnded } from "./endings.ts";
 import {
   addParts,
   block,
   childSchema,
+  detachChildren,
   failIfDue,
   familyOf,
+  hasLeftovers,
   notifyParent,
+  PARENT_CANCELLED,
   partSchema,
+  stopChildren,
   type FlowPart,
 } from "./flows.ts";
 import {
+  type End,
   Jobs,
   type ExpireArgs,
   type FoundJob,
@@ -37,17 +44,20 @@ import { expireKeyUsage, slotHolder } from "./key-slots.ts";
 import {
   addFields,
   afterInstant,
+  endedAtOf,
   holderOf,
   instantOf,
   isCaller,
+  type Job,
   jobRecord,
   type JobRef,
   keys,
   notesSchema,
   ranges,
   refFields,
-  SET_ASIDE,
+  STATE_LETTERS,
   TIMED_KINDS,
+  type Tries,
   triesOf,
   workerOf,
   WORKERS_MAX,
@@ -56,8 +66,9 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
-import { ENDED_PAGE, expireArgs, expireWorker } from "./worker-records.ts";
+import { expireArgs, expireWorker } from "./worker-records.ts";
 
 interface AddStep extends JobToAdd {
   readonly do: "add";
@@ -118,7 +129,12 @@ export type QueueReply =
   /** `started` is true if a worker has claimed the cancelled job, now or earlier. */
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined; readonly started?: boolean }
   /** There is no job to act on. `exists` is true if the job exists but is in the wrong state. */
-  | { readonly is: "none"; readonly exists?: boolean | undefined };
+  | {
+      readonly is: "none";
+      readonly exists?: boolean | undefined;
+      /** How the job has ended, if it was deleted. Only in the reply to `look`. */
+      readonly ending?: (Ending & { readonly name: string }) | undefined;
+    };
 
 /**
  * The maximum number of delayed jobs and expired entries that one transaction handles. A
@@ -143,11 +159,12 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
         const name = afterInstant(rest);
         if (kind === "idleKey") expireKeyUsage(jobs, name);
         if (kind === "delayed") jobs.delete(keys.delay(name));
-        const job = kind === "idleKey" ? undefined : jobs.job(name);
+        if (kind === "ending") deleteEnding(jobs, name);
+        const job = kind in STATE_LETTERS ? jobs.job(name) : undefined;
         if (job === undefined) continue;
         if (kind === "delayed") jobs.admit(name, job, triesOf(value));
         else if (job.isUnreadable === true) jobs.setAside(name, job, triesOf(value), false);
-        else jobs.forget(name, job);
+        else jobs.forget(name, job, failureOf(job, triesOf(value)));
       }
     }
     if (left === 0) tx.setDeadline(tx.now, prefix, ripen, { prefix });
@@ -159,7 +176,11 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
 export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
   "assignment/queue/expire@2",
   expireArgs,
-  (tx, args) => expireWorker(jobsOf(tx, args.prefix), args),
+  (tx, args) => {
+    const jobs = jobsOf(tx, args.prefix);
+    timeOutHolder(jobs, args.worker);
+    expireWorker(jobs, args);
+  },
   byPrefix,
 );
 
@@ -173,7 +194,8 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
   (tx, { prefix, name, children }) => {
     const jobs = jobsOf(tx, prefix);
     const family = familyOf(jobs, name);
-    if (family !== undefined) return failIfDue(jobs, name, family);
+    if (family !== undefined)
+      return jobs.job(name) ? failIfDue(jobs, name, family) : detachChildren(jobs, name, false);
     if (children === undefined) return;
     const from = (prefix + ranges.children(name)) as Bytes;
     // An entry holds its child's result, so it can be large.
@@ -181,7 +203,7 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
       tx,
       from,
       prefixEnd(from),
-      children === "cancel" ? ENDED_PAGE : 3 * PAGE,
+      children === "cancel" ? PAGE : 3 * PAGE,
     );
     for (const [at, { key, value }] of kvs.entries()) {
       if (at > 0 && jobs.isPageFull) return jobs.settleAt(tx.now, name, children);
@@ -189,11 +211,15 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
       if (children === "forget") continue;
       const child = readJson(value, childSchema);
       if (child === undefined) continue;
-      const parent = jobs.other(child.prefix).job(child.name)?.parent;
-      if (parent?.prefix === prefix && parent.name === name)
-        cancel(jobs.other(child.prefix), child.name, "its parent was cancelled");
+      const below = jobs.other(child.prefix);
+      const parent = below.job(child.name)?.parent ?? familyOf(below, child.name)?.above;
+      if (parent?.prefix !== prefix || parent.name !== name) continue;
+      const hasEnded = cancel(below, child.name, PARENT_CANCELLED).is === "none";
+      if (hasEnded && hasLeftovers(familyOf(below, child.name)))
+        detachChildren(below, child.name, true);
     }
     if (more) jobs.settleAt(tx.now, name, children);
+    else jobs.delete(keys.family(name));
   },
   byPrefix,
 );
@@ -225,7 +251,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "claims":
         return claimsOf(jobs, step.worker, step.knows);
       case "cancel":
-        return cancel(jobs, nameOf(jobs, step.name), step.reason);
+        return cancelNamed(jobs, step.name, step.reason);
       case "retry":
         return retry(jobs, nameOf(jobs, step.name));
       case "look":
@@ -250,20 +276,32 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
 export const queueTurns: typeof queueSteps = { ...queueSteps, name: "assignment/queue/turns@1" };
 
 function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueReply {
-  const { id } = job;
-  const known = id === undefined ? undefined : jobs.ownerOf(id);
-  if (id !== undefined && known !== undefined && isUnfinished(jobs, known)) {
-    if (job.isParent === true) requireComplete(jobs, known);
-    if (replace !== true) return { is: "taken", name: known };
-    if (jobs.find(known)?.state === "running") {
-      jobs.putJson(keys.replacement(id), { job, atMs, delayMs } satisfies JobToAdd);
-      return { is: "added", name: known };
-    }
-    cancel(jobs, known, "replaced");
-  }
-  const name = jobs.create(job, { atMs, delayMs });
+  const owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
+  if (job.isParent === true && owner.action === "refuse") requireComplete(jobs, owner.name);
+  if (owner.action === "refuse") return { is: "taken", name: owner.name };
+  if (owner.action === "remove" && owner.found !== undefined)
+    endWaiting(jobs, owner.found, { is: "cancelled", isReplaced: true });
+  const name = jobs.create(job, { atMs, delayMs }, owner.running);
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
+}
+
+/**
+ * Finds the latest job with an id, and decides what happens to another job that wants the id.
+ * `running` is the job that the other one must wait for. Throws LAYOUT for an unreadable job, so
+ * that a job with its id is not lost and cannot replace it.
+ */
+function ownerOf(jobs: Jobs, id: string | undefined, call: "add" | "replace") {
+  const [name = "", earlier] = jobs.holdersOf(id);
+  const found = name === "" ? undefined : jobs.find(name);
+  if (found?.job.isUnreadable === true) requireReadable(jobs, name);
+  const action = ACTIONS[phaseOf(jobs, found)][call];
+  return { name, found, action, running: action === "follow" ? name : earlier };
+}
+
+function requireReadable(jobs: Jobs, name: string): void {
+  const kv = jobs.get(keys.job(name));
+  if (kv !== undefined) jobRecord.decode(kv);
 }
 
 /** A flow that is not complete is no duplicate yet. It fails if its producer has stopped. */
@@ -272,15 +310,6 @@ function requireComplete(jobs: Jobs, name: string): void {
   const what = "a flow with this id is still being added";
   const remedy = "Try again. If its producer has stopped, the id is free within 30 s.";
   throw fail("CONTENTION", { object: "queue", what, remedy });
-}
-
-/**
- * Throws LAYOUT for an unreadable job, so that a job with its id is not lost and cannot replace
- * it. The job may also be gone, because cancelling an unreadable job can leave its id behind.
- */
-function isUnfinished(jobs: Jobs, name: string): boolean {
-  const kv = jobs.get(keys.job(name));
-  return kv !== undefined && jobRecord.decode(kv).end === undefined;
 }
 
 function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueReply {
@@ -295,15 +324,21 @@ function extend(jobs: Jobs, open: JobRef[], parts: readonly FlowPart[]): QueueRe
 
 /** Returns the name of a job. `given` is either `#<name>` or an id that the caller chose. */
 function nameOf(jobs: Jobs, given: string): string {
-  return given.startsWith("#") ? given.slice(1) : (jobs.ownerOf(given) ?? "");
+  if (given.startsWith("#")) return given.slice(1);
+  const [latest = "", earlier] = jobs.holdersOf(given);
+  return earlier !== undefined && jobs.get(keys.job(latest)) === undefined ? earlier : latest;
 }
 
 export function inspect(jobs: Jobs, name: string): QueueReply {
   const found = jobs.find(name);
-  if (found === undefined) return { is: "none" };
+  if (found === undefined) {
+    const ending = endingOf(jobs, name);
+    return { is: "none", ending: ending && { ...ending, name } };
+  }
   const { job, state } = found;
   const notes = job.hasNotes === true ? jobs.getJson(keys.notes(name), notesSchema) : undefined;
-  const ahead = state === "parked" ? slotHolder(jobs, job.key ?? "") : undefined;
+  const ahead =
+    state === "parked" ? (jobs.holdersOf(job.id)[1] ?? slotHolder(jobs, job.key ?? "")) : undefined;
   const running = state === "running" ? runningAttempt(jobs, name) : undefined;
   return { is: "found", found: { ...found, notes, ahead, ...running } };
 }
@@ -322,21 +357,45 @@ function runningAttempt(jobs: Jobs, name: string): Pick<FoundJob, "by" | "tries"
   return attempt;
 }
 
+/** Cancels the job with a number, or both jobs with an id. */
+function cancelNamed(jobs: Jobs, given: string, reason: string): QueueReply {
+  const [latest = "", earlier] = given.startsWith("#") ? [given.slice(1)] : jobs.holdersOf(given);
+  const reply = cancel(jobs, latest, reason);
+  const other = earlier === undefined ? undefined : cancel(jobs, earlier, reason);
+  if (other?.is !== "ok") return reply;
+  return { ...other, duplicate: other.duplicate === true && reply.is !== "ok" };
+}
+
 export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   const found = jobs.find(name);
-  if (found === undefined || found.state === "done")
+  const phase = phaseOf(jobs, found);
+  const action = ACTIONS[phase].cancel;
+  if (found === undefined || action === "refuse")
     return { is: "none", exists: found !== undefined };
-  const { state, job, tries } = found;
-  if (state === "running") {
-    const duplicate = jobs.isCancelled(name);
+  const { job, tries } = found;
+  if (action === "abort") {
     jobs.markCancelled(name, reason);
-    if (job.id !== undefined) jobs.delete(keys.replacement(job.id));
-    return { is: "ok", duplicate, started: true };
+    if (job.isParent === true) stopChildren(jobs, name);
+    return { is: "ok", duplicate: phase === "cancelling", started: true };
   }
+  if (action === "end") endWaiting(jobs, found, { is: "cancelled", reason });
+  else {
+    jobs.removeEntry(found);
+    jobs.forget(name, job, failureOf(job, tries), true);
+  }
+  return { is: "ok", started: tries.wasClaimed === true };
+}
+
+function endWaiting(jobs: Jobs, found: FoundJob, end: End): void {
+  const { name, state, job, tries } = found;
   jobs.removeEntry(found);
-  if (job.end !== undefined) jobs.forget(name, job, true);
-  else jobs.end(name, job, tries, { is: "cancelled" }, state === "ready" || tries.slot === true);
-  return { is: "ok", started: tries.count > 0 };
+  jobs.end(name, job, tries, end, state === "ready" || tries.slot === true);
+}
+
+/** Returns how a job that is kept has ended, unless it is done. */
+function failureOf(job: Job, { error }: Tries): HowEnded | undefined {
+  if (job.end?.is !== "failed") return undefined;
+  return { is: "failed", why: error, endedAt: endedAtOf(job) ?? 0 };
 }
 
 /**
@@ -344,22 +403,19 @@ export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
  * LAYOUT if the job is unreadable.
  */
 function retry(jobs: Jobs, name: string): QueueReply {
-  const kv = jobs.get(keys.job(name));
-  if (kv === undefined) return { is: "none", exists: false };
-  const job = jobRecord.decode(kv);
-  const { end, ...fresh } = job;
-  const found = end === undefined ? jobs.find(name) : undefined;
-  if (found?.state === "delayed") {
+  const found = jobs.find(name);
+  if (found?.job.isUnreadable === true) requireReadable(jobs, name);
+  const action = ACTIONS[phaseOf(jobs, found)].retry;
+  if (found === undefined || action === "refuse")
+    return { is: "none", exists: found !== undefined };
+  const { end: _, ...job } = found.job;
+  if (action === "admit") {
     jobs.removeEntry(found);
     jobs.admit(name, job, found.tries);
     return { is: "ok" };
   }
-  const isSetAside = jobs.get(SET_ASIDE + name) !== undefined;
-  if (end === undefined ? !isSetAside : end.is !== "failed") return { is: "none", exists: true };
-  const { id } = job;
-  const other = id === undefined ? undefined : jobs.ownerOf(id);
-  if (other !== undefined && other !== name && isUnfinished(jobs, other))
-    return { is: "taken", name: other };
+  const owner = ownerOf(jobs, job.id, "add");
+  if (owner.action === "refuse" && owner.name !== name) return { is: "taken", name: owner.name };
   const family = job.isParent === true ? familyOf(jobs, name) : undefined;
   if (job.isParent === true && family === undefined)
     return { is: "children", why: "its flow was not added completely: add it again" };
@@ -368,14 +424,13 @@ function retry(jobs: Jobs, name: string): QueueReply {
     const why = `${family.failing} of its children failed or were cancelled: ${remedy}`;
     return { is: "children", why };
   }
-  const entry =
-    isSetAside || end === undefined ? SET_ASIDE + name : keys.timed("failed", end.until, name);
-  const { history } = triesOf(jobs.get(entry)?.value ?? EMPTY);
-  jobs.delete(entry);
-  jobs.put(keys.job(name), jobRecord.encode(fresh));
-  if (id !== undefined) jobs.put(keys.id(id), name);
+  const { history, wasClaimed } = found.tries;
+  const tries = { count: 0, history, wasClaimed };
+  jobs.removeEntry(found);
+  jobs.put(keys.job(name), jobRecord.encode(job));
+  jobs.giveId(name, job.id, owner.running);
   notifyParent(jobs, name, job, { state: "pending" });
-  if (family === undefined) jobs.admit(name, fresh, { count: 0, history });
-  else block(jobs, name, jobs.tx.now, family);
+  if (family === undefined) jobs.admit(name, job, tries);
+  else block(jobs, name, family, tries);
   return { is: "ok" };
 }

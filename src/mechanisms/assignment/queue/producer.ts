@@ -11,7 +11,6 @@ import {
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { WRITE_BYTES_MAX } from "../../../contract/procedure.ts";
 import { parseRetry } from "../../../contract/retry-options.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
@@ -30,7 +29,13 @@ import {
 } from "./definition.ts";
 import type { FlowPart } from "./flows.ts";
 import type { JobToAdd } from "./jobs.ts";
-import { CHILD_POLICIES, type ChildPolicy, type JobRef, PRIORITY_MAX } from "./layout.ts";
+import {
+  CHILD_POLICIES,
+  type ChildPolicy,
+  type JobRef,
+  jsonBytes,
+  PRIORITY_MAX,
+} from "./layout.ts";
 import { type QueueReply, queueSteps } from "./procedures.ts";
 
 /** How one job is run. Each field replaces what the queue's definition computes or sets. */
@@ -170,12 +175,8 @@ function policyFor(
 /** Returns `error`. If the backend has refused a job as too large, names the size of its payload. */
 export function explainSize(on: PrimitiveObject, payload: unknown, error: unknown): unknown {
   if (!QuorateError.is(error, "TOO_LARGE")) return error;
-  const bytes = utf8(JSON.stringify(payload) ?? "").length;
-  const limit =
-    bytes > WRITE_BYTES_MAX
-      ? `the limit is ${WRITE_BYTES_MAX >> 20} MiB`
-      : `the request ${error.failure.what}`;
-  const what = `the payload has ${Number((bytes / 1e6).toFixed(1))} MB; ${limit}`;
+  const limit = error.failure.what.replace(/^(?!the limit)/, "the request ");
+  const what = `the payload has ${Number((jsonBytes(payload) / 1e6).toFixed(1))} MB; ${limit}`;
   const remedy = `Store the data elsewhere, and put its address in the ${on.itemName}.`;
   return new QuorateError({ ...error.failure, what, remedy }, error);
 }

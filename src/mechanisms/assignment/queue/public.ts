@@ -12,7 +12,7 @@ export type {
 } from "./claim-types.ts";
 export type { QueueDefinition, QueueOptions, QueueOptionsFor, QueueSchemas } from "./definition.ts";
 export type { JobHolder, QueueExplanation } from "./explain.ts";
-export type { ChildInfo, ChildQueue, JobInfo } from "./job-info.ts";
+export type { ChildInfo, ChildQueue, FollowedJob, JobInfo } from "./job-info.ts";
 export type { ChildPolicy, JobState } from "./layout.ts";
 export type { OnSuccess } from "./on-success.ts";
 export type { ChildJob, JobOptions, JobPolicy } from "./producer.ts";

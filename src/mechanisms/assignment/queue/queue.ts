@@ -3,7 +3,7 @@
  *
  * Guarantee: an added job completes at least once, unless it is cancelled or all of its attempts
  * fail. Only one worker at a time has a valid claim on a job. The job's effect happens once if the
- * receiver deduplicates by `id`. The receiver can reject stale workers by checking `token`.
+ * receiver deduplicates by `effectKey`. The receiver can reject stale workers by checking `token`.
  *
  * Source: start-time fair queueing (Goyal, Vin, Cheng 1996) for tenants; SQS and Sidekiq for claims
  * with a deadline.
@@ -17,14 +17,15 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import {
-  waitForStaged,
-  retryAfterStaged,
-  joinTransaction,
-  type TxOptions,
-} from "../../kit/sql-transaction.ts";
+import { withRefusals, joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
-import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import {
+  objectOf,
+  type Kind,
+  type PrimitiveObject,
+  type Refused,
+  waitForStaged,
+} from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { traceSend } from "../../kit/diagnostics.ts";
 import { errorText } from "../../kit/error-text.ts";
@@ -41,7 +42,7 @@ import {
   prepareJob,
   prepareParts,
 } from "./producer.ts";
-import { inBatches, type BatchHandler, type BatchOptions } from "./batches.ts";
+import type { BatchHandler, BatchOptions } from "./batches.ts";
 import {
   definitionOf,
   policyOf,
@@ -62,14 +63,18 @@ import {
 import type { ChildJobs } from "./child-types.ts";
 import type { ClaimMethods } from "./claim-types.ts";
 import { Claims } from "./claims.ts";
+import { type Ending, ENDING_MS } from "./endings.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import {
+  asEnded,
   CHILD_STATES,
   type ChildInfo,
   childOf,
   type ChildQueue,
+  endedInfoOf,
+  type FollowedJob,
   infoOf,
   type JobInfo,
   PAGING,
@@ -77,8 +82,9 @@ import {
 import type { Handler, JobTask, RunningJob } from "./running-job.ts";
 import { QueueSource } from "./worker.ts";
 import type { WorkerEvents } from "../../kit/work-source.ts";
-import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
-import { QuorateError } from "../../../base/errors.ts";
+import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
 import { readResult, withSchemas } from "../../kit/typed-values.ts";
 
 /**
@@ -89,12 +95,12 @@ export interface AddOptions<Children = readonly ChildJob[]>
   extends TxOptions, JobOptions<Children> {
   /**
    * A deduplication id. While a job with this id is waiting or running, `add` does nothing and
-   * returns `duplicate: true`.
+   * returns `duplicate: true`. If the running job was cancelled, the new job runs after it.
    */
   readonly id?: string | undefined;
   /**
    * Replaces a waiting job with the same `id` and restarts the delay, which debounces updates. If
-   * that job is already running, the new job runs after it.
+   * that job is already running, it is not retried, and the new job runs after it.
    */
   readonly replace?: boolean | undefined;
 }
@@ -114,7 +120,7 @@ const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, children: 0, tx: 0 };
 const BULK_PAGING = { ...PAGING, keysOnly: true };
 
 export interface BulkOptions extends CallOptions {
-  /** Called after each page of jobs, with the number of jobs changed so far. */
+  /** Called after each page, with the number of jobs or runs changed so far. */
   readonly onProgress?: ((count: number) => void) | undefined;
 }
 
@@ -130,15 +136,18 @@ export interface ChildrenOptions<Result = unknown> extends ListOptions<ChildInfo
 
 export type JobResult<Result = unknown> =
   | { readonly ok: true; readonly value: Result }
-  /** "not-found": the job was cancelled or is no longer kept. "timeout": the job has not ended. */
-  | Refused<"failed" | "not-found" | "timeout">;
+  /** "not-found": the job is unknown or no longer kept. "timeout": the job has not ended. */
+  | Refused<"failed" | "cancelled" | "replaced" | "not-found" | "timeout">;
 
 export type Retried =
   | { readonly ok: true }
   /** "taken": another job now has the id. "children": the job's children would fail it again. */
   | Refused<"not-found" | "not-failed" | "taken" | "children">;
 
-/** Methods identify a job by the id given to `add`, or by its number, such as `#17`. */
+/**
+ * Methods identify a job by the id given to `add`, or by its number, such as `#17`. An id names the
+ * latest job that has it. `cancel` also stops an earlier one that still runs.
+ */
 export interface QueueHandle<
   In = unknown,
   Out = In,
@@ -162,9 +171,8 @@ export interface QueueHandle<
    */
   work(handler: Handler<Out, ResultIn>, options?: WorkOptions<RunningJob<Out>>): Work;
   /**
-   * Starts a worker that handles up to `size` jobs at once, in batches. Batches that are not full
-   * can overlap. If `handler` throws, the attempt
-   * fails for every job in the batch.
+   * Starts a worker that passes up to `size` jobs to each call of `handler`, one batch at a time by
+   * default. If `handler` throws, the attempt fails for every job in the batch.
    */
   workBatches(handler: BatchHandler<Out, ResultIn>, options: BatchOptions<Out>): Work;
   /** Returns the state of a job, or undefined if it is unknown or no longer kept. */
@@ -202,11 +210,11 @@ export interface QueueHandle<
     options?: ChildrenOptions<Result>,
   ): AsyncGenerator<Listed<ChildInfo<NoInfer<Result>>>, void>;
   /**
-   * Yields the job now and after each change, at most once a second, until the job ends. If the
-   * job's record is deleted or replaced, the iteration ends without a final state or an error. Use
-   * `result` to learn how a job ended.
+   * Yields the job now and after each change, at most once a second. Its last state is `done`,
+   * `failed`, `cancelled` or `replaced`. Yields nothing for an unknown job. Throws TIMEOUT if the job
+   * is gone after a minute without a read, because its end is then unknown.
    */
-  follow(id: string, options?: CallOptions): AsyncGenerator<JobInfo<Out, ResultOut>, void>;
+  follow(id: string, options?: CallOptions): AsyncGenerator<FollowedJob<Out, ResultOut>, void>;
   /** Stops all workers from starting jobs until `resume` is called. */
   pause(options?: CallOptions): Promise<Accepted>;
   /** Lets the workers start jobs again. */
@@ -271,8 +279,8 @@ export class Queue<K extends string> extends Claims<unknown> {
       return { ok: true, duplicate: false, id: id ?? named.id };
     }
     let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
-    const hasKeyedChild = parts && parts.some((p) => p !== "end" && p.job.key !== undefined);
-    if (job.key !== undefined || hasKeyedChild) call = await waitForStaged(on, call);
+    // The children may belong to other queues.
+    if (parts !== false) call = await waitForStaged(on, call);
     const reply = await (parts === false
       ? this.#step({ do: "add", job, ...start, replace }, call).catch((error: unknown) => {
           throw explainSize(on, job.payload, error);
@@ -283,24 +291,20 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   work(handler: Handler<unknown>, options: WorkOptions<RunningJob<unknown>> = {}): Work {
-    const [on, definition] = [this.#on, this.#definition];
-    return startWorker(
-      on,
-      (events: WorkerEvents<JobTask>) => new QueueSource(on, definition, events),
-      handler,
-      options,
-    );
+    return startWorker(this.#on, this.#source, handler, options);
   }
 
   workBatches(handler: BatchHandler<unknown>, options: BatchOptions): Work {
-    const names = { size: true, waitMs: true, signal: true, drainMs: true, onError: true };
-    requireKnownOptions(this.#on.object, options, names);
-    const { size, waitMs, ...shared } = options;
-    this.#on.requireCount("size", size);
-    requireCallback(this.#on.object, handler);
-    const each = inBatches(this.#on.layer.clock, handler, size, waitMs);
-    return this.work(each, { ...shared, concurrency: size });
+    const on = this.#on;
+    requireKnownOptions(on.object, options, { ...WORK_OPTIONS, size: true, waitMs: true });
+    const { size, waitMs = 50, ...shared } = options;
+    on.requireCount("size", size);
+    requireCallback(on.object, handler);
+    return startWorker(on, this.#source, () => {}, shared, { size, waitMs, handler });
   }
+
+  readonly #source = (events: WorkerEvents<JobTask>): QueueSource<unknown> =>
+    new QueueSource(this.#on, this.#definition, events);
 
   async get(id: string, options?: CallOptions): Promise<JobInfo | undefined> {
     const job = await this.#getStored(id, options);
@@ -318,26 +322,36 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   async result(id: string, options: WaitOptions = {}): Promise<JobResult> {
-    const gone = notFound(`${this.#on.itemName} ${id}`);
     requireCallOptions(this.#on.object, options, { waitMs: true });
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
-    const found = await this.#find(id, call);
+    const { found, ending } = await this.#look(id, call);
     const [keepMs] = (found?.job ?? policyOf(this.#definition)).keep;
-    if (keepMs === 0)
+    if (keepMs === 0 && ending === undefined)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
-    if (found === undefined) return gone;
+    if (found === undefined) return this.#refusalOf(id, ending);
     const end = await waitForKey(this.#on, this.#on.key(keys.job(found.name)), options, (kv) =>
       kv === undefined ? "gone" : jobRecord.decode(kv).end,
     );
-    if (end === "gone") return gone;
     if (end === undefined) return { ok: false, reason: "timeout", why: `${id} has not ended` };
-    if (end.is === "done") {
+    if (end !== "gone" && end.is === "done") {
       const what = { item: `${this.#on.itemName} ${id}`, name: "its result" };
       const value = await readResult(this.#on, what, this.#definition.result, end.result);
       return { ok: true, value };
     }
-    const failed = await this.#getStored(formatJobNumber(found.name), call);
-    return { ok: false, reason: "failed", why: failed?.error ?? "the job failed" };
+    const last = await this.#look(formatJobNumber(found.name), call);
+    const failure = { is: "failed", why: last.found?.tries.error } as const;
+    return this.#refusalOf(id, last.ending ?? (end === "gone" ? undefined : failure));
+  }
+
+  #refusalOf(id: string, ending: Pick<Ending, "is" | "why"> | undefined): JobResult {
+    const item = `${this.#on.itemName} ${id}`;
+    if (ending === undefined) return notFound(item);
+    const why = {
+      failed: ending.why ?? "the job failed",
+      cancelled: `${item} was cancelled: ${ending.why ?? ""}`,
+      replaced: `${item} was replaced by a later one with its id`,
+    }[ending.is];
+    return { ok: false, reason: ending.is, why };
   }
 
   async cancel(id: string, options: CancelOptions = {}): Promise<Cancelled> {
@@ -400,7 +414,6 @@ export class Queue<K extends string> extends Claims<unknown> {
   async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
     const part = options?.state === undefined ? ranges.jobs : this.#letterOf(options.state);
     requireListOptions(this.#on, options, Object.keys(STATE_LETTERS));
-    await waitForStaged(this.#on, { signal: options.signal, timeoutMs: options.timeoutMs });
     const jobs = listItems(this.#on, options, {
       states: Object.keys(STATE_LETTERS),
       part,
@@ -434,16 +447,34 @@ export class Queue<K extends string> extends Claims<unknown> {
       yield child.state === "done" ? await withSchemas(child, { result: only?.result }) : child;
   }
 
-  async *follow(id: string, options: CallOptions = {}): AsyncGenerator<JobInfo, void> {
-    let number = id;
-    const read = async (): Promise<JobInfo | "gone"> =>
-      (await this.#getStored(number, options)) ?? "gone";
-    for await (const job of pollChanges(this.#on, options.signal, read, JSON.stringify)) {
-      if (job === "gone") return;
-      yield await this.#typed(job);
-      if (job.endedAt !== undefined) return;
-      number = job.number;
+  async *follow(id: string, options: CallOptions = {}): AsyncGenerator<FollowedJob, void> {
+    const { clock } = this.#on.layer;
+    let [last, seenAt]: [JobInfo | undefined, number] = [undefined, 0];
+    const read = async (): Promise<Looked> => {
+      const sentAt = clock.wallMs();
+      const looked = await this.#look(last?.number ?? id, options);
+      if (looked.found !== undefined) seenAt = sentAt;
+      return looked;
+    };
+    const fingerprint = ({ found }: Looked): string => JSON.stringify(found ? infoOf(found) : 0);
+    for await (const { found, ending } of pollChanges(
+      this.#on,
+      options.signal,
+      read,
+      fingerprint,
+    )) {
+      if (ending !== undefined) return yield endedInfoOf(ending, last);
+      if (found === undefined) break;
+      yield (last = await this.#typed(infoOf(found)));
+      if (last.endedAt !== undefined) return;
     }
+    if (last === undefined || options.signal?.aborted === true) return;
+    // Only a job that is done leaves no ending.
+    if (clock.wallMs() - seenAt < ENDING_MS)
+      return yield asEnded(last, { state: "done", endedAt: dateOf(clock.wallMs()) });
+    const what = `${this.#on.itemName} ${id} has ended too long ago to tell how`;
+    const remedy = "Read the next state at least once a minute, or set keepResultMs.";
+    throw fail("TIMEOUT", { object: this.#on.object, what, remedy, outcome: "definite" });
   }
 
   async pause(options?: CallOptions): Promise<Accepted> {
@@ -455,13 +486,13 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   async explain(options: CallOptions = {}): Promise<QueueExplanation<K>> {
     requireCallOptions(this.#on.object, options, {});
-    const call = await waitForStaged(this.#on, options);
-    return await explainQueue(
+    const explanation = await explainQueue(
       this.#kind,
       this.#on,
       (number) => this.#getStored(number, options),
-      call,
+      options,
     );
+    return await withRefusals(this.#on, explanation, options);
   }
 
   watch(options: CallOptions = {}): AsyncGenerator<QueueExplanation<K>, void> {
@@ -509,20 +540,27 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   async #find(id: string, options?: CallOptions): Promise<FoundJob | undefined> {
-    const reply = await this.#step({ do: "look", name: this.#nameOf(id) }, options);
-    return reply.is === "found" ? reply.found : undefined;
+    return (await this.#look(id, options)).found;
+  }
+
+  async #look(id: string, options?: CallOptions): Promise<Looked> {
+    return (await this.#step({ do: "look", name: this.#nameOf(id) }, options)) as Looked;
   }
 
   #step(step: StepOf<QueueStep>, options?: CallOptions): Promise<QueueReply> {
     const given = { ...step, prefix: this.#on.prefix } as QueueStep;
-    const send = (): Promise<QueueReply> => this.#on.step(queueSteps, given, options);
-    const isById = (step.do === "look" || step.do === "cancel") && !step.name.startsWith("#");
-    return isById ? retryAfterStaged(this.#on, send, options) : send();
+    return this.#on.step(queueSteps, given, options);
   }
 }
 
 function toAccepted(reply: QueueReply): Accepted {
   return { ok: true, duplicate: reply.is === "ok" && reply.duplicate === true };
+}
+
+/** A job, or how it has ended if it was deleted. */
+interface Looked {
+  readonly found?: FoundJob;
+  readonly ending?: (Ending & { readonly name: string }) | undefined;
 }
 
 type StepOf<S> = S extends unknown ? Omit<S, "prefix"> : never;

@@ -4,6 +4,7 @@
  * Invariants:
  * - I1 An outcome counts only if its claim is the job's latest. That claim may have expired.
  * - I2 A cancelled job ends as cancelled, whatever its handler does.
+ * - I3 A job that has failed for good stays failed. A late outcome only joins its history.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -16,23 +17,30 @@ import {
   REFUSED_RETRY_MS,
 } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
+import { OUTBOX_PREFIX } from "./definition.ts";
 import {
   addFields,
+  ALONE_MS_MAX,
+  aloneMsOf,
   jitterOf,
   type Job,
   jobNumber,
   jobRecord,
+  jsonBytes,
   keys,
   linesSchema,
+  LOG_BYTES_MAX,
   LOG_LINES_MAX,
   notesSchema,
   PLAIN,
+  PRIORITY_MAX,
   retryDelay,
   type Tries,
   triesOf,
+  triesText,
   workerId,
 } from "./layout.ts";
-import type { Jobs, JobToAdd, QueueArgs } from "./jobs.ts";
+import type { FoundJob, Jobs, JobToAdd, QueueArgs } from "./jobs.ts";
 
 /** A change that commits together with a job's success. A key without a value is deleted. */
 export type Change =
@@ -82,7 +90,7 @@ export function applyReport(
   receipt?: string,
 ): boolean {
   if (jobs.owner === undefined && isPlainSuccess(jobs, report, claim)) {
-    jobs.tx.delete(claim.key);
+    jobs.removeClaim(claim.key);
     jobs.delete(keys.job(report.job));
     return true;
   }
@@ -90,7 +98,7 @@ export function applyReport(
   if (job === undefined) return false;
   if (report.is === "progress") storeNotes(jobs, job, report);
   else {
-    jobs.tx.delete(claim.key);
+    jobs.removeClaim(claim.key);
     const tries = triesOf(claim.value);
     applyOutcome(jobs, job, receipt === undefined ? tries : { ...tries, receipt }, report, by);
   }
@@ -114,24 +122,27 @@ export function applyLateReport(jobs: Jobs, report: Report, receipt?: string): b
   if (report.is === "progress" || report.is === "lost") return false;
   const found = jobs.find(report.job);
   if (found?.tries.lostClaim !== report.claim) return false;
-  const { name, state, job } = found;
+  if (found.state === "failed") {
+    recordLateOutcome(jobs, found, report);
+    return false;
+  }
   // Take back what the expiry has recorded.
-  const { lost = 1, history = [], count, refusedAt, wasWaiting = false } = found.tries;
-  const [earlier, { by = "", startedAt } = {}] = wasWaiting
-    ? [history]
-    : [history.slice(0, -1), history.at(-1)];
-  const counts = wasWaiting ? { count: count + 1, lost } : { count, lost: lost - 1 };
+  const { lost = 1, history = [], count, cleared, refusedAt, wasClaimed } = found.tries;
+  const [earlier, { by = "", startedAt } = {}] = [history.slice(0, -1), history.at(-1)];
+  const counts = { count, lost: lost - 1, cleared };
   const error = earlier.at(-1)?.error;
-  const tries = { ...counts, history: earlier, error, startedAt, refusedAt, receipt };
-  if (state !== "failed") {
-    jobs.removeEntry(found);
-    applyOutcome(jobs, job, tries, report, by);
-  } else if (report.is === "done" && (job.id === undefined || jobs.ownerOf(job.id) === name)) {
-    // The failure has freed the slot of the job's key already.
-    jobs.removeEntry(found);
-    succeed(jobs, job, withEnded(jobs, tries, by), report, false);
-  } else return false;
+  const tries = { ...counts, history: earlier, error, startedAt, refusedAt, receipt, wasClaimed };
+  jobs.removeEntry(found);
+  applyOutcome(jobs, found.job, tries, report, by);
   return true;
+}
+
+/** Adds an outcome to the history of a job that has failed for good. */
+function recordLateOutcome(jobs: Jobs, { tries, entry = "" }: FoundJob, report: Report): void {
+  if (report.is !== "done" && report.is !== "failed") return;
+  const { by = "", startedAt } = tries.history?.at(-1) ?? {};
+  const { history } = withEnded(jobs, { ...tries, startedAt }, by, report.error, report.stack);
+  jobs.put(entry, triesText({ ...tries, history, lostClaim: undefined }));
 }
 
 function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: string): void {
@@ -140,14 +151,14 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   const isCancelled = jobs.isCancelled(name);
   // Most jobs succeed and are not kept, so they need no history.
   if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0 && jobs.owner === undefined)
-    return succeed(jobs, job, tries, report, true);
+    return succeed(jobs, job, tries, report);
   if (outcome === "refused" || report.isUnstarted === true) jobs.owner?.returned(name, job);
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
   if (isCancelled) return jobs.end(name, job, uncounted, { is: "cancelled", result: report.value });
   if (outcome === "release") return endAttempt(jobs, name, job, uncounted, false);
   if (outcome === "lost") {
     const lost = asLost(jobs, tries, by);
-    return endAttempt(jobs, name, job, lost, isCulprit(job, lost));
+    return endAttempt(jobs, name, job, lost, isCulprit(job, lost, jobs.reporter?.claims));
   }
   if (outcome === "refused") {
     const { refusedAt = now } = tries;
@@ -159,19 +170,23 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
     return endAttempt(jobs, name, job, refused, isFinal, now + Math.ceil(delayMs));
   }
   if (tries.refusedAt !== undefined) jobs.delete(keys.refused(name));
-  const ended = { ...withEnded(jobs, tries, by, error, stack), refusedAt: undefined };
-  if (outcome === "done") return succeed(jobs, job, ended, report, true);
+  const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
+  const ended = { ...withEnded(jobs, tries, by, error, stack), cleared, refusedAt: undefined };
+  if (outcome === "done") return succeed(jobs, job, ended, report);
   const failures = tries.count - (tries.lost ?? 0);
   const { retry = job.retry } = report;
   const isFinal = report.final === true || failures >= (retry[0] ?? 1);
   const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), retry);
   const retryAt = Math.max(now, report.retryAtMs ?? now + delayMs);
   const isRejected = report.final === true && report.hasSucceeded !== true;
+  // The oldest job goes first. Messages that fail without limit would take all handlers for ever.
+  if (!isFinal && jobs.prefix.startsWith(`${OUTBOX_PREFIX}/`))
+    jobs.setPriority(name, -Math.min(failures, PRIORITY_MAX));
   endAttempt(jobs, name, job, ended, isFinal, retryAt, isRejected);
 }
 
-function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report, hasSlot: boolean): void {
-  jobs.end(report.job, job, tries, { is: "done", result: report.value }, hasSlot);
+function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report): void {
+  jobs.end(report.job, job, tries, { is: "done", result: report.value });
   for (const change of report.changes ?? []) {
     if (change.do === "add")
       jobs
@@ -192,8 +207,9 @@ export function endAttempt(
   retryAt?: number,
   isRejected?: boolean,
 ): void {
-  const isReplaced = job.id !== undefined && jobs.replacement(job.id) !== undefined;
-  if (isReplaced || jobs.isCancelled(name)) jobs.end(name, job, tries, { is: "cancelled" });
+  if (jobs.isCancelled(name)) jobs.end(name, job, tries, { is: "cancelled" });
+  else if (jobs.isReplaced(name, job))
+    jobs.end(name, job, tries, { is: "cancelled", isReplaced: true });
   else if (isFinal) jobs.end(name, job, tries, { is: "failed", isRejected });
   else if (retryAt === undefined) jobs.ready(name, job, tries);
   else jobs.delay(name, job.key === undefined ? tries : { ...tries, slot: true }, retryAt);
@@ -211,16 +227,27 @@ export function asLost(jobs: Jobs, tries: Tries, by: string): Tries {
   return { ...withEnded(jobs, tries, by, LOST_ERROR), lost: (tries.lost ?? 0) + 1 };
 }
 
-export function isCulprit({ retry: [attempts = 1] }: Job, { lost = 0 }: Tries): boolean {
-  return hasLostTooMany(lost, attempts);
+/**
+ * A job fails only for a claim that it has lost while it ran alone, or after its longest time alone.
+ * `claims` is the number of jobs that its worker had.
+ */
+export function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims = 0): boolean {
+  const { lost = 0 } = tries;
+  const aloneMs = aloneMsOf({ ...tries, lost: lost - 1 });
+  const wasAlone = aloneMs !== undefined && claims === 1;
+  return hasLostTooMany(lost, attempts) && (wasAlone || aloneMs === ALONE_MS_MAX);
 }
 
 function storeNotes(jobs: Jobs, job: Job, { job: name, claim, value, lines = [] }: Report): void {
   const old = jobs.getJson(keys.notes(name), notesSchema);
   const all = old?.earlier.concat(old.claim === claim ? [] : old.lines) ?? [];
-  const earlier = all.slice(Math.max(0, all.length + lines.length - LOG_LINES_MAX));
+  let left = LOG_BYTES_MAX;
+  const fits = (line: string): boolean => (left -= jsonBytes(line) + 1) >= 0;
+  const latest = [...all, ...lines].slice(-LOG_LINES_MAX);
+  const kept = latest.slice(latest.findLastIndex((line) => !fits(line)) + 1);
+  const earlier = kept.splice(0, kept.length - lines.length);
   const progress = value === undefined ? old?.progress : value;
-  jobs.putJson(keys.notes(name), { claim, progress, earlier, lines });
+  jobs.putJson(keys.notes(name), { claim, progress, earlier, lines: kept });
   if (old === undefined && job.isUnreadable !== true)
     jobs.put(keys.job(name), jobRecord.encode({ ...job, hasNotes: true }));
 }

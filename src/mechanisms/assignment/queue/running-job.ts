@@ -10,7 +10,7 @@ import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { readResult, storedResult } from "../../kit/typed-values.ts";
 import { definitionOf } from "./definition.ts";
 import { type ChildInfo, type ChildQueue, childrenOf } from "./job-info.ts";
-import { LOG_LINES_MAX } from "./layout.ts";
+import { effectKeyOf, jsonBytes, LOG_LINES_MAX, PROGRESS_BYTES_MAX } from "./layout.ts";
 import { type OnSuccess, StagedChanges } from "./on-success.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import type { Report } from "./reports.ts";
@@ -23,6 +23,11 @@ export interface RunningJob<T> {
    * such as `#17`. Such a number is unique only within this queue.
    */
   readonly id: string;
+  /**
+   * An idempotency key for the job's effects. It is the same for all attempts, also after `retry`.
+   * No other job has it, in any queue or store.
+   */
+  readonly effectKey: string;
   /** The attempt number, starting at 1. It also increases after a lost claim. */
   readonly attempt: number;
   /** The planned time, if a schedule has added the job. */
@@ -41,7 +46,10 @@ export interface RunningJob<T> {
   readonly onSuccess: OnSuccess;
   /** Reports the job's progress to other processes. Throws INVALID unless `value` is JSON data. */
   readonly progress: (value: unknown) => void;
-  /** Appends to the job's log. The last 100 lines are kept, each truncated to 1,000 characters. */
+  /**
+   * Appends to the job's log. Each line is truncated to 1,000 characters. The last 100 lines are kept,
+   * up to 256 KiB.
+   */
   readonly log: (line: string) => void;
   /**
    * Returns the job's children and their results, in the order given to `add`. With `queue`, returns
@@ -66,9 +74,6 @@ export interface JobTask extends Task {
 
 export type JobData = Pick<Report, "value" | "changes">;
 
-/** Progress is sent with every turn until it is stored, so it must not outgrow a request. */
-const PROGRESS_BYTES_MAX = 65_536;
-
 /** Builds the handler's argument. `onNotes` receives all progress and log lines after each change. */
 export function prepareRun<T>(
   on: PrimitiveObject,
@@ -87,6 +92,7 @@ export function prepareRun<T>(
   const argument = Object.assign(new LazyFields(signal, () => (staged ??= new StagedChanges(on))), {
     payload,
     id,
+    effectKey: effectKeyOf(job),
     attempt,
     plannedAt: optionalDate(plannedAt),
     token: fencingToken(tokenBase, claim),
@@ -105,7 +111,7 @@ export function prepareRun<T>(
     if (value === undefined && staged === undefined) return undefined;
     return { value, changes: await staged?.finish() };
   };
-  return { argument, dataOf };
+  return { argument, dataOf, beforeReport: () => staged?.awaitCommitted() };
 }
 
 /**
@@ -142,7 +148,7 @@ class LazyFields {
 function progressOf(on: PrimitiveObject, given: unknown): unknown {
   const copy = toJsonData(given, "progress");
   if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
-  if ((JSON.stringify(copy.value)?.length ?? 0) <= PROGRESS_BYTES_MAX) return copy.value;
+  if (jsonBytes(copy.value) <= PROGRESS_BYTES_MAX) return copy.value;
   throw on.invalid("progress is larger than 64 KiB", "Store large data elsewhere.");
 }
 

@@ -14,32 +14,54 @@ import { keys, ranges } from "./layout.ts";
  */
 const TICKETS_PER_JOB = 1_000_000;
 const TICKET_DIGITS = 10;
+const TICKET_KEPT_MAX = 36 ** (TICKET_DIGITS - 1);
 
-/** Adds a tenant to the tenant queue unless it is there. Returns true if that queue was empty. */
-export function addTenant(jobs: Jobs, tenant: string, weight: number | undefined): boolean {
+/**
+ * Adds a tenant to the tenant queue unless it is there. Returns true if that queue was empty.
+ *
+ * A tenant whose other jobs are parked leaves the queue at each start, although it is not idle.
+ * `kept` is the ticket that it had then, or 0.
+ */
+export function addTenant(
+  jobs: Jobs,
+  tenant: string,
+  weight: number | undefined,
+  kept: number,
+): boolean {
   if (jobs.get(keys.ticket(tenant)) !== undefined) return false;
-  // Enqueue the tenant as if it had just been served. This keeps a tenant from jumping ahead of
-  // others by going idle and coming back.
   const [first] = jobs.scan(ranges.tenants, 1);
-  const ticket = (first === undefined ? 0 : ticketOf(first)) + ticketsFor(1, weight);
+  // An idle tenant joins as if it had just been served, so that it gains nothing by coming back.
+  const asIdle = (first === undefined ? 0 : ticketOf(first)) + ticketsFor(1, weight);
+  let ticket = kept > 0 && kept < TICKET_KEPT_MAX ? Math.round(kept) : asIdle;
+  if (first !== undefined) {
+    // The others have moved on meanwhile. The first is at most one job ahead of the last one served.
+    const earliest = ticketOf(first) - ticketsFor(1, Number(first.value));
+    ticket = Math.min(asIdle, ticket < earliest ? earliest : ticket);
+  }
   enqueueTenant(jobs, tenant, ticket, weight);
   return first === undefined;
 }
 
-/**
- * Returns the next tenant to serve, and how many jobs it may start before another tenant's turn.
- */
-export function nextTenant(
-  jobs: Jobs,
-): { readonly tenant: string; readonly turns: number } | undefined {
+interface NextTenant {
+  readonly tenant: string;
+  /** How many jobs it may start before another tenant's turn. */
+  readonly turns: number;
+  /** Returns its ticket after it has started `served` jobs. */
+  readonly ticketAfter: (served: number) => number;
+}
+
+/** Returns the next tenant to serve. */
+export function nextTenant(jobs: Jobs): NextTenant | undefined {
   const [first, second] = jobs.scan(ranges.tenants, 2);
   if (first === undefined) return undefined;
   const tenant = first.rest.slice(TICKET_DIGITS + 1);
-  if (second === undefined) return { tenant, turns: Infinity };
+  const ticketAfter = (served: number): number =>
+    ticketOf(first) + ticketsFor(served, Number(first.value)) || 0;
+  if (second === undefined) return { tenant, turns: Infinity, ticketAfter };
   const ahead = ticketOf(second) - ticketOf(first);
   const turns = Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1;
   // A damaged ticket or weight gives NaN or a negative number.
-  return { tenant, turns: turns >= 1 ? turns : 1 };
+  return { tenant, turns: turns >= 1 ? turns : 1, ticketAfter };
 }
 
 /**

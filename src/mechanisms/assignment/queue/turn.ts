@@ -11,9 +11,11 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { outageGraceMs } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
-import { type ClaimedJob, claimedJob, claimJobs, type ClaimResult } from "./claiming.ts";
+import { claimForWorker } from "./alone.ts";
+import { type ClaimedJob, claimedJob, type ClaimResult } from "./claiming.ts";
 import { keys, PRIORITY_MAX, ranges, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
 import type { Jobs } from "./jobs.ts";
+import { confirmNotices, type FailedJob, takeNotices, wakeForNotices } from "./notices.ts";
 import { applyLateReport, applyReport, type Report, reportSchema } from "./reports.ts";
 import { removeWorker, storeWorker } from "./worker-records.ts";
 
@@ -24,9 +26,15 @@ export interface Turn {
   /** The sequence number of this turn, starting at 1. */
   readonly turn: number;
   readonly claimMs: number;
+  /** How long the worker stays registered without jobs, if that is more than `IDLE_MS`. */
+  readonly restMs?: number | undefined;
   readonly reports: readonly Report[];
   /** The number of jobs that the worker can start. */
   readonly want: number;
+  /** `TurnRequest` in the kit explains these three. */
+  readonly told?: readonly string[] | undefined;
+  readonly wantsFailures?: boolean | undefined;
+  readonly busyMs?: number | undefined;
   /** True if the worker is stopping, so its entry can be deleted. */
   readonly leaves?: boolean | undefined;
   /** `concurrency` and `rate` are limits for the whole queue. */
@@ -43,8 +51,11 @@ export type TurnResult =
       readonly is: "claimed";
       readonly tokenBase: number;
       readonly jobs: readonly ClaimedJob[];
+      readonly failures?: readonly FailedJob[] | undefined;
       /** When to ask again, in ms, because the queue's rate limit then allows another job. */
       readonly pauseMs?: number | undefined;
+      /** Set if the worker has claims in a paused queue. */
+      readonly isPaused?: true | undefined;
       /** Set if the worker is idle, so it is woken when there is work. */
       readonly idleSince?: number | undefined;
     }
@@ -56,8 +67,12 @@ const turnFields: is.FieldsOf<Turn> = {
   by: is.shortText,
   turn: is.count,
   claimMs: is.durationMs,
+  restMs: is.optional(is.durationMs),
   reports: is.list(reportSchema),
   want: is.count,
+  told: is.optional(is.list(is.key)),
+  wantsFailures: is.optional(is.flag),
+  busyMs: is.optional(is.count),
   leaves: is.optional(is.flag),
   concurrency: is.optional(is.positive),
   rate: is.optional(rateSchema),
@@ -101,7 +116,7 @@ export const RULES: QueueRules = {
 };
 
 export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
-  const { worker, by, turn, claimMs, want, leaves, version } = step;
+  const { worker, by, turn, claimMs, leaves, version } = step;
   const { tx } = jobs;
   // Claims take little room, and without them a store that is full of jobs could not drain.
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
@@ -109,26 +124,38 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
   jobs.isInTurn = true;
   jobs.idle.arrive(worker);
+  confirmNotices(jobs, step.told ?? []);
+  const { failures = [], isLarge = false } = step.wantsFailures ? takeNotices(jobs, worker) : {};
+  const want = isLarge ? 0 : step.want;
   let claims = before?.claims ?? 0;
+  jobs.reporter = { worker, failures, claims };
   for (const report of step.reports) {
     const claim = RULES.claimOf(jobs, report.worker ?? worker, report);
     if (claim === undefined) applyLateReport(jobs, report);
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
   }
-  const result = claimJobs(jobs, step, claims);
-  const { taken, isCutShort, isAtLimit } = result;
+  const result = claimForWorker(jobs, { ...step, want }, before?.awaits);
+  const { taken, isCutShort, isAtLimit, awaits } = result;
   claims = Math.max(0, claims + taken.length);
   if (leaves === true && claims === 0) removeWorker(jobs, worker, before);
   else {
-    const until = Math.ceil(tx.now + (claims === 0 ? Math.max(claimMs, IDLE_MS) : claimMs));
+    const idleMs = Math.max(claimMs, IDLE_MS, step.restMs ?? 0);
+    const until = Math.ceil(tx.now + (claims === 0 ? idleMs : claimMs));
     const graceMs = outageGraceMs(claimMs);
-    storeWorker(jobs, worker, { by, turn, claims, until, graceMs, version }, before?.dueAt);
+    storeWorker(jobs, worker, { by, turn, claims, until, graceMs, version, awaits }, before?.dueAt);
   }
-  const claimed = { is: "claimed", tokenBase: tx.tokenBase, jobs: taken } as const;
+  const claimed = {
+    is: "claimed",
+    tokenBase: tx.tokenBase,
+    jobs: taken,
+    ...(failures.length > 0 && { failures }),
+    ...(claims > 0 && jobs.get(keys.paused) !== undefined && { isPaused: true as const }),
+  } as const;
   if (want > taken.length && !isCutShort && leaves !== true)
     return { ...claimed, ...goIdle(jobs, worker, step, result) };
   jobs.idle.remove(worker);
   if (isAtLimit !== true) jobs.wakeIfReady();
+  if (leaves === true) wakeForNotices(jobs);
   return claimed;
 }
 
@@ -137,14 +164,14 @@ export function goIdle(
   jobs: Jobs,
   worker: string,
   { concurrency, rate, priority }: Pick<Turn, "concurrency" | "rate" | "priority">,
-  { pauseMs, isAtLimit }: ClaimResult,
+  { pauseMs, isAtLimit, awaits }: ClaimResult,
 ): { readonly idleSince: number; readonly pauseMs: number | undefined } {
   const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
   const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, jobs.tx.now + waitMs);
   // During a deployment, another worker may have a higher concurrency or rate.
-  const isLimited = isAtLimit === true || priority !== undefined;
+  const isLimited = isAtLimit === true || (priority ?? awaits) !== undefined;
   const isHeldBack = pauseMs !== undefined || (isLimited && jobs.hasReady());
-  const limits = JSON.stringify([concurrency, rate, priority]);
+  const limits = JSON.stringify([concurrency, rate, priority, awaits]);
   return {
     idleSince: jobs.idle.add(worker, limits, isHeldBack),
     pauseMs: isAwaited ? waitMs : undefined,
@@ -158,8 +185,8 @@ export function claimsOf(jobs: Jobs, worker: string, knows: Record<string, numbe
     .flatMap(({ rest: name, value, modRevision: claim }) => {
       const job = knows[name] === claim ? undefined : jobs.job(name);
       if (job === undefined || job.isUnreadable === true) return [];
-      const { count: attempt, lost } = triesOf(value);
-      return claimedJob(name, job, claim, attempt, lost);
+      const tries = triesOf(value);
+      return claimedJob(name, job, claim, tries.count, tries, jobs.salt());
     });
   return { is: "claimed", tokenBase: jobs.tx.tokenBase, jobs: unknown };
 }

@@ -1,20 +1,9 @@
-/**
- * Stores the workers of a queue, and ends the claims of one that has stopped reporting.
- *
- * Invariant: a job that must run alone loses a claim only if its worker held no other job.
- */
-import { LOST_BEFORE_ALONE, OUTAGE_MS } from "../../kit/attempt-history.ts";
+/** Stores the workers of a queue, and ends the claims of one that has stopped reporting. */
+import { OUTAGE_MS } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
-import {
-  keys,
-  ranges,
-  triesOf,
-  workerId,
-  workerOf,
-  type WorkerRecord,
-  WORKERS_MAX,
-} from "./layout.ts";
+import { keys, ranges, triesOf, workerId, workerOf, type WorkerRecord } from "./layout.ts";
 import type { ExpireArgs, Jobs } from "./jobs.ts";
+import { wakeForNotices } from "./notices.ts";
 import { asLost, endAttempt, isCulprit } from "./reports.ts";
 
 export const expireArgs: is.Schema<ExpireArgs> = is.struct({
@@ -67,8 +56,9 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
   }
   jobs.delete(keys.worker(worker));
   jobs.idle.remove(worker);
+  if (record !== undefined) wakeForNotices(jobs);
   // The ended claims may have kept other workers at the queue's concurrency limit.
-  if ((record?.claims ?? 0) > 0) jobs.wakeIfReady();
+  if ((record?.claims ?? 0) > 0 || args.by !== undefined) jobs.wakeIfReady();
   const by = record?.by ?? args.by ?? "";
   const again = (): void =>
     tx.setDeadline(tx.now, prefix + keys.worker(worker), jobs.deadlines.expire, {
@@ -80,27 +70,10 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
   for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
     const job = jobs.job(name);
     if (at > 0 && jobs.isPageFull) return again();
-    jobs.delete(keys.claim(worker, name));
+    jobs.removeClaim(prefix + keys.claim(worker, name));
     if (job === undefined) continue;
-    const held = { ...triesOf(value), lostClaim: modRevision };
-    if ((held.lost ?? 0) >= LOST_BEFORE_ALONE && record?.claims !== 1) {
-      const count = Math.max(0, held.count - 1);
-      endAttempt(
-        jobs,
-        name,
-        job,
-        { ...held, count, startedAt: undefined, wasWaiting: true },
-        false,
-      );
-    } else {
-      const tries = asLost(jobs, held, by);
-      endAttempt(jobs, name, job, tries, isCulprit(job, tries));
-    }
+    const tries = asLost(jobs, { ...triesOf(value), lostClaim: modRevision }, by);
+    endAttempt(jobs, name, job, tries, isCulprit(job, tries, record?.claims));
   }
   if (claims.length === page) again();
-}
-
-/** Returns the readable records of the workers. */
-export function workersOf(jobs: Jobs): readonly WorkerRecord[] {
-  return jobs.scan(ranges.workers, WORKERS_MAX).flatMap((each) => workerOf(each) ?? []);
 }

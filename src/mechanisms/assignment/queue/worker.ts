@@ -13,11 +13,13 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { hasLostTooMany, LOST_BEFORE_ALONE, processName } from "../../kit/attempt-history.ts";
+import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
+import { RENEW_SHARE } from "../../kit/claim.ts";
 import { followRange } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import type * as kit from "../../kit/work-source.ts";
+import type { ClaimedJob } from "./claiming.ts";
 import { policyOf, type QueueDefinition } from "./definition.ts";
 import { formatJobId, keys, ranges } from "./layout.ts";
 import { queueTurns } from "./procedures.ts";
@@ -50,6 +52,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   #turn = 0;
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
+  #restMs: number | undefined;
+  readonly #endRest = (): void => this.#events.flush();
 
   constructor(on: PrimitiveObject, claimMs: number, events: kit.WorkerEvents<JobTask>) {
     [this.#on, this.claimMs, this.#events] = [on, claimMs, events];
@@ -78,6 +82,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 
   async turn(request: Request): Promise<kit.TurnReply<JobTask>> {
     const [{ itemName }, worker] = [this.#on, this.#name];
+    this.#restMs = this.#on.layer.clock.rest?.(this.#endRest);
     let full: QuorateError | undefined;
     const reply = await this.#send(request, false).catch((error: unknown) => {
       if (!QuorateError.is(error, "QUOTA")) throw error;
@@ -92,9 +97,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       return { is: "lost" };
     }
     if (this.#progress.size > 0) this.#events.flush();
-    const { tokenBase, idleSince, pauseMs = IDLE_TURN_MS } = reply;
-    const tasks = reply.jobs.map((job): JobTask => {
-      const { name, attempt, attempts, lost = 0 } = job;
+    const idleTurnMs = Math.max(IDLE_TURN_MS, (this.#restMs ?? 0) * RENEW_SHARE);
+    const { tokenBase, idleSince, isPaused, pauseMs = idleTurnMs } = reply;
+    const taskOf = (job: ClaimedJob): JobTask => {
+      const { name, attempt, attempts, lost = 0, aloneMs, claimIsStart } = job;
       const id = formatJobId(name, job);
       return this.describe({
         job,
@@ -107,20 +113,27 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         key: `${name} ${job.addedAt}`,
         label: `${itemName} ${id}`,
         lastAttempt: attempts + lost,
-        isLastClaim: hasLostTooMany(lost + 1, attempts),
+        isLastClaim: aloneMs !== undefined && hasLostTooMany(lost + 1, attempts),
         timeoutMs: job.timeoutMs,
         addedAt: job.addedAt,
         traceparent: job.traceparent,
-        runsAlone: lost >= LOST_BEFORE_ALONE,
+        aloneMs,
+        claimIsStart,
         cancelled: this.#cancelled.get(name),
       });
-    });
-    const pollInMs = idleSince === undefined ? 0 : pauseMs;
-    return { is: "ok", tasks, idleSince, pollInMs: full ? FULL_PAUSE_MS : pollInMs };
+    };
+    const tasks = reply.jobs.map(taskOf);
+    const failures = reply.failures?.map(({ notice, job, ...rest }) => ({
+      ...rest,
+      id: notice,
+      task: taskOf(job),
+    }));
+    const pollInMs = full ? FULL_PAUSE_MS : idleSince === undefined ? 0 : pauseMs;
+    return { is: "ok", tasks, failures, idleSince, isPaused, pollInMs };
   }
 
   async #send(request: Request, isFull: boolean): Promise<TurnResult> {
-    const [on, worker, { limit, leaves, timeoutMs }] = [this.#on, this.#name, request];
+    const [on, worker, { limit, busyMs, leaves, timeoutMs }] = [this.#on, this.#name, request];
     if (isFull) this.#progress.clear();
     // The progress of a job must arrive before its outcome, which ends the claim.
     const urgent = (this.#progress.size === 0 ? [] : request.reports).flatMap(
@@ -142,8 +155,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     // The unanswered turn may already have claimed as many jobs as the worker can run.
     const want = this.#isReplyLost || isFull ? 0 : request.want;
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
-    const step = { worker, by, turn, claimMs: this.claimMs, reports, want, leaves };
-    const reply = await this.call({ do: "turn", ...step }, { timeoutMs }).catch(
+    const [claimMs, restMs] = [this.claimMs, this.#restMs];
+    const step = { worker, by, turn, claimMs, restMs, reports, want, busyMs, leaves };
+    const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
+    const reply = await this.call({ do: "turn", ...step, ...notices }, { timeoutMs }).catch(
       (error: unknown) => {
         this.#isReplyLost ||= !QuorateError.is(error) || error.outcome === "indefinite";
         // The backend registers a worker only in turn 1.
@@ -158,7 +173,9 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     if (!this.#isReplyLost) return reply;
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
-    return await this.call({ do: "claims", worker, knows }, { timeoutMs });
+    const claims = await this.call({ do: "claims", worker, knows }, { timeoutMs });
+    const { failures, isPaused } = reply;
+    return claims.is === "claimed" ? { ...claims, failures, isPaused } : claims;
   }
 
   #rename(): void {
@@ -185,7 +202,6 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 }
 
 export class QueueSource<T> extends JobSource<RunningJob<T>> {
-  readonly keepsTasks: boolean;
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition<unknown, T>;
 
@@ -196,13 +212,16 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
   ) {
     super(on, policyOf(definition).claimMs, events);
     [this.#on, this.#definition] = [on, definition];
-    this.keepsTasks = (definition.rate ?? definition.perKey?.rate) !== undefined;
+  }
+
+  protected override describe(task: JobTask): JobTask {
+    return this.#definition.rate === undefined ? task : { ...task, claimIsStart: true };
   }
 
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
     const [{ prefix }, { concurrency, rate }] = [this.#on, policyOf(this.#definition)];
     const given = step.do === "turn" ? { ...step, prefix, concurrency, rate } : { ...step, prefix };
-    return this.#on.step(queueTurns, given, options) as Promise<TurnResult>;
+    return this.#on.unordered.step(queueTurns, given, options) as Promise<TurnResult>;
   }
 
   async prepare(

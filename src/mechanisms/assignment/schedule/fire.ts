@@ -13,19 +13,28 @@ import { assert } from "../../../base/assert.ts";
 import { utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { unwrapStep } from "../../kit/batch.ts";
-import { jobRecord, keys } from "../queue/layout.ts";
 import { queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
-import { FIRE, queuePrefix, withDeadline, type FireArgs } from "./procedures.ts";
-import { scheduleState, type ScheduleState, type Target } from "./state.ts";
-import { decide, jobId, latestTime, markStarted, plannedTimes, type NextTime } from "./times.ts";
+import {
+  FIRE,
+  hasEnded,
+  POLL_MS_MAX,
+  queuePrefix,
+  withDeadline,
+  type FireArgs,
+} from "./procedures.ts";
+import { type Added, scheduleState, type ScheduleState, type Target } from "./state.ts";
+import { decide, jobId, markBusy, markStarted, plannedTimes, type NextTime } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
 
 /** The maximum number of jobs added per transaction, which may read and write only 96 keys. */
 const PAGE = 6;
-/** The polling interval while an overdue job waits for the schedule's previous job to end. */
-const OVERLAP_POLL_MS = 1_000;
+/**
+ * The polling interval while an overdue job waits for the schedule's previous job to end. It grows
+ * with the age of that job, so that a schedule with short jobs can catch up.
+ */
+const POLL_MS_MIN = 50;
 
 export const fire: Procedure<FireArgs, void> = {
   ...procedure(
@@ -61,41 +70,44 @@ function addDueJobs(tx: Tx, { key, queue }: FireArgs): void {
 function advance(
   tx: Tx,
   next: NextTime,
-  state: ScheduleState,
+  before: ScheduleState,
   target: Target,
 ): readonly [ScheduleState, number | undefined] {
-  const { now } = tx;
+  const [{ now }, { added, plan, run }] = [tx, before];
+  // A run from before the change to `addTo` may have no worker left to take it over.
+  if (run !== undefined && run.until <= now) {
+    const job = addJob(tx, target, run.at, run.backfill === true);
+    return [{ ...before, run: undefined, added: job }, now];
+  }
+  if (run !== undefined && plan.overlap !== "allow") return [before, run.until];
+  const mayOverlap = plan.overlap === "allow" || added === undefined;
+  const isBusy = !mayOverlap && !hasEnded(tx, added);
+  // While work waits for the job, its end is noticed only by the next check.
+  const wasBusy = !mayOverlap && now - (before.waitedAt ?? -Infinity) <= 2 * POLL_MS_MAX;
+  let state: ScheduleState = { ...before, waitedAt: undefined };
+  if (added !== undefined && (isBusy || wasBusy))
+    state = markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });
   const decision = decide(next, state, now);
-  if (decision.do === "wait") return [state, decision.until];
+  if (decision.do === "wait") {
+    const until = Math.min(decision.until ?? Infinity, run?.until ?? Infinity);
+    return [state, until < Infinity ? until : undefined];
+  }
   if (decision.do === "skip")
     return [{ ...state, last: decision.skipped.to, skipped: decision.skipped }, now];
-  const { at, backfill } = decision;
-  const { added, plan } = state;
-  if (plan.overlap === "allow" || added?.queue !== target.queue || hasEnded(tx, added)) {
-    const job = { at, queue: target.queue, job: addJob(tx, target, at), addedAt: now, backfill };
-    return [{ ...markStarted(state, at, backfill), added: job }, now];
+  if (isBusy) {
+    const pollMs = Math.min(Math.max(now - added.addedAt, POLL_MS_MIN), POLL_MS_MAX);
+    return [{ ...state, waitedAt: now }, now + pollMs];
   }
-  // A run counts as overlapping only if it became due after the previous job was added. Backfill
-  // jobs are never skipped and never cause a skip.
-  const overlaps = at > added.addedAt && !backfill && !added.backfill;
-  if (plan.overlap === "wait" || !overlaps) return [state, now + OVERLAP_POLL_MS];
-  const skipped = { from: at, to: latestTime(next, at, now), why: "overlap" } as const;
-  return [{ ...state, last: skipped.to, skipped }, now];
+  const { at, backfill } = decision;
+  return [{ ...markStarted(state, at, backfill), added: addJob(tx, target, at, backfill) }, now];
 }
 
-/** Adds the job for a planned time, unless it is already waiting or running. Returns its name. */
-function addJob(tx: Tx, target: Target, at: number): string {
+/** Adds the job for a planned time, unless it is already waiting or running. */
+function addJob(tx: Tx, target: Target, at: number, backfill: boolean): Added {
   const job = { ...target.job, id: utf8(jobId(target, at)), plannedAt: at };
   const prefix = queuePrefix(target.queue);
   const [outcome] = queueSteps.run(tx, [{ do: "add", prefix, job, delayMs: 0 }]);
   const added = unwrapStep(outcome);
   assert("name" in added, "an added job has a name");
-  return added.name;
-}
-
-function hasEnded(tx: Tx, { queue, job }: NonNullable<ScheduleState["added"]>): boolean {
-  const kv = tx.get((queuePrefix(queue) + keys.job(job)) as Bytes);
-  // An unreadable job will not run, so the schedule must not wait for it.
-  const found = kv && jobRecord.read(kv);
-  return found === undefined || found.end !== undefined;
+  return { at, queue: target.queue, job: added.name, addedAt: tx.now, backfill };
 }

@@ -9,14 +9,15 @@
  * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads one key and writes at most four.
+ * Cost: each step reads at most two keys and writes at most four.
  */
-import type { Bytes } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
+import { jobRecord, keys, requireRoom } from "../queue/layout.ts";
 import {
   type Failure,
   failureFields,
@@ -25,6 +26,7 @@ import {
   withAttempt,
 } from "../../kit/attempt-history.ts";
 import {
+  type Added,
   planSchema,
   RETRY,
   scheduleState,
@@ -33,8 +35,9 @@ import {
   type Plan,
   type ScheduleState,
   type Skipped,
+  UNTOLD_MAX,
 } from "./state.ts";
-import { oneShotTime, markStarted } from "./times.ts";
+import { isRunRequested, markBusy, markStarted, oneShotTime } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 
@@ -63,6 +66,8 @@ export type ScheduleStep = { readonly key: string } & (
       readonly claim: string;
       readonly how: "done" | "failed" | "lost" | "release";
     } & Failure)
+  /** Confirms that a listener has had the failure of the run `at`. */
+  | { readonly do: "told"; readonly at: number }
   | { readonly do: "pause" }
   | { readonly do: "resume" }
   | { readonly do: "backfill"; readonly from: number; readonly to: number }
@@ -87,6 +92,7 @@ const scheduleStep = is.variants<ScheduleStep, "do", "key">(
     skip: { last: is.number, skipped: skippedSchema },
     extend: { claim: is.text, claimMs: is.durationMs },
     end: { claim: is.text, how: is.oneOf("done", "failed", "lost", "release"), ...failureFields },
+    told: { at: is.instantMs },
     pause: {},
     resume: {},
     backfill: { from: is.instantMs, to: is.instantMs },
@@ -148,6 +154,17 @@ export function queuePrefix(queue: string): Bytes {
   return prefixOf(QUEUE.keyPrefix ?? QUEUE.name, queue);
 }
 
+/** A planned time that waits for the previous job checks it at least this often. */
+export const POLL_MS_MAX = 1_000;
+
+/** A job that the caller may not read, or that is unreadable, counts as ended. */
+export function hasEnded(tx: Tx, { queue, job, at }: Added): boolean {
+  const key = (queuePrefix(queue) + keys.job(job)) as Bytes;
+  const kv = tx.mayRead(key) ? tx.get(key) : undefined;
+  const found = kv && jobRecord.read(kv);
+  return found?.plannedAt !== at || found.end !== undefined;
+}
+
 /**
  * Moves the schedule's deadline to `dueAt`, or cancels the deadline if `dueAt` is undefined. Returns the
  * state to store.
@@ -188,7 +205,7 @@ function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
 
 /**
  * Returns false if `step` tried to claim a run and did not get it. This happens when the run has
- * lost too many claims.
+ * lost too many claims, or must wait for a job.
  */
 function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
   return step.do !== "claim" || run?.claim === step.claim;
@@ -196,15 +213,18 @@ function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
 
 /**
  * Applies a schedule's configuration. An identical configuration changes nothing. If the times
- * changed, the schedule restarts from now and any backfill is dropped.
+ * changed, the schedule restarts from now and any backfill is dropped. A request of `runNow` stays.
  */
 function define(tx: Tx, plan: Plan, state: ScheduleState | undefined): ScheduleState {
   const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
   if (state !== undefined && same(state.plan, plan)) return state;
+  // The transaction that adds a job also stores the schedule, which has a copy of it.
+  if (plan.target !== undefined) requireRoom(tx, utf8(JSON.stringify(plan.target)), 2);
   if (state !== undefined && same(state.plan.times, plan.times)) return { ...state, plan };
   const since = Math.floor(tx.now);
   const at = oneShotTime(plan.times, since) ?? Infinity;
-  return { ...state, plan, since, last: Math.min(since, at - 1), backfill: undefined };
+  const backfill = state !== undefined && isRunRequested(state) ? state.backfill : undefined;
+  return { ...state, plan, since, last: Math.min(since, at - 1), backfill, busy: undefined };
 }
 
 /** Returns the state after a step, or undefined if the step no longer applies. */
@@ -216,6 +236,10 @@ function change(
   const { now } = tx;
   if (state === undefined || step.do === "look") return state;
   const { run, paused = false } = state;
+  if (step.do === "told") {
+    const untold = state.untold?.filter(({ at }) => at !== step.at);
+    return { ...state, untold: untold?.length === 0 ? undefined : untold };
+  }
   if (step.do === "pause") return paused ? undefined : { ...state, paused: true };
   if (step.do === "resume")
     return paused ? { ...state, paused: undefined, resumedAt: now } : undefined;
@@ -223,20 +247,28 @@ function change(
   if (step.do === "run-now") return paused ? undefined : requestRun(Math.floor(now), state);
   if (step.do === "skip" || step.do === "claim") {
     if (state.last !== step.last || paused) return undefined;
-    if (step.do === "claim") return claim(now, step, state);
+    if (step.do === "claim") return claim(tx, step, state);
     const { skipped } = step;
     return run === undefined ? { ...state, last: skipped.to, skipped } : undefined;
   }
   if (run === undefined || run.claim !== step.claim) return undefined;
-  if (step.do === "extend") return { ...state, run: { ...run, until: now + step.claimMs } };
-  return endAttempt(now, state, run, step);
+  // Only a worker's own reports show that it was working. The time after the last one may be an outage.
+  const busy = { from: run.claimedAt, to: now, backfill: run.backfill === true };
+  if (step.do === "extend")
+    return markBusy({ ...state, run: { ...run, until: now + step.claimMs } }, busy);
+  const after = endAttempt(now, state, run, step);
+  return markBusy(after, { ...busy, to: Math.max(now, after.run?.until ?? now) });
 }
 
 function endAttempt(
   now: number,
   state: ScheduleState,
   run: CurrentRun,
-  { how, ...failure }: Pick<ScheduleStep & { readonly do: "end" }, "how"> & Failure,
+  {
+    how,
+    claim: ender,
+    ...failure
+  }: Pick<ScheduleStep & { readonly do: "end" }, "how" | "claim"> & Failure,
 ): ScheduleState {
   const free = { ...run, claim: "", until: now };
   if (how === "release")
@@ -248,10 +280,12 @@ function endAttempt(
   const lost = (run.lost ?? 0) + (how === "lost" ? 1 : 0);
   const ended = { ...free, lost, error, history: withAttempt(run.history, record) };
   if (how === "lost")
-    return hasLostTooMany(lost, attempts) ? endRun(now, state, ended) : { ...state, run: ended };
+    return hasLostTooMany(lost, attempts)
+      ? endRun(now, state, ended, ender)
+      : { ...state, run: ended };
   const failures = attempt - lost;
   if (how === "done" || failure.final === true || failures >= attempts)
-    return endRun(now, state, ended);
+    return endRun(now, state, ended, ender);
   const delayMs = failure.retryAfterMs ?? Math.min(minMs * 2 ** Math.min(failures - 1, 64), maxMs);
   return { ...state, run: { ...ended, until: failure.retryAtMs ?? now + delayMs } };
 }
@@ -271,22 +305,23 @@ function beginBackfill(
 
 /** Requests a run for the instant `now`. If an earlier request has not started, nothing changes. */
 function requestRun(now: number, state: ScheduleState): ScheduleState | undefined {
-  const { backfill } = state;
-  const isRequested = backfill !== undefined && backfill.from === backfill.requestedAt;
-  return isRequested ? state : beginBackfill(now, state, now, now);
+  return isRunRequested(state) ? state : beginBackfill(now, state, now, now);
 }
 
 function claim(
-  now: number,
+  tx: Tx,
   { at, backfilled, claim: id, by, claimMs }: ScheduleStep & { readonly do: "claim" },
   state: ScheduleState,
 ): ScheduleState | undefined {
-  const { run, plan } = state;
+  const [{ now }, { run, plan, added }] = [tx, state];
   const until = now + claimMs;
   if (run === undefined) {
     if (at === undefined || plan.target !== undefined) return undefined;
     const backfill = backfilled !== undefined;
     if (backfill && state.backfill?.last !== backfilled) return undefined;
+    // A job from before the change to `work` is the previous run.
+    if (added !== undefined && !hasEnded(tx, added))
+      return markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });
     const begun = {
       at,
       attempt: 1,
@@ -297,19 +332,30 @@ function claim(
       until,
       backfill,
     };
-    return { ...markStarted(state, at, backfill), run: begun };
+    return { ...markStarted(state, at, backfill), run: begun, added: undefined };
   }
   // The worker is resending its claim after a lost reply, so this is not a new attempt.
   if (run.claim === id) return { ...state, run: { ...run, until } };
   if (run.until > now) return undefined;
-  const after = run.claim === "" ? state : endAttempt(now, state, run, { how: "lost" });
+  const after = run.claim === "" ? state : endAttempt(now, state, run, { how: "lost", claim: id });
   if (after.run === undefined) return after;
   const attempt = run.attempt + 1;
   return { ...after, run: { ...after.run, attempt, claim: id, by, claimedAt: now, until } };
 }
 
-function endRun(now: number, state: ScheduleState, run: CurrentRun): ScheduleState {
+function endRun(now: number, state: ScheduleState, run: CurrentRun, ender: string): ScheduleState {
   const { at, attempt, lost, history, by, startedAt, backfill, error } = run;
   const ended = { at, attempt, lost, history, by, startedAt, backfill, error };
-  return { ...state, run: undefined, ended: { ...ended, endedAt: now, ok: error === undefined } };
+  const untold =
+    error === undefined
+      ? state.untold
+      : [...(state.untold ?? []), { at, attempt, error, endedAt: now, claim: ender }].slice(
+          -UNTOLD_MAX,
+        );
+  return {
+    ...state,
+    untold,
+    run: undefined,
+    ended: { ...ended, endedAt: now, ok: error === undefined },
+  };
 }

@@ -73,7 +73,8 @@ export interface ScheduleHandle {
   ): Promise<Accepted>;
   /**
    * Requests one extra run, whose `plannedAt` is the backend's current time. Returns once the
-   * request is stored. The run waits for a run in progress, and the planned times do not change.
+   * request is stored. The run waits only for a run in progress, and no planned time is skipped
+   * for it.
    *
    * After an indefinite error, use `explain` before you call again: once the run has started, a
    * second call requests a second run.

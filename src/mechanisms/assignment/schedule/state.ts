@@ -7,6 +7,9 @@ import { newJobSchema } from "../queue/layout.ts";
 /** The defaults of the option `retry`. */
 export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
 
+/** Such failures add up only while each worker dies before it has told its listener. */
+export const UNTOLD_MAX = 16;
+
 /** The user's configuration of a schedule. */
 export const planSchema = is.shape({
   /** Exactly one of `cron`, `everyMs`, `at` and `delayMs` is set. */
@@ -38,6 +41,7 @@ export type Plan = is.Read<typeof planSchema>;
 /** The job that the schedule adds to a queue at each planned time. */
 export type Target = NonNullable<Plan["target"]>;
 
+export type Added = NonNullable<ScheduleState["added"]>;
 export type CurrentRun = NonNullable<ScheduleState["run"]>;
 
 /** An inclusive range of planned times that were skipped, and the reason. */
@@ -47,6 +51,10 @@ export const skippedSchema = is.shape({
   why: is.oneOf("missed", "overlap", "paused"),
 });
 export type Skipped = is.Read<typeof skippedSchema>;
+
+/** A period that begins after `from`, and includes `to`. */
+const busySchema = is.shape({ from: is.number, to: is.number, backfill: is.flag });
+export type Busy = is.Read<typeof busySchema>;
 
 const run = {
   /** The planned time. */
@@ -80,6 +88,24 @@ export const scheduleState = record(
     ),
     /** The most recently ended run. */
     ended: is.optional(is.shape({ ...run, endedAt: is.instantMs, ok: is.flag })),
+    /** The failed runs that no listener has had yet. The worker with `claim` has stored the failure. */
+    untold: is.optional(
+      is.list(
+        is.shape({
+          at: is.instantMs,
+          attempt: is.count,
+          error: is.text,
+          endedAt: is.instantMs,
+          claim: is.text,
+        }),
+        UNTOLD_MAX,
+      ),
+    ),
+    /**
+     * The periods in which runs or jobs were in progress, oldest first. They explain why the planned
+     * times after `last` have not started. A time in none of them was missed.
+     */
+    busy: is.optional(is.list(busySchema)),
     skipped: is.optional(skippedSchema),
     paused: is.optional(is.flag),
     resumedAt: is.optional(is.instantMs),
@@ -107,6 +133,8 @@ export const scheduleState = record(
         backfill: is.flag,
       }),
     ),
+    /** When the deadline last found that the next job has to wait for that one. */
+    waitedAt: is.optional(is.number),
     /** When the schedule's deadline fires next. Undefined if no deadline is set. */
     dueAt: is.optional(is.instantMs),
   }),

@@ -5,7 +5,7 @@
  * search handles any number of missed times in about 20 lookups.
  */
 import { dateOf } from "../../kit/date-of.ts";
-import type { Plan, ScheduleState, Skipped, Target } from "./state.ts";
+import type { Busy, Plan, ScheduleState, Skipped, Target } from "./state.ts";
 
 /** Returns the first planned time after `after`, in Unix ms, or undefined if there is none. */
 export type NextTime = (after: number) => number | undefined;
@@ -16,6 +16,10 @@ type ReadCron = (cron: string, timeZone: string) => NextTime;
 export const LATE_MS = 60_000;
 /** Enough to search all dates. The bound ends the search even if the times do not increase. */
 const HALVINGS_MAX = 64;
+/** Two busy periods with a gap of at most this length are stored as one. */
+const GAP_MS = 1_000;
+/** The number of busy periods that are stored. The times of older ones count as missed. */
+const BUSY_MAX = 32;
 
 let cronTimes: ReadCron | undefined;
 
@@ -73,13 +77,13 @@ export type Decision =
   | { readonly do: "run"; readonly at: number; readonly backfill: boolean };
 
 /**
- * Returns the next action for a schedule that is neither running nor paused. Regular runs that are
- * due take priority over a backfill.
+ * Returns the next action for a schedule that is neither running nor paused. The run that `runNow`
+ * has requested comes first, then the regular runs that are due, then a backfill.
  */
 export function decide(next: NextTime, state: ScheduleState, now: number): Decision {
-  const { last, ended, resumedAt = -Infinity, plan, backfill } = state;
+  const { last, busy = [], resumedAt = -Infinity, plan, backfill } = state;
   const first = next(last);
-  if (first === undefined || first > now) {
+  if (first === undefined || first > now || isRunRequested(state)) {
     if (backfill === undefined) return { do: "wait", until: first };
     return {
       do: "run",
@@ -87,16 +91,35 @@ export function decide(next: NextTime, state: ScheduleState, now: number): Decis
       backfill: true,
     };
   }
+  const run = { do: "run", at: first, backfill: false } as const;
   const skip = (until: number, why: Skipped["why"]): Decision => {
     return { do: "skip", skipped: { from: first, to: latestTime(next, first, until), why } };
   };
   if (first <= resumedAt) return skip(resumedAt, "paused");
-  if (plan.overlap === "skip" && ended !== undefined && ended.backfill !== true)
-    if (first > ended.startedAt && first <= ended.endedAt) return skip(ended.endedAt, "overlap");
-  if (plan.misfire === "all") return { do: "run", at: first, backfill: false };
-  const newest = latestTime(next, first, now);
+  const period = busy.find(({ to }) => first <= to);
+  if (period !== undefined && first > period.from)
+    return period.backfill ? run : skip(Math.min(period.to, now), "overlap");
+  if (plan.misfire === "all") return run;
+  const newest = latestTime(next, first, Math.min(period?.from ?? now, now));
   if (plan.misfire === "skip" && now - newest > LATE_MS) return skip(newest, "missed");
-  return newest > first ? skip(newest - 1, "missed") : { do: "run", at: first, backfill: false };
+  return newest > first ? skip(newest - 1, "missed") : run;
+}
+
+/** Returns true if the schedule's backfill is a request of `runNow`. */
+export function isRunRequested({ backfill }: ScheduleState): boolean {
+  return backfill !== undefined && backfill.from === backfill.requestedAt;
+}
+
+/** Returns the state with a period in which a run or job was in progress. */
+export function markBusy(state: ScheduleState, period: Busy): ScheduleState {
+  // With `wait`, the times that become due during a regular run count as missed.
+  if (!period.backfill && state.plan.overlap !== "skip") return state;
+  const busy = (state.busy ?? []).filter(({ to }) => to > state.last);
+  const before = busy.at(-1);
+  const continues = before?.backfill === period.backfill && period.from <= before.to + GAP_MS;
+  if (continues) busy[busy.length - 1] = { ...period, from: before.from };
+  else busy.push(period);
+  return { ...state, busy: busy.slice(-BUSY_MAX) };
 }
 
 /** Returns the state after the planned time `at` has been started. */

@@ -18,7 +18,7 @@ import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { requireCron, type ScheduleOptions } from "./plan.ts";
-import { type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
+import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
 import { type Plan, type ScheduleState, scheduleState } from "./state.ts";
 import { decide, type Decision, loadPlannedTimes } from "./times.ts";
 
@@ -65,6 +65,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   #claim: string | undefined;
   /** The record on which the next turn acts, so that a lost reply repeats only the write. */
   #seen: ScheduleReply | undefined;
+  #latest: ScheduleReply | undefined;
   /** The monotonic time of the latest reply. */
   #seenAt = 0;
   #hasFailed = false;
@@ -81,7 +82,26 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     [this.claimMs, this.#timeoutMs] = [claimMs, timeoutMs];
   }
 
-  async turn({ reports, held, want, timeoutMs }: kit.TurnRequest<RunTask, never>): Promise<Reply> {
+  /** A worker takes the failures that it has stored, and those that another has held for `claimMs`. */
+  async turn(request: kit.TurnRequest<RunTask, never>): Promise<Reply> {
+    for (const at of request.told) await this.#step({ do: "told", at: Number(at) });
+    const reply = await this.#turn(request);
+    const { state: { untold = [] } = {}, now = 0 } = this.#latest ?? {};
+    if (reply.is === "lost" || untold.length === 0) return reply;
+    let pollInMs = reply.pollInMs;
+    const failures = untold.flatMap(({ at, attempt, error, endedAt, claim }) => {
+      const waitMs = claim === this.#claim ? 0 : endedAt + this.claimMs - now;
+      const isOwn = claim === request.reports[0]?.task.claim;
+      pollInMs = Math.min(pollInMs, waitMs > 0 ? waitMs : this.claimMs);
+      if (!isOwn && (waitMs > 0 || !request.wantsFailures)) return [];
+      const counts = { attempt, lastAttempt: attempt, isLastClaim: false };
+      const task = { ...namesOf(at), ...counts, claim, token: fencingToken(0, 0) };
+      return { id: task.key, task, error, hasPayload: true };
+    });
+    return { ...reply, failures, pollInMs, isFinished: false };
+  }
+
+  async #turn({ reports, held, want, timeoutMs }: kit.TurnRequest<RunTask, never>): Promise<Reply> {
     const [report, running] = [reports[0], held()[0]];
     if (report !== undefined) {
       const { task, outcome } = report;
@@ -158,6 +178,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     const mine = { claim, claimMs: this.claimMs, by: processName(this.#on) };
     const reply = await this.#step({ do: "claim", ...what, ...mine });
     const { ok, state, tokenBase, revision } = reply;
+    if (state?.run === undefined && state?.added !== undefined) return waitFor(POLL_MS_MAX);
     if (!ok || state?.run === undefined) {
       this.#seen = reply;
       return waitFor(0);
@@ -165,8 +186,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     this.#claim = undefined;
     const { at, attempt, lost = 0 } = state.run;
     const task: RunTask = {
-      key: String(at),
-      label: `run of ${dateOf(at).toISOString()}`,
+      ...namesOf(at),
       attempt,
       lastAttempt: state.plan.attempts + lost,
       lost,
@@ -174,7 +194,6 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       timeoutMs: this.#timeoutMs,
       addedAt: at,
       claim,
-      at,
       token: fencingToken(tokenBase, revision),
     };
     return { is: "ok", tasks: [task], pollInMs: 0 };
@@ -186,7 +205,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     const [hadFailed, sentAt] = [this.#hasFailed, clock.monotonicMs()];
     this.#hasFailed = true;
     const reply = await this.#on.step(scheduleSteps, given, { timeoutMs });
-    [this.#hasFailed, this.#seenAt] = [false, clock.monotonicMs()];
+    [this.#hasFailed, this.#latest, this.#seenAt] = [false, reply, clock.monotonicMs()];
     // A backend that is away may hold a request back instead of failing it.
     if (hadFailed || this.#seenAt - sentAt > OUTAGE_MS)
       this.#graceUntil = this.#seenAt + outageGraceMs(this.claimMs);
@@ -196,7 +215,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   async #watch(signal: AbortSignal): Promise<void> {
     let before: string | undefined;
     for await (const { kv } of follow(this.#on, this.#on.key("state"), { signal })) {
-      const { run, ...others } = (kv && scheduleState.read(kv)) ?? {};
+      const { run, busy: _, ...others } = (kv && scheduleState.read(kv)) ?? {};
       // The renewal of a claim is no reason to take a turn.
       const signature = JSON.stringify([others, run?.claim, run?.attempt]);
       if (signature === before) continue;
@@ -204,6 +223,10 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       this.#events.poll();
     }
   }
+}
+
+function namesOf(at: number): Pick<RunTask, "at" | "key" | "label"> {
+  return { at, key: String(at), label: `run of ${dateOf(at).toISOString()}` };
 }
 
 /** Returns a reply without work. `waitMs` is undefined if no planned time is left. */

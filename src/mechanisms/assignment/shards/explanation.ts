@@ -7,7 +7,8 @@ import {
   type Party,
 } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { Member } from "../group/members.ts";
+import type { Hold, Member } from "../group/members.ts";
+import { isFailing } from "../group/step.ts";
 import { addressOf } from "./map.ts";
 import type { ShardedBy } from "./ranges.ts";
 import { SHARD_STATES, type ShardState, type View } from "./view.ts";
@@ -43,8 +44,25 @@ export function explainShards(on: PrimitiveObject, view: View): ShardsExplanatio
   const count = (wanted: ShardState): number =>
     shards.filter(({ state }) => state === wanted).length;
   const counts = Object.fromEntries(SHARD_STATES.map((state) => [state, count(state)]));
+  const loading = new Set(shards.flatMap(({ id, state }) => (state === "loading" ? `${id}` : [])));
+  // A callback that fails after a long load has not recovered.
+  const keepsFailing = (hold: Hold): boolean =>
+    isFailing(hold, nowMs) || ((hold.restarts ?? 0) > 1 && loading.has(hold.unit));
+  const troubleOfHold = (member: Member, hold: Hold): string | undefined => {
+    const what = `shard ${hold.unit} at ${addressOf(member)}`;
+    const forMs = nowMs - (hold.revokedAt ?? hold.since);
+    if (keepsFailing(hold)) return `the callback of ${what} keeps ending early`;
+    if (forMs < SLOW_MS) return undefined;
+    const after = `after ${formatDuration(forMs)}`;
+    if (hold.revokedAt !== undefined) return `${what} is not released ${after}`;
+    return loading.has(hold.unit) ? `${what} has not called serve ${after}` : undefined;
+  };
+  const troubles = roster.members.flatMap((member) =>
+    member.holds.flatMap((hold) => troubleOfHold(member, hold) ?? []),
+  );
   const holders = roster.members.map((member): ShardMember => {
-    const { who, since, weight, zone, holds, isLeaving, error } = member;
+    const { who, since, weight, zone, holds, isLeaving } = member;
+    const error = holds.some(keepsFailing) ? member.error : undefined;
     const address = addressOf(member);
     const state = isLeaving === true ? "leaving" : drained.includes(address) ? "drained" : "active";
     const sinceMs = Math.max(0, nowMs - since);
@@ -59,7 +77,7 @@ export function explainShards(on: PrimitiveObject, view: View): ShardsExplanatio
     ),
   ];
   return {
-    ...explanationOf("shards", on, summary.join(", "), troubleOf(view, nowMs)),
+    ...explanationOf("shards", on, summary.join(", "), troubleOfMap(view) ?? troubles[0]),
     ...(map && { by: map.by }),
     ...(counts as Record<ShardState, number>),
     holders,
@@ -68,21 +86,10 @@ export function explainShards(on: PrimitiveObject, view: View): ShardsExplanatio
   };
 }
 
-function troubleOf({ map, roster, shards }: View, nowMs: number): string | undefined {
+function troubleOfMap({ map, roster }: View): string | undefined {
   const { members, unreadable } = roster;
   if (unreadable.length > 0) return `unreadable records of members: ${unreadable.join(", ")}`;
   if (members.length === 0) return map && "no member serves the shards";
-  if (map === undefined)
-    return "the members wait for a map: give them a definition, or call create";
-  const loading = new Set(shards.flatMap(({ id, state }) => (state === "loading" ? `${id}` : [])));
-  const troubleOfMember = (member: Member): string[] =>
-    member.holds.flatMap(({ unit, since, revokedAt, restarts = 0 }) => {
-      const what = `shard ${unit} at ${addressOf(member)}`;
-      const forMs = nowMs - (revokedAt ?? since);
-      if (restarts > 1 && loading.has(unit)) return `the callback of ${what} keeps ending early`;
-      if (forMs < SLOW_MS) return [];
-      if (revokedAt !== undefined) return `${what} is not released after ${formatDuration(forMs)}`;
-      return loading.has(unit) ? `${what} has not called serve after ${formatDuration(forMs)}` : [];
-    });
-  return members.flatMap(troubleOfMember)[0];
+  if (map !== undefined) return undefined;
+  return "the members wait for a map: give them a definition, or call create";
 }

@@ -23,7 +23,7 @@ import { Announcer } from "./announcer.ts";
 import { type ShardsLayout, MAP, mapRecord } from "./map.ts";
 import { planShards } from "./planner.ts";
 import { step, type SteppedShards } from "./procedures.ts";
-import { contains, positionOf, type ShardedBy, type ShardRange } from "./ranges.ts";
+import { contains, intersection, positionOf, type ShardedBy, type ShardRange } from "./ranges.ts";
 import { requireKey } from "./router.ts";
 
 /** A part of a shard's range, and the last owner that served it. That may be this process. */
@@ -94,6 +94,7 @@ interface Tenure {
   readonly by: ShardedBy;
   /** 0 until the map has recorded this owner. */
   epoch: number;
+  hasEnded?: true;
   readonly requests: Set<Promise<unknown>>;
 }
 
@@ -129,6 +130,7 @@ export function startOwner(
       return (members) => planShards(map, members);
     },
     argumentOf: (ownership, stepped) => tenures.begin(ownership, stepped),
+    overlapping: (unit, stepped) => tenures.overlapping(claimOf(unit, stepped)),
   };
   const run = async (owned: OwnedShard): Promise<void> => {
     try {
@@ -158,7 +160,12 @@ export function startOwner(
   };
 }
 
-/** The ownerships of one member whose callbacks are running. */
+function claimOf(unit: string, { claims }: SteppedShards): SteppedShards["claims"][number] {
+  const claim = claims.find(({ id }) => String(id) === unit);
+  return must(claim, "a step describes each new claim");
+}
+
+/** The ownerships of one member whose callbacks or requests are running. */
 class Tenures {
   readonly #on: PrimitiveObject;
   readonly #announcer: Announcer;
@@ -170,8 +177,7 @@ class Tenures {
   }
 
   begin({ unit, token, signal, assertHeld }: Ownership, stepped: SteppedShards): OwnedShard {
-    const claim = stepped.claims.find(({ id }) => String(id) === unit);
-    const { id: shard, start, end, previous } = must(claim, "a step describes each new claim");
+    const { id: shard, start, end, previous } = claimOf(unit, stepped);
     const { by = "key" } = stepped;
     const serve = async (): Promise<void> => {
       tenure.epoch = await this.#announcer.announce(shard, token, signal);
@@ -193,9 +199,16 @@ class Tenures {
 
   /** Refuses further requests, and waits for those that have begun. */
   async end(owned: OwnedShard): Promise<void> {
-    const requests = this.#all.get(owned)?.requests ?? new Set<Promise<unknown>>();
+    const tenure = must(this.#all.get(owned), "a tenure ends once");
+    tenure.hasEnded = true;
+    await Promise.allSettled(tenure.requests);
     this.#all.delete(owned);
-    await Promise.allSettled(requests);
+  }
+
+  /** Returns the ids of the shards that have keys in `range`. */
+  overlapping(range: ShardRange): string[] {
+    const found = [...this.#all.keys()].filter((owned) => intersection(owned, range) !== undefined);
+    return found.map(({ shard }) => String(shard));
   }
 
   /** Cost: O(shards of this member). */
@@ -216,7 +229,7 @@ class Tenures {
           ? contains(owned, (position ??= positionOf(by, key)))
           : owned.shard === shard;
       // Reading `aborted` checks the clock, so a process that was paused refuses at once.
-      if (!isAsked || tenure.epoch === 0 || owned.signal.aborted) continue;
+      if (!isAsked || tenure.epoch === 0 || tenure.hasEnded || owned.signal.aborted) continue;
       if (tenure.epoch === epoch) return tenure;
       const why = `the route has epoch ${epoch}, but shard ${owned.shard} has epoch ${tenure.epoch}`;
       return { ok: false, reason: "stale", why };

@@ -97,7 +97,11 @@ export const step = lockProcedure(
     // A member can leave a map that it cannot read.
     const map = kv && (intent === "leave" ? mapRecord.read(kv) : mapRecord.decode(kv));
     const heldBefore = tokensOf(readMember(tx, prefix, args.id)?.holds ?? []);
-    const stepped = stepMember(tx, args, (members) => planShards(map, members));
+    const stepped = stepMember(tx, args, {
+      plan: (members) => planShards(map, members),
+      hasWorked: ({ unit, token }) =>
+        map?.served.some((each) => each.token === token && `${each.shard}` === unit) === true,
+    });
     if (map === undefined) return { ...stepped, claims: [] };
     const held = tokensOf(stepped.holds);
     const failed = new Map(args.failed);

@@ -71,7 +71,7 @@ export function contains({ start, end }: ShardRange, position: string): boolean 
 }
 
 /** Returns the positions that are in both ranges, or undefined if there are none. */
-function intersection(a: ShardRange, b: ShardRange): ShardRange | undefined {
+export function intersection(a: ShardRange, b: ShardRange): ShardRange | undefined {
   const start = isBefore(a.start, b.start) ? b.start : a.start;
   const end = a.end !== undefined && isBefore(a.end, b.end) ? a.end : b.end;
   return isBefore(start, end) ? { start, end } : undefined;

@@ -22,6 +22,7 @@ import { requireSize, withBlob } from "./blobs.ts";
 import type { Appended, AppendOptions } from "./handle.ts";
 import * as layout from "./layout.ts";
 import { append, type AppendOutcome, type AppendStep, KEEP_WRITER_MS } from "./procedures.ts";
+import { orDeleted } from "./read.ts";
 import { batched } from "./batches.ts";
 
 const REPEAT_MS_MAX = KEEP_WRITER_MS / 2;
@@ -73,9 +74,17 @@ const sendInBatch = batched<Item, Appended>({
     const send = (entry: AppendStep["entry"]): Promise<AppendOutcome> =>
       sendOnce(on, { prefix: on.prefix, generation, ifPosition, count, entry }, signal);
     const inline = (): Bytes => items.map((item) => fromArray(item.packed)).join("") as Bytes;
-    const outcome = await (packed.length <= layout.ENTRY_BYTES_MAX
-      ? send(toBase64(inline()))
-      : withBlob(on, { bytes: packed }, { signal }, send, ({ refused }) => refused === undefined));
+    const storing =
+      packed.length <= layout.ENTRY_BYTES_MAX
+        ? send(toBase64(inline()))
+        : withBlob(on, { bytes: packed }, { signal }, send, ({ refused }) => refused === undefined);
+    const outcome = await orDeleted(on, generation, { signal }, storing, (now) => {
+      return {
+        generation: now.generation,
+        position: now.head.position,
+        refused: "deleted" as const,
+      };
+    });
     if (outcome.refused !== undefined) return items.map(() => refusal(outcome));
     let position = outcome.position - count;
     return items.map((item) => {

@@ -55,6 +55,24 @@ export async function readState(
   };
 }
 
+/** A deletion also ends the uploads of `generation`. That is a result, and not an error. */
+export async function orDeleted<R>(
+  on: PrimitiveObject,
+  generation: number | undefined,
+  call: CallOptions,
+  storing: Promise<R>,
+  refusal: (now: State) => R,
+): Promise<R> {
+  try {
+    return await storing;
+  } catch (error) {
+    if (generation === undefined || !QuorateError.is(error, "CANCELLED")) throw error;
+    const now = await readState(on, { key: keyOf(on, layout.HEAD) }, call).catch(() => undefined);
+    if (now === undefined || now.generation === generation) throw error;
+    return refusal(now);
+  }
+}
+
 /** The updates that follow a position, collected entry by entry. */
 class Tail {
   position: number;

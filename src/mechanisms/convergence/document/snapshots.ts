@@ -7,7 +7,6 @@
  * - I2 The transaction that removes a record also removes the pages of its blob.
  */
 import { text } from "../../../base/bytes.ts";
-import { QuorateError } from "../../../base/errors.ts";
 import {
   formatValue,
   requireCallback,
@@ -24,7 +23,7 @@ import { deletePages, readBlob, requireSize, withBlob } from "./blobs.ts";
 import type * as api from "./handle.ts";
 import * as layout from "./layout.ts";
 import * as procedures from "./procedures.ts";
-import { type Log, readLog, rereading } from "./read.ts";
+import { type Log, orDeleted, readLog, rereading } from "./read.ts";
 import { commit, equals, keyOf } from "./requests.ts";
 
 /** Each large entry takes one of the 128 operations that a transaction may have on etcd. */
@@ -55,12 +54,8 @@ export async function compact(
   if (position === log.snapshot?.position) return { ok: true, position, duplicate: true };
   const upload = { bytes: await build(on, how, log), isSnapshot: true };
   const replace = (blob: layout.Blob): Promise<api.Compacted> => replaceLog(on, log, blob, options);
-  return await orDeleted(
-    on,
-    log,
-    options,
-    withBlob(on, upload, options, replace, ({ ok }) => ok),
-  );
+  const storing = withBlob(on, upload, options, replace, ({ ok }) => ok);
+  return await orDeleted(on, log.generation, options, storing, () => DELETED);
 }
 
 async function replaceLog(
@@ -97,23 +92,6 @@ async function replaceLog(
   return { ok: false, reason: "conflict", why: "another process has compacted it" };
 }
 
-/** A deletion also ends the uploads of a document. That is a result, and not an error. */
-async function orDeleted<R>(
-  on: PrimitiveObject,
-  { generation }: Log,
-  call: CallOptions,
-  storing: Promise<R>,
-): Promise<R | typeof DELETED> {
-  try {
-    return await storing;
-  } catch (error) {
-    if (!QuorateError.is(error, "CANCELLED")) throw error;
-    const { kv } = await on.read(on.key(layout.DELETIONS), call);
-    if (layout.generationOf(kv) === generation) throw error;
-    return DELETED;
-  }
-}
-
 function versionPart(on: PrimitiveObject, name: unknown): string {
   const isText = typeof name === "string" && !/\p{Surrogate}/u.test(name);
   if (isText && name !== "" && name.length <= NAME_LENGTH_MAX) return layout.VERSIONS + name;
@@ -145,12 +123,8 @@ export async function saveVersion(
     return { ok: true, ...describe(name, { position, savedMs, blob }) };
   };
   const upload = { bytes: await build(on, how, log) };
-  return await orDeleted(
-    on,
-    log,
-    options,
-    withBlob(on, upload, options, save, ({ ok }) => ok),
-  );
+  const storing = withBlob(on, upload, options, save, ({ ok }) => ok);
+  return await orDeleted(on, log.generation, options, storing, () => DELETED);
 }
 
 export async function* listVersions(

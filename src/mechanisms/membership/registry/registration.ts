@@ -15,6 +15,7 @@ import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { TimeLimit } from "../../agreement/time-limit.ts";
 import { processName } from "../../kit/attempt-history.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
@@ -108,7 +109,11 @@ export class OwnMember implements Registration {
   ): Promise<Registration> {
     const member = new OwnMember(on, joining);
     const { checking } = joining;
-    if (checking !== undefined) member.#noteCheck(await runCheck(on, checking, call.signal));
+    if (checking !== undefined)
+      await TimeLimit.run(on, { ...call, timeoutMs: call.timeoutMs ?? Infinity }, async (limit) => {
+        limit.waitingFor = "its first check";
+        member.#noteCheck(await limit.race(() => runCheck(on, checking, limit.signal)));
+      });
     await member.#write(call, true).catch((error: unknown) => {
       if (member.#unanswered > 0) void member.leave();
       throw error;

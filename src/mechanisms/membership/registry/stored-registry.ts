@@ -4,9 +4,9 @@ import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import { errorText } from "../../kit/error-text.ts";
 import { type Kind, PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
+import { tryValidate } from "../../kit/typed-values.ts";
 import type { RegistryDefinition } from "./definition.ts";
 import { memberRecord, MEMBERS, requireSmall } from "./procedures.ts";
 
@@ -65,9 +65,7 @@ export class StoredRegistry<T> extends PrimitiveObject {
     const stored = memberRecord.read(kv);
     if (stored === undefined)
       return { state: "unreadable", address, problem: "its record has an unknown layout" };
-    const checked = await validateWithSchema(this.#schema, stored.meta).catch((error: unknown) => ({
-      problem: errorText(error),
-    }));
+    const checked = await tryValidate(this.#schema, stored.meta);
     if ("problem" in checked)
       return { state: "unreadable", address, problem: `meta: ${checked.problem}` };
     const { healthy, by, joinedAtMs } = stored;

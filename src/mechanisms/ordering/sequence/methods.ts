@@ -77,7 +77,9 @@ export const sequenceApi: Api = {
         return { ok: true, count: await sequence(at, at.name).trim(through, options) };
       },
     }),
-    delete: deletion("delete all entries, and start again", (at) => sequence(at, at.name)),
+    delete: deletion("delete all entries, and start again", (at) => sequence(at, at.name), {
+      cost: "3 round trips, 1 flush; more above 1,250 entries",
+    }),
   },
   streams: {
     watch: stream({

@@ -15,6 +15,7 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
+import { deleteObject, rangeOfPrefix } from "../../kit/delete-pages.ts";
 import { watchKey } from "../../kit/follow.ts";
 import {
   encodeCursor,
@@ -105,7 +106,7 @@ export interface SequenceHandle<T = unknown> {
    * issued again, but their keys would get new ones. Cost: 1 round trip and flush per 40 entries.
    */
   trim(through: number, options?: TrimOptions): Promise<number>;
-  /** Deletes everything, so the numbers start again. Cost: 1 round trip and 1 flush. */
+  /** Deletes everything, so the numbers start again. Cost: 1 flush per 1,250 entries. */
   delete(options?: CallOptions): Promise<Deleted>;
   /** Returns the last number that was issued. Cost: one round trip. */
   explain(options?: CallOptions): Promise<SequenceExplanation>;
@@ -145,7 +146,11 @@ export function sequence<T = unknown>(
     },
     list: (listing = {}) => listEntries(object, listing),
     trim: (through, given = {}) => trimEntries(object, through, given),
-    delete: async (call) => deleteResult(object.object, await object.deleteAll(call)),
+    delete: async (call) => {
+      // The head goes last, so that no number is issued again while an entry has it.
+      const bulk = [numberPart(""), ENTRIES].map((part) => rangeOfPrefix(object, object.key(part)));
+      return deleteResult(object.object, await deleteObject(object, bulk, call));
+    },
     explain: async (call) => explainHead(object, (await object.read(object.key(HEAD), call)).kv),
     watch: (call) => watchKey(object, object.key(HEAD), call, ({ kv }) => explainHead(object, kv)),
   };

@@ -25,6 +25,7 @@ export const TOPIC: Kind & { readonly name: "topic"; readonly keyPrefix: string 
   name: "topic",
   keyPrefix: "t",
   itemName: "event",
+  isStaged: true,
   requires: { consistency: "linearizable" },
 };
 
@@ -67,6 +68,11 @@ export interface TopicOptions<T> {
    * event as a dead letter and continue. Default: `stop`.
    */
   readonly onFailure?: "stop" | "dead-letter" | undefined;
+  /**
+   * How long a payload that the worker's schema refuses holds its partition in `work`, or a windows
+   * job, so that a deployment can bring a worker that accepts it. Then it fails. Default: 1 hour.
+   */
+  readonly schemaWaitMs?: number | undefined;
 }
 
 /** `In` is the payload type that `publish` accepts. `Out` is the type that readers receive. */
@@ -88,6 +94,7 @@ const NAMES: OptionNames<TopicOptions<never> & { readonly payload: unknown }> = 
   retry: true,
   timeoutMs: true,
   onFailure: true,
+  schemaWaitMs: true,
 };
 
 /** Defines a topic. Throws INVALID for an invalid name or option. */
@@ -103,13 +110,15 @@ export function defineTopic(name: Name, options: TopicOptions<never> = {}): obje
   const definition = { ...options, kind: "topic", name: nameText(name, "topic") } as const;
   const object = `topic ${definition.name}`;
   requireKnownOptions(object, options, NAMES);
-  const { partitions = 1, key, onFailure = "stop" } = definition;
+  const { partitions = 1, key, onFailure = "stop", schemaWaitMs = 0 } = definition;
   if (!(Number.isInteger(partitions) && partitions >= 1 && partitions <= PARTITIONS_MAX))
     throw invalid(object, "partitions", partitions, "Give a whole number from 1 to 1,024.");
   if (key !== undefined && typeof key !== "function")
     throw invalid(object, "key", key, "Give a function, such as (payload) => payload.userId.");
   if (!["stop", "dead-letter"].includes(onFailure))
     throw invalid(object, "onFailure", onFailure, 'Use "stop" or "dead-letter".');
+  if (!isDuration(schemaWaitMs))
+    throw invalid(object, "schemaWaitMs", schemaWaitMs, "Give milliseconds, 0 or more.");
   parseRetry(object, RETRY, definition.retry);
   requireHandlerTimeout(object, definition.timeoutMs);
   topicRefOf(definition);

@@ -55,12 +55,12 @@ export function prepareEvent<Out>(
   on: Named,
   definition: TopicDefinition<unknown, Out>,
   given: unknown,
-  routing: EventRouting = {},
+  { key: givenKey, partition }: EventRouting = {},
 ): EventLines | Promise<EventLines> {
   const copy = toJsonData(given, "payload");
   if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
   const encode = (parsed: Out): EventLines => {
-    const { key = definition.key?.(parsed), partition } = routing;
+    const key = givenKey === undefined ? definition.key?.(parsed) : givenKey;
     const needsKey = key !== undefined || definition.key !== undefined;
     if (needsKey && !(typeof key === "string" && key.length <= KEY_LENGTH_MAX))
       throw on.invalid(

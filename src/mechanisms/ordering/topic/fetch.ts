@@ -69,7 +69,7 @@ export async function readState(
       : { kind: "range", key: layout.headKey(prefix, partition) },
   ];
   const request = { kind: "txn", compare: [], success, failure: [] } as const;
-  const reply = await withObjectName(on, on.layer.keyspace.call(request, { signal, timeoutMs }));
+  const reply = await on.call(request, { signal, timeoutMs });
   const [[stored] = [], kvs = []] = reply.responses.map((each) => ("kvs" in each ? each.kvs : []));
   const heads = new Map<number, layout.Head>();
   for (const kv of kvs) {

@@ -156,7 +156,9 @@ export const topicApi: Api = {
       call: (at, { retention }) => handle(at).setRetention(retention, at.options),
     }),
     ...groupMethods,
-    delete: deletion("delete it with its events", handle, { cost: "3 round trips, 2 flushes" }),
+    delete: deletion("delete it with its events", handle, {
+      cost: "5 round trips, 2 flushes; more above 2,500 keys",
+    }),
   },
   streams: {
     tail: stream({

@@ -9,6 +9,7 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
 import { parseEvent, requirePartitionNumber, type EventInfo, type TopicEvent } from "./events.ts";
 import { fetchExisting, fetchOrWait, readState } from "./fetch.ts";
+import { requirePartition } from "./log.ts";
 import { findStart, type From, requireFrom } from "./replay.ts";
 
 const PAGE_CHARACTERS = 1_048_576;
@@ -66,7 +67,8 @@ export async function* listEvents(
   const place = after === undefined ? [] : parseNumbers(decodeCursor(after) ?? "", 2);
   if (place === undefined) throw on.invalidValue("after", after, "Give the cursor of an event.");
   const [afterPartition = -1, afterPosition = 0] = place;
-  const { heads } = await readState(on, { partition: only, signal, timeoutMs });
+  const { settings, heads } = await readState(on, { partition: only, signal, timeoutMs });
+  requirePartition(on.object, only ?? 0, settings?.partitions ?? Infinity);
   let count = 0;
   for (const partition of heads.keys()) {
     if (partition < afterPartition) continue;

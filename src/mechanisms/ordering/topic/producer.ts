@@ -7,7 +7,7 @@ import {
   requireKnownOptions,
 } from "../../../contract/call-options.ts";
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
-import { deferCall } from "../../../contract/sql.ts";
+import { deferCall, type JoinedTransaction } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
@@ -128,10 +128,28 @@ export class Producer {
     return this.#named ?? sharedPublisher(this.#on);
   }
 
+  /**
+   * Stages events after those of the transaction's earlier calls. It waits only until their statements
+   * are sent, because a statement that is held back could come after the end of the transaction.
+   */
   async #stage(prepared: Prepared, options: TxOptions): Promise<Staged> {
-    const events = await prepared;
+    const tx: object = Object(options.tx);
+    const isTurn = Promise.allSettled([STAGING.get(tx), prepared]);
+    let onSent = (): void => {};
+    STAGING.set(tx, new Promise((resolve) => (onSent = resolve)));
+    await isTurn
+      .then(async () => this.#sendStaged(await prepared, options, onSent))
+      .finally(onSent);
+    return { ok: true };
+  }
+
+  async #sendStaged(
+    events: readonly EventLines[],
+    options: TxOptions,
+    onSent: () => void,
+  ): Promise<void> {
     const joined = await joinTransaction(this.#on, options);
-    await withObjectName(this.#on, this.#requireAppendable(events, options));
+    await withObjectName(this.#on, this.#requireAppendable(events, joined));
     const spread = this.#on.layer.entropy.u32();
     for (let start = 0, end = 0; start < events.length; start = end) {
       for (let characters = 0; end - start < STAGED_EVENTS_MAX; end++) {
@@ -139,23 +157,31 @@ export class Producer {
         if (characters > STAGED_CHARACTERS_MAX) break;
       }
       const args = { topic: this.#topic, events: joinEvents(events.slice(start, end)), spread };
-      await joined.stage(deferCall(publish, args));
+      const staging = joined.stage(deferCall(publish, args));
+      if (end === events.length) onSent();
+      await staging;
     }
-    return { ok: true };
   }
 
-  /** After the commit, an error could not reach the caller. Cost: one read, for the first call. */
-  async #requireAppendable(events: readonly EventLines[], { signal }: CallOptions): Promise<void> {
+  /** After the commit, an error could not reach the caller. Cost: one statement, for the first call. */
+  async #requireAppendable(
+    events: readonly EventLines[],
+    joined: JoinedTransaction,
+  ): Promise<void> {
     const publisher = this.#publisher();
     const known = SETTINGS.get(publisher);
     if (known !== undefined && refusalOf(this.#topic, known, events) === undefined) return;
-    const { kv } = await this.#on.read(settingsKey(this.#on.prefix), { signal });
-    const stored = kv && settingsRecord.decode(kv);
+    const key = settingsKey(this.#on.prefix);
+    const [value] = (await joined.read([key], true)).values;
+    const stored = value === undefined ? undefined : settingsRecord.decode({ key, value });
     SETTINGS.set(publisher, stored);
     const refusal = refusalOf(this.#topic, stored, events);
     if (refusal !== undefined) throw refusal;
   }
 }
+
+/** Resolves when the latest call in a transaction has sent its statements, or has failed. */
+const STAGING = new WeakMap<object, Promise<void>>();
 
 /** The settings that a connection has last read for a topic. */
 const SETTINGS = new WeakMap<Publisher, Settings | undefined>();

@@ -8,13 +8,17 @@ import type { JsonOf } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { SqlTransaction } from "../../../contract/sql.ts";
+import { deleteObject, type KeyRange, rangeOfPrefix } from "../../kit/delete-pages.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { type Deleted, deleteResult, notFound } from "../../kit/results.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { withRefusals } from "../../kit/sql-transaction.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { type ConsumerMethods, consumerMethods } from "./consumer/consumer.ts";
 import { type GroupsExplanation, withGroups } from "./consumer/lag.ts";
+import { LETTERS, REDRIVES } from "./consumer/letters.ts";
+import { GROUPS } from "./consumer/positions.ts";
 import { readForGroup } from "./consumer/read.ts";
 import type { GroupReadOptions, ReadEvent } from "./consumer/api.ts";
 import {
@@ -28,6 +32,7 @@ import {
 import { type TopicEvent, typedEvents } from "./events.ts";
 import { explainLog, type LogExplanation } from "./explanation.ts";
 import { readState } from "./fetch.ts";
+import { producersPrefix, segmentKey, segmentsPrefix } from "./layout.ts";
 import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
 import { cancelUpkeep, DEADLINES_PER_CANCEL, setRetention } from "./procedures.ts";
 import {
@@ -133,7 +138,7 @@ export function topic(
   const explain: TopicHandle["explain"] = async (options) => {
     requireCallOptions(on.object, options, {});
     const log = explainLog(on, definition, await readState(on, options));
-    return await withGroups(on, log, options);
+    return await withRefusals(on, await withGroups(on, log, options), options);
   };
   const read = (options: ReplayOptions | GroupReadOptions = {}): AsyncGenerator<TopicEvent, void> =>
     isForGroup(options) ? readForGroup(on, definition, options) : replay(on, definition, options);
@@ -160,14 +165,25 @@ function isForGroup(options: unknown): options is GroupReadOptions {
   return isObject && ("token" in options || "group" in options);
 }
 
-/** Deletes all keys in one step, so that no publisher or reader sees half a topic. */
+/**
+ * The settings, the heads and the last segment of each partition are deleted in one step. So
+ * publishers see a whole topic or none, and the watch of each reader gets an event.
+ */
 async function deleteTopic(on: PrimitiveObject, options: CallOptions = {}): Promise<Deleted> {
   requireCallOptions(on.object, options, {});
   // A topic whose records cannot be read can still be deleted.
   const state = await readState(on, options).catch((error: unknown) => {
     if (!QuorateError.is(error, "LAYOUT")) throw error;
   });
-  const existed = await on.deleteAll(options);
+  const prefix = on.withNamespace(on.prefix);
+  const segments = [...(state?.heads ?? [])].map(([partition, { next }]) => ({
+    key: segmentsPrefix(prefix, partition),
+    end: segmentKey(prefix, partition, Math.max(0, next - 1)),
+  }));
+  const rangeOf = (part: string): KeyRange => rangeOfPrefix(on, on.key(part));
+  const producers = rangeOfPrefix(on, producersPrefix(on.prefix));
+  const bulk = [rangeOf(LETTERS), rangeOf(REDRIVES), ...segments, producers, rangeOf(GROUPS)];
+  const existed = await deleteObject(on, bulk, options);
   const all = [...(state?.heads ?? [])].flatMap(([partition, { dueAt }]) =>
     dueAt === undefined ? [] : [[partition, dueAt] as const],
   );

@@ -156,11 +156,9 @@ export async function arriveAndWait(
       // session, so that the party is not counted twice.
       const { generation, id } = last;
       const before = { prefix: on.prefix, id, generation };
-      if (
-        (await withObjectName(on, withdrawArrival(on, before, time.requestTimeoutMs, signal)))
-          .result.passed
-      )
-        return last;
+      const withdrawn = withdrawArrival(on, before, time.requestTimeoutMs, signal);
+      const { passed } = (await withObjectName(on, withdrawn)).result;
+      if (passed !== false) return passed === true ? last : unprovenError(on.object);
       last = undefined;
     }
     const arrived = await sendArrival(on, session, signal, time);
@@ -216,7 +214,7 @@ async function waitForParties(
   first: ArriveReply & { readonly revision: number },
   signal: AbortSignal | undefined,
   time: CallTime,
-): Promise<Arrival | BarrierRefused> {
+): Promise<Arrival | BarrierRefused | Error> {
   const { layer, prefix } = on;
   const { generation, id, session } = arrival;
   const following = layer.anySignal([signal, session.signal, layer.closing]);
@@ -225,7 +223,7 @@ async function waitForParties(
     // A timeout that is any shorter than the wait would make the wait throw at its end.
     const timeoutMs = Math.max(waitMs, time.requestTimeoutMs);
     const waiting = { signal: following.signal, waitMs, timeoutMs };
-    const isCounted = (kv: KeyValue | undefined): boolean | undefined =>
+    const isCounted = (kv: KeyValue | undefined): ReturnType<typeof wasCounted> =>
       kv === undefined ? undefined : wasCounted(barrierState.decode(kv), generation, id);
     const counted = await waitForKey(
       on,
@@ -239,12 +237,13 @@ async function waitForParties(
       withdrawLater(on, arrival);
       throw error;
     });
-    if (counted === true) return arrival;
+    if (counted === true || counted === "unknown") return await pass(on, arrival, counted);
     // `arriveAndWait` withdraws this arrival and retries with a new session.
     if (session.signal.aborted) throw session.signal.reason;
     if (counted === false) throw lostArrivalError(on.object);
     if (time.hasTimedOut) {
-      if ((await stopWaiting(on, arrival, GRACE_MS)).passed) return arrival;
+      const { passed } = await stopWaiting(on, arrival, GRACE_MS);
+      if (passed !== false) return await pass(on, arrival, passed);
       throw time.timeoutError(
         on.object,
         `${first.parties} parties had not arrived`,
@@ -252,7 +251,7 @@ async function waitForParties(
       );
     }
     const { passed, absent, arrived } = await stopWaiting(on, arrival);
-    if (passed) return arrival;
+    if (passed !== false) return await pass(on, arrival, passed);
     if (following.signal.aborted) throw interruptionError(on, signal);
     if (absent) throw lostArrivalError(on.object);
     const { parties } = first;
@@ -261,6 +260,29 @@ async function waitForParties(
   } finally {
     following.stop();
   }
+}
+
+/**
+ * Returns the arrival if it was counted. For an earlier round, the proof is that its lease still
+ * exists. The error is returned rather than thrown, so that the party does not arrive again.
+ */
+async function pass(
+  on: BarrierObject,
+  arrival: Arrival,
+  counted: true | "unknown",
+): Promise<Arrival | Error> {
+  if (counted === true) return arrival;
+  const request = { kind: "leaseTimeToLive", id: arrival.session.lease } as const;
+  const lease = await on.call(request, {}).catch(() => undefined);
+  if (lease !== undefined && lease.ttlMs >= 0) return arrival;
+  withdrawLater(on, arrival);
+  return unprovenError(on.object);
+}
+
+function unprovenError(object: string): QuorateError {
+  const what = "the party was cut off for two rounds, and may not have been counted";
+  const remedy = "Read the current round with explain() before you arrive again.";
+  return fail("LOST", { object, what, remedy, outcome: "indefinite" });
 }
 
 async function stopWaiting(
@@ -284,7 +306,8 @@ function withdrawLater(on: BarrierObject, { generation, id, session }: Arrival):
   const options = { prefix: layer.prefix, timeoutMs: session.ttlMs };
   void retryRelease(layer, session, async () => {
     const { result } = await withdrawArrival(on, args, session.ttlMs);
-    if (result.passed && on.stays) await layer.keyspace.run(leaveGeneration, args, options);
+    if (result.passed !== false && on.stays)
+      await layer.keyspace.run(leaveGeneration, args, options);
   });
 }
 

@@ -51,17 +51,15 @@ function generationPrefix(prefix: string, generation: number): Bytes {
 
 /**
  * Reports whether the arrival `id` was counted in the barrier round `generation`. Returns undefined
- * if that round is not complete.
+ * if that round is not complete, and "unknown" if a later round has replaced its list of arrivals.
  */
 export function wasCounted(
   state: BarrierState,
   generation: number,
   id: string,
-): boolean | undefined {
+): boolean | "unknown" | undefined {
   if (state.generation < generation) return undefined;
-  // Arrival ids are stored only for the last completed round. For an older round, assume that the
-  // arrival was counted.
-  return state.generation > generation || state.met.includes(id);
+  return state.generation > generation ? "unknown" : state.met.includes(id);
 }
 
 function readState(tx: Tx, prefix: string): BarrierState | undefined {
@@ -134,7 +132,7 @@ export type DepartArgs = is.Read<typeof departArgs>;
 
 export interface DepartReply {
   /** True if it was too late to withdraw: all parties, including this one, had already arrived. */
-  readonly passed: boolean;
+  readonly passed: boolean | "unknown";
   /** True if the arrival had already been deleted, for example because its session ended. */
   readonly absent: boolean;
   /** The number of parties that had arrived, including the caller. */

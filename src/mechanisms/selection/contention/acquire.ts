@@ -8,12 +8,12 @@
  *   confirms it or the session ends.
  * - I3 A join with an unknown outcome is undone, even if the backend applies it late.
  *
- * Cost: one round trip and one flush to join, and the same to release. A waiter usually learns from
- * watch events that it holds the lock (see `succession.ts`). Otherwise each wake-up costs one round
- * trip.
+ * Cost: one round trip and one flush to join, and the same to release. A waiter learns from
+ * watch events that it holds the lock (see `line.ts`).
  */
+import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
-import { Backoff } from "../../../base/ports/backoff.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import {
   type OptionNames,
   requireCallOptions,
@@ -38,9 +38,24 @@ import {
   type LockRunResult,
   type LockWaitOptions,
 } from "./api.ts";
-import type { Acquired, Attempt, Claim, PositionReply, Ticket } from "./ticket.ts";
-import type { Wait } from "./succession.ts";
-import { waitForEvent } from "./wake-up.ts";
+import type { QueuePosition } from "./contenders.ts";
+import { contenderKey } from "./layout.ts";
+import type { Queues } from "./lock-object.ts";
+import { type Acquired, type Claim, Ticket } from "./ticket.ts";
+import { Waiter } from "./waiter.ts";
+
+/** One attempt to acquire, in one session. */
+export interface Attempt {
+  readonly ticket: Ticket;
+  readonly session: Session;
+  readonly claim: Claim;
+  /** True if the call has `within`. */
+  readonly isNested: boolean;
+  /** If false, the call joins only if it gets the lock at once. */
+  readonly mayWait: boolean;
+  readonly time: CallTime;
+  readonly signal: AbortSignal | undefined;
+}
 
 /**
  * The parts that differ between lock, locks, rwlock, semaphore and election. None of these
@@ -56,8 +71,9 @@ export interface Recipe<H extends Held, C> extends Contest<H> {
 
 /** What `contend` needs to wait in a queue, and to turn a place at its front into a hold. */
 export interface Contest<H> {
-  readonly on: Attempt["on"];
-  newTicket(attempt: Attempt): Ticket;
+  readonly on: Queues;
+  /** Returns the end of the caller's keys. Default: it is derived from the session. */
+  newId?(): string;
   /** If this fails, the caller leaves the queue. */
   newHold(acquired: Acquired, attempt: Attempt): H | Promise<H>;
 }
@@ -155,7 +171,9 @@ export async function contend<H>(
   const mayWait = waitMs > 0;
   const attempt = (session: Session, time: CallTime): Promise<H | NotHeld> => {
     const held = heldKeys(on, options.within);
-    return joinAndWait(recipe, { on, session, claim, held, mayWait, time, signal });
+    const id = recipe.newId?.() ?? contenderKey("" as Bytes, session.lease, session.nextHold());
+    const [ticket, isNested] = [new Ticket(on, id, held), held !== undefined];
+    return joinAndWait(recipe, { ticket, session, claim, isNested, mayWait, time, signal });
   };
   const done = on.layer.keepProcessAlive();
   try {
@@ -167,7 +185,7 @@ export async function contend<H>(
 
 /** Returns the result of `call`, and publishes its outcome and duration if anyone listens. */
 export function reportAcquire<R extends { readonly ok: boolean }>(
-  on: Attempt["on"],
+  on: Queues,
   call: () => Promise<R>,
 ): Promise<R> {
   const { channels, clock } = on.layer;
@@ -188,20 +206,18 @@ export function reportAcquire<R extends { readonly ok: boolean }>(
 }
 
 async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H | NotHeld> {
-  const { on, session, claim, time } = attempt;
-  const { layer, object } = on;
-  const ticket = recipe.newTicket(attempt);
+  const { ticket, session, claim, time } = attempt;
+  const { layer, object } = ticket.on;
 
   // 1. Join the queue.
-  const joined = await join(ticket, attempt);
-  if (joined.result.state === "refused")
-    return notHeld("held", ticket.whyBlocked(joined.result), joined.result.holder);
-  const created = Number(joined.result.created);
-  const release = (): Promise<unknown> => ticket.leave(created);
+  const joined = await join(attempt);
+  if (joined.state === "refused") return notHeld("held", ticket.whyBlocked(joined), joined.holder);
+  const created = Number(joined.created);
+  const release = (): Promise<unknown> => ticket.leave(created, { timeoutMs: session.ttlMs });
 
   try {
     // 2. Wait for the contenders ahead.
-    const { result: position } = await waitInQueue(ticket, attempt, joined);
+    const position = joined.state === "waits" ? await waitInQueue(attempt, joined) : joined;
     if (position.state === "waits") {
       const why = ticket.whyBlocked(position);
       // The call throws when `timeoutMs` elapses, but returns `ok: false` when `waitMs` elapses.
@@ -229,13 +245,15 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
  * Joins the lock's queue. If the request's outcome is unknown, the caller's key may exist already
  * or appear later. In that case, deletes the key in the background (I3).
  */
-async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionReply> {
+async function join(attempt: Attempt): Promise<QueuePosition> {
+  const { ticket, session, claim, mayWait, time, signal } = attempt;
   try {
-    return await ticket.join();
+    const how = { lease: session.lease.toString(), queue: mayWait };
+    return await ticket.join(claim, how, () => ({ signal, timeoutMs: time.requestTimeoutMs }));
   } catch (error) {
     if (QuorateError.is(error) && error.outcome === "indefinite")
-      undoLateJoin(on.layer, session, () => ticket.leave(0));
-    throw attachObjectName(on, toSessionError(session, error));
+      undoLateJoin(ticket.on.layer, session, () => ticket.leave(0, { timeoutMs: session.ttlMs }));
+    throw attachObjectName(ticket.on, toSessionError(session, error));
   }
 }
 
@@ -243,42 +261,48 @@ async function join(ticket: Ticket, { on, session }: Attempt): Promise<PositionR
  * Waits in the lock's queue, and returns the caller's final position. Its state is still `waits` if
  * the time ran out.
  */
-async function waitInQueue(
-  ticket: Ticket,
-  attempt: Attempt,
-  joined: PositionReply,
-): Promise<PositionReply> {
-  if (joined.result.state !== "waits") return joined;
-  const { on, session, time } = attempt;
-  const { signal, stop } = on.layer.anySignal([attempt.signal, session.signal, on.layer.closing]);
-  const backoff = new Backoff(on.layer);
-  const wait: Wait = (triggers, revision) =>
-    waitForEvent(on.layer, triggers, revision, time, [signal], backoff);
-  let last = joined;
-  const waitAndCheck = async (): Promise<PositionReply> => {
-    const owns = await ticket.awaitChange(last, wait);
-    throwIfStopped(attempt);
-    if (owns) return { ...last, result: { ...last.result, state: "owns" } };
-    return time.hasTimedOut ? last : await ticket.check(Number(joined.result.created), signal);
-  };
+async function waitInQueue(attempt: Attempt, joined: QueuePosition): Promise<QueuePosition> {
+  const { ticket, session, time } = attempt;
+  const { on } = ticket;
+  throwIfStopped(attempt);
+  const waiter = new Waiter(ticket, joined, attempt.isNested);
+  // `anySignal` would add a listener for each waiter, and each addition searches all listeners.
+  const stopping = new AbortController();
+  const { signal } = stopping;
+  const stops = [attempt.signal, session.signal, on.layer.closing].map((each) =>
+    onAbort(each, () => stopping.abort(each?.reason)),
+  );
+  // Retry a failed request here, so that the caller keeps its place in the queue.
+  const check = (whole: boolean): Promise<QueuePosition> =>
+    retryWhileWaiting(on, time, signal, () =>
+      ticket.check(Number(joined.created), whole, { signal, timeoutMs: time.requestTimeoutMs }),
+    );
   try {
-    // Retry a failed request here, so that the caller keeps its place in the queue.
-    while (last.result.state === "waits" && time.waitMs > 0)
-      last = await retryWhileWaiting(on, time, signal, waitAndCheck);
-    return last;
+    for (;;) {
+      const news = await waiter.next(signal, time);
+      throwIfStopped(attempt);
+      if (news === "owns" && ticket.keys.length === 1) return { ...joined, state: "owns" };
+      if (time.hasTimedOut) return waiter.position;
+      if (news === undefined) return waiter.isCurrent ? waiter.position : await check(true);
+      const position = await check(false);
+      if (position.state !== "waits") return position;
+      // The call got its locks one by one, and `check` has found that it still has all keys.
+      if (news === "owns") return { ...position, state: "owns" };
+    }
   } catch (error) {
     // If an abort or the timeout interrupted a request, report that cause instead of the request's
     // error.
     throwIfStopped(attempt);
-    if (time.hasTimedOut) return last;
+    if (time.hasTimedOut) return waiter.position;
     throw attachObjectName(on, error);
   } finally {
-    stop();
+    waiter.leave();
+    for (const stop of stops) stop();
   }
 }
 
 /** Throws if the session is lost, the caller has aborted, or the connection is closing. */
-function throwIfStopped({ on, session, signal }: Attempt): void {
+function throwIfStopped({ ticket: { on }, session, signal }: Attempt): void {
   if (session.signal.aborted) throw session.signal.reason;
   const stop = signal?.aborted === true ? signal : on.layer.closing;
   if (!stop.aborted) return;
@@ -305,10 +329,7 @@ const WITHIN_MAX = 32;
  * Returns the keys of the locks in `within`. Throws if one of the locks is no longer held, or
  * belongs to another connection or namespace.
  */
-function heldKeys(
-  on: Attempt["on"],
-  within: AcquireOptions["within"],
-): readonly string[] | undefined {
+function heldKeys(on: Queues, within: AcquireOptions["within"]): readonly string[] | undefined {
   const all: readonly Held[] = within === undefined ? [] : [within].flat();
   for (const each of all) {
     if (!(each instanceof Held)) {

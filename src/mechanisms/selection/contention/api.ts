@@ -16,8 +16,8 @@ export interface Acquirable<H extends Held = Held, C = unknown> {
   /**
    * Tries to acquire the lock, waiting at most `waitMs` (default 0). Returns `ok: false` with the
    * holder if the lock is taken.
-   * Cost: one round trip and one flush. Waiting adds watches, and at most one round trip for each
-   * wake-up.
+   * Cost: one round trip and one flush. Waiting adds watches, which the waiters of a connection
+   * share.
    */
   tryAcquire(options?: AcquireOptions & C): Promise<H | NotHeld>;
   /** Waits until the lock is acquired. Throws ABORTED if `signal` aborts first. */
@@ -89,11 +89,10 @@ export function notHeld<R extends string>(
 }
 
 /** Returns a line such as `held by billing@pod-7 (pid 12) for 41 s (token 88), 2 waiting`. */
-export function whyBlocked({ holder, waiting }: QueuePosition): string {
+export function whyBlocked({ holder, waiting, now }: QueuePosition): string {
   const queue = waiting > 0 ? `, ${waiting} waiting` : "";
   if (holder === undefined) return `not owned yet${queue}`;
   const { since } = holder.record;
-  const age =
-    since === undefined ? "" : ` for ${Math.max(0, Math.round((holder.now - since) / 1_000))} s`;
+  const age = since === undefined ? "" : ` for ${Math.max(0, Math.round((now - since) / 1_000))} s`;
   return `held by ${describe(holder.record, holder.key)}${age} (token ${holder.token})${queue}`;
 }

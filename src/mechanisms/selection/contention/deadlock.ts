@@ -11,6 +11,8 @@
  *   contender that the search did not read is assumed to make progress.
  * - I2 Only the youngest waiter in a cycle gets the error. Each waiter checks after joining, and
  *   ignores waiters that joined later.
+ * - I3 A lower number of permits can close a cycle too, and wakes only the semaphore's waiters. So
+ *   these do not ignore a waiter of another object that joined before the change.
  *
  * Limits: 28 objects, and 256 contenders per object. A larger deadlock is not reported, and lasts
  * until `waitMs` ends.
@@ -26,11 +28,12 @@ import { decodeKeyPart } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { contenderOf, readQueue } from "./contenders.ts";
 import { decodeRecord, describe } from "./layout.ts";
+import { decodePermits, permitsKey } from "./permits.ts";
 import { type Contender, findBlocker, type Rule } from "./rules.ts";
 import { type Place, readWaits } from "./wait-records.ts";
 
 const OBJECTS_MAX = 28;
-const IN_FRONT_MAX = 256;
+export const CONTENDERS_MAX = 256;
 /**
  * The search gives up after it has examined this many contenders, and reports no deadlock. Without
  * a bound, its time would grow with the cube of the graph's size.
@@ -48,12 +51,6 @@ export interface Caller {
   readonly created: number;
 }
 
-/**
- * Returns the rule that determines an object's holders. For a semaphore, the rule uses the stored
- * number of permits.
- */
-export type ReadRule = (tx: Tx, prefix: Bytes, rule: Rule) => Rule;
-
 interface Node extends Contender {
   readonly kv: KeyValue;
   readonly prefix: string;
@@ -68,9 +65,13 @@ interface Visited {
 }
 
 /** Throws DEADLOCK (definite) if the caller is the youngest waiter in a cycle. */
-export function refuseDeadlock(tx: Tx, caller: Caller, readRule: ReadRule): void {
-  const graph = new Graph(tx, caller.created, readRule);
-  for (const each of caller.places) graph.visit({ ...each, rule: caller.rule });
+export function refuseDeadlock(tx: Tx, caller: Caller): void {
+  const { prefix: own = "" } = caller.places[0] ?? {};
+  const permits = caller.rule.kind === "permits" ? tx.get(permitsKey(own)) : undefined;
+  const isIgnored = ({ prefix, created }: Node): boolean =>
+    created > caller.created && (prefix === own || created > (permits?.modRevision ?? 0));
+  const graph = new Graph(tx, isIgnored);
+  for (const { prefix, key } of caller.places) graph.visit({ prefix, key, rule: caller.rule });
   graph.reduce();
   for (const place of caller.places) {
     const path = graph.findPath(place, (node) => caller.held.includes(node.key));
@@ -103,16 +104,14 @@ function objectName(prefix: string): string {
 
 class Graph {
   readonly #tx: Tx;
-  readonly #created: number;
-  readonly #readRule: ReadRule;
+  readonly #isIgnored: (node: Node) => boolean;
   readonly #objects = new Map<string, Visited | undefined>();
   readonly #released = new Set<string>();
   #work = 0;
 
-  constructor(tx: Tx, created: number, readRule: ReadRule) {
+  constructor(tx: Tx, isIgnored: (node: Node) => boolean) {
     this.#tx = tx;
-    this.#created = created;
-    this.#readRule = readRule;
+    this.#isIgnored = isIgnored;
   }
 
   /**
@@ -130,8 +129,9 @@ class Graph {
   }
 
   #read({ prefix, rule }: Place & { readonly rule: Rule }): Visited | undefined {
-    const { present } = readQueue(this.#tx, prefix as Bytes);
-    if (present.length > IN_FRONT_MAX) return undefined;
+    // A semaphore has one more key, for its number of permits.
+    const { kvs, present, all } = readQueue(this.#tx, prefix, CONTENDERS_MAX + 1);
+    if (!all || present.length > CONTENDERS_MAX) return undefined;
     const waits = readWaits(this.#tx, prefix as Bytes);
     const byAge = present.map((kv): Node => {
       const noted = waits.filter(({ held }) => held === kv.key);
@@ -145,7 +145,8 @@ class Graph {
         after: [...declared, ...siblings(kv, prefix, rule)],
       };
     });
-    return { rule: this.#readRule(this.#tx, prefix as Bytes, rule), byAge };
+    const stored = kvs.find(({ key }) => rule.kind === "permits" && key === permitsKey(prefix));
+    return { rule: (stored && decodePermits(stored)) ?? rule, byAge };
   }
 
   /**
@@ -182,7 +183,7 @@ class Graph {
     this.#work += 1 + (object?.byAge.length ?? 0);
     if (this.#work > WORK_MAX) return undefined;
     const node = object?.byAge.find((each) => each.key === key);
-    if (node === undefined || node.kv.createRevision > this.#created) return undefined;
+    if (node === undefined || this.#isIgnored(node)) return undefined;
     return this.#isServed(object, node) ? undefined : node;
   }
 

@@ -15,6 +15,7 @@ const PARTIES_LISTED = 100;
 
 /**
  * Describes a holder or waiter. If a program other than Quorate wrote its key, only `who` is set.
+ * With `etcdName`, `value` is set too.
  */
 export interface ContenderInfo {
   readonly who: string;

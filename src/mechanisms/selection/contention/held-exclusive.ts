@@ -5,16 +5,17 @@ import { Backoff } from "../../../base/ports/backoff.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
 import { CallTime } from "../../kit/call-time.ts";
-import { follow } from "../../kit/follow.ts";
+import { follow, limitWait } from "../../kit/follow.ts";
+import { prefixEnd } from "../../kit/name.ts";
 import { runProcedure } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { decodeRecord, describe } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 import { list, type Listing } from "./procedures.ts";
 import type { Acquired } from "./ticket.ts";
-import { type Trigger, waitForEvent } from "./wake-up.ts";
+import { waitForEvents } from "./wake-up.ts";
 
-export interface HandOverOptions extends CallOptions {
+export interface HandoverOptions extends CallOptions {
   /** How long to wait for a waiter to join, in ms. Default: 0. */
   readonly waitMs?: number | undefined;
 }
@@ -47,13 +48,14 @@ export class HeldExclusive extends Held {
    *
    * Cost: one round trip to find the waiter, then that of `release`.
    */
-  async handover(options: HandOverOptions = {}): Promise<HandedOver> {
+  async handover(options: HandoverOptions = {}): Promise<HandedOver> {
     const { layer, prefix, object } = this.#on;
     requireCallOptions(object, options, { waitMs: true });
     const { signal } = options;
     const time = new CallTime(layer.clock, options, 0);
     const backoff = new Backoff(layer);
-    const newWaiter: Trigger = { key: prefix, isPrefix: true, without: "delete" };
+    const key = this.#on.withNamespace(prefix);
+    const joins = { key, end: prefixEnd(key), without: "delete" } as const;
     for (;;) {
       this.assertHeld();
       const { result, revision } = await this.#readQueue({
@@ -62,12 +64,8 @@ export class HeldExclusive extends Held {
       });
       this.assertHeld();
       const [holder, next] = result.contenders;
-      if (holder?.key !== this.key || holder.created !== this.created) {
-        const lost = this.#lostError();
-        Held.requestStop(this, lost);
-        await this.end("was lost");
-        throw lost;
-      }
+      if (holder?.key !== this.key || holder.created !== this.created)
+        throw await HeldExclusive.lose(this);
       if (next !== undefined) {
         const to = describe(next.record, next.key);
         await this.end(`was handed over to ${to}`);
@@ -78,8 +76,11 @@ export class HeldExclusive extends Held {
         if (time.hasTimedOut) throw time.timeoutError(object, why, layer.keyspace);
         return { ok: false, reason: "nobody", why: `${object}: ${why}` };
       }
-      const signals = [this.ending, this.session.signal, signal];
-      await waitForEvent(layer, [newWaiter], revision, time, signals, backoff);
+      const stopping = layer.anySignal([this.ending, this.session.signal, signal]);
+      const wait = limitWait(layer, stopping.signal, time.waitMs);
+      await waitForEvents(layer, { ...joins, startRevision: revision + 1 }, wait.signal, backoff);
+      wait.stop();
+      stopping.stop();
     }
   }
 
@@ -100,9 +101,16 @@ export class HeldExclusive extends Held {
     }
   }
 
-  #lostError(): QuorateError {
+  /**
+   * Ends a hold whose key was found to be gone. Returns the error, which also aborts `signal`.
+   * @internal
+   */
+  static async lose(held: HeldExclusive): Promise<QuorateError> {
     const what = "is no longer held by this process";
-    return fail("LOST", { object: this.#on.object, what, remedy: "Acquire it again." });
+    const lost = fail("LOST", { object: held.#on.object, what, remedy: "Acquire it again." });
+    Held.requestStop(held, lost);
+    await held.end("was lost");
+    return lost;
   }
 
   /**

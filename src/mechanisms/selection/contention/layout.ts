@@ -9,7 +9,7 @@
  * - SEL-3 A key with another `/` after the prefix is not a contender.
  * - SEL-4 Every other key is a contender, regardless of its value.
  */
-import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import {
@@ -92,6 +92,12 @@ export function decodeRecord(kv: Pick<KeyValue, "value">): SeenRecord {
   };
 }
 
+/** Like `decodeRecord`, in a queue that etcd programs share. Their candidates store a bare value. */
+export function decodeShared(kv: Pick<KeyValue, "value">): SeenRecord {
+  const record = decodeRecord(kv);
+  return record.layout === 1 || kv.value === "" ? record : { value: text(kv.value) };
+}
+
 function positive(value: number | undefined): number | undefined {
   return value !== undefined && value > 0 ? value : undefined;
 }
@@ -120,7 +126,7 @@ export function updateRecord(kv: KeyValue, changes: SeenRecord): Bytes {
  * Reports whether a newer version of Quorate wrote the value. This version must not rewrite such a
  * value.
  */
-export function isNewer(kv: KeyValue): boolean {
+export function isNewer(kv: Pick<KeyValue, "value">): boolean {
   const layout = fieldsOf(kv.value).get("layout");
   return typeof layout === "number" && layout > 1;
 }

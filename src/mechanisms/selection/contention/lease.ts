@@ -30,17 +30,10 @@ import { interruptionError, retryWhileWaiting } from "../../kit/retry-waiting.ts
 import type { QueueingOptions } from "../../kit/sessions.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { contend, type Contest, removedFromQueue, reportAcquire } from "./acquire.ts";
-import { type NotHeld, notHeld, whyBlocked } from "./api.ts";
-import type { LockObject } from "./lock-object.ts";
-import { detach, extend, leave } from "./procedures.ts";
-import {
-  enterQueue,
-  SingleTicket,
-  type Attempt,
-  type Claim,
-  type PositionReply,
-  type Ticket,
-} from "./ticket.ts";
+import { type NotHeld, notHeld } from "./api.ts";
+import { Line } from "./line.ts";
+import type { Queues } from "./lock-object.ts";
+import { type Claim, Ticket } from "./ticket.ts";
 
 export interface LeaseOptions extends QueueingOptions {
   /**
@@ -92,51 +85,9 @@ export interface Leasable<C = unknown> {
   releaseLease(id: string, options?: CallOptions): Promise<ReleaseLeaseResult>;
 }
 
-/** The requests of a lease, on one object or on several locks. `id` may be any text. */
-export interface LeaseRequests extends Pick<Attempt["on"], "layer" | "object"> {
-  /** Joins without a session, unless the caller would have to wait. */
-  enterIfFree(
-    id: string,
-    claim: Claim,
-    options: LeaseOptions,
-    time: CallTime,
-  ): Promise<PositionReply>;
-  newTicket(id: string, attempt: Attempt): Ticket;
-  detach(id: string, created: number, ttlMs: number, call: CallOptions): Promise<Deadline>;
-  extend(id: string, ttlMs: number, call?: CallOptions): Promise<Deadline>;
-  release(id: string, call?: CallOptions): Promise<{ readonly left: boolean }>;
-}
-
-/** Has no `expiresAt` if the lease does not exist. */
-interface Deadline {
-  readonly expiresAt?: number | undefined;
-}
-
-/** Returns the requests of a lease on one object. */
-export function leaseRequests(on: LockObject): LeaseRequests {
-  const { layer, object, prefix, rule, etcdName } = on;
-  const keyOf = (id: string): string => prefix + utf8(id);
-  return {
-    layer,
-    object,
-    enterIfFree: (id, claim, { ttlMs, signal }, time) => {
-      const record = { layout: 1 as const, ...layer.identity, ...claim };
-      const place = { prefix, key: keyOf(id), rule, etcdName };
-      return enterQueue(on, { ...place, lease: "0", record, queue: false, ttlMs }, time, signal);
-    },
-    newTicket: (id, attempt) => new SingleTicket(on, attempt, keyOf(id)),
-    detach: (id, created, ttlMs, call) => on.run(detach, { key: keyOf(id), created, ttlMs }, call),
-    extend: (id, ttlMs, call) => on.run(extend, { key: keyOf(id), ttlMs }, call),
-    release: (id, call) => {
-      const semaphore = rule.kind === "permits" ? prefix : undefined;
-      return on.run(leave, { key: keyOf(id), created: 0, semaphore, onlyLease: true }, call);
-    },
-  };
-}
-
 /** Returns the lease methods for a handle. `parseClaim` validates the primitive's own options. */
 export function leasable<C>(
-  on: LeaseRequests,
+  on: Queues,
   claimOptions: OptionNames<C>,
   parseClaim: (options: C) => Claim,
 ): Leasable<C> {
@@ -154,7 +105,7 @@ export function leasable<C>(
 }
 
 async function lease(
-  on: LeaseRequests,
+  on: Queues,
   claim: Claim,
   options: LeaseOptions,
 ): Promise<LockLease | NotHeld> {
@@ -162,10 +113,12 @@ async function lease(
   const { clock } = on.layer;
   const startedAt = clock.monotonicMs();
   const time = new CallTime(clock, options, 0);
-  let result = await retryWhileWaiting(on, time, signal, () =>
-    leaseIfFree(on, claim, options, time),
-  );
-  if (!result.ok && waitMs > 0) {
+  const ifFree = (): Promise<LockLease | NotHeld> => leaseIfFree(on, claim, options, time);
+  // A call that may wait need not read a queue in which this connection is already waiting.
+  const isBusy =
+    waitMs > 0 && (on.prefixes ?? [on.prefix]).some((prefix) => Line.of({ ...on, prefix }));
+  let result = isBusy ? undefined : await retryWhileWaiting(on, time, signal, ifFree);
+  if (result === undefined || (!result.ok && waitMs > 0)) {
     const left = (ms: number): number => Math.max(1, ms - (clock.monotonicMs() - startedAt));
     const rest = { signal, waitMs: left(waitMs), timeoutMs: timeoutMs && left(timeoutMs) };
     result = await contend(waitingLease(on, ttlMs), claim, rest);
@@ -180,27 +133,28 @@ async function lease(
 
 /** Takes the lease in one request, without a session, unless it would have to wait. */
 async function leaseIfFree(
-  on: LeaseRequests,
+  on: Queues,
   claim: Claim,
-  options: LeaseOptions,
+  { ttlMs, signal }: LeaseOptions,
   time: CallTime,
 ): Promise<LockLease | NotHeld> {
   const id = newId(on);
-  const request = on.enterIfFree(id, claim, options, time);
-  const { result } = await releaseIfInDoubt(on, id, options.ttlMs, request);
-  if (result.state !== "owns") return notHeld("held", whyBlocked(result), result.holder);
+  const ticket = new Ticket(on, id);
+  const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
+  const request = ticket.join(claim, { lease: "0", queue: false, ttlMs }, call);
+  const result = await releaseIfInDoubt(on, id, ttlMs, request);
+  if (result.state !== "owns") return notHeld("held", ticket.whyBlocked(result), result.holder);
   const token = fencingToken(result.tokenBase, Number(result.created));
   return leaseOf(on, id, token, result.expiresAt ?? 0);
 }
 
-function waitingLease(on: LeaseRequests, ttlMs: number): Contest<LockLease> {
+function waitingLease(on: Queues, ttlMs: number): Contest<LockLease> {
   return {
     on,
-    newTicket: (attempt) => on.newTicket(newId(on), attempt),
-    newHold: async ({ keys: [key], created, token }, { signal, time }) => {
-      const id = key.slice(key.lastIndexOf("/") + 1);
-      const call = { signal, timeoutMs: time.requestTimeoutMs };
-      const request = on.detach(id, created, ttlMs, call);
+    newId: () => newId(on),
+    newHold: async ({ created, token }, { ticket, signal, time }) => {
+      const { id } = ticket;
+      const request = ticket.detach(created, ttlMs, { signal, timeoutMs: time.requestTimeoutMs });
       const { expiresAt } = await releaseIfInDoubt(on, id, ttlMs, request);
       if (expiresAt === undefined) throw removedFromQueue(on.object);
       return leaseOf(on, id, token, expiresAt);
@@ -208,7 +162,7 @@ function waitingLease(on: LeaseRequests, ttlMs: number): Contest<LockLease> {
   };
 }
 
-function leaseOf(on: LeaseRequests, id: string, token: FencingToken, expiresAt: number): LockLease {
+function leaseOf(on: Queues, id: string, token: FencingToken, expiresAt: number): LockLease {
   return {
     ok: true,
     id,
@@ -219,28 +173,28 @@ function leaseOf(on: LeaseRequests, id: string, token: FencingToken, expiresAt: 
 }
 
 async function extendLease(
-  on: LeaseRequests,
+  on: Queues,
   id: string,
   ttlMs: number,
   options?: CallOptions,
 ): Promise<ExtendLeaseResult> {
   requireTtl(on, ttlMs);
-  const { expiresAt } = await on.extend(String(id), ttlMs, options);
+  const { expiresAt } = await new Ticket(on, utf8(String(id))).extend(ttlMs, options);
   return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
 }
 
 async function releaseLease(
-  on: LeaseRequests,
+  on: Queues,
   id: string,
   options?: CallOptions,
 ): Promise<ReleaseLeaseResult> {
-  const { left } = await on.release(String(id), options);
+  const { left } = await new Ticket(on, utf8(String(id))).leave("lease", options);
   return left ? { ok: true } : notFound(id);
 }
 
 /** Returns the reply to `request`. If its outcome is unknown, releases the lease `id` (I3). */
 function releaseIfInDoubt<R>(
-  on: LeaseRequests,
+  on: Queues,
   id: string,
   ttlMs: number,
   request: Promise<R>,
@@ -256,18 +210,18 @@ function releaseIfInDoubt<R>(
  * the id, and cannot release the lease itself. Stops retrying after `ttlMs` or when the connection
  * closes.
  */
-async function releaseOrphan(on: LeaseRequests, id: string, ttlMs: number): Promise<void> {
+async function releaseOrphan(on: Queues, id: string, ttlMs: number): Promise<void> {
   const clock = idle(on.layer.clock);
   const { signal, stop } = limitWait({ ...on.layer, clock }, on.layer.closing, ttlMs);
   await undoLateRequest({ clock, entropy: on.layer.entropy, signal }, () => releaseLease(on, id));
   stop();
 }
 
-function newId(on: LeaseRequests): string {
+function newId(on: Queues): string {
   return id63(on.layer.entropy).toString(16);
 }
 
-function requireTtl(on: LeaseRequests, ttlMs: number): void {
+function requireTtl(on: Queues, ttlMs: number): void {
   if (typeof ttlMs === "number" && ttlMs > 0 && ttlMs <= LEASE_TTL_MS_MAX) return;
   const remedy = `Give milliseconds above 0 and up to ${LEASE_TTL_MS_MAX}.`;
   throw invalidValue(on.object, "ttlMs", ttlMs, remedy);

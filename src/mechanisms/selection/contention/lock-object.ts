@@ -8,11 +8,18 @@ import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import type { Rule } from "./rules.ts";
 
-export interface LockObject extends PrimitiveObject {
-  readonly primitive: string;
+/** The queue of one object, or the queues of `q.locks`. */
+export interface Queues extends Pick<PrimitiveObject, "layer" | "object" | "prefix"> {
   readonly rule: Rule;
   /** Whether etcd programs share the queue. */
   readonly etcdName: boolean;
+  /** For `q.locks`: the name and the prefix of each lock. The first prefix is `prefix`. */
+  readonly names?: readonly string[];
+  readonly prefixes?: readonly string[];
+}
+
+export interface LockObject extends PrimitiveObject, Queues {
+  readonly primitive: string;
 }
 
 /**

@@ -7,6 +7,7 @@
  */
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import type { Tx } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 import { fieldsOf, integerIn } from "../../kit/fields.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { isContender, isNewer, newerLayoutError } from "./layout.ts";
@@ -28,7 +29,10 @@ export function permitsKey(prefix: string): Bytes {
  */
 export function readPermits(tx: Tx, prefix: Bytes): Permits | undefined {
   const kv = tx.get(permitsKey(prefix));
-  if (kv === undefined) return undefined;
+  return kv && decodePermits(kv);
+}
+
+export function decodePermits(kv: Pick<KeyValue, "key" | "value">): Permits | undefined {
   if (isNewer(kv)) throw newerLayoutError(`permits ${text(kv.key)}`);
   const plain = Number(kv.value);
   const given = fieldsOf(kv.value);
@@ -49,7 +53,7 @@ export function storePermits(tx: Tx, prefix: Bytes, { permits, kept = 0 }: Permi
 export function deleteUnusedPermits(tx: Tx, prefix: Bytes, leaving: Bytes): void {
   // Reading three keys is enough: the leaving caller's key, the permits key, and one more to show
   // that the semaphore is still in use.
-  const some = tx.byAge(prefix, prefixEnd(prefix), { limit: 3 });
+  const some = tx.range(prefix, prefixEnd(prefix), { limit: 3 });
   if (some.some(({ key }) => key !== leaving && isContender(prefix, key))) return;
   tx.delete(permitsKey(prefix));
 }

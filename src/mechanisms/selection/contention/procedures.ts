@@ -1,9 +1,14 @@
 /**
  * The backend side of every lock: join a queue, check a position, leave. Each procedure is one
- * atomic step.
+ * atomic step. For `q.locks`, it covers the queues of all names.
  *
- * Cost: `enter` and `check` read one range and one key. `enter` also writes one key. `leave` reads
- * and deletes one key.
+ * Invariants:
+ * - I1 A call joins all of its queues or none.
+ * - I2 All keys of a call have the same create revision. A call waits only for older calls, so
+ *   its waits cannot form a cycle.
+ *
+ * Cost: for each queue, `enter` and `check` read one range and one key, and `enter` writes one key.
+ * `leave` reads and deletes one key.
  */
 import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -11,34 +16,69 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { tokenBase } from "../../kit/token.ts";
 import {
-  contendersOf,
+  type Blocked,
+  contenderUnder,
   holderOf,
-  keysToWatch,
-  readFront,
+  NAMES_MAX,
   type Queue,
   type QueuePosition,
+  READ_LIMIT,
   readQueue,
+  type Stored,
 } from "./contenders.ts";
 import { refuseDeadlock } from "./deadlock.ts";
 import {
   updateRecord,
-  type ContenderRecord,
   decodeRecord,
+  decodeShared,
   encodeRecord,
   isNewer,
   newerLayoutError,
   type SeenRecord,
 } from "./layout.ts";
 import { deleteUnusedPermits, permitsKey, readPermits, storePermits } from "./permits.ts";
-import { type Contender, resizeRule, type Rule } from "./rules.ts";
-import { writeWaits } from "./wait-records.ts";
+import { type Contender, countHolders, isTooHeavy, resizeRule, type Rule } from "./rules.ts";
+import { type Place, writeWaits } from "./wait-records.ts";
 import * as is from "../../kit/schema.ts";
-import { keysSchema, newContender, ruleSchema, withinSchema } from "./schemas.ts";
+import { keysSchema, newContender, ruleSchema } from "./schemas.ts";
 import { byPrefix, deadlineProcedure, lockProcedure } from "../../kit/procedure.ts";
+
+/** For `q.locks`: the caller's keys in the queues of the further names. */
+const others = is.optional(is.list(is.key, NAMES_MAX - 1));
+
+interface Named {
+  readonly key: string;
+  readonly others?: readonly string[] | undefined;
+}
+
+function keysOf({ key, others = [] }: Named): readonly Bytes[] {
+  return [key, ...others] as Bytes[];
+}
+
+function prefixOfKey(key: string): Bytes {
+  return key.slice(0, key.lastIndexOf("/") + 1) as Bytes;
+}
+
+/** A caller's place, with its queue and the key that it has there. */
+interface Found extends Place, Queue {
+  readonly own: KeyValue | undefined;
+}
+
+/** Unless `whole` is true, the queues share `READ_LIMIT`. */
+function readPlaces(tx: Tx, args: Place & Named, whole: boolean): readonly Found[] {
+  const keys = keysOf(args);
+  return keys.map((key, at) => {
+    const prefix = at === 0 ? args.prefix : prefixOfKey(key);
+    const queue = readQueue(tx, prefix, whole ? undefined : Math.floor(READ_LIMIT / keys.length));
+    const own = queue.all ? queue.present.find((kv) => kv.key === key) : tx.get(key);
+    return { ...queue, prefix, key, own };
+  });
+}
 
 const enterArgs = is.shape({
   prefix: is.prefix,
   key: is.key,
+  others,
   /** The session's lease id in decimal, or "0" for `lease`, which has no session. */
   lease: is.leaseId,
   record: newContender,
@@ -47,8 +87,8 @@ const enterArgs = is.shape({
   queue: is.flag,
   /** For `lease`: the time until the deadline. */
   ttlMs: is.optional(is.durationMs),
-  /** The locks that the caller keeps while it waits. */
-  within: is.optional(withinSchema),
+  /** The keys that the caller holds while it waits. */
+  held: is.optional(keysSchema),
   /** If true, the stored number of permits applies even if `rule` has a different number. */
   settled: is.optional(is.flag),
   /**
@@ -61,78 +101,77 @@ const enterArgs = is.shape({
 });
 export type EnterArgs = is.Read<typeof enterArgs>;
 
-/** Adds a contender to the queue and returns its position. Idempotent. */
+/** Adds a contender to its queues and returns its position. Idempotent. */
 export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
   "selection/contention/enter@4",
   enterArgs,
   (tx, args) => {
-    const prefix = args.prefix as Bytes;
-    const key = args.key as Bytes;
-    const base = tokenBase(tx, args.etcdName);
-    const queue = args.queue ? readFront(tx, prefix, key) : readQueue(tx, prefix);
-    const { present } = queue;
-    // A retried request keeps the existing key, because the create revision is the place in the
+    const places = readPlaces(tx, args, !args.queue);
+    // A retried request keeps the existing keys, because the create revision is the place in the
     // queue.
-    const existing = present.findIndex((kv) => kv.key === key);
-    if (existing >= 0) return positionOf(tx, queue, existing, args.rule, base, prefix);
-    const position = positionAtEnd(tx, queue, base, args);
-    if (position.state === "refused") return position;
-    const joined = { ...position, expiresAt: storeContender(tx, args) };
-    // If the waiter holds other locks, give it no key to watch. This makes it run `check` at once,
-    // and `check` detects deadlocks.
-    return args.within === undefined ? joined : { ...joined, behind: undefined, ahead: undefined };
+    if (places.every(({ own }) => own !== undefined)) return positionOf(tx, places, args);
+    const base = tokenBase(tx, args.etcdName);
+    const refused = { state: "refused", created: 0, tokenBase: base, now: tx.now } as const;
+    const isFree = places.every(({ all, present }) => all && present.length === 0);
+    const rule = resolveRule(tx, args, isFree);
+    if (rule === undefined) return { ...refused, outdated: true, waiting: 0 };
+    const { mode, weight = 1 } = args.record;
+    const own: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };
+    refuseTooHeavy(args.prefix, rule, own);
+    const blocked = findBlocked(places, rule, base, own);
+    if (blocked !== undefined && !args.queue)
+      return { ...refused, ...blocked, waiting: blocked.waiting - 1 };
+    const { value, expiresAt } = storeContender(tx, args, places);
+    const joined = { ...refused, created: tx.commitRevision, waiting: 0, expiresAt };
+    if (blocked === undefined && places.every(({ all }) => all))
+      return { ...joined, state: "owns" };
+    const queues = places.map(({ key, kvs, all }) =>
+      all ? [...kvs, { key: key as Bytes, value, createRevision: 0 }].map(storedOf) : null,
+    );
+    return { ...joined, ...blocked, state: "waits", queues };
   },
   byPrefix,
 );
 
-/**
- * Returns the position of a new contender at the end of the queue. Does not write the contender's
- * key.
- */
-function positionAtEnd(
-  tx: Tx,
-  { present, all }: Queue,
-  base: number,
-  args: EnterArgs,
-): QueuePosition {
-  const { mode, weight = 1 } = args.record;
-  const own: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };
-  const rule = resolveRule(tx, args, all && present.length === 0);
-  if (rule === undefined)
-    return { state: "refused", outdated: true, created: 0, tokenBase: base, waiting: 0 };
-  refuseTooHeavy(args.prefix as Bytes, rule, own);
-  const { behind, ahead } = all
-    ? keysToWatch(rule, [...contendersOf(rule, present), own], present.length)
-    : {};
-  const owns = all && behind === undefined;
-  const summary = {
-    tokenBase: base,
-    holder: owns ? undefined : holderOf(tx, present[0], base),
-    permits: rule.kind === "permits" ? rule.permits : undefined,
-  };
-  if (!owns && !args.queue)
-    return { ...summary, state: "refused", created: 0, waiting: Math.max(0, present.length - 1) };
-  return {
-    ...summary,
-    state: owns ? "owns" : "waits",
-    created: tx.commitRevision,
-    behind,
-    ahead,
-    waiting: present.length,
-  };
+function storedOf({ key, value, createRevision }: Stored): Stored {
+  return { key, value, createRevision };
 }
 
-/** Stores the contender. Returns its deadline, if it has one. */
-function storeContender(tx: Tx, args: EnterArgs): number | undefined {
+/** Describes the first queue that is known to block the caller. `joining` counts as its last waiter. */
+function findBlocked(
+  places: readonly Found[],
+  rule: Rule,
+  base: number,
+  joining?: Contender,
+): Blocked | undefined {
+  for (const [at, { key, present, all }] of places.entries()) {
+    const byAge = present.map((kv) => contenderUnder(rule, kv));
+    const own = joining ? byAge.push(joining) - 1 : byAge.findIndex((each) => each.key === key);
+    const holding = countHolders(rule, byAge);
+    if (all && own >= holding)
+      return { at, holder: holderOf(present[0], base), waiting: byAge.length - holding };
+  }
+  return undefined;
+}
+
+function storeContender(
+  tx: Tx,
+  args: EnterArgs,
+  found: readonly Place[],
+): { readonly value: Bytes; readonly expiresAt: number | undefined } {
+  const { held, rule, ttlMs } = args;
+  const lease = BigInt(args.lease);
   // Round up, because deadlines are stored in whole milliseconds and must not fire early.
-  const expiresAt = args.ttlMs === undefined ? undefined : Math.ceil(tx.now + args.ttlMs);
-  const record: ContenderRecord = { ...args.record, layout: 1, since: tx.now, expiresAt };
-  const value = args.raw === undefined ? encodeRecord(record) : (args.raw as Bytes);
-  tx.put(args.key as Bytes, value, { lease: BigInt(args.lease) });
-  if (expiresAt !== undefined) tx.setDeadline(expiresAt, args.key, expire, { key: args.key });
-  if (args.within !== undefined)
-    writeWaits(tx, args.within, args.key.slice(args.prefix.length), BigInt(args.lease));
-  return expiresAt;
+  const expiresAt = ttlMs === undefined ? undefined : Math.ceil(tx.now + ttlMs);
+  const value = (args.raw as Bytes) ?? encodeRecord({ ...args.record, since: tx.now, expiresAt });
+  const places = found.map(({ prefix, key }) => ({ prefix, key }));
+  for (const { key } of places) {
+    tx.put(key as Bytes, value, { lease });
+    if (expiresAt !== undefined) tx.setDeadline(expiresAt, key, expire, { key });
+  }
+  if (held !== undefined)
+    writeWaits(tx, { held, places, rule }, args.key.slice(args.prefix.length), lease);
+  return { value, expiresAt };
 }
 
 /**
@@ -151,50 +190,38 @@ function resolveRule(tx: Tx, args: EnterArgs, isFree: boolean): Rule | undefined
   return rule;
 }
 
-/**
- * Throws INVALID if the caller needs more permits than the semaphore has in total. Such a waiter
- * would block the queue forever.
- */
-function refuseTooHeavy(prefix: Bytes, rule: Rule, own: Contender): void {
-  if (rule.kind !== "permits" || own.weight <= rule.permits) return;
+/** Throws INVALID for a waiter that would block the queue forever. */
+function refuseTooHeavy(prefix: string, rule: Rule, own: Contender): void {
+  if (rule.kind !== "permits" || !isTooHeavy(rule, own)) return;
   throw fail("INVALID", {
-    object: text(prefix),
+    object: text(prefix as Bytes),
     what: `weight is ${own.weight}, the stored number of permits is ${rule.permits}`,
     remedy: "Ask for less, or call with a higher number of permits.",
     details: { permits: rule.permits },
   });
 }
 
+/** Returns the position of a caller that has a key in each of its queues. */
 function positionOf(
   tx: Tx,
-  { present }: Queue,
-  at: number,
-  given: Rule,
-  base: number,
-  prefix: Bytes,
+  places: readonly Found[],
+  args: Pick<EnterArgs, "prefix" | "rule" | "etcdName">,
 ): QueuePosition {
-  const own = present[at] as KeyValue;
-  const rule = readRule(tx, prefix, given);
-  const byAge = contendersOf(rule, present);
-  const { behind, ahead } = keysToWatch(rule, byAge, at);
+  const own = places[0]?.own as KeyValue;
+  const stored = args.rule.kind === "permits" ? readPermits(tx, args.prefix as Bytes) : undefined;
+  const [rule, base] = [stored ?? args.rule, tokenBase(tx, args.etcdName)];
   // The number of permits may have dropped below this waiter's weight since it joined.
-  if (behind !== undefined) refuseTooHeavy(prefix, rule, byAge[at] as Contender);
+  refuseTooHeavy(args.prefix, rule, contenderUnder(rule, own));
+  const blocked = findBlocked(places, rule, base);
   return {
-    state: behind === undefined ? "owns" : "waits",
+    state: blocked === undefined && places.every(({ all }) => all) ? "owns" : "waits",
     created: own.createRevision,
     tokenBase: base,
-    behind,
-    ahead,
-    holder: behind === undefined ? undefined : holderOf(tx, present[0], base),
-    waiting: Math.max(0, present.length - 1),
+    now: tx.now,
+    waiting: 0,
     expiresAt: decodeRecord(own).expiresAt,
-    permits: rule.kind === "permits" ? rule.permits : undefined,
+    ...blocked,
   };
-}
-
-export function readRule(tx: Tx, prefix: Bytes, rule: Rule): Rule {
-  if (rule.kind !== "permits") return rule;
-  return readPermits(tx, prefix) ?? rule;
 }
 
 /** Returns a contender's current position. Writes nothing. */
@@ -203,35 +230,37 @@ export const check = lockProcedure(
   is.shape({
     prefix: is.prefix,
     key: is.key,
+    others,
     created: is.count,
     rule: ruleSchema,
     /** The keys that the caller holds while it waits. Enables deadlock detection. */
     held: is.optional(keysSchema),
     etcdName: is.optional(is.flag),
+    /** If true, it also reads a long queue. */
+    whole: is.optional(is.flag),
   }),
   (tx, args): QueuePosition => {
-    const queue = readQueue(tx, args.prefix as Bytes);
-    const { present } = queue;
-    const at = present.findIndex((kv) => kv.key === args.key && kv.createRevision === args.created);
-    if (at >= 0) {
-      const { prefix, key, rule, held, created } = args;
-      const base = tokenBase(tx, args.etcdName);
-      const found = positionOf(tx, queue, at, rule, base, prefix as Bytes);
-      if (found.state === "waits" && held !== undefined)
-        refuseDeadlock(tx, { places: [{ prefix, key }], rule, held, created }, readRule);
-      return found;
+    const { rule, held, created } = args;
+    const places = readPlaces(tx, args, args.whole === true);
+    if (places.some(({ own }) => own?.createRevision !== created)) {
+      const waiting = places[0]?.present.length ?? 0;
+      return { state: "absent", created: 0, tokenBase: 0, now: tx.now, waiting };
     }
-    return { state: "absent", created: 0, tokenBase: 0, waiting: present.length };
+    const position = positionOf(tx, places, args);
+    if (position.state === "waits" && held !== undefined)
+      refuseDeadlock(tx, { places, rule, held, created });
+    return position;
   },
   byPrefix,
 );
 
-/** Removes a holder or waiter from the queue. Idempotent. */
+/** Removes a holder or waiter from its queues. Idempotent. `left` is true if it was in one. */
 export const leave = lockProcedure(
   "selection/contention/leave@3",
   is.shape({
     key: is.key,
-    /** The expected create revision of the key. 0 matches any revision. */
+    others,
+    /** The expected create revision of the keys. 0 matches any revision. */
     created: is.count,
     /** The keys of the caller's deadlock detection records, which are also deleted. */
     waits: is.optional(keysSchema),
@@ -240,21 +269,24 @@ export const leave = lockProcedure(
      * permits.
      */
     semaphore: is.optional(is.prefix),
-    /** If true, the key is deleted only if `lease` created it. */
+    /** If true, a key is deleted only if `lease` created it. */
     onlyLease: is.optional(is.flag),
   }),
   (tx, args): { readonly left: boolean } => {
     for (const each of args.waits ?? []) tx.delete(each as Bytes);
-    const kv = tx.get(args.key as Bytes);
-    if (kv === undefined || (args.created !== 0 && kv.createRevision !== args.created))
-      return { left: false };
-    const { expiresAt } = decodeRecord(kv);
-    if (args.onlyLease === true && isNewer(kv)) throw newerLayoutError(`hold ${args.key}`);
-    if (args.onlyLease === true && expiresAt === undefined) return { left: false };
-    if (args.semaphore !== undefined) deleteUnusedPermits(tx, args.semaphore as Bytes, kv.key);
-    tx.delete(kv.key);
-    if (expiresAt !== undefined) tx.cancelDeadline(expiresAt, args.key);
-    return { left: true };
+    let left = false;
+    for (const key of keysOf(args)) {
+      const kv = tx.get(key);
+      if (kv === undefined || (args.created !== 0 && kv.createRevision !== args.created)) continue;
+      const { expiresAt } = decodeRecord(kv);
+      if (args.onlyLease === true && isNewer(kv)) throw newerLayoutError(`hold ${key}`);
+      if (args.onlyLease === true && expiresAt === undefined) continue;
+      if (args.semaphore !== undefined) deleteUnusedPermits(tx, args.semaphore as Bytes, key);
+      tx.delete(key);
+      if (expiresAt !== undefined) tx.cancelDeadline(expiresAt, key);
+      left = true;
+    }
+    return { left };
   },
   (args) => args.key,
 );
@@ -269,75 +301,77 @@ export const expire = deadlineProcedure(
     const { expiresAt, weight } = decodeRecord(kv);
     if (expiresAt === undefined || expiresAt > tx.now) return { ended: false };
     // Only the holder of a semaphore has a weight.
-    if (weight !== undefined)
-      deleteUnusedPermits(tx, kv.key.slice(0, kv.key.lastIndexOf("/") + 1) as Bytes, kv.key);
+    if (weight !== undefined) deleteUnusedPermits(tx, prefixOfKey(kv.key), kv.key);
     tx.delete(kv.key);
     return { ended: true };
   },
   (args) => args.key,
 );
 
-const extendArgs = is.shape({ key: is.key, ttlMs: is.durationMs });
-export type ExtendArgs = is.Read<typeof extendArgs>;
-
 /**
- * Moves a lease's deadline to `ttlMs` from now. Returns no `expiresAt` if the lease does not exist.
+ * Moves a lease's deadline to `ttlMs` from now. Returns no `expiresAt` if one of its keys is gone.
+ * Throws INVALID if the lease has further keys, because they would expire while the caller believes
+ * that it holds them.
  */
-export const extend: Procedure<ExtendArgs, { readonly expiresAt?: number }> = lockProcedure(
+export const extend = lockProcedure(
   "selection/contention/extend@2",
-  extendArgs,
-  (tx, args) => extendKey(tx, args, [args.key]),
-  (args) => args.key,
-);
-
-/**
- * Moves the deadline of one of the `keys` that a call extends. Throws INVALID if the lease has other
- * keys too, because they would expire while the caller believes that it holds them.
- */
-export function extendKey(
-  tx: Tx,
-  { key, ttlMs }: ExtendArgs,
-  keys: readonly string[],
-): { readonly expiresAt?: number } {
-  const kv = tx.get(key as Bytes);
-  if (kv !== undefined && isNewer(kv)) throw newerLayoutError(`hold ${key}`);
-  const record = kv === undefined ? {} : decodeRecord(kv);
-  if (kv === undefined || record.expiresAt === undefined || record.layout !== 1) return {};
-  const id = key.slice(key.lastIndexOf("/") + 1);
-  if (record.with?.some((prefix) => !keys.includes(prefix + id)) === true)
-    throw fail("INVALID", {
-      object: `hold ${key}`,
-      what: `has a lease on ${record.with.length} locks, and the call does not name them all`,
-      remedy: "Extend it with q.locks and the same names, or give the other names in `with`.",
-    });
-  const expiresAt = Math.ceil(tx.now + ttlMs);
-  tx.cancelDeadline(record.expiresAt, key);
-  tx.put(kv.key, updateRecord(kv, { expiresAt }), { lease: kv.lease });
-  tx.setDeadline(expiresAt, key, expire, { key });
-  return { expiresAt };
-}
-
-/**
- * Turns a holder into a lease: detaches its key from the session, and gives it a deadline. The key
- * keeps its create revision, and so its token. Returns no `expiresAt` if the key is gone.
- */
-export const detach = lockProcedure(
-  "selection/contention/detach@1",
-  is.shape({ key: is.key, created: is.count, ttlMs: is.durationMs }),
-  (tx, { key, created, ttlMs }): { readonly expiresAt?: number } => {
-    const kv = tx.get(key as Bytes);
-    if (kv === undefined || kv.createRevision !== created) return {};
-    if (isNewer(kv)) throw newerLayoutError(`hold ${key}`);
-    const record = decodeRecord(kv);
-    if (record.layout !== 1) return {};
-    if (record.expiresAt !== undefined) return { expiresAt: record.expiresAt };
-    const expiresAt = Math.ceil(tx.now + ttlMs);
-    tx.put(kv.key, updateRecord(kv, { since: tx.now, expiresAt }));
-    tx.setDeadline(expiresAt, key, expire, { key });
-    return { expiresAt };
+  is.shape({ key: is.key, others, ttlMs: is.durationMs }),
+  (tx, args): { readonly expiresAt?: number } => {
+    const kvs = readHold(tx, args, (kv) => decodeRecord(kv).expiresAt !== undefined);
+    if (kvs[0] === undefined) return {};
+    const id = args.key.slice(prefixOfKey(args.key).length);
+    const leased = (decodeRecord(kvs[0]).with ?? []).map((prefix) => (prefix + id) as Bytes);
+    if (leased.some((key) => !keysOf(args).includes(key) && tx.get(key) !== undefined))
+      throw fail("INVALID", {
+        object: `hold ${args.key}`,
+        what: `has a lease on ${leased.length} locks, and the call does not name them all`,
+        remedy: "Extend it with q.locks and the same names, or give the other names in `with`.",
+      });
+    return setDeadlines(tx, kvs, args.ttlMs, {});
   },
   (args) => args.key,
 );
+
+/**
+ * Turns a holder into a lease: detaches its keys from the session, and gives them a deadline. They
+ * keep their create revision, and so their token. Returns no `expiresAt` if a key is gone.
+ */
+export const detach = lockProcedure(
+  "selection/contention/detach@1",
+  is.shape({ key: is.key, others, created: is.count, ttlMs: is.durationMs }),
+  (tx, args): { readonly expiresAt?: number } => {
+    const kvs = readHold(tx, args, (kv) => kv.createRevision === args.created);
+    const { layout, expiresAt } = kvs[0] === undefined ? {} : decodeRecord(kvs[0]);
+    if (layout !== 1) return {};
+    if (expiresAt !== undefined) return { expiresAt };
+    return setDeadlines(tx, kvs, args.ttlMs, { since: tx.now });
+  },
+  (args) => args.key,
+);
+
+/** Returns all keys of a hold, or none if one is gone or does not match. */
+function readHold(tx: Tx, named: Named, matches: (kv: KeyValue) => boolean): readonly KeyValue[] {
+  const keys = keysOf(named);
+  const kvs = keys.flatMap((key) => tx.get(key) ?? []);
+  if (kvs.some(isNewer)) throw newerLayoutError(`hold ${named.key}`);
+  return kvs.length === keys.length && kvs.every(matches) ? kvs : [];
+}
+
+function setDeadlines(
+  tx: Tx,
+  kvs: readonly KeyValue[],
+  ttlMs: number,
+  changes: SeenRecord,
+): { readonly expiresAt: number } {
+  const expiresAt = Math.ceil(tx.now + ttlMs);
+  for (const kv of kvs) {
+    const before = decodeRecord(kv).expiresAt;
+    if (before !== undefined) tx.cancelDeadline(before, kv.key);
+    tx.put(kv.key, updateRecord(kv, { ...changes, expiresAt }));
+    tx.setDeadline(expiresAt, kv.key, expire, { key: kv.key });
+  }
+  return { expiresAt };
+}
 
 /** Changes a leader's published value. Returns `done: false` if the leader's key is gone. */
 export const proclaim = lockProcedure(
@@ -375,7 +409,7 @@ export const list = lockProcedure(
     limit: is.optional(is.positive),
   }),
   (tx, args): Listing => {
-    const { present } = readQueue(tx, args.prefix as Bytes);
+    const { present } = readQueue(tx, args.prefix);
     return {
       tokenBase: tokenBase(tx, args.etcdName),
       now: tx.now,
@@ -383,7 +417,7 @@ export const list = lockProcedure(
       contenders: present.slice(0, args.limit).map((kv) => ({
         key: kv.key,
         created: kv.createRevision,
-        record: decodeRecord(kv),
+        record: args.etcdName === true ? decodeShared(kv) : decodeRecord(kv),
       })),
     };
   },
@@ -393,15 +427,25 @@ export const list = lockProcedure(
 /** Changes the number of permits. Current holders keep their permits. */
 export const resize = lockProcedure(
   "selection/contention/resize@3",
-  is.shape({ prefix: is.prefix, permits: is.positive }),
-  (tx, { prefix, permits }): null => {
-    const before = readPermits(tx, prefix as Bytes) ?? { kind: "permits", permits };
-    const byAge = contendersOf(before, readQueue(tx, prefix as Bytes).present);
-    if (before.permits !== permits)
-      storePermits(tx, prefix as Bytes, resizeRule(before, byAge, permits));
+  is.shape({
+    prefix: is.prefix,
+    permits: is.positive,
+    /** The create revision of the youngest holder. If it is given, the queue is not read. */
+    kept: is.optional(is.count),
+  }),
+  (tx, { prefix, permits, kept }): null => {
+    const before = readPermits(tx, prefix as Bytes);
+    if (before === undefined || (before.permits === permits && kept === undefined)) return null;
+    const byAge = (): readonly Contender[] =>
+      readQueue(tx, prefix).present.map((kv) => contenderUnder(before, kv));
+    const after =
+      kept === undefined
+        ? resizeRule(before, byAge(), permits)
+        : { ...before, permits, kept: Math.max(kept, before.kept ?? 0) };
+    storePermits(tx, prefix as Bytes, after);
     return null;
   },
-  // This distinct string keeps `resize` and `check` in separate commits. A waiter watches from the
-  // revision after its `check`, so it would miss a resize in the same commit.
+  // This distinct string keeps `resize` and `enter` in separate commits. A waiter watches from the
+  // revision after its `enter`, so it would miss a resize in the same commit.
   ({ prefix }) => `${prefix}resize`,
 );

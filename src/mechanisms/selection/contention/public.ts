@@ -1,7 +1,7 @@
 /** The public types that locks, semaphores and elections share. */
 export type { Acquirable, AcquireOptions, LockRunResult, NotHeld, LockWaitOptions } from "./api.ts";
 export type { ContenderInfo, LockExplanation, LockKind, LockParty, Waiter } from "./explain.ts";
-export type { HandOverOptions, HandedOver, HeldExclusive } from "./held-exclusive.ts";
+export type { HandoverOptions, HandedOver, HeldExclusive } from "./held-exclusive.ts";
 export type {
   ExtendLeaseResult,
   Leasable,

@@ -62,6 +62,11 @@ export function findBlocker<C extends Contender>(
   }
 }
 
+/** Reports whether a contender is no holder, and needs more permits than exist. */
+export function isTooHeavy(rule: Rule, { weight, created }: Contender): boolean {
+  return rule.kind === "permits" && weight > rule.permits && created > (rule.kept ?? 0);
+}
+
 /** Returns the number of holders. They are always the oldest contenders, so a bisection finds it. */
 export function countHolders(rule: Rule, byAge: readonly Contender[]): number {
   let [low, high] = [0, byAge.length];

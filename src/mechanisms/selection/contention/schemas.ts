@@ -2,7 +2,6 @@
 import * as is from "../../kit/schema.ts";
 import type { ContenderRecord } from "./layout.ts";
 import type { Rule } from "./rules.ts";
-import type { Place, Within } from "./wait-records.ts";
 
 export const keysSchema: is.Schema<readonly string[]> = is.list(is.key, 1_024);
 
@@ -11,12 +10,6 @@ export const ruleSchema: is.Schema<Rule> = is.variants<Rule, "kind">(
   {},
   { first: {}, phase: {}, permits: { permits: is.positive, kept: is.optional(is.count) } },
 );
-
-export const withinSchema: is.Schema<Within> = is.struct({
-  held: keysSchema,
-  places: is.list(is.struct<Place>({ prefix: is.prefix, key: is.key }), 1_024),
-  rule: ruleSchema,
-});
 
 /** The fields of its record that a new contender chooses. Procedures write the others. */
 export const newContender: is.Schema<Omit<ContenderRecord, "since">> = is.struct<

@@ -1,23 +1,24 @@
 /**
- * A ticket is one call's place in a lock's queue. `acquire.ts` decides when to join, check and
- * leave. The ticket sends those requests.
+ * A ticket is one call's place in the queue of each of its locks. `acquire.ts` and `lease.ts`
+ * decide when to join, check and leave. The ticket sends those requests.
  *
- * Releasing a lock wakes at most two waiters. Releasing a semaphore wakes every waiter.
+ * Each request covers all queues in one transaction. etcd refuses a transaction that writes after
+ * it has read about 120 keys. The two calls that need the whole queue then take several steps.
  */
-import type { CallOptions, ProcedureResult } from "../../../contract/keyspace.ts";
-import type { Session } from "../../../contract/layer.ts";
-import type { CallTime } from "../../kit/call-time.ts";
-import { type PrimitiveObject, runProcedure } from "../../kit/object.ts";
+import { must } from "../../../base/assert.ts";
+import { QuorateError } from "../../../base/errors.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { Procedure } from "../../../contract/procedure.ts";
+import { runProcedure, withObjectName } from "../../kit/object.ts";
+import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
 import type { QueuePosition } from "./contenders.ts";
-import { contenderKey, type ContenderRecord } from "./layout.ts";
-import type { LockObject } from "./lock-object.ts";
-import { permitsKey } from "./permits.ts";
-import { check, enter, type EnterArgs, leave, resize } from "./procedures.ts";
-import { awaitSuccession, type Wait } from "./succession.ts";
-import { waitsKey } from "./wait-records.ts";
-import { predecessorTrigger, type Trigger } from "./wake-up.ts";
+import type { ContenderRecord } from "./layout.ts";
+import type { Queues } from "./lock-object.ts";
+import { check, detach, enter, type EnterArgs, extend, leave, resize } from "./procedures.ts";
+import { QueueCopy } from "./queue-copy.ts";
+import { type Place, waitsKey } from "./wait-records.ts";
 
 /** The fields of a contender's record that the caller chooses. */
 export interface Claim extends Pick<
@@ -31,121 +32,120 @@ export interface Claim extends Pick<
   readonly raw?: string | undefined;
 }
 
-/** One attempt to acquire, in one session. */
-export interface Attempt {
-  readonly on: Pick<PrimitiveObject, "layer" | "object">;
-  readonly session: Session;
-  readonly claim: Claim;
-  /** The keys of the locks named in `within`. */
-  readonly held: readonly string[] | undefined;
-  /** If false, the call joins only if it gets the lock at once. */
-  readonly mayWait: boolean;
-  readonly time: CallTime;
-  readonly signal: AbortSignal | undefined;
-}
-
 /** The outcome of a successful attempt. */
 export interface Acquired extends HoldInit {
   readonly claim: Claim;
 }
 
-export type PositionReply = ProcedureResult<QueuePosition>;
+/** Has no `expiresAt` if the keys are gone. */
+interface Deadline {
+  readonly expiresAt?: number | undefined;
+}
 
-export interface Ticket {
-  /** The contender's key in each queue. */
+export class Ticket {
+  readonly on: Queues;
+  /** The end of each key, after the prefix of its lock. */
+  readonly id: string;
   readonly keys: HoldInit["keys"];
-  join(): Promise<PositionReply>;
-  /**
-   * Waits until the position `last` may have changed. Returns true if events prove that the waiter
-   * holds the lock, and false if it must run `check`.
-   */
-  awaitChange(last: PositionReply, wait: Wait): Promise<boolean>;
-  /** Reads the current position. `created` is the create revision of the keys. */
-  check(created: number, signal: AbortSignal): Promise<PositionReply>;
-  /** Deletes the keys if their create revision is `created`. 0 matches any revision. */
-  leave(created: number): Promise<unknown>;
-  whyBlocked(position: QueuePosition): string;
-}
+  readonly places: readonly Place[];
+  readonly #held: readonly string[] | undefined;
+  /** The arguments that name the keys. */
+  readonly #named: { readonly key: string; readonly others: readonly string[] | undefined };
 
-/** Runs `enter`. First stores the caller's number of permits, if a semaphore has another number. */
-export async function enterQueue(
-  on: LockObject,
-  args: EnterArgs,
-  time: CallTime,
-  signal: AbortSignal | undefined,
-): Promise<PositionReply> {
-  const { prefix, rule } = on;
-  const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
-  const reply = await runProcedure(on, enter, args, call());
-  if (reply.result.outdated !== true || rule.kind !== "permits") return reply;
-  await runProcedure(on, resize, { prefix, permits: rule.permits }, call());
-  // Join again, and accept the stored number of permits. If another call has resized the
-  // semaphore in between, that newer number wins.
-  return await runProcedure(on, enter, { ...args, settled: true }, call());
-}
-
-/** A place in the queue of one object. `q.locks` uses a `MultiTicket` instead. */
-export class SingleTicket implements Ticket {
-  readonly keys: readonly [string];
-  readonly #on: LockObject;
-  readonly #attempt: Attempt;
-
-  /** `key` replaces the key that is derived from the session. */
-  constructor(on: LockObject, attempt: Attempt, key?: string) {
-    const { session } = attempt;
-    this.keys = [key ?? contenderKey(on.prefix, session.lease, session.nextHold())];
-    this.#on = on;
-    this.#attempt = attempt;
+  /** `held` has the keys of the locks named in `within`. */
+  constructor(on: Queues, id: string, held?: readonly string[]) {
+    [this.on, this.id, this.#held] = [on, id, held];
+    this.places = (on.prefixes ?? [on.prefix]).map((prefix) => ({ prefix, key: prefix + id }));
+    const [key, ...others] = this.places.map((place) => place.key);
+    this.keys = [must(key, "there is at least one lock"), ...others];
+    this.#named = { key: this.keys[0], others: others.length > 0 ? others : undefined };
   }
 
-  async join(): Promise<PositionReply> {
-    const [key] = this.keys;
-    const { layer, prefix, rule, etcdName } = this.#on;
-    const { session, claim, held, mayWait, time, signal } = this.#attempt;
-    const { raw, ...fields } = claim;
-    const record = { layout: 1 as const, ...layer.identity, ...fields };
-    const lease = session.lease.toString();
-    const within = held && { held, places: [{ prefix, key }], rule };
-    const args = { prefix, key, lease, record, rule, queue: mayWait, raw, within, etcdName };
-    return await enterQueue(this.#on, args, time, signal);
+  /** `call` returns the options of each request. */
+  async join(
+    { raw, ...fields }: Claim,
+    how: Pick<EnterArgs, "lease" | "queue" | "ttlMs">,
+    call: () => CallOptions,
+  ): Promise<QueuePosition> {
+    const { layer, prefix, prefixes, rule, etcdName } = this.on;
+    const record = { layout: 1 as const, ...layer.identity, ...fields, with: prefixes };
+    const args = { ...this.#named, ...how, prefix, record, rule, raw, held: this.#held, etcdName };
+    const position = await this.#enter(args, call);
+    if (position.outdated !== true || rule.kind !== "permits") return position;
+    await this.#resize(rule.permits, call);
+    // Join again, and accept the stored number of permits. If another call has resized the
+    // semaphore in between, that newer number wins.
+    return await this.#enter({ ...args, settled: true }, call);
   }
 
-  async awaitChange({ result, revision }: PositionReply, wait: Wait): Promise<boolean> {
-    const { ahead } = result;
-    // A waiter that holds other locks needs `check`, which detects deadlocks.
-    if (ahead !== undefined && this.#attempt.held === undefined)
-      return await awaitSuccession(this.#on, { key: this.keys[0], ahead, revision }, wait);
-    await wait(this.#triggers(result), revision);
-    return false;
+  async #enter(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
+    try {
+      return await this.#run(enter, args, call());
+    } catch (error) {
+      if (args.queue || !QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
+    }
+    // There was room among many holders. Join like a waiter, and leave if the room has gone.
+    const joined = await this.#run(enter, { ...args, queue: true }, call());
+    if (joined.state !== "waits") return joined;
+    try {
+      const position = await this.check(Number(joined.created), true, call());
+      if (position.state === "owns") return position;
+      await this.leave(Number(joined.created), call());
+      return { ...position, state: "refused" };
+    } catch (error) {
+      // The caller undoes a join whose outcome is unknown.
+      throw asIndefinite(error);
+    }
   }
 
-  /** Returns the events that can change a position. With none, the waiter checks again at once. */
-  #triggers({ behind }: QueuePosition): readonly Trigger[] {
-    const { prefix, rule } = this.#on;
-    if (behind === undefined) return [];
-    if (rule.kind !== "permits") return [predecessorTrigger(behind)];
-    // Any release, or a higher limit, can provide the missing permits.
-    return [{ key: prefix, isPrefix: true, without: "put" }, { key: permitsKey(prefix) }];
+  async #resize(permits: number, call: () => CallOptions): Promise<void> {
+    const args = { prefix: this.on.prefix, permits };
+    try {
+      return void (await this.#run(resize, args, call()));
+    } catch (error) {
+      if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
+    }
+    const youngestHolder = async (revision?: number): Promise<number> => {
+      const { holders } = await withObjectName(this.on, QueueCopy.read(this.on, call(), revision));
+      return [...holders.values()].at(-1)?.created ?? 0;
+    };
+    const kept = await youngestHolder();
+    const { revision } = await runProcedure(this.on, resize, { ...args, kept }, call());
+    // A waiter may have become a holder between the read and the change.
+    const last = await youngestHolder(revision - 1);
+    if (last > kept) await this.#run(resize, { ...args, kept: last }, call());
   }
 
-  async check(created: number, signal: AbortSignal): Promise<PositionReply> {
-    const { prefix, rule, etcdName } = this.#on;
-    const args = { key: this.keys[0], created, prefix, rule, held: this.#attempt.held, etcdName };
-    const timeoutMs = this.#attempt.time.requestTimeoutMs;
-    return await runProcedure(this.#on, check, args, { signal, timeoutMs });
+  /** Reads the current position. Without `whole`, it does not read a long queue. */
+  check(created: number, whole: boolean, call: CallOptions): Promise<QueuePosition> {
+    const { prefix, rule, etcdName } = this.on;
+    const args = { ...this.#named, created, prefix, rule, held: this.#held, etcdName, whole };
+    return this.#run(check, args, call);
   }
 
-  leave(created: number): Promise<unknown> {
-    const [key] = this.keys;
-    const { prefix, rule } = this.#on;
-    const { session, held } = this.#attempt;
-    const waits = held?.map((each) => waitsKey(each, key.slice(prefix.length)));
+  /** Deletes the keys if their create revision is `created`, or if they are those of a lease. */
+  leave(created: number | "lease", call?: CallOptions): Promise<{ readonly left: boolean }> {
+    const { prefix, rule } = this.on;
+    const which = created === "lease" ? { created: 0, onlyLease: true } : { created };
+    const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
-    const options = { timeoutMs: session.ttlMs };
-    return runProcedure(this.#on, leave, { key, created, waits, semaphore }, options);
+    return this.#run(leave, { ...this.#named, ...which, waits, semaphore }, call);
+  }
+
+  detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
+    return this.#run(detach, { ...this.#named, created, ttlMs }, call);
+  }
+
+  extend(ttlMs: number, call?: CallOptions): Promise<Deadline> {
+    return this.#run(extend, { ...this.#named, ttlMs }, call);
   }
 
   whyBlocked(position: QueuePosition): string {
-    return whyBlocked(position);
+    const name = this.on.names?.[position.at ?? 0];
+    return (name === undefined ? "" : `${name}: `) + whyBlocked(position);
+  }
+
+  async #run<A, R>(procedure: Procedure<A, R>, args: A, call?: CallOptions): Promise<R> {
+    return (await runProcedure(this.on, procedure, args, call)).result;
   }
 }

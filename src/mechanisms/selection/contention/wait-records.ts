@@ -31,7 +31,7 @@ export interface Wait {
 }
 
 /** The lock keys that a caller already holds, and the queues in which it is about to wait. */
-export interface Within {
+interface Within {
   readonly held: readonly string[];
   readonly places: readonly Place[];
   readonly rule: Rule;

@@ -4,7 +4,7 @@ import type { WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { followRange, keepingAlive } from "../../kit/follow.ts";
 import { type ContenderInfo, contenderInfo } from "./explain.ts";
-import { decodeRecord, isContender } from "./layout.ts";
+import { decodeRecord, decodeShared, isContender } from "./layout.ts";
 import type { LockObject } from "./lock-object.ts";
 
 export interface QueueEntry extends ContenderInfo {
@@ -64,5 +64,5 @@ function eventOf(on: LockObject, { kind, kv, prevKv = kv }: WatchEvent): LockEve
 
 function entryOf(on: LockObject, kv: KeyValue): QueueEntry {
   const key = kv.key.slice(on.layer.prefix.length);
-  return { key, ...contenderInfo(key, decodeRecord(kv)) };
+  return { key, ...contenderInfo(key, on.etcdName ? decodeShared(kv) : decodeRecord(kv)) };
 }

@@ -21,7 +21,6 @@ export const dispatchDescriptor: Descriptor = {
     "a taker that accepts and never returns keeps the job for holdMs",
     "a taker that works past holdMs without extend loses the job to the next candidate: check the token",
     "an offline candidate delays the job by respondMs: offer only to candidates that are online",
-    "a new job can get a free candidate before the jobs that wait for that candidate",
     "a job that is offered again more than keepMs after its end may be done again",
   ],
   layout: [

@@ -236,7 +236,7 @@ async function explain(on: PrimitiveObject, call: CallOptions = {}): Promise<Dis
   const paging = { limit: KEYS_PER_READ, isSnapshot: false };
   for await (const { kvs } of readPages(on, "t/", call, paging))
     for (const kv of kvs)
-      if (isReadable(on, takerRecord, kv))
+      if (isReadable(on, takerRecord, kv) && takerRecord.decode(kv).reserved !== true)
         counts[takerRecord.decode(kv).accepted ? "taken" : "offered"]++;
   const summary = `${counts.offered} offered, ${counts.taken} taken`;
   return { ...explanationOf("dispatch", on, summary), ...counts };

@@ -6,15 +6,17 @@
  * that started it.
  *
  * Invariants:
- * - I1 A taker's record names a job if and only if that job is offered to or taken by the taker.
+ * - I1 A taker's record names a job if and only if the job is offered to or taken by the taker,
+ *   or has reserved it.
  * - I2 An offer or a hold is over at its deadline, even if the deadline has not fired yet.
  * - I3 A pending or taken job has exactly one deadline. Other jobs have none.
  * - I4 A search asks each candidate at most once, so the search id and the taker identify an offer.
  * - I5 A waiting job is on the wait list of each remaining candidate. Other jobs are on none.
+ * - I6 A free candidate with a wait list is reserved for one of its jobs, until `wake` has run.
  *
  * Cost: a step reads the job, then reads candidates in groups until it finds a free candidate.
  */
-import { after as keyAfter, utf8, type Bytes } from "../../../base/bytes.ts";
+import { after as keyAfter, text, utf8, type Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
@@ -73,9 +75,10 @@ export const jobRecord = record(
 );
 export type Job = RecordOf<typeof jobRecord>;
 
-export const takerRecord = record("dispatch", is.shape({ job: is.text, accepted: is.flag }));
-
-const waiterRecord = record("dispatch", is.shape({ job: is.text }));
+export const takerRecord = record(
+  "dispatch",
+  is.shape({ job: is.text, accepted: is.flag, reserved: is.optional(is.flag) }),
+);
 
 export interface JobName {
   /** The key prefix of the dispatch. */
@@ -179,12 +182,10 @@ export const wake: Procedure<WakeUp, void> = deadlineProcedure(
   wakeUpSchema,
   (tx, wakeUp) => {
     const { prefix, taker } = wakeUp;
-    // The end of the candidate's new offer wakes the list again.
-    if (isConsidering(tx.get(takerKey(prefix, taker)))) return;
-    const waiter = firstWaiter(tx, wakeUp);
-    if (waiter === undefined) return;
-    lookAgain(tx, prefix, waiter);
-    wakeSoon(tx, { ...wakeUp, from: keyAfter(waiter.key).slice(waitList(prefix, taker).length) });
+    const [entry, job = ""] = nextWaiter(tx, wakeUp) ?? [];
+    if (entry === undefined) return;
+    lookAgain(tx, { prefix, job }, entry);
+    wakeSoon(tx, { ...wakeUp, from: keyAfter(entry).slice(waitList(prefix, taker).length) });
   },
   byPrefix,
 );
@@ -292,7 +293,7 @@ function accepted(tx: Tx, job: Job): Job {
  * Returns the job with an offer to the first free candidate. If no candidate is free, the state is
  * `waiting` or `nobody`.
  */
-function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
+function nextOffer(tx: Tx, { prefix, job: name }: JobName, job: Job): Job {
   const now = Math.floor(tx.now);
   const { respondMs } = job.search;
   let mayBecomeFree = false;
@@ -300,7 +301,7 @@ function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
   while (remaining.length > 0) {
     const group = remaining.splice(0, CANDIDATES_PER_READ);
     const kvs = group.map((each) => tx.get(takerKey(prefix, each)));
-    const taker = group[kvs.indexOf(undefined)];
+    const taker = group[kvs.findIndex((kv) => kv === undefined || isReservedFor(name, kv))];
     if (taker !== undefined)
       return {
         ...withState(tx, job, "offered", taker),
@@ -316,35 +317,48 @@ function nextOffer(tx: Tx, { prefix }: JobName, job: Job): Job {
   return mayBecomeFree && now < until ? { ...waiting, until } : withState(tx, job, "nobody");
 }
 
-/** Reports whether a taker's record says that the taker has an open offer. */
+function isReservedFor(job: string, taker: KeyValue): boolean {
+  const found = takerRecord.read(taker);
+  return found?.reserved === true && found.job === job;
+}
+
+/** Reports whether a taker has an open offer, or is about to get one. */
 function isConsidering(taker: KeyValue | undefined): boolean {
   return taker !== undefined && takerRecord.read(taker)?.accepted === false;
 }
 
-function firstWaiter(tx: Tx, { prefix, taker, from }: WakeUp): KeyValue | undefined {
-  const list = waitList(prefix, taker);
-  return tx.range((list + from) as Bytes, prefixEnd(list), { limit: 1 })[0];
+/**
+ * Returns the key and the job of the next entry in a candidate's wait list. For a free candidate,
+ * that is the oldest entry, and the candidate is reserved for its job (I6).
+ */
+function nextWaiter(
+  tx: Tx,
+  { prefix, taker, from }: WakeUp,
+): [key: Bytes, job: string] | undefined {
+  const [key, list] = [takerKey(prefix, taker), waitList(prefix, taker)];
+  const kv = tx.get(key);
+  const isFree = kv === undefined || takerRecord.read(kv)?.reserved === true;
+  // The end of the candidate's new offer wakes the list again.
+  if (!isFree && isConsidering(kv)) return undefined;
+  const [entry] = tx.range((list + (isFree ? "" : from)) as Bytes, prefixEnd(list), { limit: 1 });
+  if (entry === undefined && isFree) tx.delete(key);
+  if (entry === undefined) return undefined;
+  const job = text(entry.key.slice(entry.key.indexOf("/", list.length) + 1) as Bytes);
+  if (isFree) tx.put(key, takerRecord.encode({ job, accepted: false, reserved: true }));
+  return [entry.key, job];
 }
 
 /** Schedules `wake` for the next job that waits for the candidate, if there is one. */
 function wakeSoon(tx: Tx, wakeUp: WakeUp): void {
-  const waiter = firstWaiter(tx, wakeUp);
-  if (waiter === undefined) return;
-  const from = waiter.key.slice(waitList(wakeUp.prefix, wakeUp.taker).length);
-  tx.setDeadline(Math.floor(tx.now), waiter.key, wake, { ...wakeUp, from });
+  const [key] = nextWaiter(tx, wakeUp) ?? [];
+  if (key !== undefined) tx.setDeadline(Math.floor(tx.now), key, wake, wakeUp);
 }
 
-/** Continues the search of a job in a wait list. Passes over records that it cannot read. */
-function lookAgain(tx: Tx, prefix: string, waiter: KeyValue): void {
-  const entry = waiterRecord.read(waiter);
-  if (entry === undefined) return;
-  const name = { prefix, job: entry.job };
+/** Continues the search of a job in a wait list. An unreadable job loses its entry. */
+function lookAgain(tx: Tx, name: JobName, entry: Bytes): void {
   const kv = tx.get(jobKey(name));
   const job = kv && jobRecord.read(kv);
-  if (kv !== undefined && job === undefined) return;
-  // Cancelling an unreadable job leaves its entries behind.
-  if (job === undefined || !waiterKeys(name, job).includes(waiter.key))
-    return tx.delete(waiter.key);
+  if (job === undefined || !waiterKeys(name, job).includes(entry)) return tx.delete(entry);
   const next = nextOffer(tx, name, job);
   if (next.state !== "waiting") store(tx, name, job, next);
 }
@@ -364,7 +378,7 @@ function store(tx: Tx, { prefix, job }: JobName, before: Job | undefined, after:
       takerRecord.encode({ job, accepted: after.state === "taken" }),
     );
   for (const each of waiterKeys({ prefix, job }, before)) tx.delete(each);
-  for (const each of waiterKeys({ prefix, job }, after)) tx.put(each, waiterRecord.encode({ job }));
+  for (const each of waiterKeys({ prefix, job }, after)) tx.put(each, "" as Bytes);
   const isExtension = before?.state === "taken" && after.state === "taken";
   if (freed !== undefined && !isExtension) wakeSoon(tx, { prefix, taker: freed, from: "" });
   if (before !== undefined && hasDeadline(before)) tx.cancelDeadline(before.until, key);

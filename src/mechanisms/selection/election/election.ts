@@ -29,13 +29,12 @@ import { acquire, type Recipe } from "../contention/acquire.ts";
 import { explain, type LockExplanation, type LockParty } from "../contention/explain.ts";
 import {
   type HandedOver,
-  type HandOverOptions,
+  type HandoverOptions,
   HeldExclusive,
 } from "../contention/held-exclusive.ts";
-import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
 import { type LockObject, lockObject, refuseIfShared } from "../contention/lock-object.ts";
 import { proclaim } from "../contention/procedures.ts";
-import { SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const ELECTION: Kind = {
@@ -79,7 +78,7 @@ export interface Leadership extends AsyncDisposable {
    * Resigns once another candidate waits. Returns `nobody` and keeps leading if none joins within
    * `waitMs`. That candidate may leave just before this process resigns.
    */
-  handover(options?: HandOverOptions): Promise<HandedOver>;
+  handover(options?: HandoverOptions): Promise<HandedOver>;
 }
 
 export interface LeadOptions extends Omit<CampaignOptions, "timeoutMs"> {
@@ -145,7 +144,6 @@ export function election(
       value,
       raw: etcdName ? utf8(value ?? "") : undefined,
     }),
-    newTicket: (attempt) => new SingleTicket(object, attempt),
     newHold: (acquired) => new HeldExclusive(object, acquired),
   };
   return {
@@ -155,15 +153,11 @@ export function election(
       return leadership(object, await acquire(recipe, given));
     },
     lead: (work, given) => lead(object, recipe, work, given),
-    ...leasable<Pick<CampaignOptions, "value">>(
-      leaseRequests(object),
-      { value: true },
-      ({ value }) => {
-        // etcd programs expect the bare value at the leader's key, which leaves no room for a deadline.
-        refuseIfShared(object, "lease");
-        return { label, value };
-      },
-    ),
+    ...leasable<Pick<CampaignOptions, "value">>(object, { value: true }, ({ value }) => {
+      // etcd programs expect the bare value at the leader's key, which leaves no room for a deadline.
+      refuseIfShared(object, "lease");
+      return { label, value };
+    }),
     leader: (given) => leader(object, given),
     observe: (given) => {
       requireKnownOptions(object.object, given ?? {}, { signal: true });
@@ -190,12 +184,7 @@ function leadership(on: LockObject, held: HeldExclusive): Leadership {
       const raw = on.etcdName;
       const args = { key: held.key, created: held.created, value: raw ? utf8(value) : value, raw };
       const { result } = await runProcedure(on, proclaim, args, options);
-      if (result.done) return;
-      throw fail("LOST", {
-        object: on.object,
-        what: "this process no longer leads",
-        remedy: "Campaign again.",
-      });
+      if (!result.done) throw await HeldExclusive.lose(held);
     },
     resign: () => held.release(),
     handover: (given) => held.handover(given),

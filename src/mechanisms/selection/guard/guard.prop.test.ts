@@ -28,3 +28,9 @@ test("[GRD-3] accepted tokens never decrease in any sequence of attempts", () =>
     }),
   );
 });
+
+test("[GRD-1] an invalid token is refused, and does not block later holders", () => {
+  const resource = guard("file report");
+  assert.throws(() => resource.admit(Number.NaN, "a"), { code: "INVALID" });
+  resource.admit(1, "b");
+});

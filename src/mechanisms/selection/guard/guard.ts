@@ -39,14 +39,15 @@ export function staleToken(
 
 /**
  * Returns an in-memory guard for a resource in this process. `admit` throws STALE_TOKEN (definite)
- * if the holder has been replaced.
+ * if the holder has been replaced, and INVALID for an invalid token.
  */
 export function guard(object: string): { admit(token: number, holder: string): void } {
   let last: Guarded | undefined;
   return {
     admit: (token, holder) => {
+      const owner = ownerOf(object, { token, holder });
       if (!accepts(last, token, holder)) throw staleToken(object, token, holder, last);
-      last = { token, holder };
+      last = owner;
     },
   };
 }

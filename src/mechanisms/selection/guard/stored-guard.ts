@@ -15,7 +15,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
-import { type Kind, objectOf, withObjectName } from "../../kit/object.ts";
+import { type Kind, objectOf, sqlOf, withObjectName } from "../../kit/object.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
@@ -65,10 +65,9 @@ export function storedGuard(
   const { object } = target;
   requireKnownOptions(object, options, {});
   const key = target.key("last");
-  const { keyspace } = target.layer;
   const last: GuardHandle["last"] = async (given) => {
     requireCallOptions(object, given, {});
-    const table = (await keyspace.sql?.())?.guardTable;
+    const table = (await sqlOf(target, given))?.guardTable;
     if (table !== undefined)
       return await withObjectName(target, table.last(target.withNamespace(key), given));
     const { kv } = await target.read(key, given);
@@ -90,7 +89,7 @@ export function storedGuard(
       const { token, holder } = ownerOf(object, owner);
       requireCallOptions(object, given, { tx: true });
       if (given?.tx === undefined) {
-        const table = (await keyspace.sql?.())?.guardTable;
+        const table = (await sqlOf(target, given))?.guardTable;
         if (table === undefined)
           return void (await target.run(admit, { key, object, token, holder }, given));
         const stored = await withObjectName(
@@ -108,7 +107,7 @@ export function storedGuard(
     },
     delete: async (given) => {
       requireCallOptions(object, given, {});
-      const table = (await keyspace.sql?.())?.guardTable;
+      const table = (await sqlOf(target, given))?.guardTable;
       if (table === undefined) return deleteResult(object, await target.delete(key, given));
       return deleteResult(
         object,

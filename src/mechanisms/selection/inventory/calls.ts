@@ -13,9 +13,9 @@ import { unwrapStep } from "../../kit/batch.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
-import { withObjectName, type PrimitiveObject } from "../../kit/object.ts";
+import { waitForStaged, withObjectName, type PrimitiveObject } from "../../kit/object.ts";
 import { retryWhileWaiting } from "../../kit/retry-waiting.ts";
-import { freeOf, holdRecord, stateOf, totalsRecord, unitRecord, type Portion } from "./layout.ts";
+import { freeOf, holdRecord, totalsRecord, unitRecord, type Portion } from "./layout.ts";
 import {
   inventorySteps,
   type ConfirmStep,
@@ -73,7 +73,9 @@ export async function confirmInTransaction(
   const joined = await joinTransaction(on, options);
   const settle = (transaction: string, part?: Portion): DeferredCall =>
     inventorySteps.defer([on.prefix, { do: "settle", id: first.id, transaction, part }]);
-  const attempt = async (step: ConfirmStep): Promise<Reply> => {
+  const attempt = async (step: ConfirmStep, call: CallOptions): Promise<Reply> => {
+    // A committed sale may have freed the stock, and a refusal would be final.
+    if (step.retake === true) await waitForStaged(on, call, on.inSql);
     const [outcome] = await joined.prepare(
       inventorySteps,
       (transaction) => [[on.prefix, { ...step, transaction }] as const],
@@ -134,15 +136,27 @@ async function waitForStock(
   time: CallTime,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const hasChanged = (kv: KeyValue): boolean => {
-    if (typeof wanted !== "number") return stateOf(unitRecord.decode(kv)) !== "held";
-    const totals = totalsRecord.decode(kv);
-    return wanted <= freeOf(totals) || wanted > totals.total - totals.sold;
+  const hasChanged = (kv: KeyValue, part: string): boolean => {
+    if (typeof wanted === "number") {
+      const totals = totalsRecord.decode(kv);
+      return wanted <= freeOf(totals) || wanted > totals.total - totals.sold;
+    }
+    const { hold, sold, withdrawn } = unitRecord.decode(kv);
+    return sold === true || withdrawn === true || (part === `u${unit}` && hold === undefined);
   };
   const entry = { do: "wait", id, wanted, forMs: 2 * RENEW_MS } as const;
   await send(on, entry, { signal, timeoutMs: time.requestTimeoutMs });
   const waitMs = Math.max(0, Math.min(RENEW_MS, time.waitMs));
-  await waitForKey(on, on.key(unit === undefined ? "" : `u${unit}`), { signal, waitMs }, (kv) =>
-    kv === undefined || hasChanged(kv) ? true : undefined,
+  const over = new AbortController();
+  const any = on.layer.anySignal([signal, over.signal]);
+  const changes = (typeof wanted === "number" ? [""] : wanted.map((name) => `u${name}`)).map(
+    (part) =>
+      waitForKey(on, on.key(part), { signal: any.signal, waitMs }, (kv) =>
+        kv === undefined || hasChanged(kv, part) ? true : undefined,
+      ),
   );
+  await Promise.race(changes).finally(() => {
+    over.abort();
+    any.stop();
+  });
 }

@@ -20,6 +20,7 @@ import { objectOf, type Kind, type PrimitiveObject } from "../../kit/object.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { type Deleted, deleteResult } from "../../kit/results.ts";
+import { withRefusals } from "../../kit/sql-transaction.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { confirmInTransaction, holdOrWait, send } from "./calls.ts";
 import {
@@ -38,6 +39,7 @@ export const INVENTORY: Kind = {
   name: "inventory",
   keyPrefix: "inv",
   itemName: "hold",
+  isStaged: true,
   requires: { consistency: "linearizable" },
 };
 
@@ -213,7 +215,8 @@ class Inventory implements Api.InventoryHandle {
   explain(options?: CallOptions): Promise<Api.InventoryExplanation>;
   async explain(first: string | CallOptions = {}, options: CallOptions = {}): Promise<object> {
     requireCallOptions(this.#on.object, typeof first === "string" ? options : first, {});
-    if (typeof first !== "string") return await summaryOf(this.#on, first);
+    if (typeof first !== "string")
+      return await withRefusals(this.#on, await summaryOf(this.#on, first), first);
     return await unitExplanationOf(this.#on, this.#parseId("the unit", first), options);
   }
 

@@ -8,6 +8,7 @@
  * - `e<instant><id>`: the deadline of a hold.
  * - `c<customer>`: a customer's unit count and open holds.
  * - `k<key>`: the id of the hold that was confirmed with this idempotency key.
+ * - `r/<key>`: the restocked sale of an idempotency key. It is kept for `keepMs`.
  * - `x/<id>`: a hold that has returned its stock. It is kept for `keepMs`.
  * - `w/<id>`: a call that waits for stock. Only `explain` reads it.
  */
@@ -110,6 +111,8 @@ export interface StoredHold extends Portion {
    * "confirming".
    */
   readonly selling?: string | undefined;
+  /** For a hold that was retaken: the stock that it had when it expired. */
+  readonly whole?: Portion | undefined;
   /**
    * True if `confirm` or `void` was refused after the deadline. The payment may have been refunded,
    * so later confirmations must fail.
@@ -154,6 +157,13 @@ export const unitRecord: StoredRecord<StoredUnit> = inventoryRecord(
   shape({ rank: count, hold: optional(text), sold: optional(flag), withdrawn: optional(flag) }),
 );
 
+const portionFields = {
+  quantity: count,
+  units: list(text, UNITS_MAX),
+  ranks: list(count, UNITS_MAX),
+};
+export const portion: Schema<Portion> = shape(portionFields);
+
 export const holdRecord: StoredRecord<StoredHold> = inventoryRecord(
   where(
     shape({
@@ -161,9 +171,7 @@ export const holdRecord: StoredRecord<StoredHold> = inventoryRecord(
       state: oneOf("held", "confirming", "sold", "expired", "voided", "restocked"),
       customer: text,
       line: optional(text),
-      quantity: count,
-      units: list(text, UNITS_MAX),
-      ranks: list(count, UNITS_MAX),
+      ...portionFields,
       token: integer,
       heldAt: integer,
       expiresAt: integer,
@@ -172,6 +180,7 @@ export const holdRecord: StoredRecord<StoredHold> = inventoryRecord(
       transaction: optional(text),
       unsettled: optional(integer),
       selling: optional(text),
+      whole: optional(portion),
       refused: optional(flag),
       until: optional(number),
     }),

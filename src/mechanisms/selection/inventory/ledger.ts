@@ -108,9 +108,10 @@ export class Ledger {
     return this.#read(`c${name}`, customerRecord) ?? { has: 0, holds: [] };
   }
 
+  /** Returns the sale of an idempotency key, also if it was restocked. */
   confirmedWith(key: string): StoredHold | undefined {
     const kv = this.#tx.get(this.#key(`k${key}`));
-    return kv === undefined ? undefined : this.hold(text(kv.value));
+    return kv === undefined ? this.#read(`r/${key}`, holdRecord) : this.hold(text(kv.value));
   }
 
   /** Reports whether a hold is past its deadline but has not been ended yet. */
@@ -182,8 +183,9 @@ export class Ledger {
 
   /** Reopens an expired hold with `portion`, which must be free. */
   retake(expired: StoredHold, portion: Portion, customer: Customer): StoredHold {
-    const token = this.nextToken();
-    const hold = { ...expired, ...portion, state: "held", token, until: undefined } as const;
+    const { quantity, units, ranks } = expired;
+    const open = { state: "held", token: this.nextToken(), until: undefined } as const;
+    const hold = { ...expired, ...portion, ...open, whole: { quantity, units, ranks } };
     this.#tx.delete(this.#holdKey(expired));
     this.take(hold, customer);
     return hold;
@@ -198,7 +200,7 @@ export class Ledger {
     }
     this.#totals.held -= hold.quantity;
     this.#totals.sold += part.quantity;
-    return this.store(hold, { ...hold, ...part, state: "sold", key });
+    return this.store(hold, { ...hold, ...part, state: "sold", key, whole: undefined });
   }
 
   /** Frees all the stock of a hold or sale. */
@@ -209,7 +211,12 @@ export class Ledger {
     const until = this.now + hold.keepMs;
     this.#tx.delete(this.#holdKey(hold));
     sweepLater(this.#tx, sweep, this.#key("x/"), until);
-    return this.store(hold, { ...hold, state, until, key: undefined });
+    const ended = { ...hold, ...hold.whole, state, until, key: undefined, whole: undefined };
+    if (hold.key !== undefined) {
+      this.#write(`r/${hold.key}`, holdRecord, ended);
+      sweepLater(this.#tx, sweep, this.#key("r/"), until);
+    }
+    return this.store(hold, ended);
   }
 
   /** Writes a hold, with its deadline, its idempotency record and the totals. */

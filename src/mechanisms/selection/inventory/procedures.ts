@@ -17,6 +17,7 @@ import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import {
   freeOf,
   HOLDS_MAX,
+  portion,
   stateOf,
   UNITS_MAX,
   type Customer,
@@ -113,11 +114,6 @@ const unitNames = is.list(is.text, UNITS_MAX);
 const someUnits = is.either(is.positive, unitNames);
 const repeatable = { since: is.optional(is.instantMs) };
 const takeFields = { ...repeatable, id: is.text, perCustomer: is.optional(is.positive) };
-const portion = is.struct<Portion>({
-  quantity: is.count,
-  units: unitNames,
-  ranks: is.list(is.count, UNITS_MAX),
-});
 const stepSchema = is.variants<Step, "do">(
   "do",
   {},
@@ -364,11 +360,15 @@ function confirm(ledger: Ledger, step: ConfirmStep): Reply {
   if (!ledger.exists)
     throw invalid("does not exist", "Do not refund yet. Check the name, namespace and URL.");
   const { key, only, transaction } = step;
-  const found = ledger.hold(step.id);
+  const found = expireIfOverdue(ledger, ledger.hold(step.id));
   const earlier = ledger.confirmedWith(key);
-  if (earlier?.state === "confirming") {
-    const isOwn = earlier.id === step.id && earlier.transaction === transaction;
-    return isOwn ? sellOrPin(ledger, earlier, step) : { is: "busy", id: earlier.id };
+  const pinned = [earlier, found].find((each) => each?.state === "confirming");
+  if (pinned !== undefined) {
+    if (pinned.transaction !== transaction) return { is: "busy", id: pinned.id };
+    if (pinned.id === step.id && pinned.key === key) return sellOrPin(ledger, pinned, step);
+    // The call would wait for its own transaction.
+    const what = `this transaction has already confirmed hold ${pinned.id} with key ${pinned.key}`;
+    throw invalid(what, "Confirm each hold once, with its own key.");
   }
   if (earlier !== undefined) {
     // The requested hold may have expired, and the same payment may then have confirmed a new hold.
@@ -378,25 +378,30 @@ function confirm(ledger: Ledger, step: ConfirmStep): Reply {
       (found.until !== undefined &&
         found.customer === earlier.customer &&
         found.line === earlier.line);
-    if (earlier.id === step.id || wasReplaced) return { is: "same", hold: earlier };
     const what = `key ${key} has already confirmed another hold, ${earlier.id}`;
-    throw invalid(what, "Give each hold its own key.");
+    if (earlier.id !== step.id && !wasReplaced) throw invalid(what, "Give each hold its own key.");
+    if (earlier.state === "sold") return { is: "same", hold: earlier };
+    refuseForGood(ledger, found);
+    return { is: "refused", hold: earlier };
   }
-  if (found === undefined) return { is: "refused" };
-  if (found.state === "confirming") return { is: "busy", id: found.id };
-  if (found.state === "held" && (step.retake === true || !ledger.isOverdue(found)))
-    return sellOrPin(ledger, found, step);
-  const ended = expireIfOverdue(ledger, found);
-  if (ended.state !== "expired" || ended.refused === true) return { is: "refused", hold: ended };
-  if (step.retake === true) {
-    const { units, quantity } = partOf(ended, only);
-    const customer = ledger.customer(ended.customer);
+  if (found?.state === "held") return sellOrPin(ledger, found, step);
+  if (found?.state !== "expired" || found.refused === true) return { is: "refused", hold: found };
+  // After `keepMs`, the record of a restocked sale with this key may be gone.
+  if (step.retake === true && ledger.now < found.expiresAt + found.keepMs) {
+    const { units, quantity } = partOf(found, only);
+    const customer = ledger.customer(found.customer);
     const free = findStock(ledger, units.length > 0 ? units : quantity, customer, step);
-    if (!("is" in free)) return sellOrPin(ledger, ledger.retake(ended, free, customer), step);
+    if (!("is" in free)) return sellOrPin(ledger, ledger.retake(found, free, customer), step);
     const again = catchUp(ledger, step);
     if (again !== undefined) return again;
   }
-  return { is: "refused", hold: ledger.store(ended, { ...ended, refused: true }) };
+  refuseForGood(ledger, found);
+  return { is: "refused", hold: found };
+}
+
+/** Keeps later confirmations from retaking an expired hold (I3). */
+function refuseForGood(ledger: Ledger, found: StoredHold | undefined): void {
+  if (found?.state === "expired") ledger.store(found, { ...found, refused: true });
 }
 
 /**
@@ -408,7 +413,7 @@ function sellOrPin(
   open: StoredHold,
   { key, only, transaction }: ConfirmStep,
 ): Reply {
-  const part = partOf(open, only);
+  const part = partOf((open.state === "confirming" && open.whole) || open, only);
   if (transaction === undefined) return { is: "done", hold: ledger.sell(open, part, key) };
   // After a rollback to a savepoint, the same SQL transaction may confirm the hold again. The
   // backend cannot see whether the first confirmation was rolled back, so both must sell the same
@@ -438,7 +443,7 @@ function settle(ledger: Ledger, { id, transaction, part }: SettleStep): Reply {
   const settled = { ...found, transaction: undefined, unsettled: undefined, selling: undefined };
   if (part !== undefined) ledger.sell(settled, part, must(key, "the key of a confirmation"));
   else if (unsettled > 1) ledger.store(found, { ...found, unsettled: unsettled - 1 });
-  else ledger.store(found, { ...settled, state: "held", key: undefined });
+  else expireIfOverdue(ledger, ledger.store(found, { ...settled, state: "held", key: undefined }));
   return stateReply(ledger);
 }
 
@@ -461,8 +466,7 @@ function change(ledger: Ledger, step: ExtendStep | EndStep): Reply {
   if (found?.state === "confirming") return { is: "busy", id: found.id };
   if (found?.state !== (step.do === "restock" ? "sold" : "held")) {
     // The customer has cancelled, so a late payment must not take the stock again.
-    if (step.do === "void" && found?.state === "expired")
-      ledger.store(found, { ...found, refused: true });
+    if (step.do === "void") refuseForGood(ledger, found);
     return { is: "refused", hold: found };
   }
   if (step.do !== "extend")

@@ -20,9 +20,8 @@ import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
 import { HeldExclusive } from "../contention/held-exclusive.ts";
-import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
 import { type LockObject, lockObject, refuseIfShared } from "../contention/lock-object.ts";
-import { SingleTicket } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
 import { markRevoked } from "./procedures.ts";
 
@@ -90,10 +89,9 @@ export function lock(on: OnCommitment, name: Name, options: LockOptions = {}): L
         if (revocable) refuseIfShared(object, "revocable");
         return { label, revocable };
       },
-      newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new HeldExclusive(object, acquired),
     }),
-    ...leasable(leaseRequests(object), {}, () => ({ label })),
+    ...leasable(object, {}, () => ({ label })),
     revoke: (given) => revoke(object, given),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),

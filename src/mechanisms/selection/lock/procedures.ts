@@ -17,7 +17,7 @@ export interface RevokeResult {
 
 /** Writes a revocation into the holder's record, if the holder acquired with `revocable`. */
 export const markRevoked = lockProcedure(
-  "selection/contention/revoke@1",
+  "selection/lock/revoke@1",
   is.shape({
     prefix: is.prefix,
     reason: is.text,

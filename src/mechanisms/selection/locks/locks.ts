@@ -8,34 +8,20 @@
  * Cost: one round trip and one flush for any number of names, and one key per name.
  */
 import { must } from "../../../base/assert.ts";
-import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import type { Procedure } from "../../../contract/procedure.ts";
 import { type Name, nameText, prefixOf } from "../../kit/name.ts";
-import { type Kind, runProcedure, requireGuarantee } from "../../kit/object.ts";
+import { type Kind, requireGuarantee } from "../../kit/object.ts";
 import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
-import { type Acquirable, whyBlocked } from "../contention/api.ts";
+import type { Acquirable } from "../contention/api.ts";
+import { NAMES_MAX } from "../contention/contenders.ts";
 import type { LockExplanation } from "../contention/explain.ts";
-import { contenderKey } from "../contention/layout.ts";
-import { type Leasable, leasable, type LeaseRequests } from "../contention/lease.ts";
-import type { Wait } from "../contention/succession.ts";
-import type { Attempt, PositionReply, Ticket } from "../contention/ticket.ts";
-import { waitsKey } from "../contention/wait-records.ts";
-import { predecessorTrigger } from "../contention/wake-up.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
+import type { Queues } from "../contention/lock-object.ts";
 import { lock } from "../lock/lock.ts";
-import {
-  checkAll,
-  enterAll,
-  extendAll,
-  leaveAll,
-  NAMES_MAX,
-  releaseAll,
-  type MultiPosition,
-} from "./procedures.ts";
 
 export const LOCKS: Kind = {
   name: "locks",
@@ -72,37 +58,20 @@ export function locks(
   const object = `locks ${parsed.join(", ")}`;
   const layer = requireGuarantee(on.commitment, LOCKS.requires, object);
   const { label } = options;
+  const prefixes = parsed.map((name) => prefixOf("lock", name));
+  const prefix = must(prefixes[0], "there is at least one name");
+  const rule = { kind: "first" } as const;
+  const queues: Queues = { layer, object, prefix, rule, etcdName: false, names: parsed, prefixes };
   return {
     names: parsed,
     ...acquirable<Held, unknown>({
-      on: { layer, object },
+      on: queues,
       claimOptions: {},
       parseClaim: () => ({ label }),
-      newTicket: (attempt) => new MultiTicket(parsed, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
-    ...leasable(leaseRequests({ layer, object }, parsed), {}, () => ({ label })),
+    ...leasable(queues, {}, () => ({ label })),
     explain: (given) => Promise.all(parsed.map((each) => lock(on, each).explain(given))),
-  };
-}
-
-function leaseRequests(on: Attempt["on"], names: readonly string[]): LeaseRequests {
-  const prefixes = names.map((name) => prefixOf("lock", name));
-  const keysOf = (id: string): string[] => prefixes.map((prefix) => prefix + utf8(id));
-  const run = async <A, R>(procedure: Procedure<A, R>, args: A, call?: CallOptions): Promise<R> =>
-    (await runProcedure(on, procedure, args, call)).result;
-  return {
-    ...on,
-    enterIfFree: (suffix, { label }, { ttlMs, signal }, time) => {
-      const record = { layout: 1 as const, ...on.layer.identity, label, with: prefixes };
-      const args = { prefixes, suffix, lease: "0", record, queue: false, ttlMs };
-      return runProcedure(on, enterAll, args, { signal, timeoutMs: time.requestTimeoutMs });
-    },
-    newTicket: (id, attempt) => new MultiTicket(names, attempt, id),
-    detach: (id, created, ttlMs, call) =>
-      run(extendAll, { keys: keysOf(id), created, ttlMs }, call),
-    extend: (id, ttlMs, call) => run(extendAll, { keys: keysOf(id), ttlMs }, call),
-    release: (id, call) => run(releaseAll, { keys: keysOf(id) }, call),
   };
 }
 
@@ -121,58 +90,4 @@ function parseNames(names: readonly Name[]): readonly string[] {
 
 function invalid(object: string, what: string, remedy: string): Error {
   return fail("INVALID", { object, what, remedy });
-}
-
-/** A place in the queues of several locks. Each request covers all queues in one transaction. */
-class MultiTicket implements Ticket {
-  readonly keys: Ticket["keys"];
-  readonly #names: readonly string[];
-  readonly #attempt: Attempt;
-  /** Each key is a lock's prefix followed by the common suffix. */
-  readonly #keyParts: { readonly prefixes: readonly string[]; readonly suffix: string };
-
-  /** `id` replaces the suffix that is derived from the session. */
-  constructor(names: readonly string[], attempt: Attempt, id?: string) {
-    const { session } = attempt;
-    const prefixes = names.map((name) => prefixOf("lock", name));
-    const suffix = id ?? contenderKey("" as Bytes, session.lease, session.nextHold());
-    const [first, ...rest] = prefixes.map((prefix) => prefix + suffix);
-    this.keys = [must(first, "there is at least one name"), ...rest];
-    this.#names = names;
-    this.#attempt = attempt;
-    this.#keyParts = { prefixes, suffix };
-  }
-
-  join(): Promise<PositionReply> {
-    const { prefixes, suffix } = this.#keyParts;
-    const { on, session, claim, held, mayWait, time, signal } = this.#attempt;
-    const record = { layout: 1 as const, ...on.layer.identity, label: claim.label, with: prefixes };
-    const lease = session.lease.toString();
-    const places = prefixes.map((prefix) => ({ prefix, key: prefix + suffix }));
-    const within = held && { held, places, rule: { kind: "first" } as const };
-    const args = { prefixes, suffix, lease, record, queue: mayWait, within };
-    return runProcedure(on, enterAll, args, { signal, timeoutMs: time.requestTimeoutMs });
-  }
-
-  async awaitChange({ result, revision }: PositionReply, wait: Wait): Promise<boolean> {
-    if (result.behind !== undefined) await wait([predecessorTrigger(result.behind)], revision);
-    return false;
-  }
-
-  check(created: number, signal: AbortSignal): Promise<PositionReply> {
-    const { on, held, time } = this.#attempt;
-    const args = { ...this.#keyParts, created, held };
-    return runProcedure(on, checkAll, args, { signal, timeoutMs: time.requestTimeoutMs });
-  }
-
-  leave(created: number): Promise<unknown> {
-    const { on, session, held = [] } = this.#attempt;
-    const waits = held.map((each) => waitsKey(each, this.#keyParts.suffix));
-    const args = { keys: this.keys, created, waits };
-    return runProcedure(on, leaveAll, args, { timeoutMs: session.ttlMs });
-  }
-
-  whyBlocked(position: MultiPosition): string {
-    return `${this.#names[position.at ?? 0]}: ${whyBlocked(position)}`;
-  }
 }

@@ -2,10 +2,10 @@
 import * as z from "zod";
 import * as is from "../../kit/method-schemas.ts";
 import type { Api } from "../../kit/method.ts";
+import { NAMES_MAX } from "../contention/contenders.ts";
 import { leaseMethods, sessionMethods } from "../contention/methods.ts";
 import { locksDescriptor } from "./descriptor.ts";
 import { locks } from "./locks.ts";
-import { NAMES_MAX } from "./procedures.ts";
 
 const others = z.array(is.word).max(NAMES_MAX - 1);
 
@@ -19,5 +19,5 @@ export const locksApi: Api = {
       locks(at, [at.name, ...named.with], { label }).lease(options),
     handle: (at, named) => locks(at, [at.name, ...named.with]),
   }),
-  sdkOnly: sessionMethods("1 round trip more for each name at most"),
+  sdkOnly: sessionMethods("2 watches for each name and 1 round trip"),
 };

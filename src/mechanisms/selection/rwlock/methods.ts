@@ -24,5 +24,5 @@ export const rwlockApi: Api = {
     handle: (at) => handle(at),
   }),
   streams: { watch: watchStream("show the holders and waiters, then each change", handle) },
-  sdkOnly: sessionMethods("2 watches, or 1 watch and 1 round trip for a reader,"),
+  sdkOnly: sessionMethods("2 watches"),
 };

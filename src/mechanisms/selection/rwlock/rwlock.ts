@@ -15,9 +15,9 @@ import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
-import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
 import { lockObject } from "../contention/lock-object.ts";
-import { type Claim, SingleTicket } from "../contention/ticket.ts";
+import type { Claim } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const RWLOCK: Kind = {
@@ -61,10 +61,9 @@ export function rwlock(on: OnCommitment, name: Name, options: RwLockOptions = {}
       on: object,
       claimOptions: { mode: true },
       parseClaim,
-      newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
-    ...leasable<RwLockClaim>(leaseRequests(object), { mode: true }, parseClaim),
+    ...leasable<RwLockClaim>(object, { mode: true }, parseClaim),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };

@@ -13,7 +13,7 @@ export const semaphoreDescriptor: Descriptor = {
     ...LOCK_ANSWERS,
     what: "which processes get the permits",
     how: "the oldest contenders whose weights together fit the permits are the holders",
-    speed: "the same as a lock, but a release wakes every waiter",
+    speed: "the same as a lock, but a release wakes every process that waits",
   },
   guarantee:
     "nobody is admitted beyond the permits; a heavy waiter is not overtaken; holders keep their permits if the number is lowered",

@@ -29,5 +29,5 @@ export const semaphoreApi: Api = {
     handle,
   }),
   streams: { watch: watchStream("show the holders and waiters, then each change", handle) },
-  sdkOnly: sessionMethods("1 round trip more for each release"),
+  sdkOnly: sessionMethods("1 watch"),
 };

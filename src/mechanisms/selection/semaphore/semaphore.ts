@@ -2,7 +2,7 @@
  * The semaphore: holders share a fixed number of permits. Waiters are admitted strictly in arrival
  * order, so small requests cannot starve a large request.
  *
- * Cost: the same as a lock, except that a release wakes every waiter.
+ * Cost: the same as a lock, except that a release wakes every connection that has a waiter.
  */
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -13,9 +13,9 @@ import { Held } from "../../kit/session-hold.ts";
 import { acquirable } from "../contention/acquire.ts";
 import type { Acquirable } from "../contention/api.ts";
 import { explain, type LockExplanation } from "../contention/explain.ts";
-import { type Leasable, leasable, leaseRequests } from "../contention/lease.ts";
+import { type Leasable, leasable } from "../contention/lease.ts";
 import { lockObject } from "../contention/lock-object.ts";
-import { type Claim, SingleTicket } from "../contention/ticket.ts";
+import type { Claim } from "../contention/ticket.ts";
 import { type LockEvent, watch } from "../contention/watch.ts";
 
 export const SEMAPHORE: Kind = {
@@ -71,10 +71,9 @@ export function semaphore(
       on: object,
       claimOptions: { weight: true },
       parseClaim,
-      newTicket: (attempt) => new SingleTicket(object, attempt),
       newHold: (acquired) => new Held(acquired),
     }),
-    ...leasable<Weighted>(leaseRequests(object), { weight: true }, parseClaim),
+    ...leasable<Weighted>(object, { weight: true }, parseClaim),
     watch: (given) => watch(object, given),
     explain: (given) => explain(object, given),
   };

@@ -9,7 +9,6 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { joinTransaction } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf } from "../../kit/object.ts";
-import { onceInTransaction } from "../once/in-transaction.ts";
 import type { Accepted } from "../../kit/results.ts";
 
 const INBOX: Kind = { name: "inbox", requires: { consistency: "linearizable" } };
@@ -33,7 +32,7 @@ export interface InboxHandle {
    * Rethrows any error from `apply`, after which `tx` can only roll back. Also throws TX_ELSEWHERE
    * and INVALID (definite).
    *
-   * Cost: two statements in `tx`, or one for a duplicate.
+   * Cost: one statement in `tx`.
    */
   receive(
     id: string,
@@ -60,13 +59,16 @@ export function inbox(on: OnCommitment, name: Name, options: InboxOptions = {}):
       if (given?.tx === undefined)
         throw object.invalid("needs tx", "Give { tx }. Without a transaction, use q.once.");
       requireKnownOptions(object.object, given, { tx: true });
-      const request = { key: object.key(id), print: "", keepMs, waitMs: Infinity };
-      const { is } = await onceInTransaction(
-        await joinTransaction(object, given),
-        request,
-        async () => void (await apply()),
-      );
-      return { ok: true, duplicate: is !== "yours" };
+      const joined = await joinTransaction(object, given);
+      if (!(await joined.remember(object.key(id), keepMs))) return { ok: true, duplicate: true };
+      try {
+        await apply();
+      } catch (error) {
+        // A caller that catches the error must not commit half of the work.
+        await joined.abort();
+        throw error;
+      }
+      return { ok: true, duplicate: false };
     },
   };
 }

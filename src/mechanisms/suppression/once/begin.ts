@@ -1,16 +1,19 @@
 /** Claims an idempotency key, or waits for the call that has claimed it. */
 import type { Bytes } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { OUTAGE_MS, outageGraceMs } from "../../kit/attempt-history.ts";
 import { fingerprint } from "../../kit/fingerprint.ts";
 import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
+import { type PrimitiveObject, type Refused, sqlOf } from "../../kit/object.ts";
+import { peek, POLL_PAUSES } from "./beside-transactions.ts";
 import { recordKey } from "./inspect.ts";
+import { effectKeyOf, type Obstacle, onceState } from "./layout.ts";
 import { CLAIM_MS, type OnceOptions } from "./options.ts";
 import { type Claimed, type Finished, releaseClaim, unstorableError } from "./perform.ts";
-import { onceState, type OnceStep, onceSteps } from "./procedures.ts";
+import { type OnceReply, type OnceStep, onceSteps } from "./procedures.ts";
 
 export interface BeginOptions extends WaitOptions {
   /**
@@ -29,8 +32,13 @@ export interface OnceRefusal extends Refused<"in-flight" | "mismatch" | "unknown
   readonly retryAfterMs?: number | undefined;
 }
 
+/** The result of a call that does not run the work. */
+export type Answered =
+  | { readonly ok: true; readonly value: unknown; readonly duplicate: true }
+  | OnceRefusal;
+
 /** A claim that a call wants. */
-interface Wanted {
+export interface Wanted {
   readonly name: string;
   readonly step: OnceStep & { readonly do: "begin"; readonly key: Bytes };
   readonly wait: Wait;
@@ -38,6 +46,8 @@ interface Wanted {
 
 /** Upper bound of `retryAfterMs` for a key that is in flight. */
 const RETRY_MS = 1_000;
+/** A record that stays behind a transaction's write has a staged call that was set aside. */
+const STALE_MAX = 3;
 
 /** Starts the time limits of a call. Throws INVALID for an invalid key or payload. */
 export function newClaim(
@@ -58,7 +68,8 @@ export function newClaim(
       return { signal, timeoutMs: leftMs };
     },
   };
-  return { name, step: { do: "begin", key, claim, print, claimMs, keepMs, hold }, wait };
+  const salt = on.layer.keyspace.sql === undefined ? claim : undefined;
+  return { name, step: { do: "begin", key, claim, print, claimMs, keepMs, hold, salt }, wait };
 }
 
 /**
@@ -69,39 +80,90 @@ export async function claimKey(
   on: PrimitiveObject,
   { name, step, wait }: Wanted,
   isHeld = false,
-): Promise<
-  Claimed | { readonly ok: true; readonly value: unknown; readonly duplicate: true } | OnceRefusal
-> {
-  const { key, claim, claimMs } = step;
+): Promise<Claimed | Answered> {
+  const [{ clock, sha256 }, { key, claim, claimMs }] = [on.layer, step];
+  const hasSql = step.salt === undefined && (await sqlOf(on, wait.call())) !== undefined;
   for (;;) {
-    const sentAt = on.layer.clock.monotonicMs();
-    const reply = await on.step(onceSteps, step, wait.call()).catch((error: unknown) => {
-      if (isHeld || !QuorateError.is(error) || error.outcome === "indefinite")
+    const sentAt = clock.monotonicMs();
+    const begun = hasSql
+      ? beginBesideTransactions(on, step, wait)
+      : on.step(onceSteps, { ...step, salt: claim }, wait.call());
+    const reply = await begun.catch((error: unknown) => {
+      if (isHeld || hasSql || !QuorateError.is(error) || error.outcome === "indefinite")
         releaseClaim(on, step);
       throw error;
     });
     switch (reply.is) {
-      case "done":
-        return resultOf(on, name, reply, true);
-      case "mismatch":
-        return refuseMismatch(name);
-      case "unknown": {
-        const cause =
-          reply.error === undefined ? "its process stopped responding" : `it threw ${reply.error}`;
-        return { ok: false, reason: "unknown", why: `${name} may have happened: ${cause}` };
-      }
       case "yours": {
-        const { attempt, effect, until } = reply;
-        return { key, claim, claimMs, sentAt, attempt, effect, until };
+        const { attempt, until } = reply;
+        const effectKey = effectKeyOf(key, reply, sha256);
+        return { key, claim, claimMs, sentAt, attempt, effectKey, until };
       }
-      case "running":
-        if (!(await waitForOther(on, key, reply, wait))) return refuseInFlight(name, reply.leftMs);
+      case "locked":
+        if (!(await waitForTransaction(on, key, wait))) return refuseInFlight(name);
         break;
+      case "running":
+        if (!(await waitForOther(on, key, reply, wait))) return answerOf(on, name, reply);
+        break;
+      case "done":
+      case "mismatch":
+      case "unknown":
+        return answerOf(on, name, reply);
       case "applied":
       case "lost":
+      case "late":
+      case "unsalted":
         throw new Error(`a begin step cannot return "${reply.is}"`);
     }
   }
+}
+
+/** Sends a begin step, and gives the claim up if a transaction has the key. */
+async function beginBesideTransactions(
+  on: PrimitiveObject,
+  given: Wanted["step"],
+  { call }: Wait,
+): Promise<OnceReply | { readonly is: "locked" }> {
+  const { key, claim } = given;
+  // A claim is tested afterwards, and a result is final. So the first try skips the staged calls.
+  for (let step = given, through = on.unordered, stale = 0; stale < STALE_MAX; through = on) {
+    const reply = await through.step(onceSteps, step, call());
+    if (reply.is !== "yours" && reply.is !== "unsalted") {
+      if (reply.is === "done" || through === on) return reply;
+      continue;
+    }
+    const seen = await peek(on, key, call());
+    if (reply.is === "yours") {
+      const isCurrent = reply.attempt > 1 || seen?.counter === reply.counter;
+      if (seen?.state?.claim === claim && isCurrent) return reply;
+      await on.unordered.step(onceSteps, { do: "release", key, claim }, call());
+      stale++;
+    }
+    if (seen === undefined) break;
+    step = { ...step, salt: seen.salt };
+  }
+  return { is: "locked" };
+}
+
+/** Waits until no transaction has locked the key. False if the call may not wait that long. */
+async function waitForTransaction(on: PrimitiveObject, key: Bytes, wait: Wait): Promise<boolean> {
+  const backoff = new Backoff(on.layer, POLL_PAUSES);
+  while (on.layer.clock.monotonicMs() < wait.until) {
+    await backoff.pause(wait.call().signal);
+    if ((await peek(on, key, wait.call())) !== undefined) return true;
+  }
+  return false;
+}
+
+/** Returns the result of a call that `obstacle` stops. */
+export function answerOf(on: PrimitiveObject, name: string, obstacle: Obstacle): Answered {
+  if (obstacle.is === "done") return resultOf(on, name, obstacle, true);
+  if (obstacle.is === "running") return refuseInFlight(name, obstacle.leftMs);
+  if (obstacle.is === "mismatch")
+    return { ok: false, reason: "mismatch", why: `${name} was used with another payload` };
+  const { error } = obstacle;
+  const cause = error === undefined ? "its process stopped responding" : `it threw ${error}`;
+  return { ok: false, reason: "unknown", why: `${name} may have happened: ${cause}` };
 }
 
 /** How long a call may wait for another call's work, and its remaining call options. */
@@ -156,8 +218,4 @@ export function resultOf<T, Duplicate extends boolean>(
 export function refuseInFlight(name: string, claimLeftMs: number = Infinity): OnceRefusal {
   const retryAfterMs = Math.min(claimLeftMs, RETRY_MS);
   return { ok: false, reason: "in-flight", why: `${name} is being worked on`, retryAfterMs };
-}
-
-export function refuseMismatch(name: string): OnceRefusal {
-  return { ok: false, reason: "mismatch", why: `${name} was used with another payload` };
 }

@@ -11,10 +11,11 @@ import { errorText } from "../../kit/error-text.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { type BeginOptions, claimKey, newClaim, type OnceRefusal } from "./begin.ts";
+import { sendStep } from "./beside-transactions.ts";
 import { recordKey } from "./inspect.ts";
 import { CLAIM_MS, type OnceOptions } from "./options.ts";
 import type { OnceAttempt, Step } from "./perform.ts";
-import { type OnceReply, onceSteps } from "./procedures.ts";
+import type { OnceReply } from "./procedures.ts";
 
 /** A key that is held until `expiresAt`. */
 export interface OnceClaim extends Pick<OnceAttempt, "effectKey" | "attempt"> {
@@ -70,7 +71,7 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
       const wanted = newClaim(on, policy, name, options);
       const claimed = await claimKey(on, wanted);
       if ("ok" in claimed) return claimed;
-      const { effect: effectKey, attempt, until } = claimed;
+      const { effectKey, attempt, until } = claimed;
       const claimId = `${wanted.step.claim}:${boundedKey(name, on.layer.sha256)}`;
       return { ok: true, duplicate: false, claimId, effectKey, attempt, expiresAt: dateOf(until) };
     },
@@ -107,7 +108,7 @@ async function send<Fields>(
     const remedy = "Give the claimId that begin has returned.";
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
-  const reply = await on.step(onceSteps, { key: recordKey(on, name), claim, ...step }, options);
+  const reply = await sendStep(on, { key: recordKey(on, name), claim, ...step }, options);
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

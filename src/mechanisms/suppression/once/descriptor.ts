@@ -25,9 +25,10 @@ export const onceDescriptor: Descriptor = {
   ],
   layout: [
     "o/<name>/<key>",
-    'value: JSON {"layout":1,"print","claim","effect","attempt","until","keep","hold","done","result"}',
-    "o/<name>/\\xff: a record of the same form, while the name is used with tx",
+    'value: JSON {"layout":1,"print","claim","salt","counter","attempt","until","keep","hold","done","result"}',
+    'o/<name>/\\xfe<key>: JSON {"layout":1,"counter","keep"}, after forget',
     'o/<name>/\\xff<key>: the deadline of the claim, while a key with onUnknown "hold" is unfinished',
+    'o/: JSON {"layout":1,"salt"}, shared by all names',
   ],
   examples: ["payments list", "payments list --state unknown --output json"],
   handle: once,

@@ -1,39 +1,104 @@
 /**
- * Idempotency keys inside a user's SQL transaction.
+ * Idempotency keys inside a user's SQL transaction. The transaction locks the key, and stages the
+ * write of its record. The record is then the same as that of a call without `tx`.
  *
  * Invariants:
  * - I1 The record of a key and the writes of the work commit atomically.
  * - I2 If the work throws, the transaction cannot commit.
+ * - I3 Every statement runs in the user's transaction, so the call needs no other connection.
  */
 import type { Bytes } from "../../../base/bytes.ts";
-import type { JoinedTransaction, OnceClaim } from "../../../contract/sql.ts";
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { Backoff } from "../../../base/ports/backoff.ts";
+import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
+import type { JoinedTransaction, StagedWrite } from "../../../contract/sql.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { answerOf, type Answered, refuseInFlight, type Wanted } from "./begin.ts";
+import { keysOf, POLL_PAUSES, type Seen, seenIn } from "./beside-transactions.ts";
+import * as layout from "./layout.ts";
+import type { OnceAttempt } from "./perform.ts";
+import { onceSteps } from "./procedures.ts";
 
-interface ClaimRequest {
-  readonly key: Bytes;
-  readonly print: string;
-  readonly keepMs: number;
-  readonly waitMs: number;
-}
-
-/**
- * Runs `work` if this transaction can claim the key, and then returns "yours" with the result.
- * Cost: two statements.
- */
-export async function onceInTransaction(
+/** Cost: three statements, or one for a duplicate. */
+export async function runInTransaction(
+  on: PrimitiveObject,
   joined: JoinedTransaction,
-  { key, print, keepMs, waitMs }: ClaimRequest,
-  work: (forget: () => void) => unknown,
-): Promise<{ readonly is: OnceClaim["is"]; readonly result?: unknown }> {
-  const claim = await joined.claim(key, print, keepMs, waitMs);
-  if (claim.is !== "yours") return claim;
+  wanted: Wanted,
+  work: (once: OnceAttempt) => unknown,
+): Promise<Answered | { readonly ok: true; readonly value: unknown; readonly duplicate: false }> {
+  const seen = await lockKey(on, joined, wanted);
+  if ("ok" in seen) return seen;
+  const { clock, sha256, closing: signal } = on.layer;
+  const { key, claim, print, keepMs } = wanted.step;
+  const { salt, counter } = seen.state ?? seen;
+  const attempt = (seen.state?.attempt ?? 0) + 1;
+  const effectKey = layout.effectKeyOf(key, { salt, counter }, sha256);
+  const unstorable = (problem: string, remedy: string): QuorateError => {
+    const what = `the work for ${wanted.name} ran, but its ${problem}`;
+    const about = { object: on.object, what, remedy: `Roll the transaction back. ${remedy}` };
+    return fail("INVALID", { ...about, outcome: "indefinite" });
+  };
+  const beganAt = clock.monotonicMs();
   let isForgotten = false;
+  const forget = (): void => void (isForgotten = true);
   try {
-    const result = await work(() => void (isForgotten = true));
-    await (isForgotten ? joined.forget(key) : joined.finish(key, result));
-    return { is: "yours", result };
+    const copy = toJsonData(await work({ effectKey, attempt, signal, forget }), "result");
+    if ("problem" in copy) throw unstorable(copy.problem, JSON_REMEDY);
+    const until = Math.ceil(seen.now + clock.monotonicMs() - beganAt);
+    const ended = { print, claim, salt, counter, attempt, until, keep: until + keepMs, keepMs };
+    const write = writeOf(key, { ...ended, done: true, result: copy.value }, isForgotten);
+    await joined.finish(key, write).catch((error: unknown) => {
+      if (!QuorateError.is(error, "TOO_LARGE")) throw error;
+      throw unstorable("result is too large", "Return less data.");
+    });
+    return { ok: true, value: copy.value, duplicate: false };
   } catch (error) {
     // A caller that catches the error must not commit half of the work.
     await joined.abort();
     throw error;
   }
+}
+
+/** Locks a key whose work may run. Otherwise returns the result of the call. */
+async function lockKey(
+  on: PrimitiveObject,
+  joined: JoinedTransaction,
+  { name, step, wait }: Wanted,
+): Promise<Seen | Answered> {
+  const [{ clock, closing }, { key }] = [on.layer, step];
+  const leftMs = (): number => Math.max(0, wait.until - clock.monotonicMs());
+  const backoff = new Backoff(on.layer, POLL_PAUSES);
+  for (; ; await backoff.pause(closing)) {
+    if (closing.aborted) throw closing.reason;
+    // A result is final, so duplicates need not wait for each other's transactions.
+    const first = seenIn(on, key, await joined.read(keysOf(key)));
+    let obstacle = layout.obstacleIn(first.state, step, first.now);
+    if (first.state?.done !== true && (obstacle?.is !== "running" || leftMs() === 0)) {
+      const values = await joined.lock(keysOf(key), leftMs());
+      if (values === undefined) return refuseInFlight(name);
+      const seen = seenIn(on, key, values);
+      obstacle = layout.obstacleIn(seen.state, step, seen.now);
+      if (obstacle === undefined) return seen;
+      await joined.finish(key);
+    }
+    if (obstacle?.is === "running" && leftMs() > 0) continue;
+    if (obstacle !== undefined) return answerOf(on, name, obstacle);
+  }
+}
+
+/** Returns the write that ends an attempt. If an earlier outcome is unknown, `forget` leaves it so. */
+function writeOf(
+  key: Bytes,
+  state: layout.OnceState,
+  isForgotten: boolean,
+): StagedWrite | undefined {
+  const { claim, salt } = state;
+  if (!isForgotten) {
+    const call = onceSteps.defer({ do: "store", key, claim, state });
+    return { key, value: layout.onceState.encode(state), call };
+  }
+  if (state.attempt > 1) return undefined;
+  const left = layout.afterForget(state, state.until);
+  const call = onceSteps.defer({ do: "raise", key, claim, salt, ...left });
+  return { key: layout.keyIn(layout.COUNTERS, key), value: layout.forgotten.encode(left), call };
 }

@@ -10,7 +10,8 @@ import { type Explanation, explanationOf, joinFacts } from "../../kit/explanatio
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
 import { prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
-import { deleteTimeOf, type OnceState, onceState, txMarkerKey } from "./procedures.ts";
+import { withRefusals } from "../../kit/sql-transaction.ts";
+import { COUNTERS, deleteTimeOf, effectKeyOf, INDEX, type OnceState, onceState } from "./layout.ts";
 
 /** The current state of one key. */
 export interface OnceRecord {
@@ -49,12 +50,12 @@ export async function explain(
   options: CallOptions = {},
 ): Promise<OnceExplanation> {
   requireCallOptions(on.object, options, {});
-  const marker = on.withNamespace(txMarkerKey(on.prefix));
-  const range = { key: after(marker), end: prefixEnd(on.withNamespace(on.prefix)) };
+  const index = on.withNamespace((on.prefix + INDEX) as Bytes);
+  const range = { key: after(index), end: prefixEnd(on.withNamespace(on.prefix)) };
   const request = { kind: "range", ...range, limit: HELD_MAX, skipCount: true } as const;
   const [keys, { kvs, more }] = await Promise.all([
-    on.count(after(on.prefix), txMarkerKey(on.prefix), options),
-    withObjectName(on, on.layer.keyspace.call(request, options)),
+    on.count(after(on.prefix), (on.prefix + COUNTERS) as Bytes, options),
+    on.call(request, options),
   ]);
   const time = kvs.length === 0 ? 0 : await backendTime(on, options);
   const expired = kvs.filter(({ value }) => Number(value) <= time);
@@ -63,8 +64,9 @@ export async function explain(
   const summary = joinFacts(plural(keys, "key"), trouble);
   const unknownKeys = expired
     .slice(0, NAMED_MAX)
-    .map(({ key }) => text(key.slice(marker.length) as Bytes));
-  return { ...explanationOf("once", on, summary, trouble || ""), keys, unknown, unknownKeys };
+    .map(({ key }) => text(key.slice(index.length) as Bytes));
+  const shared = explanationOf("once", on, summary, trouble || "");
+  return await withRefusals(on, { ...shared, keys, unknown, unknownKeys }, options);
 }
 
 export async function get(
@@ -80,14 +82,14 @@ export function list(
   on: PrimitiveObject,
   options: ListOptions = {},
 ): AsyncGenerator<Listed<OnceRecord>, void> {
-  const marker = on.withNamespace(txMarkerKey(on.prefix));
+  const end = on.withNamespace((on.prefix + COUNTERS) as Bytes);
   return listItems(on, options, {
     states: ["running", "unknown", "done"],
     part: "",
     paging: { limit: LIST_PAGE_SIZE, isSnapshot: false },
     mayBeLarge: true,
     read: (kvs, call) => {
-      const isRecord = (kv: KeyValue): boolean => kv.key < marker && isReadable(on, onceState, kv);
+      const isRecord = (kv: KeyValue): boolean => kv.key < end && isReadable(on, onceState, kv);
       return recordsOf(
         on,
         kvs.map((kv) => (isRecord(kv) ? kv : undefined)),
@@ -109,17 +111,17 @@ async function recordsOf(
   );
   const isUnfinished = found.some((each) => each !== undefined && each.state.done !== true);
   const time = isUnfinished ? await backendTime(on, call) : 0;
-  return found.map((each) => each && toRecord(each.key, each.state, time));
+  return found.map((each) => each && toRecord(on, each.key, each.state, time));
 }
 
-function toRecord(key: string, stored: OnceState, time: number): OnceRecord {
-  const { attempt, effect, until, done, result, problem, error = problem } = stored;
+function toRecord(on: PrimitiveObject, key: string, stored: OnceState, time: number): OnceRecord {
+  const { attempt, until, done, result, problem, error = problem } = stored;
   const deleteAt = deleteTimeOf(stored);
   return {
     key,
     state: done === true ? "done" : until > time ? "running" : "unknown",
     attempt,
-    effectKey: effect,
+    effectKey: effectKeyOf(on.key(key), stored, on.layer.sha256),
     ...(done !== true && { claimExpiresAt: dateOf(until) }),
     ...(deleteAt < Infinity && { deleteAt: dateOf(deleteAt) }),
     result,

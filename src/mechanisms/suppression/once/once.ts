@@ -16,7 +16,7 @@ import { requireCallback, requireCallOptions } from "../../../contract/call-opti
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { fingerprint } from "../../kit/fingerprint.ts";
+import { canonicalJson } from "../../kit/fingerprint.ts";
 import type { Listed, ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import { type Kind, objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
@@ -29,13 +29,13 @@ import {
   newClaim,
   type OnceRefusal,
   refuseInFlight,
-  refuseMismatch,
   resultOf,
   type Wait,
   waitForOther,
 } from "./begin.ts";
+import { sendStep } from "./beside-transactions.ts";
 import { claimMethods, type OnceClaimMethods } from "./claims.ts";
-import { onceInTransaction } from "./in-transaction.ts";
+import { runInTransaction } from "./in-transaction.ts";
 import {
   backendTime,
   explain,
@@ -45,24 +45,23 @@ import {
   type OnceRecord,
   recordKey,
 } from "./inspect.ts";
+import { onceState } from "./layout.ts";
 import { type OnceOptions, requireOptions } from "./options.ts";
 import { type OnceAttempt, perform, type Performed, releaseClaim } from "./perform.ts";
-import { onceState, onceSteps } from "./procedures.ts";
-import { reserveForTx } from "./tx-marker.ts";
 
 export type { OnceAttempt, OnceExplanation, OnceOptions, OnceRecord };
 
 export const ONCE: Kind = {
   name: "once",
   keyPrefix: "o",
+  isStaged: true,
   requires: { consistency: "linearizable" },
 };
 
 /**
  * With `tx`, the key commits together with the work's writes in `tx`, so those writes happen
- * exactly once. If the work throws, `tx` can only roll back. Keys used with `tx` are stored
- * separately, and are not visible to `get` or `list`. While a name has keys that were used with
- * `tx`, a call without `tx` throws INVALID, and the other way round.
+ * exactly once. If the work throws, `tx` can only roll back. Calls with and without `tx`
+ * share their keys.
  */
 export interface OnceRunOptions extends BeginOptions, TxOptions {}
 
@@ -88,7 +87,7 @@ export interface OnceHandle extends OnceClaimMethods {
    * Without `waitMs`, it blocks forever.
    *
    * Cost: two round trips and two flushes, one of each before the work and after it. All callers in
-   * this process share them.
+   * this process share them. PostgreSQL needs one more read before the work.
    */
   run<T>(
     key: string,
@@ -134,9 +133,8 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
       const { layer } = object;
       if (layer.closing.aborted) throw layer.closing.reason;
       const ended = layer.trackCallback(object.object);
-      const runner = given?.tx === undefined ? run : runInTransaction;
       try {
-        return await runner<JsonOf<T>>(object, options, key, work, given);
+        return await run<JsonOf<T>>(object, options, key, work, given);
       } finally {
         ended();
       }
@@ -161,6 +159,12 @@ async function run<T>(
   requireCallback(on.object, work);
   const wanted = newClaim(on, policy, name, options);
   const { step, wait } = wanted;
+  if (options.tx !== undefined) {
+    if (step.hold)
+      throw on.invalid('onUnknown: "hold" cannot be used with tx', 'Use onUnknown: "rerun".');
+    const joined = await joinTransaction(on, options);
+    return (await runInTransaction(on, joined, wanted, work)) as OnceResult<T>;
+  }
   // If a reply comes too late to rely on the claim, the next request renews it.
   for (let lateReplies = 0; lateReplies < LATE_REPLIES_MAX; lateReplies++) {
     const claimed = await claimKey(on, wanted, lateReplies > 0);
@@ -232,42 +236,6 @@ function untilInterrupted<T>(
   });
 }
 
-async function runInTransaction<T>(
-  on: PrimitiveObject,
-  { keepMs, onUnknown, inFlight }: OnceOptions,
-  name: string,
-  work: (once: OnceAttempt) => unknown,
-  options: OnceRunOptions = {},
-): Promise<OnceResult<T>> {
-  const key = recordKey(on, name);
-  requireCallOptions(on.object, options, RUN_OPTIONS);
-  requireCallback(on.object, work);
-  if (onUnknown === "hold")
-    throw on.invalid('onUnknown: "hold" cannot be used with tx', 'Use onUnknown: "rerun".');
-  const { sha256, closing: signal } = on.layer;
-  const print = fingerprint(options.payload, sha256);
-  const waitMs = inFlight === "reject" ? 0 : (options.waitMs ?? Infinity);
-  // A rollback leaves no record, so derive `effectKey` from the key to keep it stable across
-  // attempts.
-  const effectKey = fingerprint(on.withNamespace(key), sha256);
-  const joined = await joinTransaction(on, options);
-  await reserveForTx(on, keepMs);
-  const { is, result } = await onceInTransaction(
-    joined,
-    { key, print, keepMs, waitMs },
-    async (forget) => {
-      const copy = toJsonData(await work({ effectKey, attempt: 1, signal, forget }), "result");
-      if (!("problem" in copy)) return copy.value;
-      const remedy = `Roll the transaction back. ${JSON_REMEDY}`;
-      const what = `the work for ${name} ran, but its ${copy.problem}`;
-      throw fail("INVALID", { object: on.object, what, remedy, outcome: "indefinite" });
-    },
-  );
-  if (is === "mismatch") return refuseMismatch(name);
-  if (is === "running") return refuseInFlight(name);
-  return { ok: true, value: result as T, duplicate: is === "done" };
-}
-
 async function resolve(
   on: PrimitiveObject,
   name: string,
@@ -285,11 +253,11 @@ async function resolve(
   const isSame =
     decision === "rerun"
       ? rerun && !done
-      : done && JSON.stringify(result) === JSON.stringify(decision.result);
+      : done && canonicalJson(result) === canonicalJson(decision.result);
   if (isSame) return { ok: true, duplicate: true };
   const decided = decision === "rerun" ? { done: false } : { done: true, result: decision.result };
   const step = { do: "decide", key, claim, ...decided } as const;
-  const { is } = await on.step(onceSteps, step, options);
+  const { is } = await sendStep(on, step, options);
   if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
 }

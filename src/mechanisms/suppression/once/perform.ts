@@ -17,13 +17,15 @@ import { errorText, waitWarner } from "../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 import { isTransient } from "../../kit/transient.ts";
-import { type OnceStep, onceSteps } from "./procedures.ts";
+import { sendStep } from "./beside-transactions.ts";
+import type { OnceStep } from "./procedures.ts";
 
 /** The argument passed to the work function. */
 export interface OnceAttempt {
   /**
-   * Identical for all attempts. Pass it to the downstream service as the idempotency key. It is
-   * random and stored with the key, so it changes if the record expires or the backend loses it.
+   * Identical for all attempts, even if the backend loses the record. Pass it to the downstream
+   * service as the idempotency key. Only `forget` changes it. It is no permanent id: a call after
+   * `keepMs` gets the first one again.
    */
   readonly effectKey: string;
   /** The attempt number, starting at 1. It increases after an attempt with an unknown outcome. */
@@ -35,8 +37,8 @@ export interface OnceAttempt {
   readonly signal: AbortSignal;
   /**
    * Declares that this attempt definitely had no effect. The result is not stored, so the next call
-   * runs the work again. If an earlier attempt had an unknown outcome, the next call reuses the
-   * same `effectKey`.
+   * runs the work again, with a new `effectKey`. If an earlier attempt had an unknown outcome, the
+   * next call reuses the same `effectKey`. So it does if `tx` rolls back.
    */
   readonly forget: () => void;
 }
@@ -48,7 +50,7 @@ export interface Claimed {
   /** The monotonic time at which the request for the claim was sent, in ms. */
   readonly sentAt: number;
   readonly attempt: number;
-  readonly effect: string;
+  readonly effectKey: string;
   /** When the claim expires, in ms on the backend's clock. */
   readonly until: number;
 }
@@ -90,8 +92,8 @@ class Attempt implements OnceAttempt {
   declare readonly signal: AbortSignal;
   readonly #getSignal: () => AbortSignal;
 
-  constructor({ effect, attempt }: Claimed, forget: () => void, getSignal: () => AbortSignal) {
-    this.effectKey = effect;
+  constructor({ effectKey, attempt }: Claimed, forget: () => void, getSignal: () => AbortSignal) {
+    this.effectKey = effectKey;
     this.attempt = attempt;
     this.forget = forget;
     this.#getSignal = getSignal;
@@ -192,7 +194,7 @@ async function finish(
 /** Releases a claim whose work never began. Retries in the background. */
 export function releaseClaim(on: PrimitiveObject, claimed: Pick<Claimed, "key" | "claim">): void {
   const { clock, entropy, closing: signal } = on.layer;
-  const attempt = (): Promise<boolean> => send(on, claimed, { do: "forget" });
+  const attempt = (): Promise<boolean> => send(on, claimed, { do: "release" });
   retry({ clock: idle(clock), entropy }, attempt, { canRetry: isTransient, signal }).catch(
     () => {},
   );
@@ -231,7 +233,7 @@ async function send(
   timeoutMs?: number,
 ): Promise<boolean> {
   const options = timeoutMs === undefined ? undefined : { timeoutMs };
-  return (await on.step(onceSteps, { key, claim, ...step }, options)).is === "applied";
+  return (await sendStep(on, { key, claim, ...step }, options)).is === "applied";
 }
 
 /** Returns the error for work that is done, but whose result is not JSON data or too large. */

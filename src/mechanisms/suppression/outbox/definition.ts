@@ -2,6 +2,7 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import {
+  OUTBOX_PREFIX,
   policyOf,
   QUEUE,
   type QueueDefinition,
@@ -13,8 +14,9 @@ import type { StandardSchema } from "../../kit/standard-schema.ts";
 
 export const OUTBOX: Kind & { readonly name: "outbox" } = {
   name: "outbox",
-  keyPrefix: "outbox",
+  keyPrefix: OUTBOX_PREFIX,
   itemName: "message",
+  isStaged: true,
   requires: QUEUE.requires,
 };
 

@@ -67,6 +67,9 @@ begin
     when 'scan' then return scan(step, pinned, head);
     when 'changes' then return changes(step, head);
     when 'guard' then return (select to_json(token || ' ' || holder) from guards where key = step->>'name');
+    when 'staged' then return to_json(last_staged(step));
+    when 'refusals' then return refusals(step->>'object');
+    when 'peek' then return to_json(peek(step->>'object', step->>'keys'));
     when 'leases' then return to_json(array(select id::text from leases));
     when 'lease' then
       return (select json_build_object('ttlMs', greatest(0, expires - now_ms), 'grantedTtlMs', ttl, 'keys', array(
@@ -296,49 +299,6 @@ end $$;
 
 
 --
--- Name: claim_once(text, bytea, text, bigint, text); Type: FUNCTION; Schema: quorate; Owner: -
---
-
-CREATE FUNCTION quorate.claim_once(store text, hash bytea, payload text, keep_ms bigint, wait_ms text) RETURNS text
-    LANGUAGE plpgsql
-    AS $$
-declare
-  usual text := current_setting('lock_timeout');
-  now_ms bigint := (extract(epoch from statement_timestamp()) * 1000)::bigint;
-  known quorate.once;
-  outcome text;
-begin
-  if wait_ms is not null then
-    -- A wait for a move must not count as a wait for the key.
-    if store is distinct from (select id || current_database() from quorate.meta) then
-    raise 'Quorate is connected to another database' using errcode = 'QR002';
-  end if;
-  perform quorate.hold_serving();
-    begin
-      perform set_config('lock_timeout', wait_ms, true);
-      outcome := quorate.claim_once(store, hash, payload, keep_ms, null);
-      perform set_config('lock_timeout', usual, true);
-      return outcome;
-    exception when lock_not_available then return 'running';
-    end;
-  end if;
-  if store is distinct from (select id || current_database() from quorate.meta) then
-    raise 'Quorate is connected to another database' using errcode = 'QR002';
-  end if;
-  perform quorate.hold_serving();
-  loop
-    select * into known from quorate.once where key = hash and expires > now_ms;
-    exit when found;
-    insert into quorate.once as o values (hash, payload, now_ms + keep_ms) on conflict (key)
-      do update set print = payload, expires = excluded.expires, result = null where o.expires <= now_ms;
-    if found then return 'yours'; end if;
-  end loop;
-  if known.print <> payload then return 'mismatch'; end if;
-  return coalesce('done ' || known.result, 'running');
-end $$;
-
-
---
 -- Name: commit(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -547,6 +507,28 @@ end $$;
 
 
 --
+-- Name: finish_key(text, text, text, text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.finish_key(store text, owner text, name text, callee text, body text, target text, content text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare row_id bigint;
+begin
+  if store is distinct from (select id || current_database() from quorate.meta) then
+    raise 'Quorate is connected to another database' using errcode = 'QR002';
+  end if;
+  perform quorate.hold_serving();
+  if body is not null then
+    insert into quorate.staged (object, procedure, call) values (owner, callee, body) returning id into row_id;
+  end if;
+  insert into quorate.once as o values (sha256(convert_to(name, 'UTF8'))) on conflict (key) do update set is_running = false,
+    staged = coalesce(row_id, o.staged), written = coalesce(target, o.written), value = coalesce(content, o.value);
+  return 'finished';
+end $$;
+
+
+--
 -- Name: has_data(); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -654,6 +636,51 @@ begin
   if earliest > (select wall + lead + 1000 from clock) then
     update meta set lead_ms = earliest - wall_ms(), lead_since = wall_ms();
   end if;
+end $$;
+
+
+--
+-- Name: last_staged(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.last_staged(step jsonb) RETURNS text
+    LANGUAGE plpgsql STABLE
+    AS $$
+declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
+begin
+  if not step ? 'object' then return (select id from staged where id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by id desc limit 1); end if;
+  -- The row comparisons make the planner use the index of the object, whatever the statistics say.
+  return (select id from staged where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
+    and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1);
+end $$;
+
+
+--
+-- Name: lock_key(text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.lock_key(store text, owner text, names text, wait_ms text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare
+  usual text := current_setting('lock_timeout');
+  held quorate.once;
+begin
+  if store is distinct from (select id || current_database() from quorate.meta) then
+    raise 'Quorate is connected to another database' using errcode = 'QR002';
+  end if;
+  perform quorate.hold_serving();
+  perform pg_advisory_xact_lock_shared(hashtextextended('quorate quorate keys of ' || owner, 0));
+  begin
+    perform set_config('lock_timeout', coalesce(wait_ms, usual), true);
+    insert into quorate.once as o values (sha256(convert_to(names::json->>0, 'UTF8')), 0, true) on conflict (key)
+      do update set is_running = true where not o.is_running returning * into held;
+    perform set_config('lock_timeout', usual, true);
+  exception when lock_not_available then
+    if wait_ms is null then raise; end if;
+  end;
+  if held.key is null then return 'locked'; end if;
+  return quorate.values_of(names, false, held);
 end $$;
 
 
@@ -787,6 +814,31 @@ end $$;
 
 
 --
+-- Name: peek(text, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.peek(owner text, names text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare
+  hash bytea := sha256(convert_to(names::json->>0, 'UTF8'));
+begin
+  begin
+    if not pg_try_advisory_xact_lock(hashtextextended('quorate quorate keys of ' || owner, 0)) then
+      -- Only a write can tell that an open transaction has inserted the row.
+      perform set_config('lock_timeout', '3', true);
+      insert into once values (hash) on conflict do nothing;
+    end if;
+    raise sqlstate 'QR003';
+  exception
+    when sqlstate 'QR003' then null;
+    when lock_not_available then return 'locked';
+  end;
+  return values_of(names, true, (select o from once o where key = hash));
+end $$;
+
+
+--
 -- Name: post(bigint, bigint, bigint, bigint, text); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -903,6 +955,21 @@ end $$;
 
 
 --
+-- Name: read_keys(text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.read_keys(store text, names text, may_be_stale text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$ begin
+  if store is distinct from (select id || current_database() from quorate.meta) then
+    raise 'Quorate is connected to another database' using errcode = 'QR002';
+  end if;
+  perform quorate.hold_serving();
+  return quorate.values_of(names, may_be_stale::boolean, null);
+end $$;
+
+
+--
 -- Name: recover(); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -965,6 +1032,39 @@ begin
     end if;
   end loop;
   return null;
+end $$;
+
+
+--
+-- Name: refusals(text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.refusals(owner text) RETURNS json
+    LANGUAGE plpgsql STABLE
+    AS $$ begin
+  return to_json(array(select error from staged where object = owner and error is not null order by id limit 100));
+end $$;
+
+
+--
+-- Name: remember(text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.remember(store text, name text, keep_ms text) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare
+  hash bytea := sha256(convert_to(name, 'UTF8'));
+  now_ms bigint := (extract(epoch from statement_timestamp()) * 1000)::bigint;
+begin
+  if store is distinct from (select id || current_database() from quorate.meta) then
+    raise 'Quorate is connected to another database' using errcode = 'QR002';
+  end if;
+  perform quorate.hold_serving();
+  if exists (select from quorate.once where key = hash and expires > now_ms) then return 'known'; end if;
+  insert into quorate.once as o values (hash, now_ms + keep_ms::bigint) on conflict (key)
+    do update set expires = excluded.expires where o.expires <= now_ms;
+  return case when found then 'new' else 'known' end;
 end $$;
 
 
@@ -1180,17 +1280,17 @@ end $$;
 
 
 --
--- Name: stage(text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+-- Name: stage(text, text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
-CREATE FUNCTION quorate.stage(store text, name text, body text, key text) RETURNS text
+CREATE FUNCTION quorate.stage(store text, owner text, name text, body text, key text) RETURNS text
     LANGUAGE plpgsql
     AS $$ begin
   if store is distinct from (select id || current_database() from quorate.meta) then
     raise 'Quorate is connected to another database' using errcode = 'QR002';
   end if;
   perform quorate.hold_serving();
-  insert into quorate.staged (procedure, call, pending) values (name, body, key);
+  insert into quorate.staged (object, procedure, call, pending) values (owner, name, body, key);
   return pg_current_xact_id();
 end $$;
 
@@ -1284,6 +1384,62 @@ begin
   end if;
   delete from replies where ctid = any (array(select ctid from replies where at < horizon limit 5000));
   perform rewrite_keys();
+end $$;
+
+
+--
+-- Name: once; Type: TABLE; Schema: quorate; Owner: -
+--
+
+CREATE TABLE quorate.once (
+    key bytea NOT NULL,
+    expires bigint DEFAULT 0 NOT NULL,
+    is_running boolean DEFAULT false NOT NULL,
+    staged bigint,
+    written text,
+    value text
+);
+
+
+--
+-- Name: values_of(text, boolean, quorate.once); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.values_of(names text, may_be_stale boolean, held quorate.once) RETURNS text
+    LANGUAGE plpgsql
+    SET search_path TO 'quorate', 'pg_temp'
+    SET plan_cache_mode TO 'force_generic_plan'
+    SET jit TO 'off'
+    SET enable_seqscan TO 'off'
+    SET enable_bitmapscan TO 'off'
+    SET enable_hashjoin TO 'off'
+    SET enable_mergejoin TO 'off'
+    SET max_parallel_workers_per_gather TO '0'
+    AS $$
+declare
+  has_old_snapshot boolean := current_setting('transaction_isolation') in ('repeatable read', 'serializable');
+  name text; shown text; every text[] := '{}'; now_ms bigint;
+begin
+  if held.staged is not null then
+    if not exists (select from staged where id = held.staged) then held := null; end if;
+  end if;
+  for name in select json_array_elements_text(names::json) loop
+    begin
+      if name = held.written then
+        shown := held.value;
+      elsif has_old_snapshot and not may_be_stale then
+        insert into keys as k values (bytes(name), '', 0, 0, 0, 0) on conflict (key) do update set version = k.version
+          returning case when k.version > 0 then encode(k.value, 'escape') end into shown;
+      else
+        lock table keys in access share mode;
+        shown := (select encode(value, 'escape') from keys where key = bytes(name));
+      end if;
+      if now_ms is null then now_ms := (select at from present); end if;
+      raise sqlstate 'QR003';
+    exception when sqlstate 'QR003' then every := array_append(every, shown);
+    end;
+  end loop;
+  return now_ms || ' ' || to_json(every)::text;
 end $$;
 
 
@@ -1478,18 +1634,6 @@ CREATE TABLE quorate.leases (
 
 
 --
--- Name: once; Type: TABLE; Schema: quorate; Owner: -
---
-
-CREATE TABLE quorate.once (
-    key bytea NOT NULL,
-    print text NOT NULL,
-    expires bigint NOT NULL,
-    result text
-);
-
-
---
 -- Name: posts; Type: TABLE; Schema: quorate; Owner: -
 --
 
@@ -1541,7 +1685,8 @@ CREATE TABLE quorate.staged (
     call text NOT NULL,
     pending text,
     error text,
-    refused_by bigint[]
+    refused_by bigint[],
+    object text
 );
 
 
@@ -1582,15 +1727,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798319127622	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798319127646	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798319127646	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383331393132373633307d",3,3,1,0)
-3	3	1798319127646	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798319127646	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798319127646	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
-4	1	1798319127677	\\x6f2f7061796d656e74732fff	\N	("\\\\x6f2f7061796d656e74732fff","\\\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313931393234373637312c22646f6e65223a747275657d",4,4,1,0)
-4	2	1798319127677	\\x6f2f7061796d656e74732f	\N	("\\\\x6f2f7061796d656e74732f","\\\\x3439353139313932343736373120302030",4,4,1,0)
-4	3	1798319127677	\\x6475652f303030343935313931393234373637312f6f2f7061796d656e74732f	\N	("\\\\x6475652f303030343935313931393234373637312f6f2f7061796d656e74732f","\\\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d",4,4,1,0)
+2	1	1798380695404	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798380695603	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798380695603	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383338303639353536327d",3,3,1,0)
+3	3	1798380695603	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798380695603	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798380695603	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1602,13 +1744,10 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383331393132373633307d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383338303639353536327d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
-\\x6f2f7061796d656e74732fff	\\x7b226c61796f7574223a312c227072696e74223a22222c22636c61696d223a22222c22656666656374223a22222c22617474656d7074223a302c22756e74696c223a302c226b656570223a343935313931393234373637312c22646f6e65223a747275657d	4	4	1	0
-\\x6f2f7061796d656e74732f	\\x3439353139313932343736373120302030	4	4	1	0
-\\x6475652f303030343935313931393234373637312f6f2f7061796d656e74732f	\\x7b226c61796f7574223a312c2270726f636564757265223a227375707072657373696f6e2f6f6e63652f73776565704031222c2261726773223a7b22707265666978223a226f2f7061796d656e74732f222c2266726f6d223a226f2f7061796d656e74732f222c226b657074223a302c226c6566744d73223a307d2c22707265666978223a22227d	4	4	1	0
 \.
 
 
@@ -1625,7 +1764,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	906e1926-f755-49fe-bd27-948086914dbd	1798319127511379	1	2026-12-26 21:05:24.980031+00	16735/00000001/7723512049614843558	0	0	0	none		
+1	1	51b902a5-abb9-4dda-b89a-d319df63417e	1798380694930471	1	2026-12-27 14:11:34.093976+00	16405/00000001/7723960687715604302	0	0	0	none		
 \.
 
 
@@ -1633,8 +1772,8 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 -- Data for Name: once; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
-COPY quorate.once (key, print, expires, result) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672		4951919127684	{"result":"receipt"}
+COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"19grb8lqwjyyd185nqw6k60k69","salt":"ba12796f7fb13dc66fba083930ee0e6a","attempt":1,"until":1798380695857,"keep":4951980695857,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1651,10 +1790,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-711486732632270441	1	1798319127589	[]
-711486732632270441	2	1798319127622	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-7167147415705049409	1	1798319127646	"2"
-7167147415705049409	2	1798319127677	"3"
+8338606660821892544	1	1798380695209	[]
+8338606660821892544	2	1798380695404	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+2584067055681748864	1	1798380695603	"2"
 \.
 
 
@@ -1662,8 +1800,9 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 -- Data for Name: staged; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
-COPY quorate.staged (id, at, procedure, call, pending, error, refused_by) FROM stdin;
-1	1798319127703	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"20lp3kkz1x5a21par7aadpuc","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N
+COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object) FROM stdin;
+1	1798380695930	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"19grb8lqwjyyd185nqw6k60k69","state":{"print":"","claim":"19grb8lqwjyyd185nqw6k60k69","salt":"ba12796f7fb13dc66fba083930ee0e6a","attempt":1,"until":1798380695857,"keep":4951980695857,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments
+2	1798380695987	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1f4nkvs33puwxg8ghzusvla9g","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails
 \.
 
 
@@ -1671,7 +1810,7 @@ COPY quorate.staged (id, at, procedure, call, pending, error, refused_by) FROM s
 -- Name: staged_id_seq; Type: SEQUENCE SET; Schema: quorate; Owner: -
 --
 
-SELECT pg_catalog.setval('quorate.staged_id_seq', 1, true);
+SELECT pg_catalog.setval('quorate.staged_id_seq', 2, true);
 
 
 --
@@ -1787,6 +1926,20 @@ CREATE INDEX once_expires ON quorate.once USING btree (expires);
 --
 
 CREATE INDEX replies_at ON quorate.replies USING btree (at);
+
+
+--
+-- Name: staged_object; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX staged_object ON quorate.staged USING btree (object, id);
+
+
+--
+-- Name: staged_refused; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX staged_refused ON quorate.staged USING btree (object, id) WHERE (error IS NOT NULL);
 
 
 --

@@ -70,10 +70,14 @@ describe("a saga guard with tx", { skip: postgresMissing, timeout: 120_000 }, ()
     await assert.rejects(guard.run("old", never, { tx: step }), /could not serialize/);
   });
 
-  test("[SAG-36] a call without tx is refused by a guard that is used with tx", async () => {
+  test("[SAG-36] a call without tx sees a step that has run with tx", async () => {
     await using tx = await fixture.begin();
-    await guard.run("mixed", () => {}, { tx });
-    await assert.rejects(guard.compensate("mixed", never), { code: "INVALID" });
+    await guard.run("mixed", () => "charged", { tx });
+    const undone: unknown[] = [];
+    const compensating = guard.compensate("mixed", ({ result }) => void undone.push(result));
+    await tx.query("commit");
+    await compensating;
+    assert.deepEqual(undone, ["charged"]);
   });
 
   test("[SAG-31] the bank of the guide keeps its balance in any order of charges and refunds", async () => {

@@ -85,13 +85,15 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
   test("[UTX-9] calls that are blocked by a stuck row in the `staged` table respect their timeout and signal", async () => {
     await using q = await connect(`${fixture.url}?quorate_schema=stuck`);
     const jobs = q.queue("jobs");
-    await fixture.admin.query("insert into stuck.staged (procedure, call) values ('newer', '{}')");
-    await jobs.add(1, { id: "there" });
-    assert.equal((await jobs.cancel("there")).ok, true);
-    const keyed = q.queue(define.queue("keyed", { key: () => "k" }));
+    await fixture.admin.query(
+      "insert into stuck.staged (object, procedure, call) values ('queue%20jobs', 'newer', '{}')",
+    );
+    // The calls of other objects do not wait.
+    await q.queue("other").add(1, { id: "there" });
+    assert.equal((await q.queue("other").cancel("there")).ok, true);
     const unsent = { code: "TIMEOUT", outcome: "definite" };
     await Promise.all([
-      assert.rejects(keyed.add(1, { timeoutMs: 300 }), unsent),
+      assert.rejects(jobs.add(1, { timeoutMs: 300 }), unsent),
       assert.rejects(jobs.get("missing", { timeoutMs: 300 }), { code: "TIMEOUT" }),
       assert.rejects(jobs.get("missing", { signal: AbortSignal.timeout(300) }), {
         code: "ABORTED",
@@ -132,7 +134,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await using _ = await connect(`${fixture.url}?quorate_schema=logged`, { logger: { warn } });
     for (const [sql, expected] of [
       ["insert into logged.staged (call) values ('{}')", /row 1 is set aside.*no procedure/],
-      ["drop table logged.once", /cleaning up.*logged\.once/],
+      ["drop table logged.once cascade", /cleaning up.*logged\.once/],
       ["drop table logged.staged", /cannot fetch calls.*logged\.staged/],
     ] as const) {
       await fixture.admin.query(sql);
@@ -350,7 +352,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
 
   test("[UTX-7] once.run() keeps no record after an error, a call to forget(), or expiry", async () => {
     const once = fixture.q.once("ends", ONCE);
-    const records = await fixture.count("quorate.once");
+    const records = await fixture.count("quorate.once where expires > 0");
     await using tx = await fixture.begin();
     const half = () =>
       tx.query("insert into notes values ('half')").then(() => assert.fail("half"));
@@ -360,7 +362,9 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await once.run("k", ({ forget }) => forget(), { tx });
     await fixture.q.once("brief", { ...ONCE, keepMs: 1 }).run("k", () => 1, { tx });
     await tx.query("commit");
+    assert.equal(await once.get("k"), undefined);
     await fixture.untilCount("quorate.once", records);
+    await fixture.untilCount("quorate.keys where key like 'o/brief/%'", 0);
   });
 
   test("[RES-5] a guard checks calls inside and outside transactions against the same stored token", async () => {

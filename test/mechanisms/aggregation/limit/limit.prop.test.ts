@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Bytes } from "../../../../src/base/bytes.ts";
-import type { Algorithm, Policy } from "../../../../src/mechanisms/aggregation/limit/algorithms.ts";
+import type { Algorithm, Policy } from "../../../../src/mechanisms/aggregation/limit/rules.ts";
 import { type Reply, unpackReply } from "../../../../src/mechanisms/aggregation/limit/admission.ts";
 import { take, type TakeStep } from "../../../../src/mechanisms/aggregation/limit/procedures.ts";
+import { tokenBucket } from "../../../../src/mechanisms/aggregation/limit/token-bucket.ts";
 import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 
@@ -16,20 +17,13 @@ interface Call {
   readonly cost: number;
 }
 
-/**
- * Reports whether `calls`, sorted by time, satisfy the policy. `slack` allows for times that were
- * rounded to milliseconds.
- */
-function obeysPolicy(
-  { algorithm, count, burst }: Policy,
-  calls: readonly Call[],
-  slack = 0,
-): boolean {
+/** Reports whether `calls`, sorted by time, satisfy the policy. */
+function obeysPolicy({ algorithm, count, burst }: Policy, calls: readonly Call[]): boolean {
   const window = (at: number): number => Math.floor(at / PERIOD_MS);
   return calls.every((first, from) => {
     let sum = 0;
     return calls.slice(from).every(({ at, cost }) => {
-      const spanMs = at - first.at + slack;
+      const spanMs = at - first.at;
       if (algorithm === "token-bucket") {
         sum += cost;
         return sum <= burst + (spanMs * count) / PERIOD_MS + 1e-6;
@@ -96,43 +90,6 @@ test("[LIM-1] [LIM-3] a call is admitted if and only if admitting it violates no
   );
 });
 
-test("[LIM-5] [LIM-6] random future reservations and refunds never violate the policy", () => {
-  const steps = fc.array(
-    fc.record({
-      pauseMs: fc.constantFrom(0, 0, 0, 1, 100, 125, 250, 700),
-      cost: fc.constantFrom(1, 1, 2, 3),
-      waitMs: fc.constantFrom(0, 500, 5_000),
-      /**
-       * If not null, the step refunds a reservation instead of making one. The value counts back
-       * from the latest reservation, which is 0.
-       */
-      back: fc.constantFrom(null, null, null, null, 0, 1, 3),
-    }),
-    { maxLength: 40 },
-  );
-  fc.assert(
-    fc.property(algorithms, rate, rate, steps, (algorithm, count, burst, all) => {
-      const fixture = new Fixture();
-      const policy = policyOf(algorithm, count, burst);
-      const reservations: { readonly call: Call; readonly reply: Reply }[] = [];
-      for (const { pauseMs, cost, waitMs, back } of all) {
-        fixture.store.tick(pauseMs);
-        if (back !== null) {
-          const [gone] = reservations.splice(-1 - back, 1);
-          if (gone !== undefined) fixture.take([policy], ["t"], { cost: 0, back: gone.reply });
-        } else if (cost <= policy.burst) {
-          const reply = fixture.take([policy], ["t"], { cost, waitMs });
-          const at = fixture.store.now + reply.delayMs;
-          if (reply.ok) reservations.push({ call: { at, cost }, reply });
-        }
-      }
-      const calls = reservations.map(({ call }) => call).toSorted((a, b) => a.at - b.at);
-      assert.ok(obeysPolicy(policy, calls, 1), JSON.stringify(calls));
-    }),
-    { numRuns: 2_000 },
-  );
-});
-
 test("[PROC-FOLD] folded steps give the same replies and entries as the steps alone", () => {
   const own = policyOf("token-bucket", 2, 3);
   const usual = { prefix: "l/x/", policies: [own, policyOf("sliding-log", 8, 8)], cost: 1 };
@@ -188,3 +145,28 @@ for (const algorithm of ALGORITHMS)
     fixture.store.now -= 10 * 3_600_000;
     assert.ok(fixture.take([policy], ["t"], {}).ok);
   });
+
+test("[LIM-3] a series of waiting calls leaves the same room as its calls one by one", () => {
+  const upTo = (max: number): fc.Arbitrary<number> => fc.integer({ min: 1, max });
+  const run = fc.record({ gapMs: upTo(400), stepMs: upTo(400), cost: upTo(3), times: upTo(20) });
+  const call = fc.record({ taken: upTo(12), from: upTo(1_500), cost: upTo(12) });
+  const policy = policyOf("token-bucket", 10, 12);
+  const property = fc.property(
+    fc.array(run, { maxLength: 3 }),
+    call,
+    (runs, { taken, from, cost }) => {
+      const head = [1e6, 0, taken, 0];
+      const [series, singles] = [[...head], [...head]];
+      let at = 0;
+      for (const { gapMs, stepMs, cost: each, times } of runs) {
+        series.push((at += gapMs), (times - 1) * stepMs, each, times);
+        for (let i = 0; i < times; i++) singles.push(i === 0 ? at : (at += stepMs), 0, each, 1);
+      }
+      const [found = 0, expected = 0] = [series, singles].map((state) =>
+        tokenBucket.availableAt(state, from, policy, cost),
+      );
+      assert.ok(Math.abs(found - expected) < 0.01, `${found}, and not ${expected}`);
+    },
+  );
+  fc.assert(property, { numRuns: 3_000 });
+});

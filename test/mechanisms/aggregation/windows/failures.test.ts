@@ -59,9 +59,9 @@ test("[WND-7] an event that cannot be used goes to failed, and changes neither a
 });
 
 /** Returns a release of one job, whose schema accepts the numbers up to `max`. */
-function releaseUpTo(max: number) {
+function releaseUpTo(max: number, schemaWaitMs?: number) {
   return define.windows("counts", {
-    source: define.topic("versions", { payload: z.number().max(max) }),
+    source: define.topic("versions", { payload: z.number().max(max), schemaWaitMs }),
     window,
     time: () => 10,
     delayMs: 0,
@@ -107,6 +107,20 @@ test("[WND-7] refused events fail after one hour for all, across a restart, and 
   assert.deepEqual(await after(2), [2, 0]);
   assert.deepEqual(await after(61, 2), [3, 0]);
   assert.deepEqual(await after(1, 2), [3, 1]);
+});
+
+test("[WND-7] a refused event stops the job for schemaWaitMs of its source", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const job = q.windows(releaseUpTo(1, 1_000));
+  await q.topic("versions").publishMany([2, 1, 2].map((payload) => ({ payload })));
+  const until = new Date(Number(clock.now()) + 1_000).toISOString();
+  job.work({ onError: () => {} });
+  await clock.advance(900);
+  assert.match((await q.windows("counts").explain()).trouble ?? "", RegExp(`until ${until}`));
+  await clock.advance(200);
+  const { failed, lag } = await job.explain();
+  assert.deepEqual([failed, lag], [2, 0]);
 });
 
 test("[WND-7] a window whose aggregate breaks goes to failed, also after a restart, and the others go on", async () => {

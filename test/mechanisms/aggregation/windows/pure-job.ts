@@ -35,7 +35,7 @@ export class PureJob {
     aggregate: Plan["aggregate"] = AGGREGATE,
   ) {
     const policy = { delayMs, whenQuiet: "wait" } as const;
-    this.#plan = { window, aggregate, names: ["count", "sum", "max"], policy };
+    this.#plan = { window, aggregate, names: ["count", "sum", "max"], policy, schemaWaitMs: 0 };
     this.#log = log;
     this.checkpoint = firstCheckpoint(
       log.map(() => 0),
@@ -55,7 +55,7 @@ export class PureJob {
       const from = this.#computation.positions[partition] ?? 0;
       const events = (this.#log[partition] ?? []).slice(from, from + limit).map((event, at) => {
         const reading = { ...event, value: AGGREGATE.read(event) };
-        return { position: from + at, publishedAt: 0, payload: null, reading };
+        return { position: from + at, publishedAt: event.timeMs, payload: null, reading };
       });
       return { partition, events, next: from + events.length, missed: 0 };
     });

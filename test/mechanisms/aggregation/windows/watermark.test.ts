@@ -210,3 +210,41 @@ test("[WND-2] the reader of a late event gets the output of the source's schema"
   }
   assert.equal((await payloadsOf(world.q, job.late))[0]?.payload, 5);
 });
+
+test("[WND-3] [WND-7] a partition that gets only failed events becomes idle", async () => {
+  await using world = await virtual();
+  const job = defineJob("clicks", MINUTE, { idleMs: 1_000 });
+  world.q.windows(job.job).work({ onError: () => {} });
+  for (const timeMs of [10_000, 61_000, 62_000]) {
+    await publishAt(world.q, job, timeMs, [0]);
+    await publishAt(world.q, job, Number(world.clock.now()) + 3_600_000, [1]);
+    await world.clock.advance(500);
+  }
+  assert.deepEqual(await closed(world, job), [[0, 60_000, 1]]);
+});
+
+test("[WND-3] an event from a fast clock makes no other event late", async () => {
+  await using world = await virtual();
+  const job = defineJob("clicks", { type: "tumbling", sizeMs: 10_000 }, { delayMs: 5_000 });
+  const handle = world.q.windows(job.job);
+  handle.work();
+  for (const aheadMs of [50_000, 0]) {
+    await publishAt(world.q, job, Number(world.clock.now()) + aheadMs);
+    await world.clock.settle();
+  }
+  const { events, late } = await handle.explain();
+  assert.deepEqual({ events, late }, { events: 8, late: 0 });
+});
+
+test("[WND-6] a flush includes the events of a transaction that has committed", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const job = defineJob("clicks", MINUTE);
+  await publishAt(q, job, 10, [0]);
+  q.windows(job.job).work();
+  await clock.settle();
+  const payload = { key: "a", timeMs: 20, amount: 1 };
+  await world.transaction((tx) => q.topic(job.source).publish(payload, { tx }));
+  await clock.runUntil(q.windows("clicks").flush());
+  assert.deepEqual(await closed(world, job), [[0, 60_000, 2]]);
+});

@@ -256,3 +256,13 @@ test("[CFG-11] without a schema, set refuses a value whose fields have other typ
   assert.ok((await flags.set({ open: false, limits: { max: 2 }, added: 1 })).ok);
   assert.ok((await flags.set("other", { changeTypes: true } as never)).ok);
 });
+
+test("[CFG-8] a schema that throws has refused the value", async () => {
+  await using world = await virtual();
+  await world.q.config("url").set("nowhere");
+  const schema = z.string().transform((given) => new URL(given));
+  const url = world.q.config("url", { schema, default: "http://localhost" });
+  assert.match((await url.explain()).trouble ?? "", /Invalid URL/);
+  await assert.rejects(url.get(), { code: "LAYOUT" });
+  await assert.rejects(url.set("elsewhere"), { code: "INVALID" });
+});

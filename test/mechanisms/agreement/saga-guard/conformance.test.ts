@@ -76,9 +76,12 @@ for (const variant of variants) {
         guard.run("map", () => new Map()),
         { code: "INVALID" },
       );
+      assert.equal(reasonOf(await guard.run("map", never)), "unknown");
       const seen: unknown[] = [];
-      for (const key of ["threw", "repeated", "map"])
+      for (const key of ["threw", "repeated", "map"]) {
         await guard.compensate(key, ({ result }) => seen.push(result));
+        assert.equal(reasonOf(await guard.run(key, never)), "compensated");
+      }
       assert.deepEqual(seen, [undefined, undefined, undefined]);
     });
 

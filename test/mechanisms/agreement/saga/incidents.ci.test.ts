@@ -67,7 +67,7 @@ for (const end of ["kill", "stop"] as const)
     const { clock, logged, deploy, startAll, results, callsOf } = await open(t);
     const before = none.step("reserve", logged(1)).step("charge", logged(1));
     const [stopped, fresh] = [idsOf("stopped", 100), idsOf("fresh", 100)];
-    const first = await deploy(before.step("ship", { run: untilAborted }), 100);
+    const first = await deploy(before.step("ship", { ...logged(1), run: untilAborted }), 100);
     await startAll(stopped);
     await clock.settle();
     for (const id of stopped) assert.equal(callsOf(id), "reserve 1, charge 1");

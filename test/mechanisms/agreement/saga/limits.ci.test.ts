@@ -161,7 +161,8 @@ test("[SAG-25] the record of the largest run stays below 512 KiB, whatever its e
   store.report(claim(store), DONE);
   const failed = { is: "failed", error: text, stack: text, final: true } as const;
   while (store.runOf("large")?.steps.at(-1)?.state !== "failed") {
-    store.request("large", { do: "skip" });
+    for (const { name, state } of store.runOf("large")?.steps ?? [])
+      if (state === "failed") store.request("large", { do: "skip", step: name });
     for (let held = store.claim(); held !== undefined;) held = store.report(held, failed, 1);
   }
   const { steps = [], history } = store.runOf("large") ?? {};
@@ -194,4 +195,14 @@ test("[SAG-25] a worker cannot give a run a stage that no deadline could start",
     const store = new SagaStore([{ name: "nap", kind: "sleep" }, ...steps]);
     assert.throws(() => store.claim(), { code: "INVALID" });
   }
+});
+
+test("[SAG-25] an older worker takes a turn beside 150 newer ones", () => {
+  const store = new SagaStore(stage("old", 1));
+  store.claim();
+  store.plan = stage("new", 1);
+  for (const _ of upTo(150)) store.claim();
+  store.start("1");
+  store.plan = stage("old", 1);
+  assert.equal(store.claim(), undefined);
 });

@@ -70,18 +70,20 @@ export class Model {
     return "ok";
   }
 
-  resolve(run: ModelRun, decision: "retry" | "skip" | "compensate"): string {
+  resolve(run: ModelRun, decision: "retry" | "compensate"): string {
     if (run.state !== "needs-attention") return "not-stuck";
     for (const step of run.steps)
-      if (step.state === "compensation-failed") {
-        if (decision === "skip") step.state = "compensation-skipped";
-        else begin(step, "compensate");
-      } else if (step.state === "failed" && !run.isTurnedBack && decision !== "compensate") {
-        if (decision === "skip") step.state = "skipped";
+      if (step.state === "compensation-failed") begin(step, "compensate");
+      else if (step.state === "failed" && !run.isTurnedBack && decision !== "compensate")
         // The decision of a condition stays, but a wait starts anew.
-        else begin(step, !isWait(step) && step.mayHaveRun !== undefined ? "run" : "prepare");
-      }
+        begin(step, !isWait(step) && step.mayHaveRun !== undefined ? "run" : "prepare");
     run.isTurnedBack ||= decision === "compensate";
+    return "ok";
+  }
+
+  skip(run: ModelRun, step: ModelStep | undefined): string {
+    if (run.state !== "needs-attention" || step === undefined) return "not-stuck";
+    step.state = run.isTurnedBack ? "compensation-skipped" : "skipped";
     return "ok";
   }
 

@@ -87,7 +87,12 @@ class Comparison {
       assert.equal(store.request(id, { do: what, reason: "" }), run ? model.cancel(run) : "none");
     else if (what === "delete")
       assert.equal(store.request(id, { do: what }), run ? model.delete(run) : "none");
-    else if (what === "retry" || what === "skip" || what === "compensate") {
+    else if (what === "skip") {
+      const stuck = run?.isTurnedBack ? "compensation-failed" : "failed";
+      const step = run?.steps.find(({ state }) => state === stuck);
+      const expected = run ? model.skip(run, step) : "none";
+      assert.equal(store.request(id, { do: what, step: step?.name ?? "none" }), expected);
+    } else if (what === "retry" || what === "compensate") {
       const expected = run ? model.resolve(run, what) : "none";
       assert.equal(store.request(id, { do: what, reason: "" } as never), expected);
     } else if (what !== "tick") this.#report(what, pick);

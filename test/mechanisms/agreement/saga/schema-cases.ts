@@ -60,9 +60,11 @@ export function schemaCases(test: WorkerTest): void {
     const run = await runs.start("1");
     const end = await run.result();
     assert.match(end.ok ? "" : end.why, /succeeded.*results\.pay does not match the schema/);
-    for (const result of [undefined, 5])
-      await assert.rejects(runs.skip(run.id, { result }), { code: "INVALID", outcome: "definite" });
-    await runs.skip(run.id, { result: "5" });
+    const wrong = runs.skip(run.id, "pay", { result: 5 as never });
+    await assert.rejects(wrong, { code: "INVALID", outcome: "definite" });
+    await runs.skip(run.id, "pay");
+    assert.equal((await run.result()).ok, false);
+    await runs.skip(run.id, "pay", { result: "5" });
     assert.deepEqual([await run.result(), calls], [{ ok: true, results: { pay: 5n } }, 1]);
   });
 
@@ -80,11 +82,9 @@ export function schemaCases(test: WorkerTest): void {
     );
     const run = await runs.start("1");
     assert.equal((await run.result()).ok, false);
-    for (const step of [undefined, "ship"])
-      await assert.rejects(runs.skip(run.id, { step, result: "5" }), /step to one of: pay, tax/);
-    await runs.skip(run.id, { step: "tax", result: "2" });
-    assert.equal((await runs.get(run.id))?.state, "needs-attention");
-    await runs.skip(run.id, { result: "5" });
+    await assert.rejects(runs.skip(run.id, "ship", { result: "5" }), /unlike pay and tax/);
+    await runs.skip(run.id, "tax", { result: "2" });
+    await runs.skip(run.id, "pay", { result: "5" });
     assert.deepEqual(await run.result(), { ok: true, results: { ship: 1, pay: 5n, tax: 2n } });
   });
 

@@ -1,6 +1,6 @@
 /**
  * Simulates a saga with every kind of step, in two versions, while processes and servers are killed,
- * paused and partitioned. `saga-history.ts` checks what the handlers and the client have seen.
+ * paused and partitioned. `history.ts` checks what the handlers and the client have seen.
  */
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";

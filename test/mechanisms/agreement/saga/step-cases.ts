@@ -330,7 +330,7 @@ export function operatorCases(test: SagaTest): void {
     assert.equal((await saga.runs.explain()).needsAttention, 4);
     isBroken = false;
     await saga.runs.retry("retry");
-    await saga.runs.skip("skip", { result: "by hand" });
+    await saga.runs.skip("skip", "b", { result: "by hand" });
     await saga.runs.compensate("compensate");
     await saga.runs.delete("delete");
     assert.deepEqual(await saga.runs.result("retry"), {
@@ -364,7 +364,7 @@ export function operatorCases(test: SagaTest): void {
     isBroken = false;
     await saga.runs.retry("retry");
     assert.equal(await saga.end("retry"), "compensated");
-    await saga.runs.skip("skip");
+    await saga.runs.skip("skip", "b");
     assert.equal(await saga.end("skip"), "compensated");
     assert.deepEqual(saga.log, ["undo b", "undo a", "undo a"]);
     const { steps } = await saga.get("skip");

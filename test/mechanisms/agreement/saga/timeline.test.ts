@@ -78,7 +78,20 @@ test("[SAG-27] a saga is in trouble while a run has no worker or needs attention
       .step("mail", { run: decline }),
     QUIET,
   );
-  assert.deepEqual(await explained(), ["1 run needs attention, 1 worker", "1 run needs attention"]);
-  await orders.skip(id);
+  assert.deepEqual(await explained(), [
+    "1 run needs attention, 1 worker",
+    `run ${id}: step mail failed: Error: declined`,
+  ]);
+  await orders.skip(id, "mail");
   assert.deepEqual(await explained(), ["1 done, 1 worker", undefined]);
+});
+
+test("[SAG-26] a run that is cancelled between two attempts keeps the failed one", async () => {
+  await using world = await virtual();
+  const orders = world.q.saga(Order);
+  orders.work(steps(Order).step("charge", { run: decline, retry: { attempts: 2 } }), QUIET);
+  const { id } = await orders.start(null);
+  await world.clock.advance(1);
+  await orders.cancel(id);
+  assert.equal((await orders.get(id))?.history[0]?.error, "Error: declined");
 });

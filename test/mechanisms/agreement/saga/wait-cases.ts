@@ -187,8 +187,8 @@ export function deploymentCases(test: SagaTest): void {
     );
     const { refused, versions } = await saga.runs.explain();
     assert.deepEqual([refused?.steps, versions], [2, [{ steps: ["a"], workers: 1 }]]);
-    for (const id of ["forward", "back"])
-      await eventually(`${id} is skipped`, async () => (await saga.runs.skip(id)).ok);
+    for (const [id, step] of Object.entries({ forward: "b", back: "a" }))
+      await eventually(`${id} is skipped`, async () => (await saga.runs.skip(id, step)).ok);
     assert.deepEqual([await saga.end("forward"), await saga.end("back")], ["done", "compensated"]);
     assert.equal((await saga.runs.explain()).refused, undefined);
   });

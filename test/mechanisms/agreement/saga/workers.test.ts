@@ -37,20 +37,38 @@ test("[SAG-3] a claim that a busy worker returns unstarted does not put the pivo
     assert.equal(await each.result().then((end) => end.ok || end.reason), "compensated");
 });
 
-test("[SAG-9] a result of skip cannot stand in for a signal, whose schema it would bypass", async () => {
+test("[SAG-9] a skip that is repeated does not skip the next step that fails", async () => {
   await using world = await virtual();
   const orders = world.q.saga(Order);
-  orders.work(
-    steps(Order)
-      .pivot("pay", { run: () => {} })
-      .signal("receipt", { timeoutMs: 100 }),
-  );
+  const failing = { run: () => assert.fail("declined"), retry: { attempts: 1 } };
+  orders.work(steps(Order).pivot("ship", failing).step("bill", failing), { onError() {} });
   const run = await orders.start(null);
+  for (const duplicate of [false, true]) {
+    await world.clock.runUntil(run.result());
+    assert.deepEqual(await orders.skip(run.id, "ship", { result: 1 }), { ok: true, duplicate });
+  }
+  assert.match((await orders.get(run.id))?.why ?? "", /^step bill failed/);
+});
+
+test("[SAG-18] a worker refuses a skip whose result its schema refuses, also for a signal", async () => {
+  await using world = await virtual();
+  const Typed = define.saga("typed", { results: { pay: z.string() }, signals: { ok: z.number() } });
+  const failing = { run: (): string => assert.fail("declined"), retry: { attempts: 1 } };
+  const list = steps(Typed).pivot("pay", failing).signal("ok", { timeoutMs: 100 });
+  world.q.saga(Typed).work(list, { onError() {} });
+  const unchecked = world.q.saga("typed");
+  const run = await unchecked.start(null);
   await world.clock.runUntil(run.result());
-  await assert.rejects(orders.skip(run.id, { result: 1 }), /send it before you retry/);
-  await orders.signal(run.id, "receipt", 2);
-  await orders.retry(run.id);
-  assert.deepEqual(await world.clock.runUntil(run.result()), { ok: true, results: { receipt: 2 } });
+  for (const [step, result] of Object.entries({ pay: "paid", ok: 2 })) {
+    for (const wrong of [undefined, true]) {
+      await unchecked.skip(run.id, step, { result: wrong });
+      const end = await world.clock.runUntil(run.result());
+      assert.match(end.ok ? "" : end.why, new RegExp(`step ${step} failed.*match the schema`));
+    }
+    await unchecked.skip(run.id, step, { result });
+    await world.clock.runUntil(run.result());
+  }
+  assert.deepEqual(await run.result(), { ok: true, results: { pay: "paid", ok: 2 } });
 });
 
 test("[SAG-14] a signal that the workers' schema refuses can be replaced, and a valid one cannot", async () => {
@@ -64,9 +82,60 @@ test("[SAG-14] a signal that the workers' schema refuses can be replaced, and a 
   );
   const unchecked = q.saga("typed");
   const run = await unchecked.start(null);
-  await unchecked.signal(run.id, "go", "one");
+  await unchecked.signal(run.id, "go", "one".padEnd(200_000));
   await clock.advance(100);
+  // The value that is replaced no longer counts against the run's size.
+  await unchecked.signal(run.id, "go", "two".padEnd(200_000));
   assert.deepEqual(await unchecked.signal(run.id, "go", 1), { ok: true, duplicate: false });
   assert.deepEqual(await clock.runUntil(run.result()), { ok: true, results: { go: 1, use: 2 } });
   assert.equal((await unchecked.signal(run.id, "go", 5)).ok, false);
+});
+
+test("[SAG-17] result leaves out a step that never ran, unless its schema has a default", async () => {
+  await using world = await virtual();
+  const list = steps(Order).step("skipped", { when: () => false, run: () => "" });
+  world.q.saga(Order).work(list);
+  const results = { skipped: z.string(), newer: z.string(), tip: z.number().default(0) };
+  const run = await world.q.saga("order", { results }).start(null);
+  assert.deepEqual(await world.clock.runUntil(run.result()), { ok: true, results: { tip: 0 } });
+});
+
+test("[SAG-4] an id starts a new run as soon as keepMs has passed", async () => {
+  await using world = await virtual();
+  const daily = world.q.saga("order", { keepMs: 86_400_000 });
+  await daily.start(1, { id: "report" });
+  await daily.cancel("report");
+  await world.clock.advance(86_400_000);
+  assert.equal((await daily.start(1, { id: "report" })).duplicate, false);
+  await world.clock.advance(86_400_000);
+  assert.equal((await daily.explain()).summary, "1 running, no worker");
+});
+
+test("[SAG-11] [WRK-14] a wait that times out reaches onError once", async () => {
+  await using world = await virtual({ strict: true });
+  const told: unknown[] = [];
+  world.q.saga(Order).work(steps(Order).signal("approval", { timeoutMs: 5_000 }), {
+    onError: (error, { id, step, input }, { isFinal }) =>
+      told.push([String(error), id, step, input, isFinal]),
+  });
+  await world.q.saga(Order).start(7, { id: "A" });
+  const error = "Error: timed out while waiting for the signal approval";
+  for (const ms of [5_100, 200_000]) {
+    await world.clock.advance(ms);
+    assert.deepEqual(told, [[error, "A", "approval", 7, true]]);
+  }
+});
+
+test("[WRK-14] a failure reaches onError of a worker that has no code for its step", async () => {
+  await using world = await virtual();
+  const [orders, stop, told] = [world.q.saga(Order), new AbortController(), [] as string[]];
+  orders.work(steps(Order).signal("approval", { timeoutMs: 5_000 }), { signal: stop.signal });
+  await orders.start(null);
+  await world.clock.advance(1_000);
+  stop.abort();
+  orders.work(steps(Order).step("other", { run() {} }), {
+    onError: (_, { step }) => told.push(step),
+  });
+  await world.clock.advance(5_000);
+  assert.deepEqual(told, ["approval"]);
 });

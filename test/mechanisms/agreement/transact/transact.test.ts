@@ -15,7 +15,7 @@ test("[TRANSACT-2] get and range return what a Map with the same writes returns"
   await using root = await connect("memory:");
   const key = fc.constantFrom("a", "k/1", "k/2", "k/3", "k/4", "k/5", "z");
   const writes = fc.array(fc.tuple(key, fc.option(fc.constantFrom("", "1"), { freq: 2 })));
-  const page = fc.record({ limit: fc.nat(4), after: fc.option(key, { nil: undefined, freq: 2 }) });
+  const page = fc.record({ limit: fc.option(fc.integer({ min: 1, max: 4 }), { nil: undefined }), after: fc.option(key, { nil: undefined, freq: 2 }) });
   let count = 0;
   const property = fc.asyncProperty(writes, writes, key, page, async (old, own, read, options) => {
     const [q, model] = [root.namespace([count++]), new Map<string, string>()];
@@ -35,7 +35,7 @@ test("[TRANSACT-2] get and range return what a Map with the same writes returns"
         .filter((name) => name.startsWith("k/") && name > (options.after ?? ""))
         .sort()
         .map((name) => ({ key: name, value: model.get(name) }));
-      const entries = all.slice(0, options.limit || undefined);
+      const entries = all.slice(0, options.limit);
       const more = entries.length < all.length;
       assert.deepEqual(await tx.range({ prefix: "k/" }, options), { entries, more });
     });
@@ -153,7 +153,7 @@ test("[TRANSACT-7] [TRANSACT-8] invalid arguments and large writes are refused",
     () => q.transact((tx) => tx.put("a", 1 as never)),
     () => q.transact((tx) => tx.get("")),
     () => q.transact((tx) => tx.range("a" as never)),
-    () => q.transact((tx) => tx.range({ prefix: "" }, { limit: -1 })),
+    () => q.transact((tx) => tx.range({ prefix: "" }, { limit: 0 })),
   ])
     await assert.rejects(call, { code: "INVALID" }, String(call));
   const large = q.transact((tx) => tx.put("a", "x".repeat(2 << 20)));

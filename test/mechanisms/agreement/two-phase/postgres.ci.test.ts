@@ -74,6 +74,33 @@ describe("two databases of one server", { skip: postgresMissing, timeout: 120_00
     await assertBalances(opened, 1, 0);
   });
 
+  test("[TPC-10] the work can set its isolation level, and still cannot commit", async () => {
+    await using q = await connect("memory:");
+    await using opened = openBank(q, urls, 1);
+    const show =
+      "select current_setting('transaction_isolation') as level, current_setting('statement_timeout') <> '0' as timed";
+    for (const [first, level] of [
+      ["set transaction isolation level serializable", "serializable"],
+      [
+        { text: "SET TRANSACTION READ WRITE, ISOLATION LEVEL\nREPEATABLE READ; select 1" },
+        "repeatable read",
+      ],
+      ["begin isolation level serializable", "serializable"],
+      ["select 1", "read committed"],
+    ] as const) {
+      const east = async (db: pg.PoolClient): Promise<void> => {
+        await db.query(first);
+        assert.deepEqual((await db.query(show)).rows, [{ level, timed: true }]);
+      };
+      const result = await opened.bank.run({ east });
+      assert.equal(result.ok || result.why, true);
+      const refused = await opened.bank.run({
+        east: (db) => east(db).then(() => db.query("commit")),
+      });
+      assert.match(refused.ok ? "" : refused.why, /must not commit/);
+    }
+  });
+
   test("[TPC-10] a statement that follows the failure of its work is refused", async () => {
     await using q = await connect("memory:");
     await using opened = openBank(q, urls, 1);

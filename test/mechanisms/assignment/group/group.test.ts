@@ -392,6 +392,27 @@ test("[GRP-10] a member of the old release that joins again does not bring its n
   }
 });
 
+for (const [before, after] of [
+  [2, 4],
+  [4, 2],
+] as const)
+  test(`[GRP-20] members follow a topic that is created again with ${after} partitions, not ${before}`, async () => {
+    await using world = await virtual();
+    const { q, clock } = world;
+    const [ledger, seen] = [new Ledger(), new Set<unknown>()];
+    await q.topic("t", { partitions: before }).publish("old");
+    q.group("own", { topic: "t" }).work(ledger.callback("a"));
+    q.topic("t").work(({ payload }) => void seen.add(payload), { group: "consumers" });
+    await clock.advance(1_000);
+    await q.topic("t").delete();
+    for (let partition = 0; partition < after; partition++)
+      await q.topic("t", { partitions: after }).publish(partition, { partition });
+    await clock.advance(15_000);
+    const { partitions, trouble } = await q.group("consumers", { topic: "t" }).explain();
+    assert.deepEqual([partitions, trouble], [after, undefined]);
+    assert.deepEqual([ledger.counts("a"), seen.size], [[after], after + 1]);
+  });
+
 test("[GRP-21] the event loop turns while many callbacks start, and while they are revoked", async () => {
   await using q = await connect("memory:");
   const shared = q.group("g", { partitions: 24 });

@@ -58,7 +58,11 @@ class Run {
       const key = this.open.get(job);
       const [first] = [...this.open].find(([, other]) => other === key) ?? [];
       assert.ok(key === undefined || first === job, `${job} overtakes ${first}`);
-      this.claims.push({ job, token: reply.tokenBase + claim, until: reply.until });
+      this.claims.push({
+        job,
+        token: reply.tokenBase + claim,
+        until: Math.ceil(reply.at + CLAIM_MS),
+      });
     }
     assert.ok(held().length <= CONCURRENCY);
   }
@@ -94,7 +98,7 @@ test("[QUE-51] exactly the first outcome of a job's latest claim counts, and key
     }
     run.store.tick(100_000);
     assert.deepEqual(
-      [...run.store.kvs.keys()].filter((key) => key !== `${prefix}n`),
+      [...run.store.kvs.keys()].filter((key) => !/\/ns?$/.test(key)),
       [],
     );
   });

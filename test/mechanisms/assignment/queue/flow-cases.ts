@@ -120,6 +120,13 @@ function treeCases(test: QueueTest): void {
     });
   });
 
+  test("[QUE-43] after cancel has returned, no child of a large flow is claimed", async (make) => {
+    const { jobs } = make();
+    await jobs.add("root", { children: upTo(24).map(() => ({})) });
+    await jobs.cancel("#1");
+    assert.deepEqual((await jobs.claim({ limit: 24, waitMs: 0 })).jobs, []);
+  });
+
   test("[QUE-43] cancelling a parent cancels its descendants, including a running job", async (make) => {
     const [parents, parts] = [make(), make()];
     const later = upTo(4).map(() => ({ delayMs: HOUR_MS }));

@@ -215,8 +215,8 @@ function fail(node: Node): void {
 }
 
 function cancel(node: Node): void {
-  if (node.state === "gone" || node.state === "unsent") return;
-  [node.state, node.outcome] = ["gone", "bad"];
+  if (node.state === "unsent") return;
+  if (node.state !== "gone") [node.state, node.outcome] = ["gone", "bad"];
   node.children.forEach(cancel);
 }
 
@@ -230,8 +230,10 @@ test("[QUE-45] random trees of parent and child jobs match the reference model a
       both.abandon();
       while (both.nodes.some(({ state }) => state === "ready")) both.do({ do: "done", which: 0 });
       both.store.tick(2 * KEEP_MS);
+      // A deleted parent with unfinished descendants checks its own parent once an hour.
+      for (const _ of plan) both.store.tick(3_600_000);
       assert.deepEqual(
-        [...both.store.kvs.keys()].filter((key) => !key.endsWith("/n")),
+        [...both.store.kvs.keys()].filter((key) => !/\/ns?$/.test(key)),
         [],
       );
     }),

@@ -9,6 +9,7 @@ import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedur
 import type { ChildJob, QueueHandle, Quorate } from "../../../../src/sdk/index.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
 import { virtual } from "../../../../src/testing/index.ts";
+import { checkQueue } from "./invariants.ts";
 
 const children = Array.from({ length: 140 }, (_, payload) => ({ payload }));
 
@@ -102,3 +103,47 @@ test("retrying a parent with a cancelled child is refused with advice to add the
   const retried = await jobs.retry("#1");
   assert.match(retried.ok ? "" : retried.why, /cancelled.*add the flow again/);
 });
+
+test("[QUE-43] no descendant is claimed after cancel has returned, however many there are", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("flow");
+  await jobs.add("root", { children: [{ children }] });
+  await jobs.cancel("#1");
+  assert.deepEqual((await jobs.claim({ limit: 50, waitMs: 0 })).jobs, []);
+  await world.clock.advance(10_000);
+  assert.equal((await jobs.list().next()).done, true);
+});
+
+test("[QUE-43] no child is claimed while its cancelled parent still runs", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("flow");
+  await jobs.add("root", { children: [{ onFailure: "start-parent" }, {}] });
+  await jobs.cancel("#2");
+  assert.equal((await jobs.claim({ waitMs: 0 })).jobs[0]?.payload, "root");
+  await jobs.cancel("#1");
+  assert.deepEqual((await jobs.claim({ waitMs: 0 })).jobs, []);
+});
+
+for (const keepMs of [0, 60_000])
+  for (const end of ["complete", "fail"] as const)
+    test(`[QUE-43] a cancellation passes parents that have ended by ${end}, and are kept for ${keepMs} ms`, async () => {
+      await using world = await virtual({ strict: true });
+      const jobs = world.q.queue("flow", { keepResultMs: keepMs, keepFailedMs: keepMs });
+      const early = { onFailure: "start-parent" } as const;
+      const middle = { ...early, children: [early, { delayMs: 1_000 }, { delayMs: 9_000 }] };
+      await jobs.add("root", { delayMs: 9_000, children: [{ ...early, children: [middle] }] });
+      await jobs.cancel("#4");
+      for (const id of ["#3", "#2"]) {
+        const [job = assert.fail()] = (await jobs.claim({ waitMs: 0 })).jobs;
+        assert.equal(job.id, id);
+        if (end === "complete") await jobs.complete(job.claimId);
+        else await jobs.fail(job.claimId, "no", { final: true });
+      }
+      await world.clock.advance(2_000);
+      assert.equal((await jobs.get("#5"))?.state, "ready");
+      await jobs.cancel("#1");
+      assert.deepEqual((await jobs.claim({ waitMs: 0 })).jobs, []);
+      await world.clock.advance(1_000);
+      assert.equal(await jobs.get("#6"), undefined);
+      await checkQueue(world.q, "flow");
+    });

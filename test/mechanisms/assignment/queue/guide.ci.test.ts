@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
+import { json } from "node:stream/consumers";
 import { test } from "node:test";
 import { startServer } from "../../../../src/server/index.ts";
 import { Recipe, type RunningProgram } from "../../../docs/guide/recipe.ts";
@@ -24,7 +25,7 @@ test("[DOC-31] each e-mail is sent once despite mail server errors and a killed 
   t.after(() => backend.close());
 
   const addresses = Array.from({ length: 20 }, (_, at) => `user-${at}@example.org`);
-  const sent = new Set<string>();
+  const sent = new Map<string, string>();
   let requests = 0;
   const [busy, all] = [new AbortController(), new AbortController()];
   const mail = createServer((request, response) => {
@@ -33,9 +34,12 @@ test("[DOC-31] each e-mail is sent once despite mail server errors and a killed 
     if (requests === 16) busy.abort();
     if (requests <= 16) return;
     const isDown = requests % 4 === 0;
-    if (!isDown) sent.add(String(request.headers["idempotency-key"]));
-    response.writeHead(isDown ? 503 : 200).end();
-    if (sent.size === addresses.length) all.abort();
+    void json(request).then((body) => {
+      if (!isDown)
+        sent.set(String(request.headers["idempotency-key"]), (body as { to: string }).to);
+      response.writeHead(isDown ? 503 : 200).end();
+      if (sent.size === addresses.length) all.abort();
+    });
   });
   await once(mail.listen(0, "127.0.0.1"), "listening");
   t.after(() => mail.close());
@@ -54,7 +58,7 @@ test("[DOC-31] each e-mail is sent once despite mail server errors and a killed 
   if (!all.signal.aborted) await once(all.signal, "abort");
   worker.child.kill("SIGTERM");
   await worker.waitForExit();
-  assert.deepEqual([...sent].toSorted(), addresses.map((each) => `welcome/${each}`).toSorted());
+  assert.deepEqual([...sent.values()].toSorted(), addresses.toSorted());
 });
 
 test("[QUE-40] the guide's report job receives the results of its children", async () => {

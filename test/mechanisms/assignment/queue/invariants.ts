@@ -31,7 +31,7 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
         : [];
     }),
   );
-  const ids = new Set([...jobs.values()].map(({ id }) => id));
+  const has = (part: string): boolean => all.some(({ key }) => key === prefix + part);
   const add = (map: Map<string, number>, name: string, by: number): void =>
     void map.set(name, (map.get(name) ?? 0) + by);
   for (const { key, value } of all) {
@@ -47,12 +47,19 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
       if (job.key !== undefined && ("rc".includes(letter) || slot === true)) add(slots, job.key, 1);
       if (letter === "r") ready.add(before);
       if (letter === "c") add(held, before, 1);
-      if (letter === "p") parked.add(before);
+      if (letter === "p" && before !== "") parked.add(before);
+      if (letter === "p" && before === "")
+        assert.ok(
+          all.some((each) => each.value.startsWith(`${name} `)),
+          `${name} waits for no job`,
+        );
     }
     if (letter === "k" && !value.startsWith("0"))
       add(slotsTaken, rest, Number(value.split(" ")[0]));
     if (letter === "t") tickets.set(after, before);
     if (letter === "w") add(holds, rest, workerOf({ value })?.claims ?? NaN);
+    if (letter === "m" && value.includes('"isDetached":true')) continue;
+    if (letter === "m" && value.includes('"above"') && !jobs.has(rest)) continue;
     if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
     if (letter === "m") {
       const outcomes = all.filter((each) => each.key.startsWith(`${prefix}o${rest}/`));
@@ -64,11 +71,17 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
         all.some((each) => each.key === `${prefix}w${after}`),
         `${key} has no worker`,
       );
-    if (letter === "v") assert.ok(ids.has(rest), `the id ${rest} has a replacement but no job`);
-    if (letter === "u") assert.ok(jobs.has(value), `the id ${rest} has no job`);
+    if (letter === "s") assert.ok(has(`v${name}`), `${key} has no ending`);
+    if (letter === "u") {
+      const [latest = "", earlier] = value.split(" ");
+      assert.ok(jobs.has(earlier ?? latest) || has(`v${latest}`), `the id ${rest} has no job`);
+    }
   }
   for (const name of jobs.keys())
     assert.equal(states.get(name)?.length, 1, `${name} is in ${String(states.get(name))}`);
+  const counter = all.find(({ key }) => key === `${prefix}nr`)?.value;
+  const claims = [...held.values()].reduce((sum, count) => sum + count, 0);
+  assert.equal(Number(counter ?? claims), claims, "the counter of claims");
   assert.deepEqual(slotsTaken, slots, "slots of ordering keys");
   assert.deepEqual(new Set(tickets.keys()), ready, "tenants in the tenant queue");
   for (const [worker, count] of holds)

@@ -35,7 +35,7 @@ describe("queues in virtual time", () => {
     stop.abort();
     await clock.runUntil(done);
     await clock.advance(60_000);
-    assert.deepEqual(await keysOf(q, "q/"), ["q/plain/n"]);
+    assert.deepEqual(await keysOf(q, "q/"), ["q/plain/n", "q/plain/ns"]);
   });
 
   test("[QUE-10] the retry delay never decreases and never exceeds maxMs", () => {

@@ -155,3 +155,27 @@ test("[SCH-17] addTo rejects invalid options and payloads, and stores nothing", 
   assert.throws(() => q.schedule("bad", { cron, overlap: "allow" }).work(() => {}), /INVALID/);
   assert.deepEqual(await q.explain("bad"), []);
 });
+
+for (const [overlap, expected] of [
+  ["skip", [40]],
+  ["wait", [30, 40]],
+] as const)
+  for (const next of ["work", "another queue"])
+    test(`[SCH-20] after a change to ${next}, overlap "${overlap}" applies to the latest job`, async () => {
+      await using world = await virtual({ strict: true });
+      const [{ q, clock }, ran] = [world, [] as number[]];
+      const report = q.schedule("report", { cron, overlap });
+      await report.addTo("jobs", null);
+      await clock.advance(15_000);
+      const work = (run: { readonly plannedAt?: Date | undefined }) =>
+        void ran.push(secondOf(run.plannedAt));
+      if (next === "work") report.work(work);
+      else await report.addTo("other", null);
+      q.queue("other").work(work);
+      await clock.advance(10_000);
+      q.queue("jobs").work(() => clock.sleep(10_000));
+      await clock.advance(9_000);
+      assert.deepEqual(ran, []);
+      await clock.advance(7_000);
+      assert.deepEqual(ran, expected);
+    });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { must } from "../../../../src/base/assert.ts";
 import { reasonOf } from "../../../support/shorthands.ts";
-import { define, type ShardOwner } from "../../../../src/sdk/index.ts";
+import { define, type OwnedShard, type ShardOwner } from "../../../../src/sdk/index.ts";
 import { faultyConnection } from "../../faulty-connection.ts";
 import { Service, TTL_MS } from "./fixture.ts";
 
@@ -290,6 +290,43 @@ test("[SHA-13] explain names a map without members, and a shard that is not serv
   await service.world.clock.advance(61_000);
   assert.equal(await trouble(), "shard 1 at a is not released after 61 s");
   service.loadMs = service.releaseMs = 0;
+});
+
+for (const when of ["after a load of 35 s", "while it serves"])
+  test(`[SHA-13] explain names a callback that keeps failing ${when}, until it has recovered`, async () => {
+    await using service = await Service.open({ by: "key" });
+    const [{ clock }, { shards }] = [service.world, service];
+    let fails = true;
+    const callback = async ({ serve }: OwnedShard): Promise<void> => {
+      if (!fails) return await serve();
+      await (when === "while it serves"
+        ? Promise.race([serve(), clock.sleep(10)])
+        : clock.sleep(35_000));
+      throw new Error("no disk");
+    };
+    shards.work(callback, { address: "a", onError: () => {} });
+    const facts = (): Promise<unknown> =>
+      shards.explain().then(({ trouble, holders }) => [trouble, holders[0]?.error]);
+    await clock.advance(80_000);
+    const trouble = "the callback of shard 1 at a keeps ending early";
+    assert.deepEqual(await facts(), [trouble, "Error: no disk"]);
+    fails = false;
+    await clock.advance(80_000);
+    assert.deepEqual(await facts(), [undefined, undefined]);
+  });
+
+test("[SHA-2] after a lost session, the children of a shard wait for its callback in the same process", async () => {
+  await using service = await Service.open({ by: "key" });
+  service.releaseMs = 3_000;
+  (await service.start("a")).pause(2 * TTL_MS);
+  await service.shards.split(1, { boundary: "m" });
+  await service.world.clock.advance(10_000);
+  const [parent, ...children] = service.tenures;
+  assert.deepEqual(
+    children.map(({ beganMs }) => beganMs),
+    [parent?.endedMs, parent?.endedMs],
+  );
+  service.releaseMs = 0;
 });
 
 test("[SHA-14] 200 shards begin to serve with a few writes", async () => {

@@ -52,6 +52,21 @@ test("[DCM-1] a large append reaches a backend that takes 4 s for each page", as
   assert.deepEqual(await appending, { ok: true, position: 1, generation: 1 });
 });
 
+test("[DCM-3] a large append whose document is deleted during its upload is refused", async () => {
+  await using world = await virtual();
+  const other = world.q.document("d");
+  let pages = 0;
+  const deleting = wrapped(world.q, (inner) => ({
+    run: async (procedure, ...rest) => {
+      if (procedure.name.includes("put-page") && ++pages === 2) await other.delete();
+      return await inner.run(procedure, ...rest);
+    },
+  }));
+  const result = await document(deleting, "d").append(new Uint8Array(600_000), { generation: 1 });
+  const why = "was deleted";
+  assert.deepEqual(result, { ok: false, reason: "deleted", why, generation: 2, position: 0 });
+});
+
 test("[DCM-2] a repeated append does not create a document that was deleted in between", async () => {
   await using world = await virtual();
   const other = world.q.document("d");

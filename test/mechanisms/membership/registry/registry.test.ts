@@ -120,6 +120,19 @@ test("[REG-5] a delayed write neither undoes a later update nor outlives the mem
   assert.equal(addresses(await world.q.registry("r").view()), "");
 });
 
+test("[REG-6] the time limit of join applies to its first check", async () => {
+  await using world = await virtual();
+  const registry = world.q.registry("r");
+  const joining = registry.join({
+    address: "a",
+    check: () => new Promise(() => {}),
+    timeoutMs: 50,
+  });
+  const refused = assert.rejects(joining, { code: "TIMEOUT", outcome: "definite" });
+  await world.clock.runUntil(refused);
+  assert.deepEqual([world.clock.elapsedMs, (await registry.view()).epoch], [50, 0]);
+});
+
 test("[REG-6] a check that fails, throws or hangs makes the member unhealthy until it passes", async () => {
   await using world = await virtual();
   const { q, clock } = world;

@@ -48,6 +48,20 @@ test("[BLOCK-2] callers share one refill, and one that gives up does not fail th
   assert.deepEqual([taken, (await numbers.explain()).reserved], [[1, 2], 10]);
 });
 
+test("[BLOCK-2] a caller outlasts the time limit of the refill that it has joined", async () => {
+  await using world = await virtual();
+  await using faulty = faultyConnection(world.q);
+  const [numbers, ids] = [faulty.q.blockSequence("b"), faulty.q.snowflake("f")];
+  faulty.hang();
+  const early = Promise.allSettled([numbers.next(), ids.next()]);
+  await world.clock.advance(9_000);
+  const late = Promise.allSettled([numbers.next(), ids.next()]);
+  await world.clock.advance(2_000);
+  faulty.heal();
+  const ends = (await world.clock.runUntil(Promise.all([early, late]))).flat();
+  assert.equal(ends.map(({ status }) => status).join(), "rejected,rejected,fulfilled,fulfilled");
+});
+
 test("[GAPLESS-6] an unreadable record stops only its own key, and is never overwritten", async () => {
   await using world = await virtual();
   const { q } = world;

@@ -119,3 +119,39 @@ test("[CON-12] redrive and discard tell an unknown group from one without letter
       assert.deepEqual(refused, { ok: false, reason: "not-found", why });
     }
 });
+
+test("[TOP-6] the calls of a transaction keep their order, whenever their schemas finish", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const payload = z.number().refine(async (ms) => (await clock.sleep(ms), ms !== 7));
+  const [slow, plain] = [q.topic("orders", { payload }), q.topic("orders")];
+  const ones = Array.from({ length: 200 }, () => ({ payload: 1 }));
+  const committed = world.transaction((tx) =>
+    Promise.all([
+      slow.publish(30, { tx }),
+      assert.rejects(slow.publish(7, { tx }), { code: "INVALID" }),
+      slow.publish(20, { tx }),
+      plain.publishMany(ones, { tx }),
+      plain.publish(2, { tx }),
+    ]),
+  );
+  await clock.runUntil(committed);
+  const payloads = (await take(plain.events())).map((event) => event.payload);
+  assert.deepEqual(payloads, [30, 20, ...ones.map(() => 1), 2]);
+});
+
+test("[TOP-1] an event has the key that its options had during the call", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic("orders", { payload: z.number() });
+  const options = { key: "" };
+  await Promise.all(["a", "b"].map((key) => orders.publish(1, Object.assign(options, { key }))));
+  assert.equal((await take(orders.events())).map(({ key }) => key).join(), "a,b");
+});
+
+test("[TOP-7] a listing refuses a partition that the topic does not have, as a read does", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic("orders", { partitions: 2 });
+  await orders.publish(1);
+  for (const events of [orders.read({ partition: 2 }), orders.events({ partition: 2 })])
+    await assert.rejects(events.next(), { code: "INVALID" });
+});

@@ -1,6 +1,7 @@
 /** Tests that lost workers fail only an event that may have caused their loss. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { LOST_ERROR } from "../../../../src/mechanisms/kit/attempt-history.ts";
 import { upTo } from "../../../support/shorthands.ts";
 import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
 import { define } from "../../../../src/sdk/index.ts";
@@ -107,3 +108,31 @@ for (const usesTransact of [false, true])
     const { stopped, lag } = await lagOf(orders);
     assert.deepEqual([stopped, lag], usesTransact ? [1, 1] : [0, 0]);
   });
+
+test("[CON-14] onError learns of an event that fails through lost claims", async () => {
+  await using world = await virtual({ sessionTtlMs: TTL_MS });
+  await publishNumbers(world.q.topic(Orders), 1);
+  await kill(world, 8, () => never);
+  const errors: unknown[] = [];
+  world.q.topic(Orders).work(() => {}, {
+    group,
+    onError: (error, { payload }, { isFinal }) => errors.push([String(error), payload, isFinal]),
+  });
+  await world.clock.advance(2 * TTL_MS);
+  assert.deepEqual(errors, [[`JobError: ${LOST_ERROR}`, 0, true]]);
+});
+
+test("[CON-14] an event that has failed alone, with its worker alive, no longer runs alone", async () => {
+  await using world = await virtual({ sessionTtlMs: TTL_MS });
+  const retry = { attempts: 100, minMs: 1, maxMs: 1 };
+  const Two = define.topic<number>("orders", { partitions: 2, retry, timeoutMs: 3 * TTL_MS });
+  const orders = world.q.topic(Two);
+  await publishNumbers(orders, 1);
+  await kill(world, 3, () => never, Two);
+  const handle: Handler = ({ partition }) => (partition === 0 ? never : world.clock.sleep(10));
+  orders.work(handle, { group, concurrency: 2, onError: () => {} });
+  await world.clock.advance(5 * TTL_MS);
+  await publishNumbers(orders, 20, { partition: 1 });
+  await world.clock.advance(4 * TTL_MS);
+  assert.equal((await lagOf(orders)).lag, 1);
+});

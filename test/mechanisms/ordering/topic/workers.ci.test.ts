@@ -312,7 +312,12 @@ for (const onFailure of ["stop", "dead-letter"] as const)
       onFailure === "stop" ? [partitions[0]?.failing] : await take(q.topic(Images).deadLetters());
     assert.deepEqual(
       failed.map((each) => [each?.position, each?.error]),
-      [[10, "the worker stopped reporting"]],
+      [
+        [
+          10,
+          "the worker stopped reporting: its process died, was cut off, or blocked its event loop",
+        ],
+      ],
     );
     assert.deepEqual([deaths, stopped, done.size], onFailure === "stop" ? [8, 1, 50] : [8, 0, 59]);
   });

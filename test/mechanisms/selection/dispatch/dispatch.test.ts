@@ -231,3 +231,17 @@ test("[DIS-13] extend() moves the deadline of a hold, keeps its token, and never
   assert.deepEqual((await rides.get("ride"))?.expiresAt, expiresAt);
   assert.equal(await outcome(offer?.complete()), "ok");
 });
+
+test("[DIS-12] a new job cannot take a candidate that has just become free from a waiting job", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  const search = { ...START, to: ["bob"] };
+  for (const job of ["first", "old"]) await rides.offer(job, search);
+  await world.clock.advance(1);
+  await Promise.all([rides.decline("first", "bob"), rides.offer("new", search)]);
+  await world.clock.advance(5);
+  assert.equal(await outcome((await rides.current("bob"))?.accept()), "ok");
+  await world.clock.advance(5);
+  const states = [(await rides.get("old"))?.state, (await rides.get("new"))?.state];
+  assert.deepEqual(states, ["taken", "nobody"]);
+});

@@ -55,6 +55,36 @@ export function electionCases(test: Test): void {
     assert.equal(await a.election("led").leader(), undefined);
   });
 
+  test("[ELE-3] lead() campaigns again if proclaim finds that its key was deleted", async ({
+    a,
+  }) => {
+    const reasons: unknown[] = [];
+    await a.election("deposed").lead(
+      async (leadership) => {
+        if (reasons.length > 0) return;
+        await a.kv.delete(leadership.key);
+        await leadership.proclaim("2").finally(() => reasons.push(leadership.signal.reason?.code));
+      },
+      { signal: new AbortController().signal },
+    );
+    assert.deepEqual(reasons, ["LOST"]);
+  });
+
+  test("[ELE-2] [SEL-5] with etcdName, observers see the leader's value", async ({ a }) => {
+    const shared = a.election("bare", { etcdName: true });
+    await using leadership = await shared.campaign({ value: "größe" });
+    const seen: unknown[] = [];
+    for await (const leader of shared.observe()) {
+      if (seen.push(leader?.value) === 2 || leader?.value === undefined) break;
+      await leadership.proclaim("2");
+    }
+    for await (const event of shared.watch()) {
+      seen.push(event.kind === "current" && event.contenders[0]?.value);
+      break;
+    }
+    assert.deepEqual(seen, ["größe", "2", "2"]);
+  });
+
   test("[ELE-2] observe yields nothing if its signal is already aborted", async ({ a }) => {
     for await (const _ of a.election("none").observe({ signal: AbortSignal.abort() }))
       assert.fail("observe yielded a value");

@@ -251,3 +251,44 @@ test("[INV-7] confirming an expired hold throws INVALID if the payment key was u
   ok(await tickets.confirm(adult.id, { key: "p" }));
   await assert.rejects(tickets.confirm(child.id, { key: "p" }), { code: "INVALID" });
 });
+
+test("[INV-7] a payment whose sale was restocked cannot retake the expired hold that it replaced", async () => {
+  await using world = await virtual();
+  const concert = world.q.inventory("concert");
+  const pay = (id: string) => concert.confirm(id, { key: "p", onExpired: "retake" });
+  await concert.stock(["A1"]);
+  const old = ok(await concert.hold(["A1"], { for: "ann", holdMs: 100 }));
+  await world.clock.advance(300);
+  ok(await pay(ok(await concert.hold(["A1"], { for: "ann" })).id));
+  ok(await concert.restock(ok(await pay(old.id)).id));
+  assert.equal(reasonOf(await pay(old.id)), "restocked");
+  assert.deepEqual(await audit(concert), [1, 0, 0]);
+});
+
+test("[INV-14] a rollback restores all units of an expired hold of which a part was retaken", async () => {
+  await using world = await virtual();
+  const concert = world.q.inventory("concert");
+  await concert.stock(seats(2));
+  const { id } = ok(await concert.hold(2, { for: "ann", holdMs: 100 }));
+  await world.clock.advance(300);
+  const payment = { key: "p", onExpired: "retake" } as const;
+  const rolledBack = world.transaction(async (tx) => {
+    ok(await concert.confirm(id, { ...payment, only: 1, tx }));
+    throw new Error("rollback");
+  });
+  await assert.rejects(rolledBack, /rollback/);
+  assert.deepEqual(ok(await concert.confirm(id, payment)).units, seats(2));
+});
+
+test("[INV-8] [INV-14] a retake with tx gets the seat that a committed sale has freed", async () => {
+  await using world = await virtual();
+  const concert = world.q.inventory("concert");
+  await concert.stock(seats(2));
+  const ann = ok(await concert.hold(["A2"], { for: "ann", holdMs: 100 }));
+  await world.clock.advance(300);
+  const bob = ok(await concert.hold(2, { for: "bob" }));
+  await world.transaction((tx) => concert.confirm(bob.id, { key: "b", only: ["A1"], tx }));
+  ok(
+    await world.transaction((tx) => concert.confirm(ann.id, { key: "a", onExpired: "retake", tx })),
+  );
+});

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
-import { AHEAD_MAX } from "../../../../src/mechanisms/selection/contention/contenders.ts";
+import { AHEAD_MAX } from "../../../../src/mechanisms/selection/contention/line.ts";
 import { election } from "../../../../src/mechanisms/selection/election/election.ts";
 import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
 import { rwlock } from "../../../../src/mechanisms/selection/rwlock/rwlock.ts";
@@ -41,7 +41,8 @@ async function heldLock() {
         return settle();
       };
     },
-    checks: () => view.requests.filter((each) => each === "check").length,
+    /** The number of requests that read the queue. */
+    checks: () => view.requests.filter((each) => each === "check" || each === "range").length,
     [Symbol.asyncDispose]: () => world.close(),
   };
 }

@@ -73,6 +73,18 @@ for (const variant of variants) {
       await all.releaseLease(lease.id);
     });
 
+    test("[LEA-6] after a release of some locks, the lease on the others can be extended", async ({
+      a,
+    }) => {
+      const both = a.locks(["rest/1", "rest/2"]);
+      await using lease = await both.lease({ ttlMs: 60_000 });
+      assert.ok(lease.ok);
+      assert.equal((await a.lock("rest/1").releaseLease(lease.id)).ok, true);
+      assert.equal((await a.lock("rest/2").extendLease(lease.id, 60_000)).ok, true);
+      const refused = await both.lease({ ttlMs: 60_000 });
+      assert.match(refused.ok ? "" : refused.why, /^rest\/2: held by/);
+    });
+
     test("[LEA-6] a lease that has lost one of its locks is not extended", async ({ a }) => {
       const names = ["partial/x", "partial/y"];
       const lease = await a.locks(names).lease({ ttlMs: 60_000 });

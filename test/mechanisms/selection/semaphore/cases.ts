@@ -27,6 +27,29 @@ export function semaphoreCases(test: Test): void {
     assert.deepEqual(order, ["heavy", "light"]);
   });
 
+  test("[SEL-12] a refusal does not count the other holders as waiters", async ({ a }) => {
+    const pool = a.semaphore("counted", { permits: 2 });
+    await using _first = await pool.acquire();
+    await using _second = await pool.acquire();
+    assert.doesNotMatch(expectRefused(await pool.tryAcquire()).why, /waiting/);
+    assert.match(expectRefused(await pool.tryAcquire({ waitMs: 20 })).why, /, 1 waiting$/);
+  });
+
+  test("[SEL-26] [SEM-4] behind 125 holders, a call takes a permit at once and changes their number", async ({
+    a,
+  }) => {
+    const [pool, longTimeout] = [a.semaphore("many", { permits: 127 }), { timeoutMs: 150_000 }];
+    const held = await Promise.all(Array.from({ length: 125 }, () => pool.acquire(longTimeout)));
+    held.push(expectHeld(await pool.tryAcquire(longTimeout)));
+    await using lease = await pool.lease({ ttlMs: 150_000, ...longTimeout });
+    assert.ok(lease.ok);
+    expectRefused(await pool.tryAcquire(longTimeout));
+    expectRefused(await a.semaphore("many", { permits: 2 }).tryAcquire(longTimeout));
+    const { holding, waiting, permits } = await pool.explain(longTimeout);
+    assert.deepEqual([holding, waiting, permits], [127, 0, 2]);
+    await Promise.all(held.map((each) => each.release()));
+  });
+
   test("[SEM-3] the latest call sets the number of permits, and an idle semaphore stores no key", async ({
     a,
     b,

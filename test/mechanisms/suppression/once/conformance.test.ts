@@ -1,7 +1,13 @@
 /** Conformance tests for `once`. Tests that depend on time are in test/mechanisms/suppression. */
 import assert from "node:assert/strict";
+import { deleteObject } from "../../../../src/mechanisms/kit/delete-pages.ts";
+import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
-import type { OnceOptions, OnceAttempt } from "../../../../src/mechanisms/suppression/once/once.ts";
+import {
+  ONCE,
+  type OnceAttempt,
+  type OnceOptions,
+} from "../../../../src/mechanisms/suppression/once/once.ts";
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant } from "../../fixture.ts";
 
@@ -85,6 +91,35 @@ for (const variant of variants) {
       assert.ok(list.ok);
       const reordered = await two.run("list", () => 1, { payload: [2, 1] });
       assert.equal(reordered.ok || reordered.reason, "mismatch");
+    });
+
+    test("[ONC-20] only forget changes the effectKey, and a lost record does not", async ({
+      a,
+    }) => {
+      const once = a.once("keys", rerun);
+      const keyOf = async (key: string, isForgotten = false): Promise<unknown> => {
+        const result = await once.run(
+          key,
+          ({ effectKey, forget }) => (isForgotten && forget(), effectKey),
+        );
+        return result.ok && result.value;
+      };
+      const first = await keyOf("k");
+      await deleteObject(objectOf(a, ONCE, "keys"), []);
+      assert.equal(await keyOf("k", true), first);
+      assert.equal(
+        new Set([first, await keyOf("k", true), await keyOf("k"), await keyOf("l")]).size,
+        4,
+      );
+    });
+
+    test("[ONC-17] a claim is lost once its key is resolved", async ({ a }) => {
+      const once = a.once("resolved", hold);
+      const begun = await once.begin("k");
+      assert.ok(begun.ok && !begun.duplicate);
+      await once.fail(begun.claimId, "broken");
+      await once.resolve("k", "rerun");
+      assert.equal((await once.extend(begun.claimId)).ok, false);
     });
 
     test("[ONC-3] with the `rerun` policy, work that threw runs again with the same effectKey", async ({

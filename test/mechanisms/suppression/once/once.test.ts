@@ -149,7 +149,7 @@ describe("once in virtual time", () => {
     await clock.advance(50_000);
     assert.equal((await held.get("k"))?.result, "charged");
     await clock.advance(30_000);
-    assert.equal(await keys(), before);
+    assert.equal(await keys(), before + 1, "only the salt remains");
   });
 
   test("[ONC-13] if the backend hangs, the work's signal aborts before another process can claim the key", async () => {

@@ -41,7 +41,7 @@ async function callOnce(q: Quorate, settings: Settings, handler: Handler, { sign
 export const onceProfile: Profile = {
   introduction: {
     guide: "webhook-twice",
-    afterLoss: "the work of a key may run a second time, with another `effectKey`",
+    afterLoss: "the work of a key may run a second time, with the same `effectKey`",
     example: `const payments = q.once("payments", { keepMs: 86_400_000, onUnknown: "hold" });
 const paid = await payments.run("order-7", () => ({ cents: 500 }));
 console.log(paid.ok ? paid.value : paid.why);`,

@@ -120,3 +120,29 @@ test("[BOX-6] an operator sees a message that keeps failing, pauses the outbox a
   await world.clock.advance(100);
   assert.deepEqual(sent, [1]);
 });
+
+test("[BOX-8] new messages pass any number of older ones whose receiver hangs", async () => {
+  await using world = await virtual();
+  const box = world.q.outbox("o", { timeoutMs: 1_000, retry: { minMs: 100, maxMs: 100 } });
+  for (let n = 0; n < 6; n++) await box.publish("hangs");
+  let sent = 0;
+  box.relay(({ payload }) => (payload === "hangs" ? new Promise(() => {}) : sent++), {
+    concurrency: 2,
+    onError: () => {},
+  });
+  await world.clock.advance(5_000);
+  for (let n = 0; n < 10; n++) await box.publish("healthy");
+  await world.clock.advance(1_100);
+  assert.equal(sent, 10);
+});
+
+test("[BOX-6] a message whose receiver hangs is trouble during its attempts too", async () => {
+  await using world = await virtual();
+  const box = world.q.outbox("o", { timeoutMs: 1_000, retry: { minMs: 0, maxMs: 0 } });
+  await box.publish("hangs");
+  box.relay(() => new Promise(() => {}), { onError: () => {} });
+  await world.clock.advance(12_000);
+  const { running, trouble = "" } = await box.explain();
+  assert.equal(running, 1);
+  assert.match(trouble, /a message has failed 1\d times \(.*TIMEOUT/);
+});

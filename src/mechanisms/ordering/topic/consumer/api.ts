@@ -110,7 +110,7 @@ export interface TopicWorkOptions<J = unknown> extends WorkOptions<J>, Placement
 }
 
 export interface TopicBatchOptions<T = unknown> extends TopicWorkOptions<
-  readonly RunningEvent<T>[]
+  readonly RunningEvent<T | undefined>[]
 > {
   /** The maximum number of events in a batch. */
   readonly size: number;

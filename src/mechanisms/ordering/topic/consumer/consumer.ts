@@ -33,11 +33,13 @@ export interface ConsumerMethods<T> {
    * A crash repeats what was finished in its last 50 ms plus one round trip, and never more than
    * 1,000 events per partition. A stop or a move of the partition repeats nothing.
    *
+   * In `onError`, `payload` is undefined if the worker's schema refuses it.
+   *
    * Throws INVALID. Cost: one watch per partition, and one flush for many events.
    */
   work(
     handler: (event: RunningEvent<T>) => unknown,
-    options: TopicWorkOptions<RunningEvent<T>>,
+    options: TopicWorkOptions<RunningEvent<T | undefined>>,
   ): Work;
   /**
    * Like `work`, with consecutive events of one partition in each call. If `handler` throws, its

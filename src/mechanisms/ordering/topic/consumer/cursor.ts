@@ -52,8 +52,9 @@ export class Cursor {
   isFenced = false;
   lost = 0;
   suspect: Standing["suspect"];
-  /** `retryAt` is by the monotonic clock. It is infinite if the partition has stopped. */
-  failing: (Failing & { readonly retryAt: number }) | undefined;
+  /** The times are by the monotonic clock. `retryAt` is infinite if the partition has stopped. */
+  failing: (Failing & { readonly retryAt: number; readonly refusedAt: number }) | undefined;
+  refusalFailedAt: number | undefined;
   redriven: number | undefined;
   fence: Fence & { readonly token: FencingToken };
   readonly #subscription: Subscription;
@@ -147,7 +148,10 @@ export class Cursor {
   step(step: CursorStep, signal?: AbortSignal): Promise<Standing | undefined> {
     const full = { ...step, ...this.fence, position: this.next };
     const send = async (): Promise<Standing | undefined> => {
-      const reply = await this.#retry(() => this.#subscription.on.step(consume, full), signal);
+      const reply = await this.#retry(
+        () => this.#subscription.on.unordered.step(consume, full),
+        signal,
+      );
       if (typeof reply === "string") {
         this.refused(reply, full);
         return undefined;
@@ -185,12 +189,17 @@ export class Cursor {
     this.#feed?.close();
   }
 
-  #adopt({ position, lost, suspect, failing }: Standing): void {
+  #adopt({ position, lost, suspect, failing, refusalFailedAt }: Standing): void {
     const nowMs = this.#subscription.on.layer.clock.monotonicMs();
     this.next = Math.max(this.next, position);
     this.lost = lost;
     this.suspect = suspect;
-    this.failing = failing && { ...failing, retryAt: nowMs + (failing.retryInMs ?? Infinity) };
+    this.refusalFailedAt = refusalFailedAt;
+    this.failing = failing && {
+      ...failing,
+      retryAt: nowMs + (failing.retryInMs ?? Infinity),
+      refusedAt: nowMs - (failing.refusedForMs ?? -Infinity),
+    };
   }
 
   /** Repeats `attempt` after every error of the backend. */

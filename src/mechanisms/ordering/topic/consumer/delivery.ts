@@ -16,6 +16,7 @@ export interface Delivery extends Task {
   readonly cursor: Cursor;
   /** A batch is cut before the first event that the worker cannot read. */
   events: readonly StoredEvent[];
+  isBatch: boolean;
 }
 
 export function firstOf<E>(events: readonly E[]): E {
@@ -30,7 +31,7 @@ export async function prepareDelivery<T>(
 ): Promise<Prepared<RunningEvent<T>[], never> | { readonly problem: string }> {
   const { cursor, isLetter } = delivery;
   const events: RunningEvent<T>[] = [];
-  let expected = isLetter ? firstOf(delivery.events).position : cursor.next;
+  let expected = Math.min(firstOf(delivery.events).position, isLetter ? Infinity : cursor.next);
   for (const stored of delivery.events) {
     let event = parseEvent(cursor.fence.partition, stored, expected);
     let problem = "the stored event is not JSON";
@@ -47,7 +48,20 @@ export async function prepareDelivery<T>(
   }
   if (events.length < delivery.events.length)
     delivery.events = delivery.events.slice(0, events.length);
+  delivery.isBatch = events.length > 1;
   return { argument: events };
+}
+
+/** Builds the first event of a delivery for `onError`, if the worker cannot read its payload. */
+export function withoutPayload(
+  delivery: Delivery,
+  signal: () => AbortSignal,
+): RunningEvent<undefined>[] {
+  const stored = { ...firstOf(delivery.events), payloadJson: "" };
+  const eventOf = (keyJson: string): TopicEvent | undefined =>
+    parseEvent(delivery.cursor.fence.partition, { ...stored, keyJson }, stored.position);
+  const event = must(eventOf(stored.keyJson) ?? eventOf(""), "an event without JSON is readable");
+  return [new Running({ ...event, payload: undefined }, delivery, signal)];
 }
 
 /** `signal` is created on first use. It is an own property, so that `{ ...event }` has it. */

@@ -1,6 +1,11 @@
 /** Decides what follows a failed attempt: another attempt, a stopped partition, or a dead letter. */
 import { DURATION_MS_MAX, parseRetry } from "../../../../contract/retry-options.ts";
-import { processName, REFUSED_MS, REFUSED_RETRY_MS } from "../../../kit/attempt-history.ts";
+import {
+  type Failure,
+  processName,
+  REFUSED_MS,
+  REFUSED_RETRY_MS,
+} from "../../../kit/attempt-history.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import type { Outcome } from "../../../kit/outcome.ts";
 import { RETRY, type TopicDefinition } from "../definition.ts";
@@ -14,13 +19,15 @@ export interface FailurePolicy extends Pick<TopicDefinition, "timeoutMs" | "onFa
   readonly attempts: number;
   readonly minMs: number;
   readonly maxMs: number;
+  readonly schemaWaitMs: number;
 }
 
 export function failurePolicyOf(
   on: PrimitiveObject,
-  { retry, timeoutMs, onFailure }: Pick<TopicDefinition, "retry" | "timeoutMs" | "onFailure">,
+  definition: Pick<TopicDefinition, "retry" | "timeoutMs" | "onFailure" | "schemaWaitMs">,
 ): FailurePolicy {
-  return { ...parseRetry(on.object, RETRY, retry), timeoutMs, onFailure };
+  const { retry, timeoutMs, onFailure, schemaWaitMs = REFUSED_MS } = definition;
+  return { ...parseRetry(on.object, RETRY, retry), timeoutMs, onFailure, schemaWaitMs };
 }
 
 export function failedAttempt(
@@ -40,24 +47,50 @@ export function failureStep(
   delivery: Delivery,
   outcome: Failed,
   durationMs: number,
-): CursorStep {
-  const { clock, entropy } = on.layer;
+): CursorStep & { readonly do: "fail" } {
   const { attempt, cursor } = delivery;
   const event = firstOf(delivery.events);
   const failed = failedAttempt(on, delivery, outcome, durationMs);
-  const step = { do: "fail", at: event.position, failed } as const;
-  const jitter = (1 + entropy.u32() / 2 ** 32) / 2;
+  const step = {
+    do: "fail",
+    at: event.position,
+    failed,
+    isRefused: outcome.is === "refused",
+  } as const;
+  const jitter = (1 + on.layer.entropy.u32() / 2 ** 32) / 2;
   if (outcome.is === "refused") {
-    const refusedForMs = cursor.failing?.position === step.at ? cursor.failing.refusedForMs : 0;
-    const uncounted = { ...failed, attempt: undefined };
-    if (refusedForMs < REFUSED_MS)
-      return { ...step, failed: uncounted, delayMs: REFUSED_RETRY_MS * jitter };
+    const refusedAt = cursor.failing?.position === step.at ? cursor.failing.refusedAt : Infinity;
+    const refusedForMs = Math.max(0, on.layer.clock.monotonicMs() - refusedAt);
+    const hasWaited = event.timeMs < (cursor.refusalFailedAt ?? -Infinity) + policy.schemaWaitMs;
+    const delayMs = Math.min(REFUSED_RETRY_MS * jitter, policy.schemaWaitMs - refusedForMs);
+    if (delayMs > 0 && !hasWaited)
+      return { ...step, failed: { ...failed, attempt: undefined }, delayMs };
   } else if (outcome.final !== true && attempt < policy.attempts) {
     const backoffMs =
       Math.min(policy.maxMs, policy.minMs * 2 ** Math.min(attempt - 1, 64)) * jitter;
-    const { retryAtMs, retryAfterMs = backoffMs } = outcome;
-    const delayMs = retryAtMs === undefined ? retryAfterMs : retryAtMs - clock.wallMs();
-    return { ...step, delayMs: Math.min(Math.max(0, delayMs), DURATION_MS_MAX) };
+    return { ...step, delayMs: chosenPauseMs(on, outcome) ?? backoffMs };
   }
   return policy.onFailure === "dead-letter" ? { ...step, letter: event } : step;
+}
+
+/** Returns the step that pauses a partition at the event `at`, if a failed batch has asked for that. */
+export function pauseStep(
+  on: PrimitiveObject,
+  delivery: Delivery,
+  outcome: Outcome<never>,
+  at: number,
+): CursorStep | undefined {
+  if (outcome.is !== "failed") return undefined;
+  const delayMs = chosenPauseMs(on, outcome);
+  const failed = { ...failedAttempt(on, delivery, outcome, 0), attempt: undefined };
+  return delayMs === undefined ? undefined : { do: "fail", at, failed, delayMs };
+}
+
+/** Returns the pause of a `JobError`, if it has one. */
+function chosenPauseMs(
+  on: PrimitiveObject,
+  { retryAtMs, retryAfterMs }: Failure,
+): number | undefined {
+  if (retryAtMs === undefined) return retryAfterMs;
+  return Math.min(Math.max(0, retryAtMs - on.layer.clock.wallMs()), DURATION_MS_MAX);
 }

@@ -17,7 +17,7 @@ import { record, type RecordOf } from "../../../kit/record.ts";
 import * as is from "../../../kit/schema.ts";
 import { partitionNumber, partitionPart, positionPart } from "../layout.ts";
 import type { StoredEvent } from "../segment.ts";
-import type { PartitionRef } from "./positions.ts";
+import { type PartitionRef, wakeMembers } from "./positions.ts";
 
 export const LETTERS = "d";
 export const REDRIVES = "r";
@@ -91,6 +91,12 @@ export function writeLetter(tx: Tx, at: LetterRef, letter: Letter | undefined): 
   else tx.put(keyOf(LETTERS, at), letterRecord.encode(letter));
   if (letter?.isRedriven === true) tx.put(keyOf(REDRIVES, at), "" as Bytes);
   else tx.delete(keyOf(REDRIVES, at));
+}
+
+/** Asks the partition's owner for one more attempt, and wakes it. */
+export function markRedriven(tx: Tx, at: LetterRef, letter: Letter): void {
+  writeLetter(tx, at, { ...letter, isRedriven: true });
+  wakeMembers(tx, at);
 }
 
 /** Returns the position of the partition's oldest letter that waits for another attempt. */

@@ -121,7 +121,7 @@ export const groupMethods: Api["methods"] = {
   }),
   deleteGroup: write({
     summary: "delete the positions and dead letters of a group",
-    cost: "2 round trips, 1 flush",
+    cost: "4 round trips, 1 flush; more above 2,500 letters",
     destructive: true,
     preview: "explain",
     positional: ["group"],
@@ -175,6 +175,7 @@ export const groupMethods: Api["methods"] = {
   }),
   discard: write({
     summary: "delete dead letters",
+    cost: "2 round trips and 1 flush for 2,500 letters",
     destructive: true,
     preview: "explain",
     positional: ["group"],

@@ -1,5 +1,6 @@
 /** What an operator does with a group: reset and delete it, and deal with events that have failed. */
 import { must } from "../../../../base/assert.ts";
+import type { Bytes } from "../../../../base/bytes.ts";
 import { QuorateError } from "../../../../base/errors.ts";
 import { requireCallOptions } from "../../../../contract/call-options.ts";
 import type { CallOptions } from "../../../../contract/keyspace.ts";
@@ -7,9 +8,10 @@ import { groupObject } from "../../../assignment/group/partitions.ts";
 import { survey } from "../../../assignment/group/procedures.ts";
 import { requireId } from "../../../kit/arguments.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../../kit/attempt-history.ts";
+import { deletePages, type KeyRange, rangeOfPrefix } from "../../../kit/delete-pages.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../../kit/list.ts";
 import { prefixEnd } from "../../../kit/name.ts";
-import { type PrimitiveObject, type Refused, withObjectName } from "../../../kit/object.ts";
+import type { PrimitiveObject, Refused } from "../../../kit/object.ts";
 import { readPages } from "../../../kit/pages.ts";
 import { type Accepted, type Deleted, deleteResult, notFound } from "../../../kit/results.ts";
 import { asIndefinite } from "../../../kit/retry-waiting.ts";
@@ -133,9 +135,10 @@ export async function deleteGroup(
   const [member] = (await object.run(survey, { prefix: object.prefix }, options)).members;
   if (member !== undefined)
     return { ok: false, reason: "in-use", why: `${member.who} is a member of group ${group}` };
-  const positions = groupKey({ prefix: on.prefix, group });
-  const counts = await deleteRanges(on, [positions, ...letterKeys(on, { group })], options);
-  return deleteResult(`group ${group} of ${on.object}`, counts.some(Boolean));
+  const key = groupKey({ prefix: on.prefix, group });
+  const positions = await on.count(key, prefixEnd(key), options);
+  const letters = await deleteLetters(on, { group }, options, [rangeOfPrefix(on, key)]);
+  return deleteResult(`group ${group} of ${on.object}`, letters + positions > 0);
 }
 
 export async function retryOrSkip(
@@ -235,8 +238,7 @@ export async function discard(
   const { partition, position, ...call } = options;
   const filter = { group, partition, position };
   requireFilter(on, filter);
-  const [count = 0] = await deleteRanges(on, letterKeys(on, filter), call);
-  return await counted(on, group, count, call);
+  return await counted(on, group, await deleteLetters(on, filter, call), call);
 }
 
 /** Tells a group without matching letters from one that does not exist. */
@@ -257,23 +259,22 @@ function requireFilter(on: PrimitiveObject, { group, partition, position }: Lett
   requirePosition(on, position);
 }
 
-type Prefixes = readonly PrimitiveObject["prefix"][];
-
-function letterKeys(on: PrimitiveObject, filter: LetterFilter): Prefixes {
-  return [on.key(letterPart(LETTERS, filter)), on.key(letterPart(REDRIVES, filter))];
-}
-
-/** Deletes the keys with these prefixes in one step, and returns their number for each. */
-async function deleteRanges(
+/**
+ * Deletes letters together with their requests for another attempt, and returns their number. The
+ * last page also deletes the ranges of `last`.
+ */
+function deleteLetters(
   on: PrimitiveObject,
-  prefixes: Prefixes,
+  filter: LetterFilter,
   call: CallOptions,
-): Promise<number[]> {
-  const success = prefixes.map((prefix) => {
-    const key = on.withNamespace(prefix);
-    return { kind: "deleteRange", key, end: prefixEnd(key) } as const;
-  });
-  const request = { kind: "txn", compare: [], success, failure: [] } as const;
-  const { responses } = await withObjectName(on, on.layer.keyspace.call(request, call));
-  return responses.map((each) => (each.kind === "deleteRange" ? each.deleted : 0));
+  last: readonly KeyRange[] = [],
+): Promise<number> {
+  const { length } = on.withNamespace(on.key(LETTERS));
+  const redriveKey = (key: Bytes): Bytes =>
+    (on.withNamespace(on.key(REDRIVES)) + key.slice(length)) as Bytes;
+  const letters = rangeOfPrefix(on, on.key(letterPart(LETTERS, filter)));
+  return deletePages(on, letters, call, ({ key, end }) => [
+    { key: redriveKey(key), end: redriveKey(end) },
+    ...(end === letters.end ? last : []),
+  ]);
 }

@@ -6,7 +6,7 @@
  *
  * - From 2, the owner commits after every event, so the stored position is that of the suspect.
  * - At 3, the suspect runs alone in its worker.
- * - A finished event lowers the count to 2. An owner that has passed all suspects clears it.
+ * - An attempt that ends lowers the count to 2. An owner that has passed all suspects clears it.
  *
  * Those workers may have been idle, or busy with other events, so `lost` fails nothing. `suspect`
  * counts the workers that were lost while one event ran alone.
@@ -28,6 +28,7 @@ import type { StoredEvent } from "../segment.ts";
 import {
   firstRedriven,
   type Letter,
+  markRedriven,
   readLetter,
   storedEvent,
   takeLetter,
@@ -49,7 +50,7 @@ import {
 
 export const LOST_BEFORE_SUSPECT: number = LOST_BEFORE_ALONE + 1;
 
-/** An attempt that has failed. Without `attempt`, the worker's schema has refused the payload. */
+/** An attempt that has failed. Without `attempt`, it does not count against the event. */
 const failed = is.shape({
   attempt: is.optional(is.positive),
   by: is.shortText,
@@ -83,6 +84,8 @@ export type OwnerStep =
       readonly do: "fail";
       readonly at: number;
       readonly failed: FailedAttempt;
+      /** True if the worker's schema has refused the payload. */
+      readonly isRefused?: boolean | undefined;
       /** The pause before the next attempt. Without it and `letter`, the partition stops. */
       readonly delayMs?: number | undefined;
       readonly letter?: StoredEvent | undefined;
@@ -104,6 +107,7 @@ export interface Standing {
   /** True if the step has found its events done already. */
   readonly isDuplicate: boolean;
   readonly failing?: Failing | undefined;
+  readonly refusalFailedAt?: number | undefined;
   /** The position of a dead letter that waits for an attempt. A commit does not look for one. */
   readonly redriven?: number | undefined;
   /** Only from `open`. */
@@ -117,7 +121,8 @@ export interface Failing {
   readonly failures: number;
   /** Absent if the partition has stopped. */
   readonly retryInMs?: number | undefined;
-  readonly refusedForMs: number;
+  /** For how long the schemas of workers have refused the payload, if they have. */
+  readonly refusedForMs?: number | undefined;
 }
 
 const position = is.count;
@@ -139,6 +144,7 @@ export const ownerStep: is.Schema<OwnerStep> = is.variants<OwnerStep, "do", keyo
       position,
       at: is.integerBetween(0, Number.MAX_SAFE_INTEGER - 1),
       failed,
+      isRefused: is.optional(is.flag),
       delayMs: is.optional(is.durationMs),
       letter: is.optional(storedEvent),
     },
@@ -243,14 +249,18 @@ function fail(tx: Tx, stored: PositionRecord, step: Step<"fail">): PositionRecor
   if (at < stored.position || (attempt !== undefined && attempt !== failures + 1)) return stored;
   const retryAt = delayMs === undefined ? undefined : tx.now + delayMs;
   const tries = { position: at, failures, history, error, retryAt };
-  if (attempt === undefined) return { ...stored, tries: { ...tries, refusedAt } };
+  if (attempt === undefined)
+    return { ...stored, tries: step.isRefused === true ? { ...tries, refusedAt } : tries };
   const counted = {
     failures: attempt,
     history: withAttempt(history, recordOf(tx, attempt, ended)),
   };
-  if (event === undefined) return { ...stored, tries: { ...tries, ...counted } };
+  // The worker has lived to report the attempt, so the next one need not run alone.
+  const lost = stored.lost && Math.min(stored.lost, LOST_BEFORE_ALONE);
+  const next = { ...stored, lost, ...(step.isRefused === true && { refusalFailedAt: tx.now }) };
+  if (event === undefined) return { ...next, tries: { ...tries, ...counted } };
   writeLetter(tx, { ...step, position: at }, { group, partition, event, ...counted });
-  return advanced(stored, at + 1);
+  return advanced(next, at + 1);
 }
 
 function settle(tx: Tx, step: Step<"settle">): void {
@@ -258,7 +268,8 @@ function settle(tx: Tx, step: Step<"settle">): void {
   const letter = readLetter(tx, at);
   if (letter === undefined) return;
   if (step.outcome === "done") return writeLetter(tx, at, undefined);
-  if (step.outcome === "release") return writeLetter(tx, at, { ...letter, isRedriven: true });
+  // The partition may have another owner by now, which must learn of the letter.
+  if (step.outcome === "release") return markRedriven(tx, at, letter);
   const failures = letter.failures + 1;
   if (step.failed?.attempt !== failures) return;
   const history = withAttempt(letter.history, recordOf(tx, failures, step.failed));
@@ -271,12 +282,20 @@ function recordOf({ now }: Tx, attempt: number, ended: FailedAttempt): AttemptRe
 }
 
 function standingOf({ now }: Tx, stored: PositionRecord, isDuplicate: boolean): Standing {
-  const { generation, lost = 0, suspect, tries } = stored;
+  const { generation, lost = 0, suspect, tries, refusalFailedAt } = stored;
   const failing = tries && {
     position: tries.position,
     failures: tries.failures,
     retryInMs: tries.retryAt === undefined ? undefined : Math.max(0, tries.retryAt - now),
-    refusedForMs: now - (tries.refusedAt ?? now),
+    refusedForMs: tries.refusedAt === undefined ? undefined : now - tries.refusedAt,
   };
-  return { position: stored.position, generation, lost, suspect, isDuplicate, failing };
+  return {
+    position: stored.position,
+    generation,
+    lost,
+    suspect,
+    isDuplicate,
+    failing,
+    refusalFailedAt,
+  };
 }

@@ -11,17 +11,23 @@ import { must } from "../../../../base/assert.ts";
 import type { QuorateError } from "../../../../base/errors.ts";
 import { onAbort } from "../../../../base/ports/on-abort.ts";
 import type { OwnedPartition } from "../../../assignment/group/partitions.ts";
-import { Attempt, type AttemptContext } from "../../../kit/attempt.ts";
+import { Attempt, type AttemptContext, type ErrorListener } from "../../../kit/attempt.ts";
 import { hasLostTooMany, LOST_BEFORE_ALONE, LOST_ERROR } from "../../../kit/attempt-history.ts";
 import { warn } from "../../../kit/error-text.ts";
-import { type Outcome, UNSTARTED } from "../../../kit/outcome.ts";
+import { JobError, type Outcome, UNSTARTED } from "../../../kit/outcome.ts";
 import type { StoredEvent } from "../segment.ts";
 import { Committer } from "./committer.ts";
 import { Cursor } from "./cursor.ts";
-import { type Delivery, firstOf } from "./delivery.ts";
-import { type Failed, failedAttempt, failureStep, type FailurePolicy } from "./failures.ts";
+import { type Delivery, firstOf, withoutPayload } from "./delivery.ts";
+import {
+  type Failed,
+  failedAttempt,
+  failureStep,
+  type FailurePolicy,
+  pauseStep,
+} from "./failures.ts";
 import { LOST_BEFORE_SUSPECT } from "./owner-steps.ts";
-import type { Slots } from "./slots.ts";
+import type { Slots, Ticket } from "./slots.ts";
 import { Span } from "./span.ts";
 import type { Subscription } from "./start.ts";
 import type { RunningEvent } from "./api.ts";
@@ -29,8 +35,11 @@ import type { RunningEvent } from "./api.ts";
 type Events<T> = readonly RunningEvent<T>[];
 type Context<T> = AttemptContext<Delivery, Events<T>, never>;
 
+const UNACCEPTED = "without a worker that accepts it";
+
 /** What the partitions of a worker share. */
-export interface WorkerContext<T> extends Pick<Context<T>, "source" | "onError"> {
+export interface WorkerContext<T> extends Pick<Context<T>, "source"> {
+  readonly onError: ErrorListener<Events<T | undefined>> | undefined;
   readonly subscription: Subscription;
   readonly policy: FailurePolicy;
   readonly slots: Slots;
@@ -132,18 +141,16 @@ export class PartitionWorker<T> {
     const first = firstOf(events);
     const { lost, failing } = cursor;
     const failures = failing?.position === first.position ? failing.failures : 0;
-    const lastAttempt = events.length > 1 ? Infinity : policy.attempts;
-    const delivery = this.#deliveryOf(events, failures + 1, lastAttempt, false);
+    const delivery = this.#deliveryOf(events, failures + 1, policy.attempts, false);
     const suspect = cursor.suspect?.position === first.position ? cursor.suspect : undefined;
     if (suspect?.isDone === true) {
       this.#finish([first]);
       return await this.#committer.flush();
     }
     if (suspect !== undefined && hasLostTooMany(suspect.lost, policy.attempts)) {
-      const { logger, standardError } = subscription.on.layer;
-      const what = `${delivery.label} has failed for good after ${suspect.lost} lost claims`;
-      warn(subscription.on, what, LOST_ERROR, logger ?? standardError);
-      return await this.#fail(delivery, { is: "failed", error: LOST_ERROR, final: true }, 0);
+      await this.#fail(delivery, { is: "failed", error: LOST_ERROR, final: true }, 0);
+      // The schema may be what kills the process, so it runs only after the failure is stored.
+      return void this.#report(delivery, `after ${suspect.lost} lost claims`, LOST_ERROR);
     }
     const isAlone = lost >= LOST_BEFORE_SUSPECT;
     const ticket = slots.request(isAlone, this.#wake);
@@ -154,14 +161,10 @@ export class PartitionWorker<T> {
       if (isMarked) await this.#committer.commit(first.position, this.#signal);
       if (!this.#mayStart) return;
       const beganAt = subscription.on.layer.clock.monotonicMs();
-      outcome = await this.#call(delivery);
-      // Another partition's handler may run while this one waits for the backend.
-      if (!isMarked) slots.release(ticket);
-      // A transaction that the handler has not awaited must come before the position passes it.
-      if (outcome.is === "done" && delivery.span.ended !== undefined) await delivery.span.ended;
-      if (delivery.span.isOutOfOrder) await this.#split(delivery);
+      outcome = await this.#call(delivery, isMarked ? undefined : ticket);
+      if (delivery.span.isOutOfOrder || (outcome.is === "failed" && delivery.isBatch))
+        await this.#split(delivery, outcome);
       else if (outcome.is === "done") this.#finish(delivery.events);
-      else if (outcome.is === "failed" && delivery.events.length > 1) await this.#split(delivery);
       else if (outcome.is === "failed" || outcome.is === "refused")
         await this.#fail(delivery, outcome, subscription.on.layer.clock.monotonicMs() - beganAt);
     } finally {
@@ -184,13 +187,20 @@ export class PartitionWorker<T> {
     return !this.#signal.aborted && !this.cursor.needsOpen && !this.cursor.isFenced;
   }
 
-  #call(delivery: Delivery): Promise<Outcome<never>> {
+  /** Runs the handler. Then it releases `ticket`, so that other partitions need not wait for the backend. */
+  async #call(delivery: Delivery, ticket: Ticket | undefined): Promise<Outcome<never>> {
     const attempt = (this.#attempt = new Attempt(this.#context, delivery));
     this.#succeeded = undefined;
-    return new Promise((resolve) => {
-      this.#onEnd = () => resolve(must(attempt.outcome, "an outcome"));
+    await new Promise<void>((resolve) => {
+      this.#onEnd = resolve;
       void attempt.run(this.#claim);
     });
+    if (ticket !== undefined) this.#worker.slots.release(ticket);
+    const outcome = must(attempt.outcome, "an outcome");
+    const hasSuccess = outcome.is === "done" || this.#succeeded !== undefined;
+    // A transaction that the handler has not awaited must end before its event counts as done.
+    if (hasSuccess && delivery.span.ended !== undefined) await delivery.span.ended;
+    return outcome;
   }
 
   #finish(events: readonly StoredEvent[]): void {
@@ -201,12 +211,16 @@ export class PartitionWorker<T> {
   }
 
   /** After a batch has failed, its events run one at a time up to the one that may have caused it. */
-  async #split({ events, span }: Delivery): Promise<void> {
+  async #split(delivery: Delivery, outcome: Outcome<never>): Promise<void> {
+    const [{ cursor }, { events, span }] = [this, delivery];
     if (span.isOutOfOrder) this.#succeeded = undefined;
     this.#finish(events.slice(0, this.#succeeded ?? 0));
     this.#singlyUntil = must(events[this.#succeeded ?? events.length - 1], "an event").position + 1;
     // The reply tells whether the handler has committed some events with `transact`.
     await this.#committer.commit();
+    const next = events.find(({ position }) => position >= cursor.next);
+    const step = next && pauseStep(this.#worker.subscription.on, delivery, outcome, next.position);
+    if (step !== undefined) await cursor.step(step);
   }
 
   async #fail(delivery: Delivery, outcome: Failed, durationMs: number): Promise<void> {
@@ -216,7 +230,26 @@ export class PartitionWorker<T> {
       const what = `${delivery.label} is not repeated, because it failed after its transaction`;
       warn(subscription.on, what, outcome.error, logger ?? standardError);
     }
-    await this.cursor.step(failureStep(subscription.on, policy, delivery, outcome, durationMs));
+    const step = failureStep(subscription.on, policy, delivery, outcome, durationMs);
+    await this.cursor.step(step);
+    if (outcome.is === "refused" && step.delayMs === undefined)
+      void this.#report(delivery, UNACCEPTED, outcome.error);
+  }
+
+  /** Reports a final failure that no handler has thrown. */
+  async #report(delivery: Delivery, when: string, problem: string): Promise<void> {
+    const [{ on }, { source, onError }] = [this.#context, this.#worker];
+    const what = `${delivery.label} has failed for good ${when}`;
+    warn(on, what, problem, on.layer.logger ?? on.layer.standardError);
+    if (onError === undefined) return;
+    const signal = (): AbortSignal => this.#overdue;
+    const prepared = await source.prepare(delivery, signal).catch(() => ({ problem }));
+    const events = "argument" in prepared ? prepared.argument : withoutPayload(delivery, signal);
+    try {
+      await onError(new JobError(problem, { retry: false }), events, { isFinal: true });
+    } catch (error) {
+      warn(on, "onError threw", error);
+    }
   }
 
   /** Gives a dead letter one more attempt. */
@@ -232,12 +265,15 @@ export class PartitionWorker<T> {
       const attempt = letter.failures + 1;
       const delivery = this.#deliveryOf([letter.event], attempt, attempt, true);
       const beganAt = on.layer.clock.monotonicMs();
-      const outcome = await this.#call(delivery);
-      slots.release(ticket);
+      let outcome = await this.#call(delivery, ticket);
+      const { refusal } = delivery.span;
+      if (outcome.is === "done" && refusal !== undefined)
+        outcome = { is: "failed", error: `its transaction was refused: ${refusal.why}` };
       const durationMs = on.layer.clock.monotonicMs() - beganAt;
       if (outcome.is === "failed" || outcome.is === "refused") {
         const failed = failedAttempt(on, delivery, outcome, durationMs);
         await cursor.step({ do: "settle", at, outcome: "failed", failed });
+        if (outcome.is === "refused") void this.#report(delivery, UNACCEPTED, outcome.error);
       } else
         await cursor.step({
           do: "settle",
@@ -276,6 +312,7 @@ export class PartitionWorker<T> {
       events,
       span: new Span(subscription.on, cursor, position, isLetter),
       isLetter,
+      isBatch: events.length > 1,
     };
   }
 }

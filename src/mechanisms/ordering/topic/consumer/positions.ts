@@ -90,6 +90,8 @@ export const positionRecord = record(
     /** `missed` includes every gap before this position. */
     missedUntil: is.optional(is.count),
     tries: is.optional(triesSchema),
+    /** When a payload that schemas refuse has last failed. Those that follow it do not wait again. */
+    refusalFailedAt: is.optional(is.instantMs),
     /** Set from when a worker opens the partition until it hands it over. See `owner-steps.ts`. */
     running: is.optional(is.oneOf("shared", "alone")),
     /** The number of workers that one of the next events may have killed. */
@@ -133,6 +135,12 @@ export function changeGroup(
       : { ...before, version };
   tx.put(groupKey(at), groupRecord.encode(group));
   return group;
+}
+
+/** Makes the owners of a group's partitions read their stored state again. */
+export function wakeMembers(tx: Tx, at: GroupRef): void {
+  const group = readGroup(tx, at);
+  if (group !== undefined) changeGroup(tx, at, group);
 }
 
 /** Returns the position in force, given the partition's record if it has one. */

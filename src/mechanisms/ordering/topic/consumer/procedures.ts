@@ -3,7 +3,8 @@
  * a transaction together with a position.
  *
  * Invariants:
- * - I1 Every change by an operator stores a new version of the group, which wakes its members.
+ * - I1 Every change by an operator or a late handler stores a new version of the group, which wakes
+ *   its members.
  * - I2 A transaction writes nothing if any of its events is done, and it marks them all done.
  */
 import type { Bytes } from "../../../../base/bytes.ts";
@@ -20,7 +21,7 @@ import {
   requirePartition,
   requirePartitions,
 } from "../log.ts";
-import { readLetter, writeLetter } from "./letters.ts";
+import { markRedriven, readLetter, writeLetter } from "./letters.ts";
 import { type OwnerStep, ownerStep, stepOwner } from "./owner-steps.ts";
 import {
   advanced,
@@ -33,6 +34,7 @@ import {
   type GroupRef,
   readGroup,
   readPosition,
+  wakeMembers,
   writePosition,
 } from "./positions.ts";
 
@@ -76,7 +78,7 @@ export const operate: BatchProcedure<Operation, Operated> = batchProcedure(
     if (step.do === "start" || step.do === "reset") return setStarts(tx, step, group);
     if (group === undefined) return "not-found";
     requirePartition("topic", step.partition, group.starts.length);
-    return step.do === "redrive" ? redrive(tx, step, group) : changePosition(tx, step, group);
+    return step.do === "redrive" ? redrive(tx, step) : changePosition(tx, step, group);
   },
 );
 
@@ -89,12 +91,11 @@ function setStarts(tx: Tx, step: Operation & Starts, group: GroupRecord | undefi
   return "changed";
 }
 
-function redrive(tx: Tx, at: AtPosition, group: GroupRecord): Operated {
+function redrive(tx: Tx, at: AtPosition): Operated {
   const letter = readLetter(tx, at);
   if (letter === undefined) return "not-found";
   if (letter.isRedriven === true) return "duplicate";
-  writeLetter(tx, at, { ...letter, isRedriven: true });
-  changeGroup(tx, at, group);
+  markRedriven(tx, at, letter);
   return "changed";
 }
 
@@ -113,7 +114,7 @@ function changePosition(tx: Tx, step: Operation & AtPosition, group: GroupRecord
   const changed =
     step.do === "skip"
       ? { position: position + 1, tries: undefined, lost: undefined }
-      : { tries: again };
+      : { tries: again, refusalFailedAt: undefined };
   writePosition(tx, step, { ...stored, ...changed, suspect: undefined });
   changeGroup(tx, step, group);
   return "changed";
@@ -154,6 +155,9 @@ export const transact: Procedure<TransactArgs, Transacted> = {
       if (!args.reads.every((read) => isUnchanged(tx, read))) return "conflict";
       if (args.isLetter) writeLetter(tx, letter, undefined);
       else writePosition(tx, args, advanced(stored, args.at + 1));
+      // A handler that has timed out can commit while the owner waits for the next attempt.
+      if (stored.tries !== undefined && (stored.tries.retryAt ?? Infinity) > tx.now)
+        wakeMembers(tx, args);
       for (const { key, value } of args.writes)
         if (value === undefined) tx.delete(key as Bytes);
         else tx.put(key as Bytes, value as Bytes);

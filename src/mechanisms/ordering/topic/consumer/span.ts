@@ -5,6 +5,7 @@
  * Invariants:
  * - I1 The transactions run one at a time, in the order of the calls.
  * - I2 A transaction passes an event that has no committed transaction only with `includeEarlier`.
+ *   Once that has refused one, it refuses all later ones, which could pass the refused event.
  * - I3 A handler's transaction waits for room in a full store, so that its event loses no attempt.
  */
 import { fail, QuorateError } from "../../../../base/errors.ts";
@@ -31,11 +32,12 @@ export class Span {
   isOutOfOrder = false;
   /** Resolves when all transactions so far have ended. Undefined if there was none. */
   ended: Promise<unknown> | undefined;
+  /** Set if a reset or a later owner has refused a transaction. The handler may still return. */
+  refusal: FenceRefusal | undefined;
   readonly #on: PrimitiveObject;
   readonly #cursor: Cursor;
   readonly #fence: Fence;
   readonly #isLetter: boolean;
-  #refusal: FenceRefusal | undefined;
 
   constructor(on: PrimitiveObject, cursor: Cursor, from: number, isLetter = false) {
     this.#on = on;
@@ -63,8 +65,9 @@ export class Span {
         return transactEvent(on, { ...this.#fence, ...target }, work, call);
       };
       const run = async (): Promise<EventTransacted<R>> => {
-        if (this.#refusal !== undefined) return this.#refusal;
-        if (this.from < at - missed && includeEarlier !== true) throw this.#outOfOrder(at);
+        if (this.refusal !== undefined) return this.refusal;
+        const isEarly = this.from < at - missed && includeEarlier !== true;
+        if (isEarly || this.isOutOfOrder) throw this.#outOfOrder(at);
         const waits = signal !== undefined && call.timeoutMs === undefined;
         return this.#note(at, await (waits ? this.#withRoom(commit, signal) : commit()));
       };
@@ -76,7 +79,7 @@ export class Span {
 
   #note<R>(at: number, result: EventTransacted<R>): EventTransacted<R> {
     if (result.ok) this.from = Math.max(this.from, at + 1);
-    else this.#cursor.refused((this.#refusal = result).reason, this.#fence);
+    else this.#cursor.refused((this.refusal = result).reason, this.#fence);
     return result;
   }
 

@@ -6,7 +6,7 @@ import { requireKnownOptions } from "../../../../contract/call-options.ts";
 import { OPEN_END } from "../../../../contract/requests.ts";
 import { changesOf, runAttempts } from "../../../agreement/transact/transact.ts";
 import type { Attempt, Transaction } from "../../../agreement/transact/transaction.ts";
-import { objectOf, type PrimitiveObject } from "../../../kit/object.ts";
+import { objectOf, type PrimitiveObject, waitForStaged } from "../../../kit/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../definition.ts";
 import { joinEvents, prepareEvent } from "../events.ts";
 import type { TopicRef } from "../layout.ts";
@@ -47,7 +47,7 @@ export async function transactEvent<R>(
     options,
     async (attempt, { value, appends }, call): Promise<EventTransacted<R> | "conflict"> => {
       const args = { ...target, ...keysOf(on.layer.prefix, attempt), appends };
-      const outcome = await on.run(transact, args, call);
+      const outcome = await on.unordered.run(transact, args, await waitForStaged(on, call));
       if (outcome === "committed") return { ok: true, duplicate: false, value };
       if (outcome === "duplicate") return { ok: true, duplicate: true };
       if (outcome === "overlap") throw overlap(on);

@@ -8,7 +8,11 @@
 import { QuorateError } from "../../../../base/errors.ts";
 import { requireKnownOptions } from "../../../../contract/call-options.ts";
 import { isDuration } from "../../../../contract/retry-options.ts";
-import { type OwnedPartition, workPartitions } from "../../../assignment/group/partitions.ts";
+import {
+  type OwnedPartition,
+  type Partitioning,
+  workPartitions,
+} from "../../../assignment/group/partitions.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { readDrainMs, type Work, WORK_OPTIONS } from "../../../kit/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
@@ -29,7 +33,7 @@ export function work<T>(
   on: PrimitiveObject,
   definition: TopicDefinition<unknown, T>,
   handler: (event: RunningEvent<T>) => unknown,
-  options: TopicWorkOptions<RunningEvent<T>>,
+  options: TopicWorkOptions<RunningEvent<T | undefined>>,
 ): Work {
   requireKnownOptions(on.object, options, OPTIONS);
   readDrainMs(on, handler, options);
@@ -55,7 +59,8 @@ export function workBatches<T>(
   on.requireCount("size", size);
   if (!isDuration(waitMs)) throw on.invalidValue("waitMs", waitMs, "Give milliseconds, 0 or more.");
   const handleBatch: Handling<T>["handler"] = async (events, onPartly) => {
-    const results = await handler(events);
+    // The handler may change its array.
+    const results = await handler([...events]);
     if (!Array.isArray(results)) return;
     const index = results.slice(0, events.length).findIndex((each) => each instanceof Error);
     if (index < 0) return;
@@ -100,9 +105,10 @@ function startWorker<T>(
     running.get(Number(partition))?.worker.isInHandler === false
       ? "still waits for the backend to store its position"
       : undefined;
+  const count: Partitioning["count"] = (call) => startSubscription(subscription, call);
   const { done } = workPartitions(
     { commitment: on.layer },
-    { group, topic: on.name, count: (call) => startSubscription(subscription, call), explainDelay },
+    { group, topic: on.name, count, followsTopic: true, explainDelay },
     runPartition,
     { signal, drainMs, weight, zone },
   );

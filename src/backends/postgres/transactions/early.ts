@@ -1,0 +1,98 @@
+/**
+ * Joins users' transactions while a lazy connection is still opening. These transactions may hold
+ * every connection of the pool, so a call must not wait until it has opened.
+ *
+ * A call needs only the identity of the store. One short connection outside the pool reads it, and
+ * creates the schema if it is missing. Behind a pooler, even that connection may get no turn. The
+ * transaction itself then tells the identity, if its database has the configured name.
+ */
+import { fail, QuorateError } from "../../../base/errors.ts";
+import { type Clock, sleep } from "../../../base/ports/clock.ts";
+import type { Entropy } from "../../../base/ports/entropy.ts";
+import type { SqlConnect } from "../../../base/ports/sql.ts";
+import type { Join } from "../../../contract/sql.ts";
+import { Connection } from "../connection.ts";
+import { failureOf } from "../errors.ts";
+import { ensureStore, requireStore } from "../install.ts";
+import { existsSql, LAYOUT } from "../schema.ts";
+import { join, type JoinedBackend } from "./join.ts";
+import { executeOn, requireTransaction } from "./libraries.ts";
+
+/** How long calls wait for the connection outside the pool, before they ask their transaction. */
+const PATIENCE_MS = 500;
+/** How long a call that must prepare outside its transaction waits for the backend to open. */
+const OPEN_MS = 2_000;
+
+interface EarlyOptions {
+  readonly keyspace: JoinedBackend["keyspace"] & { ready(): Promise<void> };
+  /** Opens a connection that does not come from the user's pool. */
+  readonly connect: SqlConnect;
+  readonly database: string;
+  readonly schema: string;
+  readonly createsSchema: boolean;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+}
+
+type Identity = JoinedBackend["store"];
+
+export function earlyJoin(options: EarlyOptions): Join {
+  const { clock, schema, entropy } = options;
+  const { label } = options.keyspace;
+  let finding: { readonly found: Promise<Identity>; readonly until: number } | undefined;
+  const run: JoinedBackend["keyspace"]["run"] = async (...args) => {
+    const isOpen = options.keyspace.ready().then(() => true);
+    if (await within(clock, OPEN_MS, isOpen)) return await options.keyspace.run(...args);
+    const what = "has no connection yet, and this call must prepare outside the transaction";
+    const remedy = "Roll back. Call await q.ready() before the first transaction begins.";
+    throw fail("UNAVAILABLE", { object: label, what, remedy, outcome: "definite" });
+  };
+  return async (tx, of) => {
+    await requireTransaction(of.object, tx);
+    if (finding === undefined) {
+      finding = { found: findOutside(options), until: clock.monotonicMs() + PATIENCE_MS };
+      finding.found.catch(() => (finding = undefined));
+    }
+    const { found, until } = finding;
+    const store =
+      (await within(clock, until - clock.monotonicMs(), found)) ??
+      (await findInside(options, of.object, tx)) ??
+      (await found);
+    const backend = { keyspace: { label, run }, schema, store, entropy, onStage: () => {} };
+    return await join(backend, tx, of);
+  };
+}
+
+async function findOutside(options: EarlyOptions): Promise<Identity> {
+  const { schema, keyspace } = options;
+  const connection = new Connection(options.connect, options.clock);
+  try {
+    const find = options.createsSchema ? ensureStore : requireStore;
+    return await find(connection, schema, keyspace.label);
+  } catch (error) {
+    if (QuorateError.is(error)) throw error;
+    throw new QuorateError(failureOf(error, keyspace.label, "definite"), error);
+  } finally {
+    connection.close();
+  }
+}
+
+async function findInside(
+  { schema, database }: EarlyOptions,
+  object: string,
+  tx: unknown,
+): Promise<Identity | undefined> {
+  const execute = executeOn(object, tx);
+  const hasStore = `select 'yes' where current_database() = $1 and ${existsSql(schema)}`;
+  if ((await execute(hasStore, [database])).length === 0) return undefined;
+  const usable = `select id::text from ${schema}.meta where layout >= ${LAYOUT} and oldest_client <= ${LAYOUT}`;
+  const [row] = await execute(usable, []);
+  return row && { id: Object.values(row)[0] as string, database };
+}
+
+/** Returns undefined if `work` takes longer than `ms`. */
+async function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | undefined> {
+  const over = new AbortController();
+  const late = sleep(clock, Math.max(0, ms), over.signal).then(() => undefined);
+  return await Promise.race([work, late]).finally(() => over.abort());
+}

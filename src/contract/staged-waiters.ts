@@ -1,0 +1,87 @@
+/**
+ * Lets a call wait until the staged calls of its object have run.
+ *
+ * Invariants:
+ * - I1 The waiters of one object resume in order.
+ * - I2 Each waiter gets a new poll, not one already in flight. Concurrent callers share it.
+ */
+import { fail, type QuorateError } from "../base/errors.ts";
+import type { Clock } from "../base/ports/clock.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
+import { causeSuffix } from "./await-reply.ts";
+import { type CallOptions, type Keyspace, TIMEOUT_MS } from "./keyspace.ts";
+import type { JoinOptions } from "./sql.ts";
+
+/** Resolves when the calls that are staged now have run, or when no waiter is left. */
+type Poll = (of: JoinOptions | undefined, isWanted: () => boolean) => Promise<void>;
+type Waiter = (error?: unknown) => void;
+
+export class StagedWaiters {
+  readonly #keyspace: Pick<Keyspace, "label" | "connectionError">;
+  readonly #clock: Clock;
+  readonly #remedy: string;
+  readonly #poll: Poll;
+  /** The waiters of each object, oldest first. Those under "" wait for all objects. */
+  readonly #waiters = new Map<string, Set<Waiter>>();
+
+  /** `remedy` is for a wait that times out although the backend replies. */
+  constructor(keyspace: Keyspace, clock: Clock, remedy: string, poll: Poll) {
+    this.#keyspace = keyspace;
+    this.#clock = clock;
+    this.#remedy = remedy;
+    this.#poll = poll;
+  }
+
+  /** Resolves when each committed call of `of` has either run or been set aside. */
+  wait(
+    of: JoinOptions | undefined,
+    { signal, timeoutMs = TIMEOUT_MS }: CallOptions,
+  ): Promise<void> {
+    if (signal?.aborted === true) return Promise.reject(this.#giveUp("ABORTED", signal));
+    return new Promise((resolve, reject) => {
+      const waiters = this.#waitersOf(of);
+      const end: Waiter = (error) => {
+        waiters.delete(end);
+        stopListening();
+        cancel?.();
+        if (error === undefined) resolve();
+        else reject(error);
+      };
+      const timeOut = (): void => end(this.#giveUp("TIMEOUT"));
+      const cancel = timeoutMs < Infinity ? this.#clock.after(timeoutMs, timeOut) : undefined;
+      const stopListening = onAbort(signal, () => end(this.#giveUp("ABORTED", signal)));
+      waiters.add(end);
+    });
+  }
+
+  #waitersOf(of: JoinOptions | undefined): Set<Waiter> {
+    const object = of === undefined ? "" : JSON.stringify([of.prefix, of.object]);
+    let waiters = this.#waiters.get(object);
+    if (waiters !== undefined) return waiters;
+    this.#waiters.set(object, (waiters = new Set()));
+    void this.#serve(of, object, waiters);
+    return waiters;
+  }
+
+  async #serve(of: JoinOptions | undefined, object: string, waiters: Set<Waiter>): Promise<void> {
+    do {
+      // Callers in the same event-loop turn share one poll.
+      await new Promise<void>((resolve) => this.#clock.soon(resolve));
+      const served = [...waiters];
+      const isWanted = (): boolean => served.some((each) => waiters.has(each));
+      const error = await this.#poll(of, isWanted).catch((thrown: unknown) => thrown);
+      for (const end of served) end(error);
+    } while (waiters.size > 0);
+    this.#waiters.delete(object);
+  }
+
+  #giveUp(code: "ABORTED" | "TIMEOUT", signal?: AbortSignal): QuorateError {
+    const keyspace = this.#keyspace;
+    const cause = keyspace.connectionError?.();
+    const isStuck = code === "TIMEOUT" && cause === undefined;
+    const what = `was not sent, because it had to see the calls of committed transactions first${causeSuffix(cause)}`;
+    const remedy = isStuck ? this.#remedy : "Try again.";
+    const about = { object: keyspace.label, what, remedy, outcome: "definite" } as const;
+    return fail(code, about, signal?.reason ?? cause);
+  }
+}

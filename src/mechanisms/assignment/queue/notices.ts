@@ -1,0 +1,112 @@
+/**
+ * A notice says that a job has failed for good. It is stored with the failure, and deleted when a
+ * worker confirms that its listener has had it.
+ *
+ * Invariants:
+ * - I1 One worker at a time holds a notice. If that worker's record is gone, any other may take it.
+ * - I2 A notice expires, so a queue without workers does not collect them.
+ */
+import { readJson } from "../../kit/record.ts";
+import * as is from "../../kit/schema.ts";
+import type { ClaimedJob } from "./claiming.ts";
+import type { Jobs } from "./jobs.ts";
+import {
+  afterInstant,
+  encodeInstant,
+  instantOf,
+  type Job,
+  jsonBytes,
+  ranges,
+  type Tries,
+  workerId,
+} from "./layout.ts";
+
+/** A notice lasts as long as its failed job is kept, and at least this long. */
+const KEEP_MS_MIN = 86_400_000;
+/** A notice that outlasts its job has a copy of a payload of up to this size. A saga's data fits. */
+const PAYLOAD_BYTES_MAX = 300_000;
+/** The number of notices that a turn reads. */
+const PAGE = 4;
+const NOTICES = ranges.timed("notice");
+
+const noticeSchema = is.shape({
+  error: is.text,
+  attempt: is.count,
+  addedAt: is.instantMs,
+  plannedAt: is.optional(is.instantMs),
+  id: is.optional(is.bytes),
+  copy: is.optional(is.shape({ payload: is.optional(is.json) })),
+  worker: is.optional(workerId),
+});
+type Notice = is.Read<typeof noticeSchema>;
+
+/** A notice as its worker gets it. */
+export interface FailedJob {
+  readonly notice: string;
+  readonly error: string;
+  readonly job: ClaimedJob;
+  readonly hasPayload: boolean;
+}
+
+/** Stores a notice. During a worker's turn, that worker gets it, and knows the payload already. */
+export function addNotice(jobs: Jobs, name: string, job: Job, { count, error = "" }: Tries): void {
+  const [{ payload, addedAt, plannedAt, id, keep }, { tx, prefix, reporter }] = [job, jobs];
+  const keepMs = Math.max(KEEP_MS_MIN, keep[1] ?? 0);
+  const isCopied = keepMs !== keep[1] && jsonBytes(payload) <= PAYLOAD_BYTES_MAX;
+  const [copy, worker] = [isCopied ? { payload } : undefined, reporter?.worker];
+  const notice: Notice = { error, attempt: count, addedAt, plannedAt, id, copy, worker };
+  const rest = encodeInstant(tx.now + keepMs) + name;
+  jobs.putJson(NOTICES + rest, notice);
+  // Any other notice is deleted with its job.
+  if (keepMs !== keep[1])
+    tx.setDeadline(instantOf(rest), prefix + NOTICES + rest, jobs.deadlines.ripen, { prefix });
+  if (reporter === undefined) jobs.idle.wake();
+  else reporter.failures.push(failedJob(rest, notice, undefined));
+}
+
+export function confirmNotices(jobs: Jobs, told: readonly string[]): void {
+  for (const rest of told) {
+    jobs.delete(NOTICES + rest);
+    const dueAt = is.instantMs.read(instantOf(rest));
+    if (dueAt !== undefined) jobs.tx.cancelDeadline(dueAt, jobs.prefix + NOTICES + rest);
+  }
+}
+
+/**
+ * Gives a worker the notices that no other worker holds. It must have confirmed all that it knows.
+ * `isLarge` is true if the reply has no room for the payloads of jobs.
+ */
+export function takeNotices(
+  jobs: Jobs,
+  worker: string,
+): { readonly failures: FailedJob[]; readonly isLarge: boolean } {
+  const failures: FailedJob[] = [];
+  let bytes = 0;
+  for (const { rest, value } of jobs.scan(NOTICES, PAGE)) {
+    const notice = readJson(value, noticeSchema);
+    if (notice === undefined) jobs.delete(NOTICES + rest);
+    else if ((notice.worker ?? worker) === worker || !jobs.hasWorker(notice.worker ?? "")) {
+      const source = notice.copy ?? jobs.job(afterInstant(rest));
+      jobs.putJson(NOTICES + rest, { ...notice, worker });
+      failures.push(failedJob(rest, notice, source));
+      bytes += jsonBytes(source?.payload);
+      if (bytes > PAYLOAD_BYTES_MAX) return { failures, isLarge: true };
+    }
+  }
+  return { failures, isLarge: false };
+}
+
+/** Call this when a worker is gone. It may have held notices, or have been woken for one. */
+export function wakeForNotices(jobs: Jobs): void {
+  if (jobs.scan(NOTICES, 1).length > 0) jobs.idle.wakeAnother();
+}
+
+function failedJob(
+  rest: string,
+  { error, attempt, addedAt, plannedAt, id }: Notice,
+  source: Pick<Job, "payload"> | undefined,
+): FailedJob {
+  const [name, payload] = [afterInstant(rest), source?.payload];
+  const job = { name, claim: 0, attempt, attempts: attempt, addedAt, plannedAt, id, payload };
+  return { notice: rest, error, job, hasPayload: source !== undefined };
+}

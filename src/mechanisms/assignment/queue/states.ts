@@ -1,0 +1,62 @@
+/**
+ * The state machine of a job: what each call does in each state. The specification has the same
+ * table, with the replies.
+ *
+ * Invariants:
+ * - I1 At most two unfinished jobs have the same id: a running one that was cancelled or replaced,
+ *   and the latest one, which cannot start until the other has ended.
+ * - I2 A running job that was cancelled or replaced is never retried.
+ */
+import type { FoundJob, Jobs } from "./jobs.ts";
+import type { JobState } from "./layout.ts";
+
+/**
+ * A job's state, including those that users see as another one.
+ * - `cancelling`: it runs, and was cancelled.
+ * - `replacing`: it runs, and a later job has taken its id.
+ * - `setAside`: it is listed as failed because its record was unreadable, but it has not ended.
+ */
+export type Phase = JobState | "cancelling" | "replacing" | "setAside" | "gone";
+
+/**
+ * What happens to a job that wants the id of this one.
+ * - `refuse`: it does not get the id.
+ * - `take`: it gets the id.
+ * - `follow`: it gets the id, and waits until this job has ended.
+ * - `remove`: it gets the id, and this job ends as replaced.
+ */
+type IdAction = "refuse" | "take" | "follow" | "remove";
+
+interface Actions {
+  readonly add: IdAction;
+  readonly replace: IdAction;
+  readonly cancel: "end" | "abort" | "delete" | "refuse";
+  readonly retry: "admit" | "requeue" | "refuse";
+}
+
+const WAITING: Actions = { add: "refuse", replace: "remove", cancel: "end", retry: "refuse" };
+const LEAVING: Actions = { add: "follow", replace: "follow", cancel: "abort", retry: "refuse" };
+const ENDED: Actions = { add: "take", replace: "take", cancel: "refuse", retry: "refuse" };
+
+export const ACTIONS: Readonly<Record<Phase, Actions>> = {
+  ready: WAITING,
+  parked: WAITING,
+  blocked: WAITING,
+  delayed: { ...WAITING, retry: "admit" },
+  setAside: { ...WAITING, retry: "requeue" },
+  running: { ...LEAVING, add: "refuse" },
+  cancelling: LEAVING,
+  replacing: LEAVING,
+  failed: { ...ENDED, cancel: "delete", retry: "requeue" },
+  done: ENDED,
+  gone: ENDED,
+};
+
+export function phaseOf(jobs: Jobs, found: FoundJob | undefined): Phase {
+  if (found === undefined) return "gone";
+  const { name, state, job } = found;
+  if (state === "failed" && job.end === undefined) return "setAside";
+  if (state !== "running") return state;
+  if (jobs.isCancelled(name)) return "cancelling";
+  return jobs.isReplaced(name, job) ? "replacing" : "running";
+}

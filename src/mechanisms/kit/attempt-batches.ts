@@ -1,0 +1,79 @@
+/**
+ * Passes many attempts of a worker to one handler call. Each keeps its own claim and outcome.
+ *
+ * Invariants:
+ * - I1 An attempt starts when its batch does. Until then it has no timeout, and can be given back.
+ * - I2 A worker claims work only while it may start another batch.
+ * - I3 A batch starts only at the end of a turn, so it obeys a pause that came while it filled.
+ * - I4 A task whose claim counts as its start does not wait. The next batch fills in the backend.
+ */
+import type { Attempt } from "./attempt.ts";
+import type { Claim } from "./claim.ts";
+import type { Task } from "./work-source.ts";
+
+export interface Batching<J> {
+  readonly size: number;
+  /** How long a batch may take to fill, in ms. */
+  readonly waitMs: number;
+  /** May return an array with one result or Error for each piece of work. */
+  readonly handler: (batch: readonly J[]) => unknown;
+}
+
+export class AttemptBatches<T extends Task, J, D> {
+  /** Until this monotonic time, the worker leaves new work in the backend. */
+  restsUntil = 0;
+  readonly #batching: Batching<J>;
+  readonly #concurrency: number;
+  #running: (readonly Attempt<T, J, D>[])[] = [];
+
+  constructor(batching: Batching<J>, concurrency: number) {
+    [this.#batching, this.#concurrency] = [batching, concurrency];
+  }
+
+  /** Returns how many more attempts fit into the next batch. */
+  room(waiting: number): number {
+    return this.#isFree ? Math.max(0, this.#batching.size - waiting) : 0;
+  }
+
+  /** Returns the monotonic time from which the next batch waits for no more work. */
+  dueAt(waiting: ReadonlySet<Attempt<T, J, D>>): number {
+    const [[first], { size, waitMs }] = [waiting, this.#batching];
+    if (first === undefined || !this.#isFree) return Infinity;
+    return waiting.size >= size || [...waiting].some(cannotWait) ? 0 : first.claimedAt + waitMs;
+  }
+
+  /** Takes a batch out of `waiting` and starts it, if it is due. `hasMore`: more work may be ready. */
+  startIfDue(waiting: Set<Attempt<T, J, D>>, claim: Claim, now: number, hasMore: boolean): boolean {
+    const { size, waitMs } = this.#batching;
+    if (this.dueAt(waiting) > now || (hasMore && waiting.size < size)) return false;
+    const all = [...waiting].slice(0, size);
+    if (all.length < size && all.some(cannotWait)) this.restsUntil = now + waitMs;
+    for (const attempt of all) waiting.delete(attempt);
+    this.#running.push(all);
+    void this.#run(all, claim);
+    return true;
+  }
+
+  async #run(all: readonly Attempt<T, J, D>[], claim: Claim): Promise<void> {
+    const { handler } = this.#batching;
+    await Promise.all(all.map((attempt) => attempt.prepare(claim)));
+    const batch = all.filter((attempt) => attempt.confirmStart());
+    const call = async (): Promise<unknown> => await handler(batch.map((a) => a.argument as J));
+    let results: Promise<unknown> | undefined;
+    for (const [at, attempt] of batch.entries())
+      void attempt.call(async () => {
+        const result = ((await (results ??= call())) as readonly unknown[] | undefined)?.[at];
+        if (result instanceof Error) throw result;
+        return result;
+      });
+  }
+
+  get #isFree(): boolean {
+    this.#running = this.#running.filter((all) => all.some((a) => a.outcome === undefined));
+    return this.#running.length < this.#concurrency;
+  }
+}
+
+function cannotWait({ task }: { readonly task: Task }): boolean {
+  return task.claimIsStart === true || task.aloneMs !== undefined;
+}

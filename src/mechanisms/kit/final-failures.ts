@@ -1,0 +1,56 @@
+/**
+ * Passes the failures that the backend has stored to a worker's listener.
+ *
+ * Invariants:
+ * - I1 A listener hears that work has failed for good only after the backend has stored that.
+ * - I2 The backend keeps a failure until a worker confirms that its listener has had it.
+ */
+import { Attempt, type AttemptContext } from "./attempt.ts";
+import { waitBounded } from "./retry-release.ts";
+import type { StoredFailure, Task } from "./work-source.ts";
+
+export class FinalFailures<T extends Task, J, D> {
+  readonly #context: AttemptContext<T, J, D>;
+  readonly #flush: () => void;
+  /** The ids of the failures that the listener is handling, and of those that it has handled. */
+  readonly #telling = new Set<string>();
+  readonly #told = new Set<string>();
+
+  /** `flush` asks for a turn. */
+  constructor(context: AttemptContext<T, J, D>, flush: () => void) {
+    [this.#context, this.#flush] = [context, flush];
+  }
+
+  get size(): number {
+    return this.#telling.size + this.#told.size;
+  }
+
+  /** Returns the ids that the next turn confirms. */
+  told(limit: number): readonly string[] {
+    return [...this.#told].slice(0, limit);
+  }
+
+  /** Takes the reply to a turn that has confirmed `told`, and reported the attempts `sent`. */
+  accept(
+    told: readonly string[],
+    sent: readonly Attempt<T, J, D>[],
+    failures: readonly StoredFailure<T>[] = [],
+  ): void {
+    for (const id of told) this.#told.delete(id);
+    if (this.#told.size > 0) this.#flush();
+    for (const failure of failures) {
+      const { key, attempt } = failure.task;
+      const own = sent.find(({ task }) => task.key === key && task.attempt === attempt);
+      void this.#tell(failure, own ?? new Attempt(this.#context, failure.task));
+    }
+    for (const attempt of sent) attempt.tellUnconfirmed();
+  }
+
+  async #tell(failure: StoredFailure<T>, attempt: Attempt<T, J, D>): Promise<void> {
+    this.#telling.add(failure.id);
+    await waitBounded(this.#context.on.layer.clock, attempt.tellFinal(failure));
+    this.#telling.delete(failure.id);
+    this.#told.add(failure.id);
+    this.#flush();
+  }
+}

@@ -1,0 +1,101 @@
+/** A call that waits in the line of each of its locks, and collects their news. */
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import type { CallTime } from "../../kit/call-time.ts";
+import { type Blocked, holderOf, type QueuePosition } from "./contenders.ts";
+import { Line, type Seat } from "./line.ts";
+import type { Ticket } from "./ticket.ts";
+
+/** A crowd that has just joined waits this long for its line to read the queue. */
+const CATCH_UP_MS = 1_000;
+
+export class Waiter {
+  readonly #ticket: Ticket;
+  readonly #joined: QueuePosition;
+  readonly #joinedAt: number;
+  readonly #lines: readonly Line[];
+  /** The keys that are no holders yet. */
+  readonly #waiting: Set<string>;
+  #mustCheck: boolean;
+  #wake: (() => void) | undefined;
+
+  /** A waiter that holds other locks begins with a `check`, which detects deadlocks. */
+  constructor(ticket: Ticket, joined: QueuePosition, isNested: boolean) {
+    const { layer, rule } = ticket.on;
+    const created = Number(joined.created);
+    [this.#ticket, this.#joined, this.#mustCheck] = [ticket, joined, isNested];
+    this.#joinedAt = layer.clock.monotonicMs();
+    this.#waiting = new Set(ticket.keys);
+    this.#lines = ticket.places.map(({ prefix, key }, at) => {
+      const notify: Seat["notify"] = (news) => {
+        if (news === "owns") this.#waiting.delete(key);
+        this.#mustCheck ||= news === "check";
+        this.#wake?.();
+      };
+      const kvs = joined.queues?.[at]?.map((kv) => ({
+        ...kv,
+        createRevision: kv.createRevision || created,
+      }));
+      return Line.join({ layer, prefix, rule }, { key, created, isNested, notify }, kvs);
+    });
+  }
+
+  /** Returns the next news, or undefined when the time is up or `signal` aborts. */
+  async next(signal: AbortSignal, time: CallTime): Promise<"owns" | "check" | undefined> {
+    const hasNews = (): boolean => this.#waiting.size === 0 || this.#mustCheck;
+    await this.#until(hasNews, signal, time.waitMs);
+    const catchUpMs = time.hasTimedOut ? 0 : Math.min(CATCH_UP_MS, time.requestTimeoutMs);
+    const created = Number(this.#joined.created);
+    const isBehind = ({ isCrowded, copy }: Line): boolean =>
+      isCrowded && (copy?.revision ?? 0) < created;
+    await this.#until(() => hasNews() || !this.#lines.some(isBehind), signal, catchUpMs);
+    if (this.#waiting.size === 0) return "owns";
+    if (!this.#mustCheck) return undefined;
+    this.#mustCheck = false;
+    return "check";
+  }
+
+  /** Returns the latest position that is known without a request. */
+  get position(): QueuePosition {
+    const elapsedMs = this.#ticket.on.layer.clock.monotonicMs() - this.#joinedAt;
+    const blocked = this.#blocked(true) ?? this.#blocked(false);
+    return { ...this.#joined, ...blocked, now: this.#joined.now + elapsedMs };
+  }
+
+  /**
+   * Reports whether `position` can stand in for a read of the whole queue. It does so in a crowd,
+   * which would otherwise read the queue once for each waiter whose time is up.
+   */
+  get isCurrent(): boolean {
+    return this.#blocked(true) !== undefined;
+  }
+
+  leave(): void {
+    for (const [at, key] of this.#ticket.keys.entries()) this.#lines[at]?.leave(key);
+  }
+
+  /** Describes the first queue in whose copy the call waits, among the lines with or without a crowd. */
+  #blocked(isCrowded: boolean): Blocked | undefined {
+    const at = this.#ticket.keys.findIndex((key, each) => {
+      const line = this.#lines[each];
+      return line?.isCrowded === isCrowded && line.copy?.waiters.has(key);
+    });
+    const copy = this.#lines[at]?.copy;
+    if (copy === undefined) return undefined;
+    const [first] = copy.holders.values();
+    return { at, holder: holderOf(first?.kv, this.#joined.tokenBase), waiting: copy.waiters.size };
+  }
+
+  #until(condition: () => boolean, signal: AbortSignal, waitMs: number): Promise<void> | undefined {
+    if (condition() || signal.aborted || waitMs <= 0) return undefined;
+    return new Promise((resolve) => {
+      const end = (): void => {
+        for (const stop of stops) stop();
+        this.#wake = undefined;
+        resolve();
+      };
+      const stops = [onAbort(signal, end)];
+      if (waitMs !== Infinity) stops.push(this.#ticket.on.layer.clock.after(waitMs, end));
+      this.#wake = () => void (condition() && end());
+    });
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Keeps calls without `tx` from working on a key that an SQL transaction has taken.
+ *
+ * A transaction locks the key in SQL, and then reads the record. A call without `tx` claims the
+ * record, and then tests the lock. So at least one of them sees the other. If both do, the call
+ * without `tx` gives way.
+ *
+ * Cost: one read after each claim, and one before each step of an expired claim.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { Values } from "../../../contract/sql.ts";
+import { idOfNamespace } from "../../kit/fingerprint.ts";
+import { type PrimitiveObject, sqlOf, withObjectName } from "../../kit/object.ts";
+import * as layout from "./layout.ts";
+import { type OnceReply, type OnceStep, onceSteps } from "./procedures.ts";
+
+/** How long to pause between two reads of a key that the other kind of call has taken. */
+export const POLL_PAUSES = { minMs: 10, maxMs: 250 };
+
+/** What is stored for one idempotency key. */
+export interface Seen extends Pick<layout.OnceState, "salt" | "counter"> {
+  readonly state: layout.OnceState | undefined;
+  readonly now: number;
+}
+
+/** Returns the keys that `seenIn` needs. */
+export function keysOf(key: Bytes): readonly Bytes[] {
+  return [key, layout.keyIn(layout.COUNTERS, key), layout.SALT_KEY];
+}
+
+export function seenIn(on: PrimitiveObject, key: Bytes, read: Values): Seen {
+  const { values, now } = read;
+  const [record, counter, salt] = keysOf(key).map((each, at) => {
+    const value = values[at];
+    return value === undefined ? undefined : { key: each, value };
+  });
+  const state = layout.stateAt(record, now);
+  return {
+    state,
+    now,
+    counter: layout.counterAt(counter, now),
+    // A transaction cannot store the first salt before its work. So it comes from the store's id.
+    salt:
+      salt === undefined
+        ? idOfNamespace(read, on.layer.prefix, on.layer.sha256)
+        : layout.saltRecord.decode(salt).salt,
+  };
+}
+
+/** Returns undefined while a transaction has locked the key. The backend must have SQL. */
+export async function peek(
+  on: PrimitiveObject,
+  key: Bytes,
+  call: CallOptions | undefined,
+): Promise<Seen | undefined> {
+  const sql = await sqlOf(on, call);
+  const values = sql && (await withObjectName(on, sql.peek(on.inSql, keysOf(key), call)));
+  return values && seenIn(on, key, values);
+}
+
+/** Sends a step of an existing claim. A transaction may have taken over a claim that has expired. */
+export function sendStep(
+  on: PrimitiveObject,
+  step: OnceStep,
+  call: CallOptions | undefined,
+): Promise<OnceReply> {
+  const send = (given: OnceStep): Promise<OnceReply> => on.unordered.step(onceSteps, given, call);
+  if (on.layer.keyspace.sql === undefined || step.do === "release") return send(step);
+  return send({ ...step, mustBeTimely: true }).then(async (reply) => {
+    if (reply.is !== "late") return reply;
+    if ((await sqlOf(on, call)) === undefined) return await send(step);
+    const seen = await peek(on, step.key as Bytes, call);
+    return seen?.state?.claim === step.claim ? await send(step) : { is: "lost" };
+  });
+}

@@ -1,0 +1,200 @@
+/**
+ * The fake SQL database of `virtual()`. It has transactions for `{ tx }`, and keeps the invariants
+ * of `contract/sql.ts`. It has no savepoints, and detects no deadlocks. Guards stay in the keyspace.
+ *
+ * Invariants:
+ * - I1 A staged call runs `STAGED_MS` after its commit, or earlier if a call waits for it.
+ * - I2 A transaction changes only rows that it has locked, so a rollback can restore them.
+ */
+import type { Bytes } from "../base/bytes.ts";
+import { fail, type Failure, QuorateError } from "../base/errors.ts";
+import { type Clock, sleep } from "../base/ports/clock.ts";
+import { decodeData, encodeArgs } from "../contract/json-data.ts";
+import type { Keyspace } from "../contract/keyspace.ts";
+import type * as sql from "../contract/sql.ts";
+import { REQUEST_BYTES_MAX } from "../contract/validate.ts";
+import { accepts } from "../mechanisms/selection/guard/guard.ts";
+import { admit, guardRecord } from "../mechanisms/selection/guard/procedures.ts";
+
+const STAGED_MS = 50;
+const WAIT_MS_MAX = 0x7fff_ffff;
+
+type Action = () => unknown;
+
+interface Transaction {
+  readonly id: string;
+  readonly ended: AbortController;
+  readonly guards: Map<string, sql.GuardState>;
+  /** The locked keys whose work has not finished, and the writes of the finished work. */
+  readonly running: Set<string>;
+  readonly written: Map<string, Bytes>;
+  /** These run before the locks are released. */
+  readonly now: { readonly commit: Action[]; readonly rollback: Action[] };
+  readonly staged: { readonly commit: Action[]; readonly rollback: Action[] };
+  hasFailed: boolean;
+}
+
+export class VirtualDatabase implements sql.SqlSupport {
+  readonly #keyspace: Keyspace;
+  readonly #clock: Clock;
+  readonly #transactions = new WeakMap<object, Transaction>();
+  readonly #locks = new Map<string, Transaction>();
+  /** The message ids of inboxes, and when each expires. */
+  readonly #ids = new Map<string, number>();
+  readonly #refused: { readonly of: sql.JoinOptions; readonly error: string }[] = [];
+  readonly #staged: Action[] = [];
+  #moved: Promise<unknown> = Promise.resolve();
+  #count = 0;
+
+  constructor(keyspace: Keyspace, clock: Clock) {
+    [this.#keyspace, this.#clock] = [keyspace, clock];
+  }
+
+  async transaction<T>(work: (tx: sql.SqlTransaction) => T | PromiseLike<T>): Promise<T> {
+    const tx = {} as sql.SqlTransaction;
+    const own: Transaction = {
+      id: String(++this.#count),
+      ended: new AbortController(),
+      guards: new Map(),
+      running: new Set(),
+      written: new Map(),
+      now: { commit: [], rollback: [] },
+      staged: { commit: [], rollback: [] },
+      hasFailed: false,
+    };
+    this.#transactions.set(tx, own);
+    let end: "commit" | "rollback" = "rollback";
+    try {
+      const result = await work(tx);
+      requireOpen("world.transaction", own);
+      end = "commit";
+      return result;
+    } finally {
+      for (const act of own.now[end]) await act();
+      for (const [key, holder] of this.#locks) if (holder === own) this.#locks.delete(key);
+      own.ended.abort();
+      for (const call of own.staged[end]) this.#staged.push(call);
+      this.#clock.after(STAGED_MS, () => void this.awaitStaged());
+    }
+  }
+
+  async awaitStaged(): Promise<void> {
+    for (const call of this.#staged.splice(0)) this.#moved = this.#moved.then(call);
+    await this.#moved;
+  }
+
+  async refusals({ prefix, object }: sql.JoinOptions): Promise<readonly string[]> {
+    const own = this.#refused.filter(({ of }) => of.prefix === prefix && of.object === object);
+    return own.map(({ error }) => error);
+  }
+
+  async peek({ prefix }: sql.JoinOptions, keys: readonly Bytes[]): Promise<sql.Values | undefined> {
+    return this.#locks.has(prefix + keys[0]) ? undefined : await this.#read(prefix, keys);
+  }
+
+  async join(tx: unknown, options: sql.JoinOptions): Promise<sql.JoinedTransaction> {
+    const { prefix, object } = options;
+    const own = this.#transactions.get(tx as object);
+    if (own === undefined) {
+      const what = "is stored in virtual:, which cannot take part in this transaction";
+      throw fail("TX_ELSEWHERE", { object, what, remedy: "Use the tx of world.transaction." });
+    }
+    requireOpen(object, own);
+    const keyspace = this.#keyspace;
+    const later = (call: sql.DeferredCall): Action => this.#stagedCall(call, options);
+    const read = (keys: readonly Bytes[]): Promise<sql.Values> => this.#read(prefix, keys, own);
+    return {
+      stage: async (call) => void own.staged.commit.push(later(call)),
+      prepare: async (procedure, args, settle) => {
+        const { result } = await keyspace.run(procedure, args(own.id), { prefix });
+        const calls = settle(result, own.id);
+        if (calls !== undefined) {
+          own.staged.commit.push(later(calls.onCommit));
+          own.staged.rollback.push(later(calls.onRollback));
+        }
+        return result;
+      },
+      read,
+      lock: async (keys, waitMs) => {
+        const key = prefix + keys[0];
+        if (own.running.has(key) || !(await this.#lock(own, key, waitMs))) return undefined;
+        own.running.add(key);
+        return await read(keys);
+      },
+      finish: async (key, write) => {
+        own.running.delete(prefix + key);
+        if (write === undefined) return;
+        own.written.set(prefix + write.key, write.value);
+        own.staged.commit.push(later(write.call));
+      },
+      remember: async (key, keepMs) => {
+        await this.#lock(own, prefix + key, Infinity);
+        const [before = -Infinity, now] = [this.#ids.get(prefix + key), this.#clock.monotonicMs()];
+        if (before > now) return false;
+        own.now.rollback.unshift(() => this.#ids.set(prefix + key, before));
+        this.#ids.set(prefix + key, now + keepMs);
+        return true;
+      },
+      raise: async (key, token, holder) => {
+        await this.#lock(own, prefix + key, Infinity);
+        const [kv] = (await keyspace.call({ kind: "range", key: (prefix + key) as Bytes })).kvs;
+        const last = own.guards.get(prefix + key) ?? (kv && guardRecord.decode(kv));
+        if (last !== undefined && !accepts(last, token, holder)) return last;
+        own.guards.set(prefix + key, { token, holder });
+        // A higher token may have been admitted without a transaction meanwhile. It then stays.
+        const args = { key, object, token, holder };
+        own.now.commit.push(() => keyspace.run(admit, args, { prefix }).catch(() => {}));
+        return { token, holder };
+      },
+      abort: async () => void (own.hasFailed = true),
+    };
+  }
+
+  async #read(prefix: Bytes, keys: readonly Bytes[], own?: Transaction): Promise<sql.Values> {
+    await this.awaitStaged();
+    const values = keys.map(async (part) => {
+      const key = (prefix + part) as Bytes;
+      const { kvs } = await this.#keyspace.call({ kind: "range", key });
+      return own?.written.get(key) ?? kvs[0]?.value;
+    });
+    return { values: await Promise.all(values), now: this.#clock.wallMs(), storeId: "virtual" };
+  }
+
+  /** Locks `key` until `own` ends. Returns false if another transaction keeps it for `waitMs`. */
+  async #lock(own: Transaction, key: string, waitMs: number): Promise<boolean> {
+    const until = this.#clock.monotonicMs() + waitMs;
+    for (;;) {
+      requireOpen("world.transaction", own);
+      const holder = this.#locks.get(key) ?? own;
+      if (holder === own) break;
+      const leftMs = Math.min(until - this.#clock.monotonicMs(), WAIT_MS_MAX);
+      if (leftMs <= 0) return false;
+      await sleep(this.#clock, leftMs, holder.ended.signal);
+    }
+    this.#locks.set(key, own);
+    return true;
+  }
+
+  /** Returns a function that runs `call`. Nobody awaits it, so its error is kept for `explain`. */
+  #stagedCall({ procedure, args }: sql.DeferredCall, of: sql.JoinOptions): Action {
+    const { prefix } = of;
+    const request = { kind: "run", procedure, args: encodeArgs(args, procedure), prefix } as const;
+    if (request.args.length > REQUEST_BYTES_MAX) {
+      const what = `the payload is longer than ${REQUEST_BYTES_MAX} bytes`;
+      throw fail("TOO_LARGE", { object: of.object, what, remedy: "Make it shorter." });
+    }
+    const run = async (): Promise<void> => {
+      const result = decodeData((await this.#keyspace.call(request)).result);
+      // A batch procedure returns its errors instead of throwing them.
+      for (const step of (Array.isArray(result) ? result : []) as { failure?: Failure }[])
+        if (step.failure !== undefined) throw new QuorateError(step.failure);
+    };
+    return () => run().catch((error: unknown) => this.#refused.push({ of, error: String(error) }));
+  }
+}
+
+function requireOpen(object: string, { ended, hasFailed }: Transaction): void {
+  if (!ended.signal.aborted && !hasFailed) return;
+  const what = `the transaction has ${hasFailed ? "failed, and can only roll back" : "ended"}`;
+  throw fail("INVALID", { object, what, remedy: "Use a new transaction." });
+}

@@ -1,0 +1,103 @@
+/** Tests how waiting and cancelled calls count against a rate limit, in virtual time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { utf8 } from "../../../../src/base/bytes.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+
+const onOutage = "closed";
+const times = <T>(count: number, make: () => T): T[] => Array.from({ length: count }, make);
+
+for (const ending of ["abort", "early abort", "close"])
+  test(`[LIM-7] 50 waits give their room back: ${ending}`, async () => {
+    await using world = await virtual();
+    const { q } = await world.another("waiter");
+    const [ours, theirs] = [world.q, q].map((on) => on.limit("l", { rate: "10/min", onOutage }));
+    assert.ok(ours !== undefined && theirs !== undefined);
+    await ours.allow("k", { cost: 10 });
+    const stop = new AbortController();
+    const waits = Promise.allSettled(times(50, () => theirs.wait("k", { signal: stop.signal })));
+    await (ending === "early abort" ? Promise.resolve() : world.clock.settle());
+    if (ending !== "close") stop.abort();
+    await world.clock.runUntil(Promise.all([waits, q.close()]));
+    const result = await ours.allow("k");
+    assert.ok(!result.ok && result.retryAfterMs <= 6_000, JSON.stringify(result));
+  });
+
+for (const algorithm of [
+  "token-bucket",
+  "sliding-log",
+  "sliding-counter",
+  "fixed-window",
+] as const) {
+  test(`[LIM-3] the waiters of one key leave the rest of the rate to its group: ${algorithm}`, async () => {
+    await using world = await virtual();
+    const l = world.q.limit("l", {
+      rate: "1/min",
+      within: { rate: "10/min" },
+      algorithm,
+      onOutage,
+    });
+    await Promise.all(times(30, () => l.reserve(["acme", "ann"], { waitMs: Infinity })));
+    assert.ok((await l.allow(["acme", "bob"])).ok);
+  });
+
+  test(`[LIM-5] a reservation from before a reset refunds nothing of later calls: ${algorithm}`, async () => {
+    await using world = await virtual();
+    const l = world.q.limit("l", { rate: "2/h", algorithm, onOutage });
+    const old = await l.reserve("k");
+    await l.reset("k");
+    await world.clock.advance(1);
+    await l.reserve("k", { cost: 2 });
+    assert.ok(old.ok && (await old.cancel()).ok);
+    assert.equal((await l.get("k")).remaining, 0);
+  });
+}
+
+test("[LIM-3] calls that their group delays still keep to the rate of their key", async () => {
+  await using world = await virtual();
+  const l = world.q.limit("l", { rate: "1/s", within: { rate: "10/s", burst: 1 }, onOutage });
+  const reserve = (user: string) => l.reserve(["acme", user], { waitMs: Infinity });
+  await Promise.all(Array.from({ length: 80 }, (_, i) => reserve(`user ${i}`)));
+  const turns = await Promise.all(times(4, () => reserve("ann")));
+  const delays = turns.map((turn) => turn.ok && turn.delayMs);
+  assert.deepEqual(delays, [8_000, 9_000, 10_000, 11_000]);
+});
+
+test("[LIM-6] a long queue keeps its exact turns in a small entry", async () => {
+  await using world = await virtual();
+  const l = world.q.limit("l", { rate: "7/s", burst: 1, onOutage });
+  const turns = await Promise.all(times(300, () => l.reserve("k", { waitMs: Infinity })));
+  for (const [i, turn] of turns.entries())
+    assert.ok(turn.ok && Math.abs(turn.delayMs - (i * 1_000) / 7) <= 1, `turn ${i}`);
+  const range = { kind: "range", key: utf8("l/l/t"), end: utf8("l/l/u") } as const;
+  const [entry] = (await world.q.commitment.keyspace.call(range)).kvs;
+  assert.ok(entry !== undefined && entry.value.length < 3_000);
+});
+
+test("[LIM-3] a key's long queue takes a small entry in its group, and leaves its gaps to other keys", async () => {
+  await using world = await virtual();
+  const l = world.q.limit("l", { rate: "7/min", burst: 1, within: { rate: "1/s" }, onOutage });
+  const reserve = (user: string) => l.reserve(["acme", user], { waitMs: Infinity });
+  const turns = await Promise.all(times(500, () => reserve("ann")));
+  const range = { kind: "range", key: utf8("l/l/T"), end: utf8("l/l/U") } as const;
+  const [entry] = (await world.q.commitment.keyspace.call(range)).kvs;
+  assert.ok(entry !== undefined && entry.value.length < 200, `${entry?.value.length} bytes`);
+  // The turns 70 and 77 come after 600 and 660 s.
+  assert.ok(turns[77]?.ok && (await turns[77].cancel()).ok);
+  const delays = [];
+  for (const ms of [599_500, 60_000]) {
+    await world.clock.advance(ms);
+    const turn = await reserve("bob");
+    delays.push(turn.ok && Math.round(turn.delayMs / 100));
+  }
+  assert.deepEqual(delays, [15, 0]);
+});
+
+test("[LIM-18] a key that exceeds its rate is blocked, even if its group must wait longer", async () => {
+  await using world = await virtual();
+  const options = { rate: "1/s", within: { rate: "1/min" }, blockMs: 600_000, onOutage } as const;
+  const l = world.q.limit("l", options);
+  await l.allow(["acme", "ann"]);
+  const result = await l.allow(["acme", "ann"]);
+  assert.equal(!result.ok && result.retryAfterMs, 600_000);
+});

@@ -1,0 +1,267 @@
+/** What the guides promise about one run. Each check compares a view of the run with its calls. */
+import type { RunInfo, StepInfo } from "../../../../src/sdk/index.ts";
+import type { World } from "../../swarm/world.ts";
+import { isWait, type Plan } from "./swarm-program.ts";
+import type { Call, Run, Workers } from "./swarm-workers.ts";
+
+/** `calls` are those that had begun before `info` was read. */
+export interface View {
+  readonly world: World;
+  readonly workers: Workers;
+  readonly run: Run;
+  readonly info: RunInfo;
+  readonly calls: readonly Call[];
+}
+
+const HOUR_MS = 3_600_000;
+
+export function checkRun(view: View): void {
+  for (const step of view.info.steps) {
+    checkCalls(view, step);
+    checkOutcome(view, step);
+    checkWait(view, step);
+  }
+  checkTurningBack(view);
+  checkVersion(view);
+}
+
+function check({ world, run, info }: View, promise: string, holds: boolean, step?: StepInfo): void {
+  world.check(promise, holds, () => {
+    const { state, why, cause } = info;
+    return `run ${run.number}: ${JSON.stringify({ state, why, cause, step }).slice(0, 900)}`;
+  });
+}
+
+function callsOf({ calls }: View, { name }: StepInfo, action: string): readonly Call[] {
+  return calls.filter(({ context }) => context.step === name && context.action === action);
+}
+
+/** "A step can run twice, for example when its worker dies before it has reported." */
+function isSound({ world }: View, { worker, endedAt = Infinity }: Call): boolean {
+  return worker.disturbedAt === Infinity || worker.disturbedAt > endedAt + world.slackMs;
+}
+
+function abortOf({ context }: Call): string | undefined {
+  return (context.signal.reason as { readonly code?: string } | undefined)?.code;
+}
+
+/** "A step that threw or timed out may still have happened." Its outcome does not count. */
+function counts(view: View, call: Call): boolean {
+  const { world, workers } = view;
+  const { beganAt, endedAt = world.now() } = call;
+  const { timeoutMs = 30_000 } = workers.program.options;
+  // The signal has only the first reason, so a cancelled call can time out without a sign.
+  const isLate = endedAt - beganAt >= timeoutMs - Math.min(world.slackMs, 100);
+  return isSound(view, call) && abortOf(call) !== "TIMEOUT" && !isLate;
+}
+
+const isLarge = ({ result }: Call): boolean => String(result).length > 1e5;
+const hasOverflowed = ({ calls }: Run): boolean => calls.filter(isLarge).length > 1;
+
+function checkCalls(view: View, step: StepInfo): void {
+  const { world, workers, run, info } = view;
+  const [forward, back] = [callsOf(view, step, "run"), callsOf(view, step, "compensate")];
+  const keys = new Set([...forward, ...back].map(({ context }) => context.key));
+  const others = workers.runs.flatMap((each) => (each === run ? [] : each.calls));
+  const isOwn = keys.size <= 1 && others.every(({ context }) => !keys.has(context.key));
+  check(view, "one-key-for-each-step", isOwn, step);
+  const stage = info.steps.findLastIndex(
+    (s, at) => at <= info.steps.indexOf(step) && !s.isParallel,
+  );
+  for (const { context, beganAt } of forward)
+    for (const earlier of info.steps.slice(0, stage)) {
+      check(view, "steps-run-in-order", Number(earlier.endedAt) <= beganAt + world.slackMs, step);
+      check(view, "steps-see-results", context.results[earlier.name] === earlier.result, step);
+    }
+  for (const calls of [forward, back]) {
+    const isRepeated = calls.some(
+      (call, at) =>
+        call.end === "returned" &&
+        counts(view, call) &&
+        // "A result that does not fit fails its step", and an operator's retry will "try again".
+        !(isLarge(call) && hasOverflowed(run) && run.decisions.includes("retry")) &&
+        calls.slice(at + 1).some((later) => isSound(view, later)),
+    );
+    check(view, "done-work-is-not-repeated", !isRepeated, step);
+    const failures = calls.filter((call) => call.end !== undefined && counts(view, call)).length;
+    const rounds = 1 + run.decisions.filter((each) => /^(retry|compensate)/.test(each)).length;
+    check(view, "attempts-are-limited", failures <= rounds * attemptsOf(view), step);
+  }
+  for (const call of [...forward, ...back]) {
+    const [code, { timeoutMs = 30_000 }] = [abortOf(call), workers.program.options];
+    const isDue = (call.endedAt ?? world.now()) >= call.beganAt + timeoutMs - world.slackMs;
+    const isCancelled = call.context.action === "run" && run.last?.state !== "done";
+    const isCaused = code === undefined || (code === "TIMEOUT" ? isDue : isCancelled);
+    check(view, "aborts-have-a-cause", isCaused || call.worker.disturbedAt < Infinity, step);
+  }
+  // "The run keeps the first 16 and the latest 16."
+  if (info.endedAt === undefined || info.history.length >= 32) return;
+  const recorded = info.history.filter((each) => each.step === step.name && each.error).length;
+  const thrown = [...forward, ...back].filter(
+    (call) =>
+      call.end === "threw" &&
+      isSound(view, call) &&
+      // The failure of an attempt that was cancelled is no failure.
+      (call.context.action === "compensate" ||
+        call.beganAt + world.slackMs < Number(step.endedAt)) &&
+      abortOf(call) === undefined,
+  );
+  check(view, "attempts-are-recorded", recorded >= thrown.length, step);
+}
+
+function attemptsOf({ workers }: View): number {
+  return workers.program.options.attempts ?? 5;
+}
+
+function plannedIn({ workers }: View, { name }: StepInfo): readonly Plan[number][] {
+  return workers.program.plans.flat().filter((each) => each.name === name);
+}
+
+function checkOutcome(view: View, step: StepInfo): void {
+  const { run, info, workers } = view;
+  const { name, kind, state, result } = step;
+  const all = run.calls.filter(({ context }) => context.step === name);
+  const given = run.given.get(name) ?? [];
+  const isKnown = given.includes(result) || all.some((call) => call.result === result);
+  const needsResult = state === "done" && kind !== "sleep" && kind !== "lock";
+  check(view, "results-are-true", result === undefined ? !needsResult : isKnown, step);
+  const isExcluded = run.start.options[`when ${name}`] === false;
+  // "Open runs keep theirs": another release may have no condition.
+  if (isExcluded && plannedIn(view, step).every((each) => each.hasCondition))
+    check(view, "conditions-skip", all.length === 0 && state !== "waiting", step);
+  const isSkippable = isExcluded || plannedIn(view, step).some((each) => each.isOptional);
+  if (state === "skipped")
+    check(view, "skips-have-a-cause", isSkippable || run.decisions.includes(`skip ${name}`), step);
+  if (info.state === "done") check(view, "done-is-complete", /^(done|skipped)$/.test(state), step);
+  const action = state === "compensation-failed" ? "compensate" : "run";
+  const hasFailed = state === "failed" || action === "compensate" || hasTurnedBackAt(info) === name;
+  if (!hasFailed) return;
+  const calls = run.calls.filter((c) => c.context.step === name && c.context.action === action);
+  const causes = [
+    calls.length >= attemptsOf(view) && calls.some((c) => c.end === "threw" || abortOf(c)),
+    calls.some(({ end }) => end === "rejected" || end === "refused"),
+    // "Give timeoutMs to fail if no signal comes."
+    isWait(kind) && /timed out/.test(step.error ?? ""),
+    // "A result that does not fit fails its step without a retry."
+    calls.length > 0 && hasOverflowed(run),
+    // "A job fails after max(attempts, 3) lost claims."
+    workers.all.some((each) => each.disturbedAt < Infinity) &&
+      /stopped reporting/.test(step.error ?? ""),
+  ];
+  const isWithoutHandler =
+    // "A result that its schema refuses fails the step. So does the result of skip."
+    given.some((value) => typeof value !== "string") ||
+    // "After an hour the step fails. You can skip it, or compensate the run, before that."
+    view.world.now() - Number(step.startedAt) >= HOUR_MS ||
+    run.decisions.includes("compensate");
+  check(view, "failures-have-a-cause", isWithoutHandler || causes.includes(true), step);
+  if (!isWithoutHandler && workers.healthy.length > 0) run.mustReport.add(name);
+}
+
+/** Returns the step whose failure has turned the run back. */
+function hasTurnedBackAt({ cause }: RunInfo): string | undefined {
+  return /^(cancelled|compensated by an operator)/.test(cause?.error ?? "")
+    ? undefined
+    : cause?.step;
+}
+
+function checkWait(view: View, step: StepInfo): void {
+  const [{ world }, ms = Infinity] = [view, plannedIn(view, step)[0]?.ms];
+  const tookMs = Number(step.endedAt) - Number(step.startedAt);
+  const hasExpired = step.state === "failed" && /timed out/.test(step.error ?? "");
+  if ((step.kind === "sleep" && step.state === "done") || (isWait(step.kind) && hasExpired))
+    check(view, "waits-do-not-end-early", tookMs >= ms - 1, step);
+  if (step.state !== "waiting") return;
+  check(view, "waits-end", !(Number(step.dueAt) + world.slackMs + 100 < world.now()), step);
+  if (step.kind === "signal")
+    check(view, "signals-arrive", view.info.signals?.includes(step.name) !== true, step);
+}
+
+function checkTurningBack(view: View): void {
+  const { world, workers, run, info, calls } = view;
+  const undone = calls.filter(({ context }) => context.action === "compensate");
+  if (info.cause === undefined) {
+    const isAsked = run.decisions.some((each) => each === "cancel" || each === "compensate");
+    return check(view, "runs-turn-back-when-asked", !isAsked && undone.length === 0);
+  }
+  const isByOperator = run.decisions.includes("compensate");
+  if (hasTurnedBackAt(info) === undefined)
+    check(view, "turning-back-has-a-cause", isByOperator || run.decisions.includes("cancel"));
+  const pivot = info.steps.find(({ kind }) => kind === "pivot");
+  if (pivot !== undefined) {
+    // "If its first attempt throws a JobError with retry: false", the run is compensated.
+    const [first, ...later] = callsOf(view, pivot, "run");
+    const isBefore = first === undefined || (first.end === "rejected" && later.length === 0);
+    check(view, "the-pivot-is-final", isByOperator || isBefore, pivot);
+  }
+  const position = ({ context }: Call): number =>
+    info.steps.findIndex(({ name }) => name === context.step);
+  for (const undo of undone.filter((call) => isSound(view, call)))
+    for (const other of calls.filter((call) => counts(view, call))) {
+      const comesFirst = other.context.action === "run" || position(other) > position(undo);
+      const hasEnded = (other.endedAt ?? Infinity) <= undo.beganAt;
+      check(view, "compensations-go-backwards", !comesFirst || hasEnded);
+    }
+  for (const call of calls.filter((each) => each.context.action === "run" && isSound(view, each))) {
+    const hasHeard = call.endedAt !== undefined || call.context.signal.aborted;
+    check(
+      view,
+      "turning-back-aborts-steps",
+      hasHeard || world.now() <= run.turnedBackAt + world.slackMs,
+    );
+  }
+  if (info.state !== "compensated") return;
+  for (const step of info.steps.filter(({ kind }) => kind === "step")) {
+    const needsUndo = callsOf(view, step, "run").some(({ worker }) =>
+      workers.program.plans[worker.version]?.some((s) => s.name === step.name && s.hasCompensation),
+    );
+    const isUndone = callsOf(view, step, "compensate").some(({ end }) => end === "returned");
+    const isSkipped = run.decisions.includes(`skip ${step.name}`);
+    check(view, "begun-steps-are-undone", !needsUndo || isUndone || isSkipped, step);
+  }
+}
+
+function shapeOf(steps: Plan): string {
+  return steps.map(({ name, kind, isParallel }) => `${name} ${kind} ${!!isParallel}`).join();
+}
+
+/** "Only the workers with the newest list begin runs." Releases count in the order of their first start. */
+function checkVersion(view: View): void {
+  const { world, workers, info } = view;
+  const beganAt = Number(info.steps[0]?.startedAt);
+  const { plans } = workers.program;
+  const texts = plans.map(
+    (plan) => shapeOf(plan) + plan.map((s) => [s.hasCondition, s.hasCompensation]).join(),
+  );
+  const age = (version: number): number =>
+    workers.all.findIndex((each) => texts[each.version] === texts[version]);
+  // The history shows whether a step that is done had a condition, unless it has lost its middle.
+  const fits = ({ name, kind, hasCondition = false }: Plan[number], at: number): boolean =>
+    isWait(kind) ||
+    info.steps[at]?.state !== "done" ||
+    info.history.length >= 32 ||
+    hasCondition === info.history.some(({ step, action }) => step === name && action === "prepare");
+  const own = plans.flatMap((plan, at) =>
+    shapeOf(plan) === shapeOf(info.steps) && plan.every(fits) ? age(at) : [],
+  );
+  for (const { version, readyAt, disturbedAt } of workers.all)
+    if (readyAt < beganAt && beganAt + world.slackMs < disturbedAt)
+      check(view, "the-newest-workers-begin-runs", age(version) <= Math.max(...own));
+}
+
+/** "All sagas of a namespace share these locks." The views are of one moment. */
+export function checkLocks(world: World, views: readonly Pick<View, "run" | "info">[]): void {
+  const inState = (state: string) =>
+    views.filter(
+      ({ info }) =>
+        info.endedAt === undefined &&
+        info.steps.some((s) => s.kind === "lock" && s.state === state),
+    );
+  const held = inState("done").flatMap(({ run }) => [...new Set(run.start.locks)]);
+  world.check("one-holder", new Set(held).size === held.length, () => `held: ${held.join()}`);
+  for (const { info } of inState("waiting")) {
+    const holders = [...inState("done"), ...inState("waiting")];
+    const isHeld = holders.some((each) => info.why.includes(`held by run ${each.info.id} `));
+    world.check("finished-runs-hold-no-lock", isHeld, () => info.why);
+  }
+}

@@ -1,0 +1,182 @@
+/** The workers of the saga's swarm test. Their steps follow each run's script, and record their calls. */
+import { z } from "zod";
+import {
+  define,
+  JobError,
+  type RunInfo,
+  type SagaDefinition,
+  type StepContext,
+  steps,
+  type Steps,
+} from "../../../../src/sdk/index.ts";
+import type { Process, World } from "../../swarm/world.ts";
+import { isWait, type Plan, type SagaProgram, type Start } from "./swarm-program.ts";
+
+export interface Worker {
+  readonly process: Process;
+  readonly version: number;
+  readonly stop: AbortController;
+  /** When the backend had certainly registered it. */
+  readyAt: number;
+  /** When it was first stopped, killed or paused. */
+  disturbedAt: number;
+}
+
+/** One call of a step or of a compensation. */
+export interface Call {
+  readonly context: StepContext & { readonly result?: unknown };
+  readonly worker: Worker;
+  readonly beganAt: number;
+  endedAt?: number;
+  /** "rejected" is a `JobError` without a retry. "refused" is a result that must not be stored. */
+  end?: "returned" | "threw" | "rejected" | "refused";
+  result?: unknown;
+}
+
+/** What the test knows about one run. Its input has its number, which no other run has. */
+export interface Run {
+  readonly number: number;
+  readonly start: Start;
+  readonly calls: Call[];
+  /** The accepted values of signals and of skipped steps, by the step's name. */
+  readonly given: Map<string, unknown[]>;
+  /** The operator's calls that were accepted, such as `cancel` and `skip a`. */
+  readonly decisions: string[];
+  /** The steps that have failed for good, and those for which `onError` got a final failure. */
+  readonly mustReport: Set<string>;
+  readonly reported: Set<string>;
+  /** When the test first saw that the run has turned back. */
+  turnedBackAt: number;
+  last?: RunInfo;
+}
+
+export class Workers {
+  readonly all: Worker[] = [];
+  readonly runs: Run[] = [];
+  /** The workers that a step has killed, until they are restarted. */
+  readonly crashed: Worker[] = [];
+  /** Once this is set, every step and compensation succeeds. */
+  isHealed = false;
+  readonly program: SagaProgram;
+  readonly #world: World;
+
+  constructor(world: World, program: SagaProgram) {
+    [this.#world, this.program] = [world, program];
+  }
+
+  /** The workers that take work now. */
+  get healthy(): readonly Worker[] {
+    return this.all.filter(
+      ({ process, stop }) =>
+        !process.isKilled && !stop.signal.aborted && process.pausedUntil < this.#world.now(),
+    );
+  }
+
+  definition(version: number): SagaDefinition {
+    const { attempts, hasSchemas, concurrency: _, ...times } = this.program.options;
+    const schemas = (has: (kind: Plan[number]["kind"]) => boolean) =>
+      Object.fromEntries(
+        this.#plan(version).flatMap(({ name, kind }) => (has(kind) ? [[name, z.string()]] : [])),
+      );
+    const typed = hasSchemas && {
+      results: schemas((kind) => !isWait(kind)),
+      signals: schemas((kind) => kind === "signal"),
+    };
+    const retry = { attempts, minMs: 100, maxMs: 1_000 };
+    return define.saga("s", { retry, ...times, ...(typed as object) });
+  }
+
+  async start(version: number): Promise<void> {
+    const [process, stop] = [await this.#world.start(), new AbortController()];
+    const worker = { process, version, stop, readyAt: Infinity, disturbedAt: Infinity };
+    this.all.push(worker);
+    const definition = this.definition(version);
+    process.q.saga(definition).work(this.#steps(definition, worker), {
+      concurrency: this.program.options.concurrency,
+      signal: stop.signal,
+      drainMs: 1_000,
+      onError: (_error, context, { isFinal }) =>
+        void (isFinal && this.#runOf(context).reported.add(context.step)),
+    });
+    await this.#world.advance(20);
+    worker.readyAt = this.#world.now() + this.#world.slackMs;
+  }
+
+  disturb(worker: Worker, how: "stop" | "kill" | "pause", ms = 0): void {
+    const { process, stop } = worker;
+    if (process.isKilled) return;
+    worker.disturbedAt = Math.min(worker.disturbedAt, this.#world.now());
+    if (how === "pause") process.pause(ms);
+    else if (how === "stop" || !process.kill()) stop.abort();
+  }
+
+  #plan(version: number): Plan {
+    return this.program.plans[version] ?? [];
+  }
+
+  #runOf({ input }: Pick<StepContext, "input">): Run {
+    return this.runs[input as number] as Run;
+  }
+
+  #steps(definition: SagaDefinition, worker: Worker): Steps<unknown> {
+    const plan = this.#plan(worker.version);
+    const run = (context: StepContext<unknown, object>) => this.#call(worker, context as never);
+    const whenOf = ({ name, hasCondition }: Plan[number]) =>
+      hasCondition === true
+        ? (context: Pick<StepContext, "input">) =>
+            this.#runOf(context).start.options[`when ${name}`] !== false
+        : undefined;
+    const codeOf = (step: Plan[number]) => ({
+      run,
+      when: whenOf(step),
+      compensate: step.hasCompensation === true ? run : undefined,
+    });
+    return plan.reduce<Steps<unknown>>((list, step, at) => {
+      const [{ name, kind, ms }, when] = [step, whenOf(step)];
+      if (step.isParallel === true) return list;
+      if (kind === "pivot") return list.pivot(name, { run, when });
+      if (kind === "sleep") return list.sleep(name, { delayMs: ms, when });
+      if (kind === "signal")
+        return list.signal(name, { [step.isOptional ? "waitMs" : "timeoutMs"]: ms, when });
+      if (kind === "lock")
+        return list.lock(name, { names: (c) => this.#runOf(c).start.locks, timeoutMs: ms, when });
+      const end = plan.findIndex((each, later) => later > at && each.isParallel !== true);
+      const stage = plan.slice(at, end < 0 ? undefined : end);
+      if (stage.length === 1) return list.step(name, codeOf(step));
+      return list.parallel(Object.fromEntries(stage.map((each) => [each.name, codeOf(each)])));
+    }, steps(definition));
+  }
+
+  async #call(worker: Worker, context: Call["context"]): Promise<unknown> {
+    const [world, run] = [this.#world, this.#runOf(context)];
+    const name = context.action === "compensate" ? `undo ${context.step}` : context.step;
+    const call: Call = { context, worker, beganAt: world.now() };
+    const behaviour = this.isHealed ? undefined : run.start.options[name];
+    run.calls.push(call);
+    world.note(`${worker.process.name} begins ${name} of run ${run.number}`, behaviour ?? "");
+    const text = `${name} ${run.number}.${run.calls.length}`;
+    try {
+      if (behaviour === "crash" && worker.process.kill()) {
+        worker.disturbedAt = Math.min(worker.disturbedAt, world.now());
+        this.crashed.push(worker);
+        await worker.process.sleep(Infinity);
+      }
+      if (behaviour === "slow") await worker.process.sleep(run.start.slowMs, context.signal);
+      if (behaviour === "hang") await worker.process.sleep(run.start.slowMs);
+      if (behaviour === "throw" || (behaviour === "flaky" && context.attempt === 1))
+        throw new Error(text);
+      if (behaviour === "reject") throw new JobError(text, { retry: false });
+      const odd = { unstorable: 1n, invalid: 1, large: text.padEnd(150_000) };
+      call.result = odd[behaviour as keyof typeof odd] ?? text;
+      const isInvalid = behaviour === "invalid" && this.program.options.hasSchemas === true;
+      const isRefused = context.action === "run" && (behaviour === "unstorable" || isInvalid);
+      call.end = isRefused ? "refused" : "returned";
+      return call.result;
+    } catch (error) {
+      call.end = error instanceof JobError ? "rejected" : "threw";
+      throw error;
+    } finally {
+      call.endedAt = world.now();
+    }
+  }
+}

@@ -1,0 +1,299 @@
+/** The saga's swarm test. This file is the client and the operator, and checks their replies. */
+import { QuorateError, type RunInfo, type SagaHandle } from "../../../../src/sdk/index.ts";
+import { swarmTest } from "../../swarm/swarm.ts";
+import type { World } from "../../swarm/world.ts";
+import { type Action, FEATURES, generate, type SagaProgram, type Start } from "./swarm-program.ts";
+import { checkLocks, checkRun } from "./swarm-promises.ts";
+import { type Run, Workers } from "./swarm-workers.ts";
+
+/** "If that worker does not answer within a second, the others are woken." */
+const WAKE_MS = 1_100;
+
+class Operator {
+  readonly #world: World;
+  readonly #workers: Workers;
+  /** The handle without schemas, as the CLI has it, and the one of the last release. */
+  readonly #saga: SagaHandle;
+  readonly #typed: SagaHandle;
+  readonly #claimMs: number;
+  readonly #keepMs: number;
+  /** The latest run with each id, unless it was deleted. */
+  readonly #runs = new Map<string, Run>();
+  #values = 0;
+  /** The states of the runs when all views were last compared. */
+  #states = "";
+
+  constructor(world: World, program: SagaProgram) {
+    [this.#world, this.#workers] = [world, new Workers(world, program)];
+    this.#typed = world.q.saga(this.#workers.definition(2));
+    this.#saga = world.q.saga("s");
+    ({ claimMs: this.#claimMs = 10_000, keepMs: this.#keepMs = 86_400_000 } = program.options);
+  }
+
+  async act(action: Action): Promise<void> {
+    const [world, workers] = [this.#world, this.#workers];
+    world.note("do", action);
+    if (action.do === "wait") await world.advance(Math.min(action.ms, 30 * this.#claimMs));
+    else if (action.do === "work") {
+      const others = workers.all.filter(({ version }) => version !== action.version);
+      await workers.start(action.version);
+      if (action.replaces) for (const each of others) workers.disturb(each, action.replaces);
+    } else if ("worker" in action) {
+      const worker = workers.healthy.at(-1 - (action.worker % workers.healthy.length));
+      if (worker !== undefined) workers.disturb(worker, action.do, action.ms);
+    } else await world.wait(action.do, this.#call(action));
+    await world.advance(2);
+    for (let worker; (worker = workers.crashed.shift()) !== undefined;) {
+      await workers.start(worker.version);
+      await world.advance(this.#claimMs + WAKE_MS);
+    }
+    await this.#observe();
+  }
+
+  /** Heals the steps and lets the last release finish all runs, with an operator's help. */
+  async drain(): Promise<void> {
+    const [world, workers] = [this.#world, this.#workers];
+    workers.isHealed = true;
+    await this.act({ do: "work", version: 2, replaces: "stop" });
+    let open: readonly RunInfo[] = [];
+    const haveEnded = async (): Promise<boolean> => {
+      open = (await this.#observe()).filter(({ endedAt }) => endedAt === undefined);
+      for (const { id, state, why } of open) {
+        if (/the signal/.test(why)) await world.wait("signal", this.#call({ do: "signal", id }));
+        if (state === "needs-attention") await this.act({ do: "retry", id });
+      }
+      return open.length === 0;
+    };
+    const isDrained = await world.until(haveEnded, world.slackMs > 1 ? 60_000 : 3_000_000);
+    world.check("runs-end", isDrained, () => JSON.stringify(open.map(({ why }) => why)));
+    const unreported = (): readonly Run[] =>
+      workers.runs.filter((run) => [...run.mustReport].some((step) => !run.reported.has(step)));
+    const isReported = await world.until(() => unreported().length === 0, this.#claimMs);
+    world.check("final-failures-are-reported", isReported, () => `run ${unreported()[0]?.number}`);
+  }
+
+  async #call(action: Action): Promise<void> {
+    const [world, saga] = [this.#world, this.#saga];
+    if (action.do === "start") return await this.#start(action);
+    if (action.do === "retryAll") {
+      const stuck = (await this.#list()).filter(({ state }) => state === "needs-attention");
+      for (const run of this.#runs.values()) run.decisions.push("retry");
+      const count = await saga.retryAll();
+      return world.check("replies-are-true", count >= stuck.length, () => `retried ${count}`);
+    }
+    if (!("id" in action)) return;
+    const [{ id }, run] = [action, this.#runs.get(action.id)];
+    const before = await saga.get(id);
+    if (run === undefined || before === undefined) return;
+    const value = "isInvalid" in action && action.isInvalid ? ++this.#values : `v${++this.#values}`;
+    const step = this.#stepFor(action.do, before);
+    const hasResult = before.cause === undefined && !/sleep|lock/.test(step?.kind ?? "");
+    // A run has no steps until a worker has begun it.
+    const planned = this.#workers.program.plans[0]?.find(({ kind }) => kind === "signal");
+    const name = (step ?? planned)?.name ?? "a";
+    const decision = action.do === "skip" ? `skip ${name}` : action.do;
+    // The effects can be seen before the reply arrives.
+    run.decisions.push(decision);
+    if (action.do === "skip" || action.do === "signal")
+      run.given.set(name, [...(run.given.get(name) ?? []), value]);
+    if (action.do === "repeat" && before.endedAt !== undefined) return;
+    const reply = await {
+      repeat: () => this.#typed.start(run.number, { id }),
+      cancel: () => saga.cancel(id),
+      retry: () => saga.retry(id),
+      compensate: () => saga.compensate(id),
+      delete: () => saga.delete(id),
+      signal: () => saga.signal(id, name, value),
+      skip: () => saga.skip(id, name, { result: hasResult ? value : undefined }),
+    }
+      [action.do]()
+      .catch((error: unknown) => {
+        if (!QuorateError.is(error, "INVALID")) throw error;
+        return { ok: false, reason: "invalid" } as const;
+      });
+    world.note("reply", reply);
+    if (!reply.ok) run.decisions.pop();
+    else if (action.do === "delete") this.#runs.delete(id);
+    const after = await saga.get(id);
+    const isStuck = before.state === "needs-attention";
+    const isPastPivot = (info = before): boolean =>
+      info.steps.some(({ kind, state }) => kind === "pivot" && state !== "pending");
+    // A run goes on by itself, so a refusal may be right for the state after the call.
+    const isTrue = reply.ok
+      ? (action.do !== "repeat" || reply.duplicate) && (action.do !== "delete" || !after)
+      : {
+          "not-found": before.endedAt !== undefined,
+          "not-stuck": !isStuck,
+          open: !isStuck && before.endedAt === undefined,
+          done: (after ?? before).state === "done",
+          pivot: isPastPivot(after),
+          conflict: (run.given.get(name)?.length ?? 0) > 1,
+          late:
+            after === undefined ||
+            !/^(waiting|pending)$/.test(stateOf(after, name)) ||
+            !!after.cause,
+          "no-step": planned === undefined,
+          invalid: action.do === "skip" && !isStuck,
+        }[reply.reason];
+    world.check("replies-are-true", isTrue, () => `${decision}: ${JSON.stringify(reply)}`);
+  }
+
+  /** Returns the step that an operator would name. */
+  #stepFor(action: string, { steps, why }: RunInfo): RunInfo["steps"][number] | undefined {
+    if (action !== "signal")
+      return steps.find(
+        ({ name }) => why.includes(` ${name} failed`) || why.includes(` ${name} waits for another`),
+      );
+    const signals = steps.filter(({ kind }) => kind === "signal");
+    const named = signals.find(({ name }) => why.includes(`the signal ${name}`));
+    return named ?? signals[this.#values % signals.length];
+  }
+
+  async #start(start: Start): Promise<void> {
+    const [world, { runs }, { id }] = [this.#world, this.#workers, start];
+    const before = await this.#saga.get(id);
+    if (before?.state === "done" || before?.state === "compensated") this.#look(before);
+    // "A finished run is kept for keepMs. After that its id can start a new run."
+    const freeAt = before === undefined ? 0 : Number(before.endedAt ?? Infinity) + this.#keepMs;
+    const isFree = freeAt + 1 < world.now();
+    const records = { calls: [], given: new Map(), decisions: [], turnedBackAt: Infinity };
+    const sets = { mustReport: new Set<string>(), reported: new Set<string>() };
+    const run: Run = { number: runs.length, start, ...records, ...sets };
+    runs.push(run);
+    const usesTx = start.tx === "any id" || (start.tx === "free id" && before === undefined);
+    const starting =
+      usesTx && world.transaction
+        ? world.transaction((tx) => this.#typed.start(run.number, { id, tx }))
+        : this.#typed.start(run.number, { id });
+    const reply = await starting.catch((error: unknown) => {
+      if (!QuorateError.is(error, "INVALID")) throw error;
+      world.check("free-ids-start-runs", !isFree, () => String(error));
+    });
+    if (reply === undefined) return;
+    const isStarted = (await this.#saga.get(id))?.input === run.number;
+    const isTold = isStarted || (await this.#saga.explain()).trouble?.includes(id) === true;
+    world.check("accepted-runs-start", isTold && !reply.duplicate, () => `run ${run.number}`);
+    if (!isStarted) return;
+    world.check("runs-are-kept", freeAt <= world.now() + 1, () => `run ${id} was replaced`);
+    this.#runs.set(id, run);
+    void this.#follow(id, run).catch(() => {});
+  }
+
+  /** A run with a short `keepMs` can end and disappear between two steps of the program. */
+  async #follow(id: string, run: Run): Promise<void> {
+    for await (const info of this.#saga.follow(id))
+      if (info.input === run.number && info.endedAt !== undefined) this.#look(info);
+  }
+
+  #look(info: RunInfo, calls?: Run["calls"]): void {
+    const [world, workers] = [this.#world, this.#workers];
+    const run = workers.runs[info.input as number] as Run;
+    const ended = run.last?.endedAt && run.last.state;
+    if (ended !== undefined && info.endedAt === undefined && calls !== undefined) return;
+    world.check("ends-are-final", (ended ?? info.state) === info.state, () => info.why);
+    if (info.cause !== undefined) run.turnedBackAt = Math.min(run.turnedBackAt, world.now());
+    run.last = info;
+    checkRun({ world, workers, run, info, calls: calls ?? run.calls });
+  }
+
+  async #list(): Promise<readonly RunInfo[]> {
+    const all: RunInfo[] = [];
+    for await (const info of this.#saga.list()) all.push(info);
+    return all;
+  }
+
+  async #observe(): Promise<readonly RunInfo[]> {
+    const infos = await this.#world.wait("the views", this.#checkViews());
+    await this.#checkProgress(infos);
+    return infos;
+  }
+
+  async #checkViews(): Promise<readonly RunInfo[]> {
+    const [world, { runs }] = [this.#world, this.#workers];
+    const calls = runs.map((run) => [...run.calls]);
+    const infos = await this.#list();
+    for (const info of infos) this.#look(info, calls[info.input as number]);
+    for (const [id, { number, last }] of this.#runs) {
+      const hasExpired = Number(last?.endedAt) + this.#keepMs <= world.now() + 1;
+      const isListed = infos.some(({ input }) => input === number);
+      world.check("runs-are-kept", isListed || hasExpired, () => `run ${id} is gone`);
+    }
+    const states = statesOf(infos);
+    if (states !== this.#states) await this.#checkOtherViews(infos);
+    this.#states = states;
+    return infos;
+  }
+
+  async #checkOtherViews(infos: readonly RunInfo[]): Promise<void> {
+    const [world, { runs }] = [this.#world, this.#workers];
+    const explanation = await this.#saga.explain();
+    for (const { id, state, steps } of infos.filter((info) => info.state === "done")) {
+      const handle = steps.some(({ result }) => typeof result === "number")
+        ? this.#saga
+        : this.#typed;
+      // "result throws INVALID if a schema refuses a stored result", so the CLI reads those.
+      const end = await handle.result(id).catch((error: unknown) => String(error));
+      const isRight =
+        typeof end !== "string" &&
+        (end.ok
+          ? steps.every((s) => end.results[s.name] === s.result)
+          : end.reason === "not-found");
+      world.check("result-agrees", isRight, () => `run ${id} is ${state}: ${JSON.stringify(end)}`);
+    }
+    if (statesOf(infos) !== statesOf(await this.#list())) return;
+    checkLocks(
+      world,
+      infos.map((info) => ({ info, run: runs[info.input as number] as Run })),
+    );
+    const { running, waiting, compensating, done, compensated, trouble = "" } = explanation;
+    const counts = { running, waiting, compensating, done, compensated };
+    for (const [state, count] of Object.entries({
+      ...counts,
+      "needs-attention": explanation.needsAttention,
+    })) {
+      const listed = infos.filter((info) => info.state === state);
+      world.check("views-agree", listed.length === count, () => explanation.summary);
+      if (state === "needs-attention" && count > 0)
+        world.check(
+          "trouble-names-a-run",
+          listed.some(({ id }) => trouble.includes(id)),
+          () => trouble,
+        );
+    }
+  }
+
+  /** Work that is ready must not wait beside an idle worker for longer than a dead one's claim. */
+  async #checkProgress(infos: readonly RunInfo[]): Promise<void> {
+    const [world, { all, runs, healthy }] = [this.#world, this.#workers];
+    const calls = (): Run["calls"] => runs.flatMap((run) => run.calls);
+    const isIdle = calls().every(({ endedAt, worker }) => endedAt || worker.process.isKilled);
+    const isReady = ({ id, why }: RunInfo): boolean =>
+      why.includes("waits for a worker") || why.includes(`held by run ${id} `);
+    const [ready, before] = [infos.find(isReady), calls().length];
+    if (ready === undefined || !isIdle || healthy.length === 0) return;
+    const hasMoved = async (): Promise<boolean> =>
+      calls().length > before || (await this.#saga.get(ready.id))?.why !== ready.why;
+    // A paused worker can return, and hold the others back once more before it leaves.
+    const rounds = all.some(({ process }) => process.pausedUntil > world.now()) ? 2 : 1;
+    const hasRun = await world.until(hasMoved, rounds * (this.#claimMs + 2 * WAKE_MS));
+    world.check("ready-work-runs", hasRun, () => `run ${ready.id} ${ready.why}`);
+  }
+}
+
+function statesOf(infos: readonly RunInfo[]): string {
+  return infos.map(({ input, state, why }) => [input, state, why].join()).join();
+}
+
+function stateOf({ steps }: RunInfo, name: string): string {
+  return steps.find((step) => step.name === name)?.state ?? "";
+}
+
+swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses", {
+  features: FEATURES,
+  generate,
+  run: async (world, program) => {
+    const operator = new Operator(world, program);
+    for (const action of program.steps) await operator.act(action);
+    await operator.drain();
+  },
+});

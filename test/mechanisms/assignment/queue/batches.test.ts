@@ -1,0 +1,95 @@
+/** Tests `workBatches` together with timeouts, concurrency, cancellations and stops. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { virtual } from "../../../../src/testing/index.ts";
+
+test("[QUE-25] a job's timeout starts when its batch does", async () => {
+  await using world = await virtual();
+  const retry = { attempts: 3, minMs: 10 };
+  const jobs = world.q.queue("j", { timeoutMs: 500, retry, keepResultMs: 60_000 });
+  const batches: string[][] = [];
+  jobs.workBatches((all) => void batches.push(all.map(({ id }) => id)), {
+    size: 100,
+    waitMs: 4_000,
+  });
+  await jobs.add(1, { id: "x" });
+  await world.clock.advance(6_000);
+  assert.deepEqual([batches, (await jobs.get("x"))?.state], [[["x"]], "done"]);
+});
+
+for (const concurrency of [undefined, 3])
+  test(`[QUE-25] ${concurrency ?? 1} batches run at once, and the other jobs stay ready`, async () => {
+    await using world = await virtual();
+    const [jobs, sizes] = [world.q.queue("j"), [] as number[]];
+    const handler = (all: readonly unknown[]): Promise<void> => {
+      sizes.push(all.length);
+      return world.clock.sleep(5_000);
+    };
+    jobs.workBatches(handler, { size: 100, concurrency });
+    for (let n = 0; n < 10; n++) {
+      await jobs.add(n);
+      await world.clock.advance(100);
+    }
+    const running = concurrency ?? 1;
+    assert.deepEqual([sizes.length, (await jobs.explain()).ready], [running, 10 - running]);
+    await world.clock.advance(5_000);
+    assert.deepEqual(sizes.slice(running), [10 - running]);
+  });
+
+test("[QUE-25] a batch has no job that was cancelled while it filled, and none begins after a stop", async () => {
+  await using world = await virtual();
+  const [jobs, stop, batches] = [world.q.queue("j"), new AbortController(), [] as unknown[][]];
+  const { done } = jobs.workBatches((all) => void batches.push(all.map(({ id }) => id)), {
+    size: 10,
+    waitMs: 1_000,
+    signal: stop.signal,
+  });
+  for (const id of ["cancelled", "runs"]) await jobs.add(1, { id });
+  await world.clock.advance(100);
+  await jobs.cancel("cancelled");
+  await world.clock.advance(2_000);
+  await jobs.add(1, { id: "late" });
+  await world.clock.advance(100);
+  stop.abort();
+  await world.clock.runUntil(done);
+  const { state, attempts } = (await jobs.get("late")) ?? {};
+  assert.deepEqual([batches, state, attempts], [[["runs"]], "ready", 0]);
+});
+
+test("[QUE-14] a batch that fills does not start in a paused queue", async () => {
+  await using world = await virtual();
+  const [jobs, sizes] = [world.q.queue("j"), [] as number[]];
+  jobs.workBatches((all) => void sizes.push(all.length), { size: 10, waitMs: 1_000 });
+  await jobs.add(1);
+  await world.clock.advance(100);
+  await jobs.pause();
+  await world.clock.advance(5_000);
+  const { state, attempts } = (await jobs.get("#1")) ?? {};
+  assert.deepEqual([sizes, state, attempts], [[], "ready", 0]);
+  await jobs.resume();
+  await world.clock.advance(1_100);
+  assert.deepEqual(sizes, [1]);
+});
+
+for (const [of, queueRate, keyRate] of [
+  ["the queue", "4/s", undefined],
+  ["a key", undefined, "4/s"],
+] as const)
+  test(`[QUE-21] the jobs of a batch start within the rate of ${of}`, async () => {
+    await using world = await virtual();
+    const [jobs, sizes] = [world.q.queue("j", { rate: queueRate }), [] as number[]];
+    const policy = keyRate && { key: "k", perKey: { concurrency: 99, rate: keyRate } };
+    for (let n = 0; n < 12; n++) await jobs.add(n, policy);
+    jobs.workBatches((all) => void sizes.push(all.length), { size: 100, waitMs: 3_000 });
+    await world.clock.advance(3_500);
+    assert.deepEqual(sizes, [4, 4]);
+  });
+
+test("[QUE-25] a batch takes as many ready jobs as fit, also above the limit of one request", async () => {
+  await using world = await virtual();
+  const [jobs, sizes] = [world.q.queue("j"), [] as number[]];
+  await Promise.all(Array.from({ length: 120 }, () => jobs.add(1)));
+  jobs.workBatches((all) => void sizes.push(all.length), { size: 100, waitMs: 0 });
+  await world.clock.advance(100);
+  assert.deepEqual(sizes, [100, 20]);
+});

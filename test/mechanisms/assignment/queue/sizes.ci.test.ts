@@ -1,0 +1,80 @@
+/** Tests the largest jobs that each backend accepts. */
+import assert from "node:assert/strict";
+import { QuorateError } from "../../../../src/base/errors.ts";
+import { postgresVariant, variants } from "../../../conformance/variants.ts";
+import { upTo } from "../../../support/shorthands.ts";
+import { until } from "../../../support/until.ts";
+import { onVariant, type Test } from "../../fixture.ts";
+
+const KIB = 1_024;
+const HOUR_MS = 3_600_000;
+/** JSON takes six bytes for each of these characters. */
+const LONGEST_LINE = "\u0001".repeat(1_000);
+
+/** Calls `add` with ever smaller payloads, each just below a multiple of 256 KiB, until one fits. */
+async function addLargest(add: (payload: string) => Promise<unknown>): Promise<number> {
+  for (let bytes = 4_096 * KIB - 600; ; bytes -= 256 * KIB)
+    try {
+      await add("x".repeat(bytes));
+      return bytes;
+    } catch (error) {
+      if (!QuorateError.is(error, "TOO_LARGE")) throw error;
+    }
+}
+
+function cases(test: Test): void {
+  test("[QUE-72] the largest job can report, fail for good, and succeed after a retry", async ({
+    a,
+  }) => {
+    const retry = { attempts: 10, minMs: 0, maxMs: 0 };
+    const jobs = a.queue<string>("largest", { retry, keepResultMs: HOUR_MS });
+    await addLargest((payload) => jobs.add(payload, { id: "it" }));
+    const [stop, wait] = [new AbortController(), { waitMs: 60_000 }];
+    let runs = 0;
+    const { done } = jobs.work(
+      (job) => {
+        if (++runs > 10) return;
+        if (runs === 10) {
+          assert.throws(() => job.progress("語".repeat(30_000)), { code: "INVALID" });
+          job.progress("x".repeat(64 * KIB - 2));
+          for (const _ of upTo(100)) job.log(LONGEST_LINE);
+        }
+        throw Object.assign(new Error(LONGEST_LINE), { stack: `\n at ${LONGEST_LINE}` });
+      },
+      { signal: stop.signal, onError: () => {} },
+    );
+    try {
+      const failed = await jobs.result("it", wait);
+      assert.equal(failed.ok || failed.reason, "failed");
+      assert.equal((await jobs.get("it"))?.logs?.at(-1), LONGEST_LINE);
+      await jobs.retry("it");
+      assert.equal((await jobs.result("it", wait)).ok, true);
+    } finally {
+      stop.abort();
+      await done;
+    }
+  });
+
+  test("[QUE-72] a call that claims several jobs gets the largest one too", async ({ a }) => {
+    const jobs = a.queue<string>("claimed");
+    await jobs.add("x".repeat(1_000 * KIB));
+    await addLargest((payload) => jobs.add(payload));
+    let claimed = 0;
+    while (claimed < 2) claimed += (await jobs.claim({ limit: 2 })).jobs.length;
+  });
+
+  test("[SCH-18] a schedule adds the largest job that it accepts", async ({ a }) => {
+    const schedule = a.schedule("large", { delayMs: 1 });
+    await addLargest((payload) => schedule.addTo("scheduled", payload));
+    const hasJob = async (): Promise<boolean> => (await a.queue("scheduled").explain()).ready > 0;
+    await until(hasJob, () => "no job was added", 20_000);
+  });
+}
+
+// On a busy machine, a call of this size can time out while the executor keeps changing.
+for (const variant of variants)
+  onVariant(
+    "large jobs",
+    variant.name.startsWith("postgres://") ? postgresVariant : variant,
+    cases,
+  );

@@ -1,0 +1,108 @@
+/** Runs random programs of the queue's features, and checks what its guides promise. */
+import { define } from "../../../../src/sdk/index.ts";
+import { swarmTest } from "../../swarm/swarm.ts";
+import type { World } from "../../swarm/world.ts";
+import { Ledger } from "./swarm/ledger.ts";
+import { Operator, type View } from "./swarm/operator.ts";
+import { FEATURES, generate, type QueueProgram, type Step } from "./swarm/program.ts";
+import {
+  checkEnds,
+  checkHangs,
+  checkIdle,
+  checkShares,
+  checkViews,
+  UNFINISHED,
+  WAKE_MS,
+} from "./swarm/views.ts";
+import { type Definition, Workers } from "./swarm/workers.ts";
+
+const DRAIN_MS = 36_000_000;
+/** A view is costly. It also waits for staged jobs, and so would hide a call that does not. */
+function needsView(step: Step, isExact: boolean): boolean {
+  if (step.do === "wait") return step.ms >= WAKE_MS;
+  if (step.do === "add") return isExact && step.options.id !== undefined;
+  return ["cancel", "retry", "cancelAll", "retryAll"].includes(step.do);
+}
+
+async function run(world: World, { options, steps }: QueueProgram): Promise<void> {
+  const { perSecond, slots: _slots, keyPerSecond: _rate, listens: _listens, ...shared } = options;
+  const rate = perSecond === undefined ? undefined : (`${perSecond}/s` as const);
+  const definition = define.queue("jobs", { ...shared, rate }) as Definition;
+  const [queue, ledger] = [world.q.queue(definition), new Ledger(world, options)];
+  const [operator, workers] = [new Operator(ledger, queue), new Workers(ledger, definition)];
+  const perform = async (step: Step, view: View): Promise<unknown> => {
+    switch (step.do) {
+      case "add":
+        return await operator.add(step.options, view);
+      case "work":
+        return await workers.start(step.options);
+      case "claim":
+        return await workers.claim(step.options);
+      case "complete":
+      case "fail":
+      case "release":
+      case "extend":
+        return await workers.settle(step.do, step.which);
+      case "cancel":
+        return await operator.cancel(step.which, step.options.byId, view);
+      case "retry":
+        return await operator.retry(step.which, step.options.byId);
+      case "cancelAll":
+        return await operator.cancelAll(step.state, view);
+      case "retryAll":
+        return await operator.retryAll(view);
+      case "pause":
+        await queue.pause();
+        return (ledger.pausedAt = Math.min(ledger.pausedAt, world.now()));
+      case "resume":
+        ledger.pausedAt = Infinity;
+        return await queue.resume();
+      case "stop":
+      case "close":
+      case "kill":
+      case "pauseProcess":
+        return workers.fault(step);
+      case "wait":
+      case "backlog":
+        return undefined;
+    }
+  };
+  const look = async (): Promise<View> => {
+    // Lets everything happen that is due now.
+    await world.advance(0);
+    return await world.wait("list", checkViews(ledger, operator, queue));
+  };
+  let view: View = new Map();
+  for (const step of steps) {
+    if (needsView(step, ledger.isExact)) view = await look();
+    world.note(step.do, step);
+    if (step.do === "wait") await world.advance(step.ms);
+    else if (step.do === "backlog") await checkShares(world, step.options);
+    else await world.wait(step.do, perform(step, view));
+    if (step.do === "wait" && step.ms >= WAKE_MS)
+      checkIdle(ledger, workers, step.ms, [view, await look()]);
+  }
+  world.note("the queue drains");
+  workers.isHealthy = true;
+  await world.wait("resume", perform({ do: "resume" }, view));
+  await checkHangs(ledger, workers, queue);
+  workers.endHangs();
+  await world.wait("work", workers.start({ concurrency: 8 }));
+  const isEmpty = async (): Promise<boolean> => {
+    const explanation = await world.wait("explain", queue.explain());
+    return UNFINISHED.every((state) => explanation[state] === 0);
+  };
+  await look();
+  const hasDrained = await world.until(isEmpty, ledger.isExact ? DRAIN_MS : 60_000);
+  view = await look();
+  const left = (): string => [...view].map(([{ n }, { state }]) => `${n} ${state}`).join(", ");
+  world.check("accepted-work-ends", hasDrained, left);
+  await checkEnds(ledger, view);
+  await world.wait("result and follow", Promise.all(operator.observers));
+}
+
+swarmTest("[QUE-3] random programs keep the promises of the queue", {
+  features: FEATURES,
+  generate,
+  run,
+});

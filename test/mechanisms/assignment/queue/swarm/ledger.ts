@@ -1,0 +1,192 @@
+/** What the queue's users were told and what its handlers saw, and the promises about each run. */
+import type { ChildJob } from "../../../../../src/sdk/index.ts";
+import type { World } from "../../../swarm/world.ts";
+import type { JobSpec, Options } from "./program.ts";
+
+export interface Payload {
+  readonly n: number;
+  readonly pad?: string;
+}
+
+/** One call of a handler, or one claim by id. */
+export interface Run {
+  readonly job: Entry;
+  readonly startedAt: number;
+  readonly token: number;
+  /** When the run ended, or may have lost its claim. */
+  heldUntil: number;
+  outcome?: "done" | "threw";
+  /** Set if a fault, a timeout or an expiry may have kept the outcome from counting. */
+  isDisturbed?: boolean;
+}
+
+export interface Entry {
+  readonly n: number;
+  readonly spec: JobSpec;
+  readonly parent: Entry | undefined;
+  readonly runs: Run[];
+  /** When `add` was called, and when it accepted the job. */
+  readonly addedAt: number;
+  acceptedAt?: number;
+  number?: string;
+  effectKey?: string;
+  /** The later calls that may have ended the job. */
+  readonly namedBy: Set<"cancelled" | "replaced">;
+  /** When a call that certainly stopped the job returned. */
+  stoppedAt?: number;
+  /** The run of a later job of its key that began while this job waited. */
+  overtakenBy?: Run | undefined;
+  wasRetried?: boolean;
+  wasReported?: boolean;
+}
+
+export class Ledger {
+  readonly world: World;
+  readonly options: Options;
+  readonly jobs: Entry[] = [];
+  pausedAt = Infinity;
+  /** Set once a worker was stopped, closed, killed or paused. */
+  hadFault = false;
+  kills = 0;
+  /** The longest `waitMs` of a worker. Specification: a job in a batch that fills is "listed as running". */
+  fillMs = 0;
+  readonly #runs: Run[] = [];
+
+  constructor(world: World, options: Options) {
+    [this.world, this.options] = [world, options];
+  }
+
+  /** False on a real backend, where jobs move between two calls, and claims can expire under load. */
+  get isExact(): boolean {
+    return this.world.slackMs <= 1;
+  }
+
+  create(spec: JobSpec, parent?: Entry): Entry {
+    const [n, addedAt] = [this.jobs.length, this.world.now()];
+    const job: Entry = { n, spec, parent, runs: [], addedAt, namedBy: new Set() };
+    this.jobs.push(job);
+    return job;
+  }
+
+  policyOf({ key, tenant }: JobSpec): Pick<ChildJob, "key" | "tenant" | "perKey" | "weight"> {
+    const { slots: concurrency, keyPerSecond } = this.options;
+    const rate = keyPerSecond === undefined ? undefined : (`${keyPerSecond}/s` as const);
+    const weight = tenant === "gold" ? 4 : undefined;
+    return { key, tenant, weight, perKey: key === undefined ? undefined : { concurrency, rate } };
+  }
+
+  of(payload: Payload | undefined): Entry {
+    return this.jobs[payload?.n ?? -1] as Entry;
+  }
+
+  /** Returns the job and its descendants. */
+  treeOf(job: Entry): Entry[] {
+    const children = job.spec.children ? this.jobs.filter(({ parent }) => parent === job) : [];
+    return [job, ...children.flatMap((child) => this.treeOf(child))];
+  }
+
+  hasSucceeded({ runs }: Entry): boolean {
+    return runs.some(({ outcome }) => outcome === "done");
+  }
+
+  /** Reports whether the job, or a child that fails it, has had enough failures or lost claims. */
+  mayHaveFailed(job: Entry): boolean {
+    const { attempts = 5 } = this.options.retry ?? {};
+    const bad = job.runs.filter((run) => run.outcome === "threw" || this.isDisturbed(run));
+    if (bad.length >= (job.spec.rejects ? 1 : attempts)) return true;
+    // Guide: "A job fails after `max(attempts, 3)` lost claims." Its handler need not have begun in each.
+    if (this.kills >= Math.max(attempts, 3) && job.runs.at(-1)?.isDisturbed === true) return true;
+    if (job.spec.onFailure !== "fail-parent") return false;
+    const descendants = this.treeOf(job).slice(1);
+    return descendants.some((child) => child.namedBy.size > 0 || this.mayHaveFailed(child));
+  }
+
+  /** Reports whether the job is unfinished for certain, and no call has named it. */
+  isOpen(job: Entry): boolean {
+    const mayHaveEnded = job.namedBy.size > 0 || this.hasSucceeded(job) || this.mayHaveFailed(job);
+    return job.acceptedAt !== undefined && !mayHaveEnded;
+  }
+
+  isDisturbed(run: Run): boolean {
+    const { timeoutMs = Infinity } = this.options;
+    const tookMs = Math.min(run.heldUntil, this.world.now()) - run.startedAt;
+    return run.isDisturbed === true || tookMs + this.world.slackMs >= timeoutMs;
+  }
+
+  /**
+   * Checks the start of a run, and records it. `wasPaused` is true if its process has just resumed.
+   * Guide: its handler then continues, "although another worker may now have the job".
+   */
+  start(given: { payload: Payload; token: number; effectKey: string }, wasPaused = false): Run {
+    const [{ world }, job, { token, effectKey }] = [this, this.of(given.payload), given];
+    const [now, last, { delayMs = 0 }] = [world.now(), job.runs.at(-1), job.spec];
+    const check = (promise: string, holds: boolean, what: string): void =>
+      world.check(promise, holds || wasPaused, () => `job ${job.n} starts ${what}`);
+    world.note(`job ${job.n} starts`);
+    check("never-early", job.wasRetried || now + 1 >= job.addedAt + delayMs, "before its time");
+    check("stopped-never-starts", now <= (job.stoppedAt ?? now) + world.slackMs, "after its end");
+    check("paused", now <= this.pausedAt + world.slackMs, "in a paused queue");
+    check("token-grows", token > (last?.token ?? 0), "with an old token");
+    const hasCause = last === undefined || last.outcome === "threw" || this.isDisturbed(last);
+    check("runs-once", hasCause, "again, without a cause");
+    const isOwn = this.jobs.every((other) => other === job || other.effectKey !== effectKey);
+    const isSame = typeof effectKey === "string" && effectKey === (job.effectKey ??= effectKey);
+    check("effect-key", isOwn && isSame, `with the effect key ${effectKey}`);
+    // Guide: "A job with `children` starts when its children have ended", unless one starts it.
+    const children = job.spec.onFailure === "start-parent" ? [] : this.treeOf(job).slice(1);
+    const waits = children.some((c) => c.parent === job && this.isOpen(c) && !c.wasRetried);
+    check("children-first", !waits, "before its children have ended");
+    // Guide: "A handler that ignores `signal` keeps running alongside the next job".
+    const heldUntil = now + (this.options.timeoutMs ?? Infinity);
+    const run = { job, startedAt: now, token, heldUntil };
+    if (this.isExact && !wasPaused) this.#checkLimits(run, check);
+    job.runs.push(run);
+    if (!wasPaused) this.#runs.push(run);
+    return run;
+  }
+
+  #checkLimits(own: Run, check: (promise: string, holds: boolean, what: string) => void): void {
+    const { job, startedAt: now } = own;
+    const { key, id } = job.spec;
+    const { concurrency = Infinity, slots = 1, perSecond, keyPerSecond } = this.options;
+    const held = this.#runs.filter(({ heldUntil }) => heldUntil > now + 1);
+    const recent = this.#runs.filter(({ startedAt }) => startedAt > now - 999);
+    check("concurrency", held.length < concurrency, `beside ${held.length} jobs`);
+    check("rate", recent.length < (perSecond ?? Infinity), "above the rate");
+    check("one-per-id", !id || held.every((run) => run.job.spec.id !== id), "beside its id");
+    if (key === undefined) return;
+    const ofKey = (runs: Run[]): number => runs.filter((run) => run.job.spec.key === key).length;
+    check("concurrency", ofKey(held) < slots, "above the concurrency of its key");
+    check("rate", ofKey(recent) < (keyPerSecond ?? Infinity), "above the rate of its key");
+    // Reference: later jobs may start while a job "waits for a delay, for its children or for a
+    // running job with its id".
+    const hasWaited = ({ spec, n, wasRetried }: Entry): boolean =>
+      Boolean(spec.delayMs || spec.children || wasRetried) ||
+      this.jobs.some((each) => spec.id && each.spec.id === spec.id && each.n < n && each.runs[0]);
+    // Two processes can start their jobs in the same instant. The tokens then show the order.
+    const { overtakenBy: later } = job;
+    const isInOrder =
+      later === undefined || (later.startedAt + 1 >= now && later.token > own.token);
+    // Specification: with several slots, "a job that loses its claim or is released starts again
+    // beside the later ones". A worker with a fault may do that before its handler begins.
+    check(
+      "key-order",
+      isInOrder || (slots > 1 && this.hadFault),
+      `after job ${later?.job.n} of its key`,
+    );
+    job.overtakenBy = undefined;
+    for (const each of this.jobs.slice(0, job.n)) {
+      const waits = each.spec.key === key && (slots === 1 || each.runs.length === 0);
+      if (waits && this.isOpen(each) && !hasWaited(each)) each.overtakenBy ??= own;
+    }
+  }
+
+  /** Records that a run has ended, or may have lost its claim. */
+  end(run: Run, outcome?: Run["outcome"]): void {
+    if (run.outcome !== undefined) return;
+    run.heldUntil = Math.min(run.heldUntil, this.world.now());
+    if (outcome === undefined) run.isDisturbed = true;
+    else run.outcome = outcome;
+    this.world.note(`job ${run.job.n}: ${outcome ?? "disturbed"}`);
+  }
+}

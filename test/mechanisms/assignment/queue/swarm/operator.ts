@@ -1,0 +1,176 @@
+/** The calls of the swarm's producer and operator, and the promises about their replies. */
+import { QuorateError } from "../../../../../src/base/errors.ts";
+import type { ChildJob, JobInfo, JobState, QueueHandle } from "../../../../../src/sdk/index.ts";
+import { take } from "../../../../support/shorthands.ts";
+import type { Entry, Ledger, Payload } from "./ledger.ts";
+import type { JobSpec } from "./program.ts";
+
+export type View = ReadonlyMap<Entry, JobInfo<Payload>>;
+
+export class Operator {
+  readonly #ledger: Ledger;
+  readonly #queue: QueueHandle<Payload>;
+  /** The calls of `result` and `follow`. */
+  readonly observers: Promise<void>[] = [];
+
+  constructor(ledger: Ledger, queue: QueueHandle<Payload>) {
+    [this.#ledger, this.#queue] = [ledger, queue];
+  }
+
+  async view(): Promise<View> {
+    const listed = await take(this.#queue.list());
+    for (const { payload, number } of listed) this.#ledger.of(payload).number = number;
+    return new Map(listed.map((info) => [this.#ledger.of(info.payload), info]));
+  }
+
+  async add(spec: JobSpec, view: View): Promise<void> {
+    const [ledger, world, { id, delayMs, priority }] = [this.#ledger, this.#ledger.world, spec];
+    const earlier = ledger.jobs.filter((each) => id && each.spec.id === id && each.acceptedAt);
+    const job = ledger.create(spec);
+    const children = this.#childrenOf(job);
+    // Reference: "children cannot be used with replace or tx".
+    const replace = id !== undefined && children.length === 0 && spec.replace;
+    const options = { id, replace, delayMs, priority, children, ...ledger.policyOf(spec) };
+    const payload = { n: job.n, pad: "x".repeat(spec.padBytes ?? 0) };
+    if (replace) for (const old of earlier) this.#name(old, "replaced");
+    // Reference: with `tx`, a job whose id is in use "is dropped even though `add` returned
+    // `duplicate: false`".
+    const canStage = spec.tx && children.length === 0 && (replace || id === undefined);
+    const adding =
+      canStage && world.transaction
+        ? world.transaction((tx) => this.#queue.add(payload, { ...options, tx }))
+        : this.#queue.add(payload, options);
+    const added = await adding.catch((error: unknown) => {
+      // Specification: with `tx`, a call that is too large "fails with TOO_LARGE before anything is sent".
+      const bytesMax = canStage ? 1_500_000 : 3_000_000;
+      if (!(QuorateError.is(error, "TOO_LARGE") && payload.pad.length > bytesMax)) throw error;
+    });
+    world.note(`job ${job.n}`, added);
+    if (added === undefined) return;
+    const isUnfinished = (old: Entry): boolean =>
+      !["done", "failed"].includes(view.get(old)?.state ?? "done");
+    const owners = earlier.filter((old) => isUnfinished(old) && old.stoppedAt === undefined);
+    const isTrue = added.duplicate
+      ? !replace && (owners.length > 0 || !ledger.isExact)
+      : replace || !earlier.some((old) => ledger.isOpen(old));
+    world.check("duplicate-is-true", isTrue, () => `job ${job.n}: ${JSON.stringify(added)}`);
+    if (added.duplicate) return;
+    for (const each of ledger.treeOf(job)) each.acceptedAt = world.now();
+    // Reference: `replace` "replaces a waiting job with the same `id`". A running one may finish.
+    for (const old of replace && ledger.isExact ? owners : [])
+      old.stoppedAt = world.now() + (view.get(old)?.state === "running" ? ledger.fillMs : 0);
+    if (spec.isObserved && ledger.isExact) this.#observe(job, added.id);
+  }
+
+  #childrenOf(parent: Entry): (ChildJob & { payload: Payload; queue?: undefined; children: [] })[] {
+    const { children = 0, isNested, key, tenant, workMs, throws } = parent.spec;
+    const { onFailure, leafDelayMs } = parent.spec;
+    const specOf = (at: number): JobSpec => {
+      if (isNested) return { children, onFailure, leafDelayMs };
+      return at === 0 ? { rejects: leafDelayMs !== undefined } : { delayMs: leafDelayMs };
+    };
+    return Array.from({ length: isNested ? 1 : children }, (_, at) => {
+      const child = this.#ledger.create({ key, tenant, workMs, throws, ...specOf(at) }, parent);
+      const { n, spec } = child;
+      const given = {
+        payload: { n },
+        delayMs: spec.delayMs,
+        onFailure,
+        ...this.#ledger.policyOf(spec),
+      };
+      return { ...given, children: this.#childrenOf(child) as [] };
+    });
+  }
+
+  /** Checks that `follow` and `result` name the job's end, and that the name is true. */
+  #observe(job: Entry, id: string): void {
+    const ledger = this.#ledger;
+    const check = (end: string | undefined): void => {
+      const isTrue = {
+        done: ledger.hasSucceeded(job),
+        failed: ledger.mayHaveFailed(job),
+        cancelled: job.namedBy.has("cancelled"),
+        replaced: job.namedBy.has("replaced"),
+      }[end ?? ""];
+      ledger.world.check("end-has-name", isTrue === true, () => `job ${job.n} ends as ${end}`);
+    };
+    const follow = async (): Promise<void> => {
+      const seen = await take(this.#queue.follow(id));
+      // Guide: without `keepResultMs`, "a job is deleted when it is done".
+      check(seen.at(-1)?.state ?? "done");
+    };
+    const result = async (): Promise<void> => {
+      const end = await this.#queue.result(id);
+      check(end.ok ? "done" : end.reason);
+      ledger.world.check("result", !end.ok || end.value === job.n, () => `of job ${job.n}`);
+    };
+    for (const observing of [follow(), ...(ledger.options.keepResultMs ? [result()] : [])]) {
+      this.observers.push(observing);
+      observing.catch(() => {});
+    }
+  }
+
+  #name(job: Entry, as: "cancelled" | "replaced"): void {
+    job.namedBy.add(as);
+    for (const child of this.#ledger.treeOf(job).slice(1)) child.namedBy.add("cancelled");
+  }
+
+  /** Guide: "To stop a flow, cancel its root. No further child is claimed". */
+  #stop(job: Entry): void {
+    for (const each of this.#ledger.treeOf(job)) each.stoppedAt ??= this.#ledger.world.now();
+  }
+
+  /** Returns how a call names the job, and all jobs with that name. */
+  #target(which: number, byId: boolean | undefined): [string | undefined, Entry[]] {
+    const accepted = this.#ledger.jobs.filter(({ acceptedAt }) => acceptedAt !== undefined);
+    // Half of the calls name the root of a flow.
+    const job = accepted.filter(({ parent }) => !parent || which % 2 === 1).at(-1 - which);
+    const id = byId ? job?.spec.id : undefined;
+    if (id === undefined) return [job?.number, job ? [job] : []];
+    return [id, accepted.filter(({ spec }) => spec.id === id)];
+  }
+
+  async cancel(which: number, byId: boolean | undefined, view: View): Promise<void> {
+    const [ledger, [name, named]] = [this.#ledger, this.#target(which, byId)];
+    if (name === undefined) return;
+    const open = named.filter((job) => ledger.isOpen(job));
+    for (const job of named) this.#name(job, "cancelled");
+    const reply = await this.#queue.cancel(name);
+    ledger.world.note(`cancel ${name}`, reply);
+    const mustStop = open.filter((job) => !ledger.hasSucceeded(job) && !ledger.mayHaveFailed(job));
+    ledger.world.check("cancel-finds", reply.ok || mustStop.length === 0, () => name);
+    if (!reply.ok) return;
+    const hasRun = mustStop.some(({ runs }) => runs.length > 0);
+    ledger.world.check("started-is-true", reply.started || !hasRun, () => `${name} has run`);
+    const waits = (job: Entry): boolean =>
+      ledger.isExact && !["done", "failed"].includes(view.get(job)?.state ?? "done");
+    for (const job of named) if (mustStop.includes(job) || waits(job)) this.#stop(job);
+  }
+
+  async cancelAll(state: Exclude<JobState, "done">, view: View): Promise<void> {
+    const ledger = this.#ledger;
+    const named = ledger.jobs.filter((job) => view.get(job)?.state === state || !ledger.isExact);
+    for (const job of named) this.#name(job, "cancelled");
+    const count = await this.#queue.cancelAll(state);
+    ledger.world.check("count-is-true", count <= named.length, () => `${count} were ${state}`);
+    // Reference: it "works page by page, so it is not atomic".
+    if (ledger.isExact && count === named.length) for (const job of named) this.#stop(job);
+  }
+
+  async retry(which: number, byId: boolean | undefined): Promise<void> {
+    const [name, named] = this.#target(which, byId);
+    if (name === undefined) return;
+    for (const job of named) job.wasRetried = true;
+    this.#ledger.world.note(`retry ${name}`, await this.#queue.retry(name));
+  }
+
+  async retryAll(view: View): Promise<void> {
+    const ledger = this.#ledger;
+    const failed = ledger.jobs.filter(
+      (job) => view.get(job)?.state === "failed" || !ledger.isExact,
+    );
+    for (const job of failed) job.wasRetried = true;
+    const count = await this.#queue.retryAll();
+    ledger.world.check("count-is-true", count <= failed.length, () => `${count} were retried`);
+  }
+}

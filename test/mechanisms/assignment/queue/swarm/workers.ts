@@ -1,0 +1,195 @@
+/** The swarm's worker loops with their handlers and faults, and its claims by id. */
+import {
+  JobError,
+  type QueueDefinition,
+  type QueueHandle,
+  type RunningJob,
+} from "../../../../../src/sdk/index.ts";
+import type { Process } from "../../../swarm/world.ts";
+import type { Ledger, Payload, Run } from "./ledger.ts";
+import type { Step, WorkSpec } from "./program.ts";
+
+export type Definition = QueueDefinition<Payload, Payload>;
+
+interface Worker {
+  readonly process: Process;
+  readonly stop: AbortController;
+  readonly runs: Run[];
+  readonly spec: WorkSpec;
+  /** The number of its handlers that hang. */
+  hanging: number;
+  hadFault: boolean;
+}
+
+export class Workers {
+  readonly #ledger: Ledger;
+  readonly #definition: Definition;
+  readonly #queue: QueueHandle<Payload>;
+  readonly #workers: Worker[] = [];
+  readonly #claims: { readonly claimId: string; readonly run: Run }[] = [];
+  /** Set at the end, when handlers neither throw nor take time. */
+  isHealthy = false;
+  /** Lets the handlers that hang continue. */
+  endHangs = (): void => {};
+  readonly #hangsEnd = new Promise<void>((resolve) => (this.endHangs = resolve));
+
+  constructor(ledger: Ledger, definition: Definition) {
+    [this.#ledger, this.#definition] = [ledger, definition];
+    this.#queue = ledger.world.q.queue(definition);
+  }
+
+  /** Reports whether a worker without faults has run no handler for `ms`. */
+  hasIdle(ms: number): boolean {
+    const since = this.#ledger.world.now() - ms;
+    const isOver = (run: Run): boolean => run.outcome !== undefined && run.heldUntil < since;
+    return this.#workers.some(({ hadFault, runs }) => !hadFault && runs.every(isOver));
+  }
+
+  /** Reports whether a worker without faults has a handler that hangs, and room for another. */
+  hasSlotBesideHang(): boolean {
+    return this.#workers.some(
+      ({ hadFault, hanging, spec }) =>
+        !hadFault && hanging > 0 && hanging < (spec.concurrency ?? 1),
+    );
+  }
+
+  async start(spec: WorkSpec): Promise<void> {
+    const [ledger, { concurrency, drainMs, size, waitMs }] = [this.#ledger, spec];
+    const process = await ledger.world.start();
+    const stop = new AbortController();
+    const worker: Worker = { process, stop, runs: [], spec, hanging: 0, hadFault: false };
+    ledger.fillMs = Math.max(ledger.fillMs, waitMs ?? 0);
+    this.#workers.push(worker);
+    const onError = (_: unknown, job: RunningJob<Payload>, { isFinal }: { isFinal: boolean }) =>
+      void (ledger.of(job.payload).wasReported ||= isFinal);
+    const options = { concurrency, drainMs, signal: stop.signal, onError };
+    const queue = process.q.queue(this.#definition);
+    const handle = (job: RunningJob<Payload>): Promise<number> => this.#handle(worker, job);
+    const handleAll = async (jobs: readonly RunningJob<Payload>[]): Promise<unknown[]> => {
+      const results = await Promise.all(jobs.map((job) => handle(job).catch(asError)));
+      // A job of a batch ends only with the whole batch.
+      for (const run of worker.runs)
+        if (jobs.some(({ token, payload }) => token === run.token && payload.n === run.job.n))
+          run.heldUntil = Math.max(run.heldUntil, isHeld(run) ? ledger.world.now() : 0);
+      return results;
+    };
+    const isHeld = (run: Run): boolean => run.isDisturbed !== true;
+    const work =
+      size === undefined
+        ? queue.work(handle, options)
+        : queue.workBatches(handleAll, { ...options, size, waitMs });
+    work.done.catch(() => {});
+  }
+
+  async #handle(worker: Worker, given: RunningJob<Payload>): Promise<number> {
+    const [ledger, { signal }, { process }] = [this.#ledger, given, worker];
+    if (worker.hadFault) await process.sleep(0);
+    // Guide: "Call `signal.throwIfAborted()` before each effect."
+    if (worker.hadFault) signal.throwIfAborted();
+    const run = ledger.start(given, process.pausedUntil + 1 >= ledger.world.now());
+    const { spec, n, namedBy, runs } = run.job;
+    worker.runs.push(run);
+    if (process.pausedUntil > 0) ledger.end(run);
+    signal.addEventListener("abort", () => {
+      const { code } = signal.reason as { code: string };
+      const hasCause = {
+        CANCELLED: namedBy.size > 0 || !ledger.isExact,
+        TIMEOUT: ledger.isDisturbed({ ...run, heldUntil: Infinity }),
+        LOST: worker.hadFault || !ledger.isExact,
+        SHUTDOWN: worker.hadFault,
+      }[code];
+      ledger.world.note(`job ${n} is aborted`, code);
+      try {
+        ledger.world.check("abort-has-cause", hasCause === true, () => `job ${n}: ${code}`);
+      } catch {
+        // The world keeps the violation, and a listener must not throw.
+      }
+      if (code === "CANCELLED") return;
+      run.isDisturbed = true;
+      ledger.end(run);
+    });
+    try {
+      if (spec.reportsProgress) given.progress(runs.length);
+      if (spec.addsNext && !spec.children) {
+        const next = ledger.create({ key: spec.key });
+        await given.onSuccess.add(this.#definition, { n: next.n }, ledger.policyOf(next.spec));
+      }
+      if (runs.length <= (spec.crashes ?? 0) && ledger.isExact) {
+        this.fault({ do: "kill", which: this.#workers.toReversed().indexOf(worker), ms: 0 });
+        await this.start(worker.spec);
+        await process.sleep(0);
+      }
+      if (spec.hangs) {
+        worker.hanging++;
+        await this.#hangsEnd;
+        await process.sleep(0);
+      }
+      if (this.isHealthy) return n;
+      if (spec.workMs) await process.sleep(spec.workMs, spec.ignoresSignal ? undefined : signal);
+      if (spec.rejects) throw new JobError("rejected", { retry: false });
+      if (runs.length <= (spec.throws ?? 0)) throw new Error("thrown");
+      return n;
+    } catch (error) {
+      ledger.end(run, "threw");
+      throw error;
+    } finally {
+      ledger.end(run, "done");
+    }
+  }
+
+  fault({ do: kind, which, ms }: Extract<Step, { ms: number; which: number }>): void {
+    const worker = this.#workers.at(-1 - which);
+    if (worker === undefined || worker.process.isKilled) return;
+    const { process, runs, stop } = worker;
+    if (kind === "kill" && !process.kill()) return;
+    if (kind === "pauseProcess" && !process.pause(ms)) return;
+    worker.hadFault = this.#ledger.hadFault = true;
+    if (kind === "stop") return stop.abort();
+    if (kind === "kill") this.#ledger.kills++;
+    for (const run of runs) {
+      // The outcome of a run that has ended may not have been stored yet.
+      run.isDisturbed = true;
+      this.#ledger.end(run);
+    }
+    if (kind === "close") void process.close().catch(() => {});
+  }
+
+  async claim(options: Extract<Step, { do: "claim" }>["options"]): Promise<void> {
+    for (const job of (await this.#queue.claim({ ...options, waitMs: 0 })).jobs) {
+      const run = this.#ledger.start(job);
+      run.heldUntil = Math.min(run.heldUntil, Number(job.expiresAt));
+      run.isDisturbed = true;
+      this.#claims.push({ claimId: job.claimId, run });
+    }
+  }
+
+  async settle(how: "complete" | "fail" | "release" | "extend", which: number): Promise<void> {
+    const [ledger, { claimId = "", run } = {}] = [this.#ledger, this.#claims.at(-1 - which)];
+    if (run === undefined) return;
+    const [{ world }, { job }] = [ledger, run];
+    const isHeld = run.heldUntil > world.now() + world.slackMs && job.namedBy.size === 0;
+    const { timeoutMs = Infinity } = ledger.options;
+    const isOverdue = world.now() > run.startedAt + timeoutMs + world.slackMs;
+    if (how !== "extend") run.heldUntil = Math.min(run.heldUntil, world.now());
+    const reply = await {
+      complete: () => this.#queue.complete(claimId, { result: job.n }),
+      fail: () => this.#queue.fail(claimId, "failed", { final: job.spec.rejects }),
+      release: () => this.#queue.release(claimId),
+      extend: () => this.#queue.extend(claimId),
+    }[how]();
+    world.note(`job ${job.n}`, reply);
+    world.check("claim-holds", reply.ok || !isHeld, () => `${how} of job ${job.n} is refused`);
+    if (!reply.ok || ("duplicate" in reply && reply.duplicate)) return;
+    const goesOn = how === "complete" || how === "extend";
+    world.check("timeout", !(goesOn && isOverdue), () => `job ${job.n} outlives its timeout`);
+    if ("expiresAt" in reply)
+      run.heldUntil = Math.min(run.startedAt + timeoutMs, Number(reply.expiresAt));
+    if (how !== "complete") return;
+    ledger.end(run, "done");
+    job.stoppedAt = world.now();
+  }
+}
+
+function asError(error: unknown): Error {
+  return error as Error;
+}

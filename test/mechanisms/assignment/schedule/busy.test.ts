@@ -1,0 +1,116 @@
+/** Tests the planned times that become due during a run, an extra run, or an outage in a run. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ScheduleOptions } from "../../../../src/mechanisms/assignment/schedule/plan.ts";
+import { type Virtual, virtual } from "../../../../src/testing/index.ts";
+
+type Policy = Pick<ScheduleOptions, "overlap" | "misfire">;
+
+/** Starts a schedule for each second. Returns the planned times that begin, in seconds. */
+async function start(
+  { q, clock }: Virtual,
+  how: "work" | "addTo",
+  policy: Policy,
+  msOf: (second: number) => number,
+  signal?: AbortSignal,
+): Promise<number[]> {
+  const [ran, zero] = [[] as number[], clock.now().getTime() - clock.elapsedMs];
+  const work = async (run: { plannedAt?: Date | undefined; signal: AbortSignal }) => {
+    const second = (Number(run.plannedAt) - zero) / 1_000;
+    ran.push(second);
+    const aborted = new Promise((resolve) => run.signal.addEventListener("abort", resolve));
+    await Promise.race([clock.sleep(msOf(second)), aborted]);
+    run.signal.throwIfAborted();
+  };
+  const schedule = q.schedule("s", { everyMs: 1_000, overlap: "skip", ...policy });
+  if (how === "work") schedule.work(work, { signal, drainMs: 0 });
+  else {
+    await schedule.addTo("jobs", null);
+    q.queue("jobs").work(work);
+  }
+  await clock.settle();
+  return ran;
+}
+
+for (const [misfire, expected] of [
+  ["all", [1, 2, 3, 4, 5, 6, 7]],
+  ["latest", [1, 6, 7]],
+] as const)
+  test(`[SCH-8] [SCH-9] misfire ${misfire} applies to an outage that began during a run`, async () => {
+    await using world = await virtual();
+    const stop = new AbortController();
+    await start(world, "work", { misfire }, () => 9_000, stop.signal);
+    await world.clock.advance(1_100);
+    stop.abort();
+    await world.clock.advance(5_200);
+    const ran = await start(world, "work", { misfire }, () => 0);
+    await world.clock.advance(1_000);
+    assert.deepEqual(ran, expected);
+  });
+
+test("[SCH-9] a schedule whose runs are longer than its interval catches up after an outage", async () => {
+  await using world = await virtual();
+  const stop = new AbortController();
+  await start(world, "work", { misfire: "all" }, () => 0, stop.signal);
+  stop.abort();
+  await world.clock.advance(3_200);
+  const ran = await start(world, "work", { misfire: "all" }, () => 2_500);
+  await world.clock.advance(11_000);
+  assert.deepEqual(ran, [1, 2, 3, 11, 14]);
+});
+
+for (const how of ["work", "addTo"] as const) {
+  test(`[SCH-21] [SCH-25] with ${how}, a slow extra run makes no planned time be skipped`, async () => {
+    await using world = await virtual();
+    const ran = await start(world, how, {}, (second) => (second === 1.5 ? 3_200 : 0));
+    await world.clock.advance(1_500);
+    await world.q.schedule("s").runNow();
+    await world.clock.advance(5_000);
+    assert.deepEqual(ran, [1, 1.5, 2, 3, 4, 5, 6]);
+  });
+
+  test(`[SCH-25] with ${how}, runNow is next even if a planned time is always due`, async () => {
+    await using world = await virtual();
+    const ran = await start(world, how, { overlap: "wait" }, () => 2_000);
+    await world.clock.advance(1_500);
+    await world.q.schedule("s").runNow();
+    await world.clock.advance(3_000);
+    assert.deepEqual(ran, [1, 1.5]);
+  });
+}
+
+test("[SCH-25] new times do not drop the request of runNow", async () => {
+  await using world = await virtual();
+  const ran = await start(world, "work", {}, () => 2_000);
+  await world.clock.advance(1_500);
+  await world.q.schedule("s").runNow();
+  const stop = new AbortController();
+  world.q.schedule("s", { everyMs: 60_000 }).work(() => {}, { signal: stop.signal });
+  await world.clock.settle();
+  stop.abort();
+  await world.clock.advance(3_000);
+  assert.deepEqual(ran, [1, 1.5]);
+});
+
+test("[SCH-19] short jobs that wait for each other do not take a second each", async () => {
+  await using world = await virtual();
+  const ran = await start(world, "addTo", { overlap: "wait" }, () => 0);
+  const now = world.clock.now().getTime();
+  await world.q.schedule("s").backfill(new Date(now - 5_000), new Date(now - 1_000));
+  await world.clock.advance(900);
+  assert.deepEqual(ran, [-5, -4, -3, -2, -1]);
+});
+
+test("[SCH-20] a run that its worker has released becomes a job after a change to addTo", async () => {
+  await using world = await virtual();
+  const stop = new AbortController();
+  await start(world, "work", {}, () => 9_000, stop.signal);
+  await world.clock.advance(1_500);
+  const ran = await start(world, "addTo", {}, () => 0);
+  await world.clock.advance(1_000);
+  assert.deepEqual(ran, []);
+  stop.abort();
+  await world.clock.advance(700);
+  assert.deepEqual(ran, [1, 3]);
+  assert.equal((await world.q.schedule("s").explain()).running, undefined);
+});

@@ -1,0 +1,207 @@
+/** What the handlers of a schedule have seen, and what `docs/guide/cron.md` promises about it. */
+import type { World } from "../../swarm/world.ts";
+import type { Program } from "./swarm-program.ts";
+
+export interface Period {
+  readonly from: number;
+  to: number;
+}
+
+export interface Worker extends Period {
+  /** The periods in which its process was frozen or dead. `to` is when it was told to stop. */
+  readonly faults: Period[];
+}
+
+/** One call of a handler. */
+export interface Attempt extends Period {
+  readonly at: number;
+  /** True if `runNow` or `backfill` has asked for it. */
+  readonly isExtra: boolean;
+  readonly worker: Worker;
+  readonly token: number | undefined;
+  readonly signal: AbortSignal;
+  end?: "done" | "retry" | "failed" | "interrupted";
+}
+
+interface Request {
+  readonly at: number;
+  readonly askedAt: number;
+  readonly isNow: boolean;
+}
+
+export class History {
+  readonly attempts: Attempt[] = [];
+  readonly workers: Worker[] = [];
+  readonly pauses: Period[] = [];
+  readonly requests: Request[] = [];
+  /** The first planned time. */
+  readonly first: number;
+  /** The latest planned time that has begun. */
+  latest: number;
+  readonly #world: World;
+  readonly #everyMs: number;
+  readonly #options: Program["options"];
+  readonly #overlap: string;
+  /** How far the backend's view of an event may be from the handler's. */
+  readonly #edgeMs: number;
+
+  constructor(world: World, { everyMs, options }: Program, first: number) {
+    [this.#world, this.#everyMs, this.#options] = [world, everyMs, options];
+    [this.first, this.latest] = [first, first - everyMs];
+    this.#overlap = options.overlap ?? (options.addTo ? "allow" : "skip");
+    // The store fires deadlines ten times a second.
+    this.#edgeMs = world.slackMs + (options.addTo ? 200 : 0);
+  }
+
+  isPlanned(at: number): boolean {
+    return (at - this.first) % this.#everyMs === 0;
+  }
+
+  /** Records the start of a handler, and checks that it may start. */
+  begin(given: Pick<Attempt, "at" | "worker" | "token" | "signal">): Attempt {
+    const [world, { at, token = Infinity }] = [this.#world, given];
+    const [now, before] = [world.now(), this.attempts.at(-1)];
+    const isRetry = before?.at === at && !this.#endsRun(before);
+    const isExtra = isRetry ? before.isExtra : at <= this.latest || !this.isPlanned(at);
+    const check = (promise: string, holds: boolean): void =>
+      world.check(promise, holds, () => `the run of ${at - this.first} has begun`);
+    check("never-early", now >= at - world.slackMs);
+    check("tokens-increase", token > (before?.token ?? 0));
+    const running = this.attempts.filter((each) => each.to === Infinity && this.#isHealthy(each));
+    check("one-at-a-time", this.#overlap === "allow" || running.every((a) => a.signal.aborted));
+    const isPaused = this.pauses.some((pause) => within(now, pause, -this.#edgeMs));
+    // A process that is frozen between its claim and its handler begins late.
+    check("paused-starts-nothing", !isPaused || given.worker.faults.length > 0);
+    if (!isExtra && !isRetry) this.latest = at;
+    const attempt = { ...given, isExtra, from: now, to: Infinity };
+    this.attempts.push(attempt);
+    return attempt;
+  }
+
+  hasRun({ at, askedAt }: Request): boolean {
+    // SCH-21: "A job that is still waiting or running is not added again."
+    const time = this.#options.addTo ? "to" : "from";
+    return this.attempts.some((each) => each.at === at && each[time] >= askedAt);
+  }
+
+  /** Checks the fate of each request, and of each planned time up to `until`. */
+  checkAll(until: number): void {
+    const world = this.#world;
+    for (const at of new Set(this.attempts.map((each) => each.at))) {
+      const ends = this.attempts.filter((each) => each.at === at && this.#endsRun(each)).length;
+      const asked = this.requests.filter((each) => each.at === at).length;
+      const allowed = asked + (at >= this.first && this.isPlanned(at) ? 1 : 0);
+      world.check("runs-once", ends <= allowed, () => `${at - this.first} ran ${ends} times`);
+    }
+    for (const request of this.requests) if (request.isNow) this.#checkRunNow(request);
+    for (let at = this.first; at <= until; at += this.#everyMs) {
+      const run = this.attempts.find((each) => each.at === at && !each.isExtra);
+      const what = (): string => `${at - this.first} ${run ? "ran" : "did not run"}`;
+      if (run === undefined) world.check("each-time-runs", this.#maySkip(at), what);
+      else {
+        world.check("policies-skip", !this.#mustSkip(at), what);
+        const isPrompt = run.from <= at + this.#edgeMs;
+        world.check("runs-on-time", isPrompt || this.#mayWait(at) || this.#isInRun(at, true), what);
+      }
+    }
+  }
+
+  /** "A worker starts it as soon as no other run is in progress." */
+  #checkRunNow({ at, askedAt }: Request): void {
+    const own = this.attempts.findIndex((each) => each.at === at);
+    const overtakes = this.attempts.slice(0, Math.max(0, own)).some((each, index) => {
+      const before = this.attempts[index - 1];
+      return each.from > askedAt + this.#edgeMs && before !== undefined && before.at !== each.at;
+    });
+    const isDisturbed = this.workers.some((worker) => worker.faults.length > 0);
+    const what = (): string => `another run began before ${at - this.first}`;
+    this.#world.check("run-now-is-next", !overtakes || isDisturbed, what);
+  }
+
+  #maySkip(at: number): boolean {
+    // SCH-10: "`resume` continues with the next planned time, and skips the times that have passed."
+    const couldWait = this.#mayWait(at) || this.#isInRun(at, true);
+    if (this.pauses.some((pause) => pause.to + this.#edgeMs >= at) && couldWait) return true;
+    // "The previous run has not finished: `skip` drops the new time."
+    if (this.#overlap === "skip" && this.#isInRun(at, false)) return true;
+    const { misfire = "latest" } = this.#options;
+    if (misfire === "all" || !this.#isMissed(at)) return false;
+    // "`latest` runs the last missed time immediately and skips earlier times."
+    return misfire === "skip" || this.#isMissed(at + this.#everyMs);
+  }
+
+  #mustSkip(at: number): boolean {
+    if (this.pauses.some((pause) => within(at, pause, -this.#edgeMs))) return true;
+    const isInside = (each: Attempt): boolean =>
+      !each.isExtra && this.#isHealthy(each) && within(at, each, -this.#edgeMs);
+    if (this.#overlap === "skip" && this.attempts.some(isInside)) return true;
+    const both = { from: at - this.#edgeMs, to: at + this.#everyMs + this.#edgeMs };
+    const isOutage =
+      !this.workers.some((worker) => intersect(worker, both)) &&
+      !this.attempts.some((each) => intersect(this.#occupied(each), both));
+    return this.#options.misfire !== "all" && isOutage;
+  }
+
+  /** Whether anything but a run that somebody asked for kept `at` from starting. */
+  #mayWait(at: number): boolean {
+    const isPaused = this.pauses.some((pause) => within(at, pause, this.#edgeMs));
+    return isPaused || this.#isMissed(at) || this.#isInRun(at, false);
+  }
+
+  /** SCH-8: "A planned time is missed if no process could run it." */
+  #isMissed(at: number): boolean {
+    const edgeMs = this.#edgeMs;
+    // "`wait` waits for the run to end. `misfire` then decides which overdue times run."
+    if (this.#overlap === "wait" && this.#isInRun(at, false)) return true;
+    const isUp = (worker: Worker): boolean =>
+      within(at, worker, -edgeMs) && !worker.faults.some((fault) => within(at, fault, edgeMs));
+    if (!this.workers.some(isUp)) return true;
+    // "If the pod dies during the report, another pod builds it again within about 30 seconds."
+    const claimMs = this.#options.claimMs ?? 30_000;
+    const isStalled = ({ from, to }: Period): boolean =>
+      within(at, { from: from - claimMs, to: Math.min(to, from + 2 * claimMs) }, edgeMs);
+    const faults = (each: Attempt): Period[] =>
+      each.worker.faults.filter((fault) => intersect(fault, each));
+    return this.attempts.some((each) => faults(each).some(isStalled));
+  }
+
+  #isInRun(at: number, isExtra: boolean): boolean {
+    if (this.#overlap === "allow") return false;
+    const isIn = (each: Attempt): boolean => within(at, this.#occupied(each), this.#edgeMs);
+    return this.attempts.some((each) => each.isExtra === isExtra && isIn(each));
+  }
+
+  /** The period in which an attempt, or the pause before its retry, keeps other runs out. */
+  #occupied(attempt: Attempt): Period {
+    const { from, end, worker } = attempt;
+    const { retry, addTo } = this.#options;
+    let to = Math.min(attempt.to, worker.faults.find((f) => f.to === Infinity)?.from ?? Infinity);
+    // A frozen process reports the end when it wakes.
+    for (const fault of worker.faults)
+      if (fault.to < Infinity && within(to, fault, 1)) to = fault.to;
+    if (end === "retry") to += retry?.maxMs ?? 2_000;
+    // SCH-9: "A gap of up to a second between two attempts or overdue runs counts as part of them."
+    const next = this.attempts[this.attempts.indexOf(attempt) + 1];
+    // SCH-19: "While a planned time waits, the previous job is checked at least once a second."
+    const gapMs = 1_000 + (addTo ? this.#edgeMs : 1);
+    const isBehind = addTo === true || next?.isExtra === true || Number(next?.at) <= to;
+    const follows = next !== undefined && isBehind && next.from <= to + gapMs;
+    return { from, to: follows ? Math.max(to, next.from) : to };
+  }
+
+  #isHealthy(attempt: Attempt): boolean {
+    return !attempt.worker.faults.some((fault) => intersect(fault, attempt));
+  }
+
+  #endsRun(attempt: Attempt): boolean {
+    return (attempt.end === "done" || attempt.end === "failed") && this.#isHealthy(attempt);
+  }
+}
+
+function within(at: number, { from, to }: Period, edgeMs: number): boolean {
+  return at >= from - edgeMs && at <= to + edgeMs;
+}
+
+function intersect(a: Period, b: Period): boolean {
+  return a.from <= b.to && b.from <= a.to;
+}

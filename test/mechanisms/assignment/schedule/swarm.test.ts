@@ -1,0 +1,195 @@
+/** The swarm test of schedules, with `work` and with `addTo`. */
+import { define } from "../../../../src/sdk/index.ts";
+import { swarmTest } from "../../swarm/swarm.ts";
+import type { Process, World } from "../../swarm/world.ts";
+import { type Behaviour, FEATURES, generate, type Program, type Step } from "./swarm-program.ts";
+import { type Attempt, History, type Worker } from "./swarm-promises.ts";
+
+interface Pod extends Worker {
+  readonly process: Process;
+  readonly stop: AbortController;
+}
+
+interface Run {
+  readonly plannedAt?: Date | undefined;
+  readonly signal: AbortSignal;
+}
+
+const PODS_MAX = 3;
+
+class Deployment {
+  behaviour: Behaviour = {};
+  readonly #world: World;
+  readonly #program: Program;
+  readonly #pods: Pod[] = [];
+  readonly #attempts = new WeakMap<Run, Attempt>();
+  readonly #history: History;
+
+  constructor(world: World, program: Program, history: History) {
+    [this.#world, this.#program, this.#history] = [world, program, history];
+  }
+
+  async take(step: Step): Promise<void> {
+    const [world, { pauses }] = [this.#world, this.#history];
+    world.note("step", step);
+    if (step.do === "behave") this.behaviour = step.options;
+    else if (step.do === "advance") await world.advance(step.ms);
+    else if (step.do === "start") await this.#start();
+    else if (step.do === "runNow") await this.#runNow();
+    else if (step.do === "backfill") await this.#backfill(step.back, step.count);
+    else if (step.do === "pause" || step.do === "resume") {
+      const open = pauses.find((pause) => pause.to === Infinity);
+      const reply = await world.wait(step.do, world.q.schedule("s")[step.do]());
+      const isDuplicate = (open !== undefined) === (step.do === "pause");
+      world.check("true-replies", reply.ok && reply.duplicate === isDuplicate, () => step.do);
+      if (step.do === "pause" && open === undefined)
+        pauses.push({ from: world.now(), to: Infinity });
+      if (step.do === "resume" && open !== undefined) open.to = world.now();
+    } else if (this.#program.options.addTo !== true) await this.#disturb(step);
+    await world.advance(0);
+  }
+
+  async #disturb(step: Step): Promise<void> {
+    const world = this.#world;
+    const stop = (pod: Pod): void => {
+      this.#pods.splice(this.#pods.indexOf(pod), 1);
+      pod.to = world.now();
+      const die = (): void => void pod.faults.push({ from: world.now(), to: Infinity });
+      // A handler that outlives its connection cannot report, like that of a dead process.
+      if (step.do === "close") void pod.process.close().then(die);
+      else if (step.do === "kill" && pod.process.kill()) die();
+      else pod.stop.abort();
+    };
+    if (step.do === "outage") {
+      for (const pod of this.#pods.slice()) stop(pod);
+      await world.advance(step.ms);
+      return await this.#start();
+    }
+    const pod = "worker" in step ? this.#pods[step.worker] : undefined;
+    if (pod === undefined || pod.process.pausedUntil > world.now()) return;
+    if (step.do !== "freeze") stop(pod);
+    else if (pod.process.pause(step.ms))
+      pod.faults.push({ from: world.now(), to: pod.process.pausedUntil });
+  }
+
+  async #start(): Promise<void> {
+    const [world, program] = [this.#world, this.#program];
+    if (program.options.addTo) await declare(world, program);
+    if (this.#pods.length >= (program.options.addTo ? 1 : PODS_MAX)) return;
+    const [process, stop] = [await world.start(), new AbortController()];
+    const pod: Pod = { process, stop, from: world.now(), to: Infinity, faults: [] };
+    this.#pods.push(pod);
+    this.#history.workers.push(pod);
+    const onError = (_: unknown, run: Run, { isFinal }: { readonly isFinal: boolean }): void =>
+      this.#end(run, isFinal ? "failed" : "retry");
+    const options = { signal: stop.signal, drainMs: program.drainMs, onError };
+    if (program.options.addTo)
+      process.q
+        .queue(queueOf(program))
+        .work((job) => this.#handle(pod, job, undefined), { ...options, concurrency: 1_000 });
+    else
+      process.q
+        .schedule("s", optionsOf(program))
+        .work((run) => this.#handle(pod, run, run.token), options);
+  }
+
+  async #handle(worker: Pod, run: Run, token: number | undefined): Promise<void> {
+    const [{ ms = 0, throws, ignoresSignal }, { signal }] = [this.behaviour, run];
+    const at = Number(run.plannedAt);
+    this.#world.note(`${worker.process.name} begins ${at - this.#history.first}`);
+    this.#attempts.set(run, this.#history.begin({ at, worker, token, signal }));
+    try {
+      if (ms > 0) await worker.process.sleep(ms, ignoresSignal ? undefined : signal);
+      if (throws) throw new Error("no report");
+      this.#end(run, "done");
+    } catch (error) {
+      this.#end(run, "interrupted");
+      throw error;
+    }
+  }
+
+  /** `onError` tells a failure from an interruption. What follows a timeout does not count. */
+  #end(run: Run, end: NonNullable<Attempt["end"]>): void {
+    const attempt = this.#attempts.get(run);
+    if (attempt === undefined || (attempt.end ?? "interrupted") !== "interrupted") return;
+    [attempt.end, attempt.to] = [end, this.#world.now()];
+    this.#world.note(`${attempt.at - this.#history.first} ends: ${end}`);
+  }
+
+  async #runNow(): Promise<void> {
+    const [world, history] = [this.#world, this.#history];
+    // Only its time tells the run from a planned one.
+    while ([0, 1].some((ms) => history.isPlanned(world.now() + ms))) await world.advance(1);
+    const askedAt = world.now();
+    const reply = await world.wait("runNow", world.q.schedule("s").runNow());
+    world.note("runNow", reply);
+    const isPaused = history.pauses.some((pause) => pause.to === Infinity);
+    const isTrue = (!reply.ok && reply.reason === "paused") === isPaused;
+    world.check("true-replies", isTrue, () => JSON.stringify(reply));
+    if (reply.ok && !reply.duplicate)
+      history.requests.push({ at: Number(reply.plannedAt), askedAt, isNow: true });
+  }
+
+  async #backfill(back: number, count: number): Promise<void> {
+    const [world, history, { everyMs }] = [this.#world, this.#history, this.#program];
+    const [to, askedAt] = [history.latest - back * everyMs, world.now()];
+    const from = to - (count - 1) * everyMs;
+    const call = world.q.schedule("s").backfill(new Date(from), new Date(to));
+    const reply = await world.wait("backfill", call);
+    world.note("backfill", reply);
+    world.check("true-replies", !reply.ok || reply.count === count, () => JSON.stringify(reply));
+    if (!reply.ok || reply.duplicate) return;
+    for (let at = from; at <= to; at += everyMs)
+      history.requests.push({ at, askedAt, isNow: false });
+  }
+}
+
+function optionsOf({ everyMs, options }: Program) {
+  const { addTo: _, keepResultMs: __, cron, ...policies } = options;
+  return { ...policies, ...(cron ? { cron: `*/${everyMs / 1_000} * * * * *` } : { everyMs }) };
+}
+
+function queueOf({ options: { keepResultMs } }: Program) {
+  return define.queue<null>("jobs", { keepResultMs, retry: { attempts: 1 } });
+}
+
+/** Stores the schedule without running anything. */
+async function declare(world: World, program: Program): Promise<void> {
+  const schedule = world.q.schedule("s", optionsOf(program));
+  if (program.options.addTo) return void (await schedule.addTo(queueOf(program), null));
+  const stop = new AbortController();
+  const { done } = schedule.work(() => {}, { signal: stop.signal });
+  for await (const _ of schedule.watch()) if ((await schedule.explain()).times !== undefined) break;
+  stop.abort();
+  await done;
+}
+
+async function run(world: World, program: Program): Promise<void> {
+  const schedule = world.q.schedule("s");
+  // No planned time may pass before the history begins.
+  if (program.options.cron)
+    await world.advance(program.everyMs + 1 - (world.now() % program.everyMs));
+  await world.wait("declare", declare(world, program));
+  const first = Number((await schedule.explain()).next[0]?.plannedAt);
+  const history = new History(world, program, first);
+  const deployment = new Deployment(world, program, history);
+  const healthy: Step[] = [{ do: "behave", options: {} }, { do: "resume" }, { do: "start" }];
+  for (const step of [{ do: "start" } as const, ...program.steps, ...healthy])
+    await deployment.take(step);
+  const endedAt = world.now();
+  const isOver = (): boolean =>
+    history.requests.every((request) => history.hasRun(request)) &&
+    history.attempts.some((each) => !each.isExtra && each.at > endedAt && each.end === "done");
+  const withinMs = 40 * program.everyMs + 200_000 + 6 * (endedAt - first);
+  const hasDrained = await world.until(isOver, withinMs);
+  world.check("work-drains", hasDrained, () => "a request or a planned time is still waiting");
+  history.checkAll(endedAt);
+  const { trouble = "" } = await schedule.explain();
+  world.check("trouble-ends", !trouble.includes("overdue"), () => trouble);
+}
+
+swarmTest("[SCH-1] [SCH-8] [SCH-9] [SCH-21] [SCH-25] a schedule keeps the promises of its guide", {
+  features: FEATURES,
+  generate,
+  run,
+});

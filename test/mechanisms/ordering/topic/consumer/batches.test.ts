@@ -1,0 +1,81 @@
+/** Tests that the events of a batch fail by the same rules as single events. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { define, JobError, type RunningEvent } from "../../../../../src/sdk/index.ts";
+import { virtual } from "../../../../../src/testing/index.ts";
+import { lagOf, publishNumbers } from "../consumers.ts";
+
+type Batch = readonly RunningEvent<number>[];
+
+const options = { group: "billing", size: 4, onError: (): void => {} };
+const Orders = define.topic<number>("orders", { partitions: 1, retry: { attempts: 1 } });
+
+test("[CON-13] a handler that empties its array still has its errors counted", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic(Orders);
+  await publishNumbers(orders, 4);
+  const handle = (events: Batch): unknown[] =>
+    (events as Batch[number][]).splice(0).map(({ payload }) => payload === 2 && new Error("bad"));
+  orders.workBatches(handle, options);
+  await world.clock.advance(200);
+  const { stopped, lag } = await lagOf(orders);
+  assert.deepEqual({ stopped, lag }, { stopped: 1, lag: 2 });
+});
+
+test("[CON-13] the JobError of a batch chooses the pause, and costs no attempt", async () => {
+  await using world = await virtual();
+  const [{ clock }, orders] = [world, world.q.topic(Orders)];
+  await publishNumbers(orders, 4);
+  const attempts: unknown[] = [];
+  const handle = ([first]: Batch): void => {
+    if (attempts.push(first?.attempt) === 1) throw new JobError("429", { retry: { delayMs: 500 } });
+  };
+  orders.workBatches(handle, options);
+  await clock.advance(490);
+  const state = (await lagOf(orders)).partitions[0]?.failing?.state;
+  assert.deepEqual([attempts, state], [[1], "retrying"]);
+  await clock.advance(20);
+  assert.deepEqual(attempts, [1, 1, 1, 1, 1]);
+});
+
+test("[CON-13] only the error of a single event is final", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic(Orders);
+  await publishNumbers(orders, 4);
+  const errors: unknown[] = [];
+  orders.workBatches(() => Promise.reject(new JobError("bad", { retry: false })), {
+    ...options,
+    onError: (_, events, { isFinal }) => errors.push(`${events.length} ${isFinal}`),
+  });
+  await world.clock.advance(100);
+  assert.deepEqual(errors, ["4 false", "1 true"]);
+});
+
+test("[CON-16] the events before an Error wait for transactions that the handler has not awaited", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic(Orders);
+  await publishNumbers(orders, 4);
+  const handle = (events: Batch): unknown[] =>
+    events.map(({ position, transact }) => {
+      if (position > 0) return new Error("bad");
+      return transact((tx) => world.clock.sleep(10).then(() => tx.put("booked", "yes")));
+    });
+  orders.workBatches(handle, options);
+  await world.clock.advance(100);
+  assert.equal((await world.q.kv.get("booked"))?.value, "yes");
+});
+
+test("[CON-16] includeEarlier does not pass an event whose transaction was out of order", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic(Orders);
+  await publishNumbers(orders, 3);
+  const handle = async (events: Batch): Promise<void> => {
+    const later = events.filter(({ position }) => position > 0);
+    const book = ({ position, transact }: Batch[number]): Promise<unknown> =>
+      transact((tx) => tx.put(`booked-${position}`, "yes"), { includeEarlier: position === 2 });
+    await Promise.allSettled(later.map(book));
+  };
+  orders.workBatches(handle, options);
+  await world.clock.advance(100);
+  assert.equal((await world.q.kv.get("booked-1"))?.value, "yes");
+});

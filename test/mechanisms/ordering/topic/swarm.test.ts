@@ -1,0 +1,228 @@
+/** The swarm test of topics and their groups: the steps, and the promises about the stored state. */
+import type { TopicHandle } from "../../../../src/mechanisms/ordering/topic/topic.ts";
+import { take, upTo } from "../../../support/shorthands.ts";
+import { swarmTest } from "../../swarm/swarm.ts";
+import type { World } from "../../swarm/world.ts";
+import { definitionOf, Group } from "./swarm-group.ts";
+import {
+  FEATURES,
+  generate,
+  LONGEST_MS,
+  type Operate,
+  type Payload,
+  type Publish,
+  type Step,
+  type TopicProgram,
+} from "./swarm-program.ts";
+import { eventsOf } from "./topics.ts";
+
+/** A handler, a pause of its process, a session, a drain and a retry's pause may follow each other. */
+const SETTLE_MS = 10 * LONGEST_MS;
+
+class Run {
+  readonly #world: World;
+  readonly #topic: TopicHandle<Payload>;
+  readonly #published: Payload[] = [];
+  readonly #healing = new AbortController();
+  readonly #groups: readonly Group[];
+
+  constructor(world: World, options: TopicProgram["options"]) {
+    this.#world = world;
+    this.#topic = world.q.topic(definitionOf(options));
+    const shared = { options, published: this.#published, healed: this.#healing.signal };
+    this.#groups = ["a", "b"].map((name) => new Group(name, world, shared));
+  }
+
+  async step(step: Step): Promise<void> {
+    const world = this.#world;
+    world.note(step.do, step);
+    const group = this.#groups["group" in step && step.group === "b" ? 1 : 0] as Group;
+    if (step.do === "advance") await world.advance(step.ms);
+    else if (step.do === "work") await group.work(step.options);
+    else if (step.do === "publish") await world.wait("publish", this.#publish(step));
+    else if ("group" in step) await world.wait(step.do, this.#operate(group, step));
+    else this.#disturb(step);
+    if (step.do === "advance") await world.wait("the checks", this.#check());
+  }
+
+  /** Ends all failures, and then does what the guide tells an operator to do. */
+  async drain(): Promise<void> {
+    const world = this.#world;
+    this.#healing.abort();
+    for (const group of this.#groups.filter(({ workers }) => workers.length > 0)) {
+      for (const { options, stop } of group.workers) if (options.isOld) stop.abort();
+      if (liveWorkers(group).length === 0) await group.work({});
+      const isDone = async (): Promise<boolean> => {
+        const { lag, letters, failing } = await this.#survey(group);
+        for (const event of failing) await this.#retry(group, event);
+        if (letters.some(({ state }) => state === "dead")) await this.#redrive(group, letters, {});
+        return lag?.lag === 0 && letters.length === 0;
+      };
+      const hasDrained = await world.until(() => world.wait("an operator", isDone()), SETTLE_MS);
+      const state = await world.wait("explain", this.#survey(group));
+      world.check("work-ends", hasDrained, () => `${group.name} is at ${JSON.stringify(state)}`);
+    }
+    await world.wait("the checks", this.#check());
+    const stored = await world.wait("read", eventsOf(this.#topic));
+    for (const key of new Set(this.#published.map((each) => each.key))) {
+      const [got, wanted] = [stored.map(({ payload }) => payload), this.#published].map((all) =>
+        String(all.filter((each) => each.key === key).map(({ id }) => id)),
+      );
+      world.check("published-in-order", got === wanted, () => `${key} has ${got}, not ${wanted}`);
+    }
+  }
+
+  async #publish({ key, count, options: { inTx = 0, ...behaviour } }: Publish): Promise<void> {
+    const [{ transaction }, topic] = [this.#world, this.#topic];
+    const payloads = upTo(count).map((at) => ({
+      ...behaviour,
+      key,
+      id: this.#published.length + at,
+    }));
+    this.#published.push(...payloads);
+    const events = payloads.map((payload) => ({ payload }));
+    if (inTx > 0 && transaction !== undefined) {
+      const staged = events.splice(0, inTx);
+      await transaction((tx) => topic.publishMany(staged, { tx }));
+    }
+    if (count === 2) await Promise.all(events.map(({ payload }) => topic.publish(payload)));
+    else await topic.publishMany(events);
+  }
+
+  #disturb({ do: fault, pick, ms }: Step & { do: "stop" | "kill" | "pause" }): void {
+    const all = this.#groups.flatMap((group) => liveWorkers(group).map((w) => ({ group, ...w })));
+    const chosen = all[pick % all.length];
+    if (fault === "stop") chosen?.stop.abort();
+    else if (fault === "kill" ? chosen?.process.kill() : chosen?.process.pause(ms))
+      chosen?.group.disturb(ms, true);
+  }
+
+  async #operate(group: Group, { do: verb, pick, options }: Operate): Promise<void> {
+    const { letters, failing } = await this.#survey(group);
+    const letter = options.isOne && letters[pick % letters.length];
+    const chosen = letter ? [letter] : letters;
+    const filter = letter ? { partition: letter.partition, position: letter.position } : {};
+    const event = failing[pick % failing.length];
+    if (verb === "redrive") await this.#redrive(group, chosen, filter);
+    else if (verb === "reset") await this.#reset(group, pick, options.isOne === true);
+    else if (verb === "deleteGroup") await this.#deleteGroup(group);
+    else if (verb === "discard") {
+      const result = await this.#topic.discard(group.name, filter);
+      // Further events may have failed since the letters were listed.
+      const isExact = !result.ok || (result.count === chosen.length && this.#world.slackMs === 1);
+      const failed = this.#published.filter((each) => !isExact && group.mayHaveFailed(each));
+      for (const each of [...chosen.map(({ payload }) => payload), ...failed])
+        group.historyOf(each).isDropped = true;
+    } else if (event !== undefined && verb === "retry") await this.#retry(group, event);
+    else if (event !== undefined) {
+      await this.#drop(group, (each) => isAt(each, event));
+      await this.#topic.skip(group.name, event);
+    }
+  }
+
+  async #retry(group: Group, event: Place): Promise<void> {
+    group.retriedAt = this.#world.now();
+    this.#world.note("retried", await this.#topic.retry(group.name, event));
+  }
+
+  async #redrive(group: Group, letters: readonly Letter[], filter: Partial<Place>) {
+    const failed = this.#published.filter((each) => group.mayHaveFailed(each));
+    for (const each of "position" in filter ? letters.map(({ payload }) => payload) : failed)
+      group.historyOf(each).wasRedriven = true;
+    this.#world.note("redriven", await this.#topic.redrive(group.name, filter));
+  }
+
+  async #reset(group: Group, pick: number, isOne: boolean): Promise<void> {
+    const [{ lag }, events] = [await this.#survey(group), await eventsOf(this.#topic)];
+    const target = isOne ? events[pick % events.length] : undefined;
+    const to = target?.position ?? (pick % 2 === 0 ? "beginning" : "end");
+    const isPassed = ({ partition, position }: Place): boolean =>
+      position >= (lag?.partitions[partition]?.position ?? 0) &&
+      (target ? partition === target.partition && position < target.position : to === "end");
+    await this.#drop(group, isPassed);
+    group.resets++;
+    group.disturb(0, false);
+    await this.#topic.reset(group.name, to, { partition: target?.partition });
+  }
+
+  async #deleteGroup(group: Group): Promise<void> {
+    if (!(await this.#topic.deleteGroup(group.name)).ok) return;
+    group.resets++;
+    group.disturb(0, false);
+  }
+
+  async #drop(group: Group, isDropped: (event: Place) => boolean): Promise<void> {
+    for (const event of await eventsOf(this.#topic))
+      if (isDropped(event)) group.historyOf(event.payload).isDropped = true;
+  }
+
+  /** Reads the positions before the letters, because an event moves from the first to the second. */
+  async #survey({ name }: Group) {
+    const { groups, trouble } = await this.#topic.explain();
+    const lag = groups.find(({ group }) => group === name);
+    const listed = lag?.deadLetters ? await take(this.#topic.deadLetters({ group: name })) : [];
+    const failing = (lag?.partitions ?? []).flatMap(({ partition, failing: event }) =>
+      event === undefined ? [] : [{ partition, position: event.position }],
+    );
+    return { lag, trouble, failing, letters: listed as Letter[] };
+  }
+
+  async #check(): Promise<void> {
+    const world = this.#world;
+    if (this.#published.length === 0) return;
+    const events = await eventsOf(this.#topic);
+    for (const group of this.#groups.filter(({ workers }) => workers.length > 0)) {
+      const { lag, letters, trouble } = await this.#survey(group);
+      const hasTrouble = lag !== undefined && lag.stopped + lag.deadLetters > 0;
+      world.check("trouble", !hasTrouble || trouble !== undefined, () => "no trouble is shown");
+      for (const event of events) {
+        const [{ payload }, history] = [event, group.historyOf(event.payload)];
+        const name = `event ${payload.id} of ${group.name}`;
+        const { position = 0, failing } = lag?.partitions[event.partition] ?? {};
+        const isLetter = letters.some((each) => isAt(each, event));
+        const isStopped = failing?.state === "stopped" && failing.position === event.position;
+        const hasCause = !(isLetter || isStopped) || group.mayHaveFailed(payload);
+        world.check("failure-has-cause", hasCause, () => `${name} has failed`);
+        if (isLetter) history.isDropped = false;
+        if (isLetter || event.position >= position) continue;
+        const effect = payload.transact && ["effect", group.name, String(payload.id)];
+        const effects = Number((effect && (await world.q.kv.get(effect))?.value) ?? 0);
+        world.check(
+          "effect-once",
+          effects <= 1 + group.resets,
+          () => `${name}: ${effects} effects`,
+        );
+        const isDone = effect ? effects > 0 : history.hasRun;
+        world.check("nothing-lost", isDone || history.isDropped, () => `${name} was passed`);
+      }
+    }
+  }
+}
+
+interface Place {
+  readonly partition: number;
+  readonly position: number;
+}
+
+interface Letter extends Place {
+  readonly payload: Payload;
+  readonly state: string;
+}
+
+function isAt(a: Place, b: Place): boolean {
+  return a.partition === b.partition && a.position === b.position;
+}
+
+function liveWorkers({ workers }: Group): Group["workers"] {
+  return workers.filter(({ process, stop }) => !process.isKilled && !stop.signal.aborted);
+}
+
+swarmTest("[CON-3] [CON-8] [CON-10] [CON-12] [CON-13] a topic keeps the promises of its guides", {
+  features: FEATURES,
+  generate,
+  run: async (world, { options, steps }: TopicProgram) => {
+    const run = new Run(world, options);
+    for (const step of steps) await run.step(step);
+    await run.drain();
+  },
+});

@@ -1,0 +1,141 @@
+/** Counts the work that many waiters cause, and tests the waiters that share a line. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { OnCommitment } from "../../../../src/contract/layer.ts";
+import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
+import { locks } from "../../../../src/mechanisms/selection/locks/locks.ts";
+import { rwlock } from "../../../../src/mechanisms/selection/rwlock/rwlock.ts";
+import { semaphore } from "../../../../src/mechanisms/selection/semaphore/semaphore.ts";
+import { HeadReads } from "../../../../src/store/keyspace/run-procedure.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { wrapped } from "../../../support/wrapped.ts";
+
+const gate = (on: OnCommitment) => semaphore(on, "x", { permits: 4 });
+const nothing = (): void => {};
+
+interface Crowd {
+  /** Joining reads 65 keys, and so does a check. A few more are for the events and the release. */
+  readonly keysMax?: number;
+  readonly hold: (on: OnCommitment) => Promise<{ release(): Promise<void> }>;
+  readonly wait: (on: OnCommitment, at: number) => Promise<unknown>;
+}
+
+const CROWDS: Record<string, Crowd> = {
+  "a lock": { hold: (on) => lock(on, "x").acquire(), wait: (on) => lock(on, "x").run(nothing) },
+  "a semaphore": {
+    hold: (on) => gate(on).acquire({ weight: 4 }),
+    wait: (on) => gate(on).run(nothing),
+  },
+  "a read/write lock": {
+    hold: (on) => rwlock(on, "x").acquire(),
+    wait: (on, at) => rwlock(on, "x").run(nothing, { mode: at % 5 === 0 ? "write" : "read" }),
+  },
+  "two locks": {
+    keysMax: 150,
+    hold: (on) => lock(on, "y").acquire(),
+    wait: (on) => locks(on, ["x", "y"]).run(nothing),
+  },
+  "a lease": {
+    hold: (on) => gate(on).acquire({ weight: 4 }),
+    wait: async (on) => {
+      await using _ = await gate(on).lease({ ttlMs: 60_000, waitMs: Infinity });
+    },
+  },
+  "a limited time": {
+    hold: (on) => gate(on).acquire({ weight: 4 }),
+    wait: async (on, at) => {
+      const refused = await gate(on).tryAcquire({ waitMs: 1 + at });
+      assert.match(refused.ok ? "" : `${refused.reason}: ${refused.why}`, /^timeout: held by /);
+    },
+  },
+};
+
+/** Enough waiters that the queue is long. Each further one should cost the same. */
+const FEW = 70;
+const MORE = 20;
+
+for (const [name, { hold, wait, keysMax = 80 }] of Object.entries(CROWDS))
+  test(`[SEL-41] a waiter for ${name} costs no more in a longer queue`, async (t) => {
+    // Counts the keys that the store scans for procedures, and those that it sends to the client.
+    let work = 0;
+    const range = Reflect.get(HeadReads.prototype, "range");
+    t.mock.method(HeadReads.prototype, "range", function (this: HeadReads, ...given: never[]) {
+      const kvs = range.apply(this, given as never);
+      return ((work += kvs.length), kvs);
+    });
+    const workOf = async (count: number): Promise<number> => {
+      await using world = await virtual();
+      const on = wrapped(world.q, (inner) => ({
+        call: async (request, options) => {
+          const reply = await inner.call(request, options);
+          return ((work += "kvs" in reply ? reply.kvs.length : 0), reply);
+        },
+        watch: (request, options) => ({
+          ready: Promise.resolve(0),
+          async *[Symbol.asyncIterator]() {
+            for await (const batch of inner.watch(request, options))
+              yield (((work += batch.events.length), batch));
+          },
+        }),
+      }));
+      const held = await hold(world.q);
+      work = 0;
+      const all = Promise.all(Array.from({ length: count }, (_, at) => wait(on, at)));
+      await world.clock.advance(1_000);
+      await held.release();
+      await world.clock.runUntil(all);
+      return work;
+    };
+    const [few, more] = [await workOf(FEW), await workOf(FEW + MORE)];
+    assert.ok(
+      (more - few) / MORE <= keysMax,
+      `each further waiter cost ${(more - few) / MORE} keys`,
+    );
+  });
+
+test("[SEL-26] a call that waits briefly gets a free permit behind many holders", async () => {
+  await using world = await virtual();
+  const pool = world.q.semaphore("x", { permits: 100 });
+  await Promise.all(Array.from({ length: 70 }, () => pool.acquire()));
+  const slow = wrapped(world.q, (inner) => ({
+    run: (procedure, args, options) =>
+      world.clock.sleep(5).then(() => inner.run(procedure, args, options)),
+  }));
+  const asked = semaphore(slow, "x", { permits: 100 }).tryAcquire({ waitMs: 2 });
+  assert.equal((await world.clock.runUntil(asked)).ok, true);
+});
+
+test("[DLK-4] a deadlock is found once its queue has become short enough", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const [a, b] = [await q.lock("a").acquire(), await q.lock("b").acquire()];
+  const older = q.lock("b").acquire({ within: a });
+  const stop = new AbortController();
+  for (let i = 0; i < 257; i++) q.lock("a").acquire({ signal: stop.signal }).catch(nothing);
+  await clock.advance(10);
+  const refused = assert.rejects(q.lock("a").acquire({ within: b }), { code: "DEADLOCK" });
+  await clock.advance(10);
+  stop.abort();
+  await clock.runUntil(refused, { withinMs: 1_000 });
+  await b.release();
+  await older;
+});
+
+test("[DLK-2] if a lower number of permits closes a cycle, the semaphore's waiter gets DEADLOCK", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const pool = q.semaphore("x", { permits: 2 });
+  const [permit, , held] = [
+    await pool.acquire(),
+    await pool.acquire(),
+    await q.lock("x").acquire(),
+  ];
+  const refused = assert.rejects(pool.acquire({ within: held }), { code: "DEADLOCK" });
+  await clock.advance(10);
+  const younger = q.lock("x").acquire({ within: permit });
+  await clock.advance(10);
+  await q.semaphore("x", { permits: 1 }).tryAcquire();
+  await clock.runUntil(refused, { withinMs: 1_000 });
+  await held.release();
+  await younger;
+});

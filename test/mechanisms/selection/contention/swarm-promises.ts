@@ -1,0 +1,141 @@
+/** What the guide and the specification promise about the calls of the locks' swarm. */
+import type { Held, Leadership, LockExplanation, LockLease } from "../../../../src/sdk/index.ts";
+import type { Process, World } from "../../swarm/world.ts";
+import type { Ask, ObjectName } from "./swarm-program.ts";
+
+export interface Call extends Omit<Ask, "process"> {
+  /** The label of its handle, by which `explain` names it. */
+  readonly label: string;
+  readonly process: Process;
+  readonly weight: number;
+  readonly permits: number;
+  readonly askedAt: number;
+  /** The call whose hold it names in `within`. */
+  readonly parent: Call | undefined;
+  /** The `signal` of the call. */
+  readonly stop: AbortController;
+  /** A lease loses the locks that a release names. */
+  objects: readonly ObjectName[];
+  state: "waits" | "holds" | "ended";
+  /** The highest number of permits that may have been in force since the call began. */
+  permitsMax: number;
+  /** Ends the current hold. */
+  finish?: (() => void) | undefined;
+  hold?: Held | Leadership | undefined;
+  lease?: LockLease | undefined;
+  expiresAt?: number | undefined;
+  value: string;
+  /** Set once the operator has deleted the key of the current wait or hold. */
+  isDeleted?: boolean | undefined;
+  why?: string | undefined;
+}
+
+/** A call makes progress at least this soon after its process has resumed. */
+const RECOVERY_MS = 15_000;
+
+export function isDisturbed(world: World, { isKilled, pausedUntil }: Process): boolean {
+  return isKilled || world.now() < pausedUntil + RECOVERY_MS;
+}
+
+/** Reports whether the call has every reason to believe that it holds. */
+export function holds(world: World, call: Call): boolean {
+  if (call.state !== "holds" || call.isDeleted === true) return false;
+  if (call.expiresAt !== undefined) return world.now() + world.slackMs < call.expiresAt;
+  // "If the holder is paused or cut off for that long, it loses the lock."
+  if (call.process.isKilled || world.now() < call.process.pausedUntil) return false;
+  return (call.hold?.remainingMs() ?? 0) > 0;
+}
+
+type Party = Pick<Call, "weight"> & { readonly mode?: string | undefined };
+
+function fit(object: ObjectName, parties: readonly Party[], permits: number): boolean {
+  if (object === "s") return parties.reduce((sum, { weight }) => sum + weight, 0) <= permits;
+  return parties.length <= 1 || parties.every(({ mode }) => mode === "read");
+}
+
+/** Checks a hold as it begins. `tokens` has the last token of each exclusive holder. */
+export function checkGrant(
+  world: World,
+  calls: readonly Call[],
+  call: Call,
+  tokens: Map<ObjectName, number>,
+): void {
+  if (!holds(world, call)) return;
+  const token = (call.hold ?? call.lease)?.token ?? 0;
+  for (const object of call.objects) {
+    const holders = calls.filter((each) => each.objects.includes(object) && holds(world, each));
+    const labels = (): string => holders.map(({ label }) => label).join();
+    world.check("exclusion", fit(object, holders, call.permitsMax), () => `${object}: ${labels()}`);
+    world.check("tokens-grow", token > (tokens.get(object) ?? 0), () => call.label);
+    if (object !== "s" && call.mode !== "read") tokens.set(object, token);
+  }
+}
+
+/** Checks that an error has a documented cause. */
+export function checkError(world: World, calls: readonly Call[], call: Call, error: unknown): void {
+  const { process, parent, stop, timeoutMs = Infinity } = call;
+  const wasPaused = process.pausedUntil >= (parent ?? call).askedAt;
+  // "`lead` … campaigns again if leadership is lost."
+  const isLost = call.method !== "lead" && (call.isDeleted === true || wasPaused);
+  const causes: Record<string, () => boolean> = {
+    ABORTED: () => stop.signal.aborted,
+    TIMEOUT: () => wasPaused || world.now() + 1 >= call.askedAt + timeoutMs,
+    LOST: () => isLost,
+    EXPIRED: () => isLost,
+    CANCELLED: () => parent !== undefined && parent.hold?.signal.aborted === true,
+    // SEM-4: "A waiter whose weight exceeds the new number gets `INVALID`."
+    INVALID: () => call.objects[0] === "s" && calls.some(({ permits }) => permits < call.weight),
+    DEADLOCK: () => waitsForItself(calls, call),
+  };
+  const hasCause = causes[String((error as { code?: string }).code)]?.() === true;
+  world.check("errors-have-causes", hasCause, () => `${call.label}: ${String(error)}`);
+}
+
+/** Reports whether declared waits lead from the objects of `call` to the hold in its `within`. */
+function waitsForItself(calls: readonly Call[], { objects, parent }: Call): boolean {
+  const reached = new Set(objects);
+  for (const object of reached)
+    for (const each of calls)
+      if ((each.parent?.objects.includes(object) ?? false) || each.objects.includes(object))
+        for (const next of each.objects) reached.add(next);
+  return parent?.objects.some((object) => reached.has(object)) ?? false;
+}
+
+/** Returns the first way in which `explain` and the calls disagree. It may last for a moment. */
+export function disagreement(
+  world: World,
+  all: readonly Call[],
+  object: ObjectName,
+  { holders, waiters, holding, waiting, permits = 1 }: LockExplanation,
+): string | undefined {
+  const calls = all.filter(({ objects }) => objects.includes(object));
+  const listed = [...holders, ...waiters];
+  const front = listed.slice(0, holders.length + 1);
+  const weighed = front.map(({ mode, weight = 1 }) => ({ mode, weight }));
+  if (waiting > 0 && holding === holders.length && fit(object, weighed, permits))
+    return "the first waiter fits";
+  if (object === "e" && holders[0] !== undefined) {
+    const leader = calls.find((each) => holds(world, each));
+    if (leader !== undefined && leader.value !== holders[0].value)
+      return `the leader's value is ${holders[0].value}, and not ${leader.value}`;
+  }
+  // A candidate with `etcdName` stores only its value, which begins with its label.
+  const labels = listed.map(({ label, value }) => label ?? value?.split(" ")[0]);
+  if (labels.includes(undefined)) return undefined;
+  const stranger = labels.find((label) => !calls.some((each) => each.label === label));
+  if (stranger !== undefined) return `${stranger} is listed`;
+  for (const call of calls) {
+    const at = labels.indexOf(call.label);
+    const isHolder = at >= 0 && at < holders.length;
+    if (holds(world, call) && !isHolder && holding === holders.length)
+      return `${call.label} holds, but is no holder`;
+    if (isDisturbed(world, call.process) || call.isDeleted === true) continue;
+    if (call.state === "ended" && at >= 0) return `${call.label} has ended, but is listed`;
+    if (call.state !== "waits") continue;
+    if (isHolder && call.objects.length === 1) return `${call.label} is a holder, but waits`;
+    if (at < 0 && listed.length === holding + waiting) return `${call.label} waits, unlisted`;
+    const limitMs = Math.min(call.waitMs ?? Infinity, call.timeoutMs ?? Infinity);
+    if (world.now() > call.askedAt + limitMs + 100 + world.slackMs) return `${call.label} is late`;
+  }
+  return undefined;
+}

@@ -1,0 +1,308 @@
+/** Runs random programs of `once`: every kind of call, of work and of fault, on two keys. */
+import {
+  type OnceAttempt,
+  type OnceHandle,
+  type OnceOptions,
+  type OnceRecord,
+  QuorateError,
+} from "../../../../src/sdk/index.ts";
+import { swarmTest } from "../../swarm/swarm.ts";
+import type { Process, World } from "../../swarm/world.ts";
+import {
+  type CallOptions,
+  DEFAULTS,
+  FEATURES,
+  generate,
+  PROCESSES,
+  type Program,
+  type Step,
+} from "./swarm-program.ts";
+import { type Attempt, type Call, KeyHistory } from "./swarm-promises.ts";
+
+const THROWN = new Error("the work has failed");
+const ROLLBACK = new Error("the caller rolls back");
+/** More than all the work of a program takes, one piece after the other. */
+const DRAIN_MS = 50 * 3 * 300_000;
+
+type CallStep = Step & { readonly do: "run" | "begin" };
+
+class Run {
+  readonly #world: World;
+  readonly #policy: OnceOptions & { readonly claimMs: number };
+  readonly #operator: OnceHandle;
+  readonly #keys = new Map<string, KeyHistory>();
+  readonly #processes: (Process | undefined)[] = [];
+  /** The calls that have not ended, with their processes. */
+  readonly #open = new Map<Promise<void>, Process>();
+  readonly #closed = new Set<Process>();
+  #values = 0;
+
+  constructor(world: World, { options }: Program) {
+    this.#world = world;
+    this.#policy = { ...DEFAULTS, ...options, claimMs: options.claimMs ?? DEFAULTS.claimMs };
+    this.#operator = world.q.once("o", this.#policy);
+  }
+
+  async step(step: Step): Promise<void> {
+    const world = this.#world;
+    world.note("step", step);
+    if (step.do === "advance") await world.advance(step.ms);
+    else if (step.do === "resolve") await this.#resolve(step.key, step.isRerun);
+    else if ("key" in step) await this.#start(step);
+    else await this.#disturb(step);
+    for (const [key, history] of this.#keys) {
+      const known = history.result;
+      history.checkRecord(known, await world.wait("get", this.#operator.get(key)));
+    }
+  }
+
+  /** Every call ends, the views agree, and a healthy process gets a result for each key. */
+  async drain(): Promise<void> {
+    const world = this.#world;
+    const live = [...this.#open].filter(([, process]) => !process.isKilled);
+    await world.wait("the open calls", Promise.all(live.map(([ended]) => ended)), DRAIN_MS);
+    const listed = async (): Promise<OnceRecord[]> => {
+      const records = [];
+      for await (const record of this.#operator.list()) records.push(record);
+      return records;
+    };
+    const isQuiet = async (): Promise<boolean> =>
+      (await world.wait("list", listed())).every(({ state }) => state !== "running");
+    world.check(
+      "claims-end",
+      await world.until(isQuiet, this.#policy.claimMs),
+      () => "a key stays running",
+    );
+    const views = async () =>
+      [await listed(), await this.#operator.explain(), await listed()] as const;
+    const [records, { keys, unknown }, later] = await world.wait("explain", views());
+    const held = records.filter((each) => each.state === "unknown" && each.deleteAt === undefined);
+    const agree =
+      (keys === records.length || later.length < records.length) && unknown === held.length;
+    world.check("views-agree", agree, () => JSON.stringify({ records, keys, unknown }));
+    const effectKeys = [...this.#keys.values()].flatMap(({ attempts }) => [
+      ...new Set(attempts.map((each) => each.effectKey)),
+    ]);
+    world.check("effect-keys-differ", new Set(effectKeys).size === effectKeys.length, () =>
+      effectKeys.join(),
+    );
+    for (const key of this.#keys.keys()) {
+      await this.#resolve(key, true);
+      const reply = await world.wait(
+        "the last call",
+        this.#operator.run(key, () => "last").catch((error: unknown) => this.#allow(error)),
+      );
+      const isUsable = reply === undefined || reply.ok || reply.reason === "mismatch";
+      world.check("keys-recover", isUsable, () => JSON.stringify(reply));
+    }
+  }
+
+  #historyOf(key: string): KeyHistory {
+    const history = this.#keys.get(key) ?? new KeyHistory(this.#world, this.#policy);
+    history.hasFaults ||=
+      this.#keys.size > 0 && [...this.#keys.values()].some((each) => each.hasFaults);
+    this.#keys.set(key, history);
+    return history;
+  }
+
+  async #disturb(step: Step & { readonly do: "pause" | "kill" | "close" }): Promise<void> {
+    const process = this.#processes[step.by];
+    if (process === undefined || process.pausedUntil > this.#world.now()) return;
+    if (step.do === "close") {
+      this.#closed.add(process);
+      process.close().catch(() => {});
+    } else if (!(step.do === "pause" ? process.pause(step.ms) : process.kill())) return;
+    for (const history of this.#keys.values()) history.hasFaults = true;
+    if (step.do !== "pause") this.#processes[step.by] = undefined;
+    await this.#world.advance(0);
+  }
+
+  async #resolve(key: string, isRerun: boolean): Promise<void> {
+    const [world, history, result] = [this.#world, this.#historyOf(key), `v${++this.#values}`];
+    const [known, wasResolved] = [history.result, history.isResolved];
+    history.isResolved = true;
+    if (!isRerun) history.decided.add(result);
+    const count = history.attempts.length;
+    const reply = await world.wait(
+      "resolve",
+      this.#operator.resolve(key, isRerun ? "rerun" : { result }),
+    );
+    world.note("resolve", reply);
+    const isFinal = known !== undefined && history.result === known;
+    world.check(
+      "resolve-keeps-a-result",
+      !reply.ok || !isFinal,
+      () => `resolve replaces ${String(known?.value)}`,
+    );
+    if (reply.ok) history.isResolved = true;
+    else if (count === history.attempts.length) history.isResolved = wasResolved;
+    if (!reply.ok) history.decided.delete(result);
+  }
+
+  async #start(step: CallStep): Promise<void> {
+    const [world, history] = [this.#world, this.#historyOf(step.key)];
+    const process = (this.#processes[step.by % PROCESSES] ??= await world.start());
+    if (process.pausedUntil > world.now()) return;
+    const { payload, waitMs, isAwaited } = step.options;
+    const call = history.begin(payload, waitMs === undefined && this.#policy.inFlight !== "reject");
+    const ended = (
+      step.do === "run" ? this.#run(step, process, call) : this.#claim(step, process, call)
+    )
+      .catch((error: unknown) => this.#allow(error, process))
+      .catch((error: unknown) =>
+        world.check("no-error", false, () => String((error as Error).stack)),
+      )
+      .catch(() => {})
+      .finally(() => {
+        call.endedAt = world.now();
+        this.#open.delete(ended);
+      });
+    this.#open.set(ended, process);
+    await (isAwaited === true ? world.wait("a call", ended, DRAIN_MS) : world.advance(0));
+  }
+
+  /** Rethrows an error that has no documented cause. */
+  #allow(error: unknown, process?: Process): undefined {
+    if (error === THROWN || error === ROLLBACK) return;
+    if (process !== undefined && (this.#closed.has(process) || process.isKilled)) return;
+    // ONC-6: "If a result is not JSON data or too large, the call and its duplicates throw INVALID."
+    if (QuorateError.is(error, "INVALID") && error.message.includes("result is of type Map"))
+      return;
+    // On a busy machine, "the backend takes longer to reply than claimMs".
+    if (this.#world.slackMs > 1 && String(error).includes("Raise claimMs")) return;
+    // A paused process misses the time limit of its request.
+    if (QuorateError.is(error, "TIMEOUT") && (process?.pausedUntil ?? 0) > 0) return;
+    throw error;
+  }
+
+  async #run({ key, options }: CallStep, process: Process, call: Call): Promise<void> {
+    const [world, history] = [this.#world, this.#historyOf(key)];
+    const { payload, waitMs } = options;
+    const transaction =
+      options.tx && this.#policy.onUnknown === "rerun" ? world.transaction : undefined;
+    let [isOpen, isIntact] = [true, () => true];
+    const work = async ({
+      effectKey,
+      attempt: number,
+      signal,
+      forget,
+    }: OnceAttempt): Promise<unknown> => {
+      isIntact = () => transaction !== undefined || !signal.aborted;
+      const isExclusive = (): boolean =>
+        isOpen && !process.isKilled && process.pausedUntil === 0 && isIntact();
+      const attempt: Attempt = {
+        call,
+        value: `v${++this.#values}`,
+        effectKey,
+        number,
+        isExclusive,
+      };
+      world.note("work", { ...attempt, call: undefined });
+      history.start(attempt);
+      await this.#work(attempt, process, options);
+      if (options.forgets === true) forget();
+      isOpen =
+        transaction !== undefined && options.throws !== true && options.isUnstorable !== true;
+      const wasIntact = isIntact();
+      isIntact = () => wasIntact;
+      if (options.throws === true) throw THROWN;
+      return options.isUnstorable === true ? new Map() : attempt.value;
+    };
+    const handle = process.q.once("o", this.#policy);
+    const send = async (more: object) => {
+      const reply = await handle.run(key, work, { payload, waitMs, ...more });
+      world.note("reply", reply);
+      history.checkReply(call, reply);
+      return reply;
+    };
+    const confirm = (): void => {
+      const isHealthy = process.pausedUntil === 0 && !this.#closed.has(process);
+      if (call.attempt !== undefined) call.attempt.isConfirmed = isHealthy && isIntact();
+    };
+    const sent =
+      transaction?.(async (tx) => {
+        try {
+          const reply = await send({ tx });
+          await process.sleep(options.openMs ?? 0);
+          if (options.tx === "rollback") throw ROLLBACK;
+          return reply;
+        } catch (error) {
+          if (call.attempt !== undefined) call.attempt.outcome = "undone";
+          throw error;
+        } finally {
+          isOpen = false;
+        }
+      }) ?? send({});
+    const reply = await sent.catch((error: unknown) => {
+      if (error === THROWN && transaction === undefined) confirm();
+      throw error;
+    });
+    confirm();
+    const { attempt } = call;
+    if (
+      reply.ok &&
+      !reply.duplicate &&
+      attempt?.outcome === "returned" &&
+      attempt.isConfirmed === true
+    )
+      history.confirm(reply.value, payload, attempt.workEndedAt ?? 0);
+  }
+
+  /** Begins in `process`, and ends the claim from the operator's process. */
+  async #claim({ key, options }: CallStep, process: Process, call: Call): Promise<void> {
+    const [world, history, operator] = [this.#world, this.#historyOf(key), this.#operator];
+    const { payload, waitMs } = options;
+    const begun = await process.q.once("o", this.#policy).begin(key, { payload, waitMs });
+    world.note("begun", begun);
+    if (!begun.ok || begun.duplicate) return history.checkReply(call, begun);
+    const { claimId, effectKey, attempt: number } = begun;
+    let until = begun.expiresAt.getTime();
+    const isExclusive = (): boolean => world.now() + 1 < until;
+    // The reply may have waited for a paused process.
+    if (!isExclusive()) return void (history.hasFaults = true);
+    const attempt: Attempt = { call, value: `v${++this.#values}`, effectKey, number, isExclusive };
+    history.start(attempt);
+    const checkLost = (isOk: boolean, deadline: number): void =>
+      world.check(
+        "claim-counts-until-its-deadline",
+        isOk || world.now() + 1 >= deadline,
+        () => `${attempt.value} is lost`,
+      );
+    if (options.extends === true) {
+      await process.sleep(options.workMs ?? 0);
+      const extended = await operator.extend(claimId);
+      checkLost(extended.ok, until);
+      if (extended.ok) until = extended.expiresAt.getTime();
+    }
+    await this.#work(attempt, process, options);
+    const deadline = until;
+    until = 0;
+    const ended = await (options.forgets === true
+      ? operator.forget(claimId)
+      : options.throws === true
+        ? operator.fail(claimId, THROWN)
+        : operator.finish(claimId, attempt.value));
+    world.note("ended", [attempt.value, ended]);
+    checkLost(ended.ok, deadline);
+    attempt.isConfirmed = ended.ok;
+    if (ended.ok && attempt.outcome === "returned")
+      history.confirm(attempt.value, payload, attempt.workEndedAt ?? 0);
+  }
+
+  async #work(attempt: Attempt, process: Process, options: CallOptions): Promise<void> {
+    await process.sleep(options.workMs ?? 0);
+    attempt.workEndedAt = this.#world.now();
+    attempt.outcome =
+      options.forgets === true ? "forgot" : options.throws === true ? "threw" : "returned";
+  }
+}
+
+swarmTest("[ONC-1] [ONC-10] [ONC-15] [ONC-20] once keeps its promises when its features meet", {
+  features: FEATURES,
+  generate,
+  run: async (world, program) => {
+    const run = new Run(world, program);
+    for (const step of program.steps) await run.step(step);
+    await run.drain();
+  },
+});

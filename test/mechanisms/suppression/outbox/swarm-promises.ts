@@ -1,0 +1,111 @@
+/** What the guides promise of an outbox, checked against what its users see. */
+import type { JobInfo, OutboxHandle } from "../../../../src/sdk/index.ts";
+import type { World } from "../../swarm/world.ts";
+import type { Sending } from "./swarm-program.ts";
+
+/** A message whose `publish` was accepted or is under way. Its payload is its index. */
+export interface Sent extends Sending {
+  readonly id: string;
+  token: number;
+  runs: number;
+  isDelivered?: boolean;
+  cancelledAt?: number;
+  /** Set once an operator may have retried the message, which takes it out of its order. */
+  wasRetried?: boolean;
+  /** These two hold since the latest retry. */
+  wasSeenFailed?: boolean;
+  wasTold?: boolean;
+}
+
+export class Promises {
+  readonly sent: Sent[] = [];
+  pausedAt = Infinity;
+  readonly #world: World;
+  readonly #box: OutboxHandle<number>;
+
+  constructor(world: World, box: OutboxHandle<number>) {
+    [this.#world, this.#box] = [world, box];
+  }
+
+  /** Call this when a handler starts, or a caller has claimed a message. */
+  began({ id, payload, token }: { id: string; payload: number; token: number }): Sent {
+    const [world, message] = [this.#world, this.sent[payload] as Sent];
+    const isAfter = (atMs = Infinity): boolean => world.now() > atMs + world.slackMs;
+    world.check("same-id", id === message.id, () => `${message.id} came as ${id}`);
+    world.check("rollback-sends-nothing", message.tx !== "rollback", () => id);
+    world.check("tokens-grow", token > message.token, () => id);
+    world.check("pause-starts-nothing", !isAfter(this.pausedAt), () => id);
+    world.check("cancelled-never-starts", !isAfter(message.cancelledAt), () => id);
+    world.check("end-is-final", message.wasSeenFailed !== true, () => `${id} runs again`);
+    [message.token, message.runs] = [token, message.runs + 1];
+    if (message.key !== undefined) this.#checkOrder(message, payload).catch(() => {});
+    return message;
+  }
+
+  async #checkOrder({ id, key }: Sent, index: number): Promise<void> {
+    const before = this.sent.slice(0, index).findLast((m) => m.key === key && m.tx !== "rollback");
+    if (before === undefined) return;
+    const state = (await this.#box.get(before.id))?.state ?? "failed";
+    const holds = state === "failed" || before.wasRetried === true || this.#isGone(index);
+    this.#world.check("key-order", holds, () => `${id} began while ${before.id} is ${state}`);
+  }
+
+  #isGone(index: number): boolean {
+    return this.sent[index]?.cancelledAt !== undefined;
+  }
+
+  /** Call this when `onError` says that a message has failed for good. */
+  told(payload: number): void {
+    const message = this.sent[payload] as Sent;
+    message.wasTold = true;
+    // "A final failure reaches `onError` at least once" (workers.md), so also after a retry.
+    if (message.wasRetried !== true) message.wasSeenFailed = true;
+  }
+
+  /** Call this before an operator retries a message. */
+  retries(message: Sent): void {
+    Object.assign(message, { wasRetried: true, wasSeenFailed: false });
+  }
+
+  /** Lists the messages, and compares them with what their publishers and relays were told. */
+  async look(): Promise<readonly JobInfo<number>[]> {
+    const [world, found] = [this.#world, new Map<string, JobInfo<number>>()];
+    const failedBefore = this.sent.filter(({ wasSeenFailed }) => wasSeenFailed);
+    for await (const info of this.#box.list()) found.set(info.id, info);
+    for (const message of this.sent) {
+      const [{ id, tx, isDelivered, cancelledAt }, info] = [message, found.get(message.id)];
+      if (cancelledAt !== undefined || tx === "rollback") continue;
+      world.check("nothing-is-lost", info !== undefined || isDelivered === true, () => id);
+      const isFailed = info?.state === "failed";
+      const what = (): string => `${id} had failed, and is now ${info?.state ?? "delivered"}`;
+      world.check("end-is-final", isFailed || !failedBefore.includes(message), what);
+      if (!isFailed) continue;
+      message.wasSeenFailed = true;
+      const [{ attempts, lostClaims }, limit = Infinity] = [info, message.attempts];
+      // "A job fails after `max(attempts, 3)` lost claims" (workers.md).
+      const hasCause = attempts - lostClaims >= limit || lostClaims >= Math.max(limit, 3);
+      world.check("failure-has-cause", hasCause, () => JSON.stringify(info));
+    }
+    return [...found.values()];
+  }
+
+  /** Returns the messages that a receiver would accept, and that have not ended. */
+  async overdue(timeoutMs: number): Promise<readonly string[]> {
+    const blocked = new Set<string | undefined>();
+    const open = (await this.look()).filter(({ state }) => state !== "failed");
+    const neverEnds = ({ payload }: JobInfo<number>): boolean => {
+      const { ms = 0, attempts } = this.sent[payload ?? 0] as Sent;
+      return attempts === undefined && (ms === "for ever" || ms >= timeoutMs);
+    };
+    // "A message is retried indefinitely, and later messages with its key wait" (outbox.md).
+    for (const info of open) if (neverEnds(info) && info.key !== undefined) blocked.add(info.key);
+    return open.filter((info) => !neverEnds(info) && !blocked.has(info.key)).map(({ id }) => id);
+  }
+
+  untold(): readonly string[] {
+    // An operator who has retried or cancelled a failed message knows of it.
+    return this.sent
+      .filter((m) => m.wasSeenFailed && m.wasTold !== true && m.cancelledAt === undefined)
+      .map(({ id }) => id);
+  }
+}

@@ -1,0 +1,227 @@
+/** Runs random programs of publishers, relays, receivers and operators against an outbox. */
+import type { Message, OutboxHandle, Primitives } from "../../../../src/sdk/index.ts";
+import { swarmTest } from "../../swarm/swarm.ts";
+import type { Process, World } from "../../swarm/world.ts";
+import {
+  FEATURES,
+  generate,
+  type OutboxProgram,
+  type RelayOptions,
+  type Sending,
+  type Step,
+} from "./swarm-program.ts";
+import { Promises, type Sent } from "./swarm-promises.ts";
+
+interface Relay {
+  readonly process: Process;
+  readonly options: RelayOptions;
+  readonly stop: AbortController;
+  readonly done: Promise<void>;
+}
+
+const CONCURRENCY = 16;
+/** A delay ends up to this much later than planned. */
+const DELAY_STEP_MS = 100;
+
+class Run {
+  readonly #world: World;
+  readonly #program: OutboxProgram;
+  readonly #box: OutboxHandle<number>;
+  readonly #promises: Promises;
+  readonly #relays: Relay[] = [];
+
+  constructor(world: World, program: OutboxProgram) {
+    [this.#world, this.#program] = [world, program];
+    this.#box = this.#open(world.q);
+    this.#promises = new Promises(world, this.#box);
+  }
+
+  #open(q: Primitives): OutboxHandle<number> {
+    const { timeoutMs, claimMs, options } = this.#program;
+    return q.outbox<number>("o", { timeoutMs, claimMs, retry: this.#retry(options.attempts) });
+  }
+
+  #retry(attempts: number | undefined) {
+    return { attempts, minMs: this.#program.retryMs, maxMs: this.#program.retryMs };
+  }
+
+  async step(step: Step): Promise<void> {
+    const [world, box, promises] = [this.#world, this.#box, this.#promises];
+    world.note("step", step);
+    if (step.do === "publish") await this.#publish(step.count, step.options);
+    else if (step.do === "relay") await this.#relay(step.options);
+    else if (step.do === "advance") await world.advance(step.ms);
+    else if (step.do === "claim") await this.#claim(step);
+    else if ("times" in step) for (let n = 0; n < step.times; n++) await this.#disturb(step.do);
+    else if (step.do === "pause") {
+      await box.pause();
+      promises.pausedAt = Math.min(promises.pausedAt, world.now());
+    } else if (step.do === "resume") {
+      promises.pausedAt = Infinity;
+      await box.resume();
+    } else if (!("which" in step)) {
+      for (const message of promises.sent) promises.retries(message);
+      await box.retryAll();
+    } else if (step.do === "cancel" || step.do === "retry") {
+      const message = promises.sent[step.which % promises.sent.length];
+      if (message !== undefined) await this.#change(step.do, message);
+    } else {
+      const [relay] = this.#relays.splice(step.which % this.#relays.length, 1);
+      if (step.do === "close") void relay?.process.close();
+      else if (step.do === "stop" || relay?.process.kill() === false) relay?.stop.abort();
+    }
+    await world.advance(2);
+  }
+
+  async #publish(count: number, sending: Sending): Promise<readonly Sent[]> {
+    const [{ transaction }, { sent }] = [this.#world, this.#promises];
+    const { key, attempts = this.#program.options.attempts } = sending;
+    const tx = transaction && sending.tx;
+    for (let n = 0; n < count; n++) {
+      const [payload, id] = [sent.length, `m${sent.length}`];
+      sent.push({ ...sending, id, attempts, tx, token: 0, runs: 0 });
+      const retry = sending.attempts === undefined ? undefined : this.#retry(attempts);
+      const options = { id, key, retry };
+      if (tx === undefined) await this.#box.publish(payload, options);
+      else
+        await transaction?.(async (inTx) => {
+          await this.#box.publish(payload, { ...options, tx: inTx });
+          if (tx === "rollback") throw tx;
+        }).catch((error: unknown) => {
+          if (error !== "rollback") throw error;
+        });
+    }
+    return sent.slice(-count);
+  }
+
+  async #change(how: "cancel" | "retry", message: Sent): Promise<void> {
+    const { id, runs } = message;
+    if (how === "retry") {
+      this.#promises.retries(message);
+      return void (await this.#box.retry(id));
+    }
+    const result = await this.#box.cancel(id);
+    if (!result.ok) return;
+    message.cancelledAt ??= this.#world.now();
+    this.#world.check("started-is-true", result.started || runs === 0, () => id);
+  }
+
+  async #relay(options: RelayOptions): Promise<void> {
+    const [world, process, stop] = [this.#world, await this.#world.start(), new AbortController()];
+    const running = new Set<AbortSignal>();
+    const send = async (given: Message<number>): Promise<unknown> => {
+      const { id, attempt, signal } = given;
+      world.note(`${process.name} sends ${id}, attempt ${attempt}`);
+      const [message, beganAt] = [this.#promises.began(given), world.now()];
+      const { ms = 0, fails = 0, runs } = message;
+      running.add(signal);
+      const fits = running.size <= (options.concurrency ?? CONCURRENCY);
+      world.check("concurrency", fits, () => `${process.name} runs ${running.size}`);
+      signal.addEventListener("abort", () => {
+        running.delete(signal);
+        const { code } = signal.reason as { code: string };
+        const isEarly = world.now() - beganAt < this.#program.timeoutMs - world.slackMs;
+        if (code === "TIMEOUT" && isEarly) this.#breaks("timeout-is-true", id);
+      });
+      const heeded = message.ignoresSignal === true ? undefined : signal;
+      if (ms !== 0) await process.sleep(ms === "for ever" ? Infinity : ms, heeded);
+      running.delete(signal);
+      if (runs <= fails && message.withStatus === true)
+        return { status: 503, headers: {}, data: 1 };
+      if (runs <= fails) throw new Error("refused");
+      return (message.isDelivered = true);
+    };
+    const { done } = this.#open(process.q).relay(send, {
+      ...options,
+      signal: stop.signal,
+      onError: (error, { id, payload }, { isFinal }) => {
+        if (process.isKilled) return;
+        world.note(`${process.name} is told of ${id}`, [String(error).slice(0, 40), isFinal]);
+        if (isFinal) this.#promises.told(payload);
+      },
+    });
+    this.#relays.push({ process, options, stop, done });
+  }
+
+  /** A listener of a signal must not throw. The world keeps the violation. */
+  #breaks(promise: string, what: string): void {
+    void Promise.resolve()
+      .then(() => this.#world.check(promise, false, () => what))
+      .catch(() => {});
+  }
+
+  /** Makes all relays lose their claims. Returns when their messages have been claimed again. */
+  async #disturb(how: "crash" | "stall"): Promise<void> {
+    const forMs = this.#program.claimMs * 1.2;
+    if (how === "stall") for (const { process } of this.#relays) process.pause(forMs);
+    const killed = how === "crash" ? this.#relays.filter(({ process }) => process.kill()) : [];
+    this.#relays.splice(0, killed.length);
+    await this.#world.advance(forMs);
+    for (const { options } of killed) await this.#relay(options);
+    await this.#world.advance(2);
+  }
+
+  async #claim({ limit, ms, end }: Step & { readonly do: "claim" }): Promise<void> {
+    const box = this.#box;
+    const { messages } = await box.claim({ limit, waitMs: 0 });
+    const claimed = messages.map((each) => [each.claimId, this.#promises.began(each)] as const);
+    await this.#world.advance(ms);
+    await this.#promises.look();
+    for (const [claimId, message] of claimed) {
+      message.isDelivered ||= end === "complete";
+      if (end === "fail") await box.fail(claimId, "refused");
+      else if (end !== "abandon") await box[end](claimId);
+    }
+  }
+
+  async run(): Promise<void> {
+    const [world, promises, { steps, timeoutMs, claimMs, retryMs }] = [
+      this.#world,
+      this.#promises,
+      this.#program,
+    ];
+    for (const step of steps) {
+      await this.step(step);
+      if (step.do !== "publish" && step.do !== "relay") await promises.look();
+    }
+    for (const { stop } of this.#relays) stop.abort();
+    await this.step({ do: "resume" });
+    await this.#relay({});
+    const attemptMs = 2 * timeoutMs + retryMs + DELAY_STEP_MS;
+    let overdue: readonly string[] = [];
+    const hasDrained = async () => (overdue = await promises.overdue(timeoutMs)).length === 0;
+    await world.until(hasDrained, claimMs + 6 * attemptMs * promises.sent.length);
+    world.check("accepted-work-ends", overdue.length === 0, () => overdue.join());
+    // "The keys of a dead idle worker are deleted after 90 s" (WRK-12), and its failures are free.
+    await world.until(() => promises.untold().length === 0, Math.max(claimMs, 90_000) + 31_000);
+    const untold = promises.untold();
+    world.check("failure-reaches-listener", untold.length === 0, () => untold.join());
+    await this.#checkRate(attemptMs);
+  }
+
+  /** Only messages that never succeed are left. New ones must pass them. */
+  async #checkRate(attemptMs: number): Promise<void> {
+    const [world, { timeoutMs, claimMs }] = [this.#world, this.#program];
+    const left = (await this.#promises.look()).filter(
+      ({ state }) => state !== "failed" && state !== "parked",
+    );
+    // "A job that has lost two claims runs alone" (workers.md). Stopped relays may lose one more.
+    const alone = left.filter(({ lostClaims }) => lostClaims > 0).length;
+    const rounds = alone + 2 * Math.ceil(left.length / CONCURRENCY);
+    if (rounds > 0) await world.advance(claimMs + rounds * attemptMs);
+    const healthy = await this.#publish(3, {});
+    // "If that worker does not answer within a second, the others are woken" (workers.md).
+    const hasDead = this.#program.steps.some((step) =>
+      ["kill", "crash", "stall"].includes(step.do),
+    );
+    const withinMs = (left.length < CONCURRENCY ? 0 : timeoutMs) + (hasDead ? 1_000 : 0);
+    const isFast = await world.until(() => healthy.every((m) => m.isDelivered), withinMs + 20);
+    world.check("healthy-work-regains-its-rate", isFast, () => `${left.length} keep failing`);
+  }
+}
+
+swarmTest("[BOX-7] an outbox keeps its promises whichever features and faults meet", {
+  features: FEATURES,
+  generate,
+  run: (world, program) => new Run(world, program).run(),
+});

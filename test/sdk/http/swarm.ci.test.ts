@@ -1,0 +1,125 @@
+/**
+ * Runs random applications with and without `idempotent`. The first response and the replay must
+ * equal the plain response.
+ */
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
+import { connect } from "../../../src/sdk/index.ts";
+import type { SwarmBackend } from "../../mechanisms/swarm/backends.ts";
+import type { Draw } from "../../mechanisms/swarm/draw.ts";
+import { runSeeds } from "../../mechanisms/swarm/swarm.ts";
+import type { World } from "../../mechanisms/swarm/world.ts";
+import { listen } from "./servers.ts";
+import { type App, FRAMEWORKS, HANDLERS, type Kind, MIDDLEWARE } from "./swarm-apps.ts";
+
+/** Sockets need real time. */
+const MEMORY: SwarmBackend = {
+  name: "memory:",
+  skip: false,
+  longestMs: 0,
+  atOnce: 1,
+  start: () =>
+    Promise.resolve({
+      stop: () => Promise.resolve(),
+      open: async () => {
+        const q = await connect("memory:");
+        const close = (): Promise<void> => q.close();
+        return {
+          ...{ q, slackMs: 2_000, transaction: undefined, now: Date.now, sleep, close },
+          connect: () => Promise.resolve({ q, close }),
+          runUntil: async (work) => void (await work),
+        };
+      },
+    }),
+};
+
+const BODIES = {
+  none: () => ({}),
+  json: () => ({ body: '{"cents":42}', headers: { "content-type": "application/json" } }),
+  form: () => ({ body: new URLSearchParams({ cents: "42" }) }),
+  multipart: () => {
+    const body = new FormData();
+    body.set("cents", "42");
+    body.set("receipt", new Blob(["paid"]), "receipt.txt");
+    return { body };
+  },
+} satisfies Record<string, () => RequestInit>;
+
+interface Program {
+  readonly options: { readonly handler?: App["handler"]; readonly body?: keyof typeof BODIES };
+  readonly steps: readonly { readonly use: Kind; readonly side: "before" | "after" }[];
+}
+
+function generate(draw: Draw<Kind>): Program {
+  const body = draw.pick(["none", "json", "form", "multipart"] as const);
+  const steps = MIDDLEWARE.filter((use) => draw.has(use))
+    .map((use) => ({ use, side: draw.pick(["before", "after"] as const), at: draw.below(100) }))
+    .toSorted((a, b) => a.at - b.at)
+    .map(({ use, side }) => ({ use, side }));
+  return { options: { handler: draw.pick(HANDLERS), body }, steps };
+}
+
+interface Seen {
+  /** 0 if the response was cut short. */
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string;
+}
+
+const OF_TRANSPORT = ["date", "connection", "keep-alive", "transfer-encoding", "content-length"];
+// "Headers such as `Set-Cookie` ... are neither stored nor replayed." The state of a rate limit
+// belongs to one request.
+const NOT_REPLAYED = ["set-cookie", "ratelimit"];
+
+function without(seen: Seen, names: readonly string[]): Seen {
+  const kept = Object.entries(seen.headers).filter(([name]) => !names.includes(name));
+  return { ...seen, headers: Object.fromEntries(kept) };
+}
+
+async function send(url: string, init: RequestInit): Promise<Seen> {
+  try {
+    const sent = { ...(init.headers as object), "idempotency-key": "k" };
+    const response = await fetch(url, {
+      ...init,
+      method: "POST",
+      headers: sent,
+      redirect: "manual",
+    });
+    const body = Buffer.from(await response.arrayBuffer()).toString("latin1");
+    const headers = Object.fromEntries(response.headers);
+    return without({ status: response.status, headers, body }, OF_TRANSPORT);
+  } catch {
+    return { status: 0, headers: {}, body: "" };
+  }
+}
+
+for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+  const run = async (world: World, { options, steps }: Program): Promise<void> => {
+    const { handler = "json", body = "none" } = options;
+    const on = (side: string): Kind[] =>
+      steps.flatMap((step) => (step.side === side ? step.use : []));
+    let runs = 0;
+    const app = { before: on("before"), after: on("after"), handler };
+    const once = world.q.once("o", { keepMs: 60_000, onUnknown: "rerun", inFlight: "reject" });
+    await using bare = await listen(await serve({ ...app, once: undefined, onRun: () => {} }));
+    await using keyed = await listen(await serve({ ...app, once, onRun: () => runs++ }));
+    const same = (promise: string, seen: Seen, wanted: Seen): void =>
+      world.check(promise, isDeepStrictEqual(seen, wanted), () => JSON.stringify({ seen, wanted }));
+    const plain = await send(bare.url, BODIES[body]());
+    same("first-is-plain", await send(keyed.url, BODIES[body]()), plain);
+    let again = plain;
+    // A stream reaches the client before its record is complete.
+    const hasEnded = async (): Promise<boolean> =>
+      (again = await send(keyed.url, BODIES[body]())).status !== 409;
+    world.check("key-is-released", await world.until(hasEnded, 0), () => again.body);
+    // "After any other 5xx or a thrown error, `onUnknown` applies."
+    const hasFailed = plain.status === 0 || plain.status >= 500;
+    const replay = { ...plain, headers: { ...plain.headers, "idempotent-replayed": "true" } };
+    if (hasFailed) same("rerun-is-plain", again, plain);
+    else same("replay-is-plain", without(again, NOT_REPLAYED), without(replay, NOT_REPLAYED));
+    world.check("runs-once", runs === (hasFailed ? 2 : 1), () => `${runs} runs`);
+  };
+  test(`[HTT-4] [HTT-9] with other middleware, the response and its replay are as without keys: ${name}`, async (t) =>
+    t.diagnostic(await runSeeds({ features: MIDDLEWARE, generate, run }, MEMORY)));
+}
