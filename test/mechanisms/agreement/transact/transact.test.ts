@@ -15,7 +15,10 @@ test("[TRANSACT-2] get and range return what a Map with the same writes returns"
   await using root = await connect("memory:");
   const key = fc.constantFrom("a", "k/1", "k/2", "k/3", "k/4", "k/5", "z");
   const writes = fc.array(fc.tuple(key, fc.option(fc.constantFrom("", "1"), { freq: 2 })));
-  const page = fc.record({ limit: fc.option(fc.integer({ min: 1, max: 4 }), { nil: undefined }), after: fc.option(key, { nil: undefined, freq: 2 }) });
+  const page = fc.record({
+    limit: fc.option(fc.integer({ min: 1, max: 4 }), { nil: undefined }),
+    after: fc.option(key, { nil: undefined, freq: 2 }),
+  });
   let count = 0;
   const property = fc.asyncProperty(writes, writes, key, page, async (old, own, read, options) => {
     const [q, model] = [root.namespace([count++]), new Map<string, string>()];
