@@ -5,10 +5,12 @@
  * Invariants:
  * - I1 A staged call runs `STAGED_MS` after its commit, or earlier if a call waits for it.
  * - I2 A transaction changes only rows that it has locked, so a rollback can restore them.
+ * - I3 A transaction rolls back as soon as a process that has used it is killed.
  */
 import type { Bytes } from "../base/bytes.ts";
 import { fail, type Failure, QuorateError } from "../base/errors.ts";
 import { type Clock, sleep } from "../base/ports/clock.ts";
+import { onAbort } from "../base/ports/on-abort.ts";
 import { decodeData, encodeArgs } from "../contract/json-data.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type * as sql from "../contract/sql.ts";
@@ -32,6 +34,8 @@ interface Transaction {
   readonly now: { readonly commit: Action[]; readonly rollback: Action[] };
   readonly staged: { readonly commit: Action[]; readonly rollback: Action[] };
   hasFailed: boolean;
+  wasKilled?: true;
+  ending?: Promise<void>;
 }
 
 export class VirtualDatabase implements sql.SqlSupport {
@@ -70,12 +74,39 @@ export class VirtualDatabase implements sql.SqlSupport {
       end = "commit";
       return result;
     } finally {
-      for (const act of own.now[end]) await act();
-      for (const [key, holder] of this.#locks) if (holder === own) this.#locks.delete(key);
-      own.ended.abort();
-      for (const call of own.staged[end]) this.#staged.push(call);
-      this.#clock.after(STAGED_MS, () => void this.awaitStaged());
+      await (own.ending ??= this.#end(own, end));
     }
+  }
+
+  /** Returns the database as one process sees it. `killed` aborts when that process is killed. */
+  seenBy(killed: AbortSignal): sql.SqlSupport {
+    const rollBack = (own: Transaction): void => {
+      own.wasKilled = true;
+      own.ending ??= this.#end(own, "rollback");
+    };
+    return {
+      awaitStaged: () => this.awaitStaged(),
+      refusals: (of) => this.refusals(of),
+      peek: (of, keys) => this.peek(of, keys),
+      join: (tx, options) => {
+        const own = this.#transactions.get(tx as object);
+        if (own !== undefined && killed.aborted) rollBack(own);
+        else if (own !== undefined)
+          onAbort(
+            own.ended.signal,
+            onAbort(killed, () => rollBack(own)),
+          );
+        return this.join(tx, options);
+      },
+    };
+  }
+
+  async #end(own: Transaction, end: "commit" | "rollback"): Promise<void> {
+    for (const act of own.now[end]) await act();
+    for (const [key, holder] of this.#locks) if (holder === own) this.#locks.delete(key);
+    own.ended.abort();
+    for (const call of own.staged[end]) this.#staged.push(call);
+    this.#clock.after(STAGED_MS, () => void this.awaitStaged());
   }
 
   async awaitStaged(): Promise<void> {
@@ -111,13 +142,14 @@ export class VirtualDatabase implements sql.SqlSupport {
         if (calls !== undefined) {
           own.staged.commit.push(later(calls.onCommit));
           own.staged.rollback.push(later(calls.onRollback));
+          if (own.ended.signal.aborted) await later(calls.onRollback)();
         }
         return result;
       },
       read,
       lock: async (keys, waitMs) => {
         const key = prefix + keys[0];
-        if (own.running.has(key) || !(await this.#lock(own, key, waitMs))) return undefined;
+        if (!(await this.#lock(own, key, waitMs)) || own.running.has(key)) return undefined;
         own.running.add(key);
         return await read(keys);
       },
@@ -193,8 +225,10 @@ export class VirtualDatabase implements sql.SqlSupport {
   }
 }
 
-function requireOpen(object: string, { ended, hasFailed }: Transaction): void {
-  if (!ended.signal.aborted && !hasFailed) return;
-  const what = `the transaction has ${hasFailed ? "failed, and can only roll back" : "ended"}`;
+function requireOpen(object: string, { ended, hasFailed, wasKilled }: Transaction): void {
+  if (!ended.signal.aborted && !hasFailed && !wasKilled) return;
+  const what = wasKilled
+    ? "the transaction was rolled back, because its process was killed"
+    : `the transaction has ${hasFailed ? "failed, and can only roll back" : "ended"}`;
   throw fail("INVALID", { object, what, remedy: "Use a new transaction." });
 }

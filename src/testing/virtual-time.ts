@@ -12,7 +12,7 @@
  *   process that the test then kills or pauses expires on time.
  */
 import { fail } from "../base/errors.ts";
-import { formatValue } from "../contract/call-options.ts";
+import { formatValue, requireKnownOptions } from "../contract/call-options.ts";
 import { type Clock, REAL_IO_REMEDY } from "../base/ports/clock.ts";
 import { SIMULATED } from "../base/ports/environment.ts";
 import type { EventQueue } from "./simulator/event-queue.ts";
@@ -100,6 +100,8 @@ export class VirtualClock {
     work: PromiseLike<T>,
     options: { readonly withinMs?: number | undefined } = {},
   ): Promise<T> {
+    requirePromise(work);
+    requireKnownOptions("virtual time", options, { withinMs: true });
     const { withinMs = WITHIN_MS } = options;
     if (!(typeof withinMs === "number" && withinMs >= 0)) throw badTime(withinMs);
     let isSettled = false;
@@ -119,7 +121,7 @@ export class VirtualClock {
 
   /** Resolves after `ms` of virtual time. Use it in your fakes. It does not advance the clock. */
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.#machine.in(Math.max(0, ms), resolve));
+    return sleepOn(this.#machine, ms);
   }
 
   /**
@@ -127,6 +129,7 @@ export class VirtualClock {
    * real I/O and real timers in a handler. `work` must not wait for virtual time.
    */
   async waitFor<T>(work: PromiseLike<T>): Promise<T> {
+    if (typeof work === "function") requirePromise(work);
     this.#realWaits++;
     try {
       return await work;
@@ -141,6 +144,7 @@ export class VirtualClock {
    * leases are unaffected.
    */
   jump(byMs: number): void {
+    if (!Number.isFinite(byMs)) throw badTime(byMs);
     // An idle store must read its clock first, or it would date the jump back to its last reading.
     this.#beforeJump();
     this.#machine.jump(byMs);
@@ -190,6 +194,18 @@ export class VirtualClock {
       void this.#enqueue(() => this.#runner.run(this.#queue.nowMs));
     });
   }
+}
+
+/** @internal */
+export function sleepOn(machine: Machine, ms: number): Promise<void> {
+  if (typeof ms !== "number" || Number.isNaN(ms)) return Promise.reject(badTime(ms));
+  return new Promise((resolve) => void machine.in(Math.max(0, ms), resolve));
+}
+
+function requirePromise(work: PromiseLike<unknown> | undefined): void {
+  if (typeof work?.then === "function") return;
+  const remedy = "Call your function, and pass the promise that it returns.";
+  throw fail("INVALID", { object: "virtual time", what: "can only wait for a promise", remedy });
 }
 
 function badTime(ms: number): Error {

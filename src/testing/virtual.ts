@@ -6,8 +6,9 @@
  * reaches the same data over a network without latency. All of them run the production code.
  */
 import { prng } from "../base/prng.ts";
+import { requireKnownOptions } from "../contract/call-options.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import type { SqlTransaction } from "../contract/sql.ts";
+import type { SqlSupport, SqlTransaction } from "../contract/sql.ts";
 import { EventQueue } from "./simulator/event-queue.ts";
 import { EPOCH_MS, Machine } from "./simulator/machine.ts";
 import { SimNetwork } from "./simulator/network.ts";
@@ -23,7 +24,7 @@ import { Acceptor } from "../store/service/acceptor.ts";
 import { connectTo, SESSION_TTL_MS } from "./client.ts";
 import { virtualScheduler } from "./scheduler.ts";
 import { VirtualDatabase } from "./virtual-sql.ts";
-import { VirtualClock } from "./virtual-time.ts";
+import { sleepOn, VirtualClock } from "./virtual-time.ts";
 
 /** Options for `virtual()`. */
 export interface VirtualOptions {
@@ -47,8 +48,13 @@ export interface VirtualProcess {
    * timers and incoming messages wait.
    */
   pause(forMs: number): void;
-  /** Kills the process immediately. It releases nothing and sends no more messages. */
+  /**
+   * Kills the process immediately. It releases nothing and sends no more messages. Each open
+   * transaction that it has used rolls back.
+   */
   kill(): void;
+  /** Like `clock.sleep`, but does not end while the process is paused, or once it is killed. */
+  sleep(ms: number): Promise<void>;
 }
 
 /** A Quorate instance that runs under virtual time. */
@@ -79,6 +85,14 @@ const PING_AFTER_MS = 3_600_000;
  * The guarantees are the same as for `memory:`. Starting takes a few milliseconds.
  */
 export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
+  const names = {
+    service: true,
+    sessionTtlMs: true,
+    seed: true,
+    strict: true,
+    startAt: true,
+  } as const;
+  requireKnownOptions("virtual time", options, names);
   const { service = "test", sessionTtlMs = SESSION_TTL_MS, seed = 1, strict = false } = options;
   const { startAt } = options;
   const startMs = startAt === undefined ? undefined : instantMs("virtual time", "startAt", startAt);
@@ -104,9 +118,9 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   });
   const identity = { service, host: "virtual", pid: 1 };
   const database = new VirtualDatabase(keyspace, machine.clock);
-  const withSql = (plain: Keyspace): Keyspace =>
-    Object.assign(plain, { sql: () => Promise.resolve(database) });
-  const q = new Quorate(withSql(keyspace), { identity, sessionTtlMs, ...time });
+  const withSql = (plain: Keyspace, sql: SqlSupport): Keyspace =>
+    Object.assign(plain, { sql: () => Promise.resolve(sql) });
+  const q = new Quorate(withSql(keyspace, database), { identity, sessionTtlMs, ...time });
   const network = new SimNetwork(queue, trace, prng(seed), { minMs: 0, maxMs: 0 });
   const acceptor = new Acceptor({ driver, clock: machine.clock, meter: silentMeter }, LABEL);
   network.listen(machine, (stream) => acceptor.accept(stream));
@@ -125,6 +139,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
     const own = new Machine(`${name} ${number}`, number, queue, prng(seed + number));
     own.skew(skewMs);
     const identity = { service: name, host: "virtual", pid: number + 1 };
+    const killed = new AbortController();
     const other = await connectTo({
       machine: own,
       network,
@@ -133,7 +148,7 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
       sessionTtlMs,
       clock: clock.portOf(own),
       pingAfterMs: PING_AFTER_MS,
-      through: withSql,
+      through: (plain) => withSql(plain, database.seenBy(killed.signal)),
     });
     others.push({ machine: own, q: other });
     return {
@@ -142,7 +157,9 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
       kill: () => {
         own.turnOff();
         network.machineDown(own, false);
+        killed.abort();
       },
+      sleep: (ms) => sleepOn(own, ms),
     };
   };
   return {

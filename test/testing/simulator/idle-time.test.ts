@@ -68,3 +68,15 @@ test("[VIR-7] [VIR-11] a jump of the wall clock in an idle store does not shorte
   const lease = await world.q.lock("b").lease({ ttlMs: 1_000 });
   assert.equal(lease.ok && lease.expiresAt.toISOString(), "2026-01-01T00:01:00.000Z");
 });
+
+test("[VIR-11] a worker that waits for a daily rate costs few events", async (t) => {
+  await using world = await virtual();
+  const jobs = world.q.queue("jobs", { rate: "1/d" });
+  const days: number[] = [];
+  jobs.work(() => void days.push(Math.floor(world.clock.elapsedMs / DAY_MS)));
+  await Promise.all([jobs.add(1), jobs.add(2)]);
+  const events = t.mock.method(Trace.prototype, "event");
+  await world.clock.advance(1.25 * DAY_MS);
+  assert.deepEqual(days, [0, 1]);
+  assert.ok(events.mock.callCount() < 2_000, `${events.mock.callCount()} events`);
+});

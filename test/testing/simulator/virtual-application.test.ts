@@ -146,3 +146,61 @@ test("[VIR-14] an inbox remembers only the messages whose transaction has commit
     { ok: true, duplicate: true },
   ]);
 });
+
+test("[VIR-14] concurrent calls with one key in one transaction run the work once", async () => {
+  await using world = await virtual();
+  const once = world.q.once("hooks", { keepMs: 60_000, onUnknown: "rerun" });
+  let runs = 0;
+  const run = (tx: SqlTransaction) => once.run("a", () => ++runs, { tx });
+  await world.clock.runUntil(world.transaction((tx) => Promise.all([run(tx), run(tx)])));
+  assert.equal(runs, 1);
+});
+
+test("[VIR-15] killing a process rolls back its transaction, and frees its idempotency key", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const doomed = await world.another("doomed");
+  const pay = (by: Virtual["q"], name: string) =>
+    world.transaction((tx) => {
+      const work = () =>
+        by
+          .queue("jobs")
+          .add(1, { id: name, tx })
+          .then(() => clock.sleep(5_000));
+      return by.once("pay", { keepMs: 60_000, onUnknown: "rerun" }).run("a", work, { tx });
+    });
+  const first = assert.rejects(pay(doomed.q, "first"), /was killed/);
+  await clock.advance(1_000);
+  doomed.kill();
+  await clock.runUntil(Promise.all([first, pay(q, "second")]));
+  assert.equal(clock.elapsedMs, 6_000);
+  await assert.rejects(pay(doomed.q, "late"), /was killed/);
+  assert.equal((await q.queue("jobs").explain()).ready, 1);
+  assert.equal((await q.queue("jobs").get("second"))?.state, "ready");
+});
+
+test("[VIR-15] the sleep of a process lasts through its pause, and never ends after its kill", async () => {
+  await using world = await virtual();
+  const [paused, killed] = [await world.another("paused"), await world.another("killed")];
+  const wokeAt: number[] = [];
+  for (const each of [paused, killed])
+    void each.sleep(1_000).then(() => wokeAt.push(world.clock.elapsedMs));
+  paused.pause(3_000);
+  killed.kill();
+  await world.clock.advance(5_000);
+  assert.deepEqual(wokeAt, [3_000]);
+});
+
+test("[VIR-6] an argument of the wrong kind is refused", async () => {
+  await using world = await virtual();
+  const { clock } = world;
+  for (const call of [
+    () => clock.waitFor(realIo as never),
+    () => clock.runUntil(realIo as never),
+    () => clock.runUntil(realIo(), 5 as never),
+    () => clock.sleep("1s" as never),
+    async () => clock.jump(NaN),
+    () => virtual({ now: 1 } as never),
+  ])
+    await assert.rejects(call, { code: "INVALID" }, String(call));
+});

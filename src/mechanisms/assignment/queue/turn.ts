@@ -163,10 +163,11 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
 export function goIdle(
   jobs: Jobs,
   worker: string,
-  { concurrency, rate, priority }: Pick<Turn, "concurrency" | "rate" | "priority">,
+  step: Pick<Turn, "concurrency" | "rate" | "priority" | "restMs">,
   { pauseMs, isAtLimit, awaits }: ClaimResult,
 ): { readonly idleSince: number; readonly pauseMs: number | undefined } {
-  const waitMs = Math.min(pauseMs ?? Infinity, IDLE_TURN_MS);
+  const { concurrency, rate, priority, restMs = 0 } = step;
+  const waitMs = Math.min(pauseMs ?? Infinity, Math.max(IDLE_TURN_MS, restMs * RENEW_SHARE));
   const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, jobs.tx.now + waitMs);
   // During a deployment, another worker may have a higher concurrency or rate.
   const isLimited = isAtLimit === true || (priority ?? awaits) !== undefined;
