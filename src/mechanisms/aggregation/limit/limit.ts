@@ -25,10 +25,11 @@ import { interruptionError } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { unpackReply } from "./admission.ts";
 import { decideCall, type Decision, forgetRefusals } from "./decision.ts";
-import { decideLocally, shareOf } from "./local.ts";
+import { decideLocally } from "./local.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { take, type TakeStep } from "./procedures.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
+import { shareOf } from "./share.ts";
 
 export const LIMIT: Kind = {
   name: "limit",
@@ -131,12 +132,10 @@ class Limit implements LimitHandle {
     requireCallOptions(this.#object.object, call, { cost: true });
     const step = this.#step(key, call);
     if (this.#options.share !== true) return this.#result(key, await this.#decide(step, call));
-    const share = shareOf(this.#object.layer, step);
-    const requestedAt = this.#object.layer.clock.monotonicMs();
-    const known = share.use(step, requestedAt);
-    if (known !== undefined) return this.#result(key, [known, false]);
-    const decision = await this.#decide(share.next(step, requestedAt), call);
-    if (!decision[1]) share.keep(step, decision[0], requestedAt);
+    const decision = await shareOf(this.#object.layer, step).decide(step, {
+      take: (sent) => ((sent.ahead ?? 0) > 0 ? this.#book(sent, call) : this.#decide(sent, call)),
+      refund: (back) => void this.#refund(step, [back, false]),
+    });
     return this.#result(key, decision);
   }
 

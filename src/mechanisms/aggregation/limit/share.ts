@@ -1,0 +1,117 @@
+/**
+ * Admits calls from a share: capacity of one key that this process has taken in advance.
+ *
+ * Invariants:
+ * - I1 A share expires at most 1/20 of a period after it was requested, so no period exceeds the
+ *   rate by more than 5 %.
+ * - I2 One request at a time renews the share, and refunds its unused part. If no call follows, a
+ *   timer or the closing connection refunds it.
+ * - I3 A renewal may take the capacity of the calls that are sent behind it. So their refusals start
+ *   no block, and they try once more.
+ */
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import type { CommitmentLayer } from "../../../contract/layer.ts";
+import { lru } from "../../kit/lru.ts";
+import type { Reply } from "./admission.ts";
+import type { Decision } from "./decision.ts";
+import type { TakeStep } from "./procedures.ts";
+
+const PERIOD_SHARE = 1 / 20;
+const SHARE_MS_MAX = 5_000;
+
+interface Backend {
+  take(step: TakeStep): Promise<Decision>;
+  refund(back: Reply): void;
+}
+
+class Share {
+  readonly #layer: CommitmentLayer;
+  #reply: Reply | undefined;
+  #available = 0;
+  /** The cost of all calls since the last renewal. */
+  #demand = 0;
+  #expiresAt = -Infinity;
+  /** What the renewal in flight asks for in advance. */
+  #ahead: number | undefined;
+  #cancelRefund: (() => void) | undefined;
+
+  constructor(layer: CommitmentLayer) {
+    this.#layer = layer;
+  }
+
+  async decide(step: TakeStep, backend: Backend, isRetry = false): Promise<Decision> {
+    const { clock } = this.#layer;
+    const now = clock.monotonicMs();
+    this.#demand += step.cost;
+    if (this.#reply !== undefined && this.#available >= step.cost && now < this.#expiresAt) {
+      this.#available -= step.cost;
+      const left = this.#reply.left.map((each) => ({ ...each, free: each.free + this.#available }));
+      return [{ ...this.#reply, left }, false];
+    }
+    if (this.#ahead === undefined)
+      return await this.#renew(step, backend, now, !isRetry && now < this.#expiresAt);
+    if (this.#ahead === 0 || isRetry) return await backend.take(step);
+    const [reply, isOutage] = await backend.take({ ...step, blockMs: undefined });
+    if (reply.ok || isOutage) return [reply, isOutage];
+    // The reply to the renewal may have arrived in the same batch.
+    await new Promise<void>((resolve) => clock.soon(resolve));
+    return await this.decide(step, backend, true);
+  }
+
+  /** The busier the process, the more it requests in advance. */
+  async #renew(step: TakeStep, backend: Backend, now: number, isBusy: boolean): Promise<Decision> {
+    const { policies, cost } = step;
+    const most = Math.floor(Math.min(...policies.map(({ count }) => count)) * PERIOD_SHARE);
+    const ahead = isBusy ? Math.min(most, 2 * this.#demand - cost) : 0;
+    [this.#ahead, this.#demand, this.#expiresAt] = [ahead, 0, -Infinity];
+    try {
+      const [reply, isOutage] = await backend.take({
+        ...step,
+        ahead,
+        mayRefund: true,
+        back: this.#takeRest(),
+      });
+      if (reply.ok && !isOutage) {
+        const lastsMs = Math.min(
+          SHARE_MS_MAX,
+          ...policies.map(({ periodMs }) => periodMs * PERIOD_SHARE),
+        );
+        [this.#reply, this.#available, this.#expiresAt] = [
+          reply,
+          reply.taken - cost,
+          now + lastsMs,
+        ];
+        // The delay lets the next call of a busy process carry the refund.
+        if (this.#available > 0) this.#refundAfter(2 * lastsMs, backend);
+      }
+      return [reply, isOutage];
+    } finally {
+      this.#ahead = undefined;
+    }
+  }
+
+  #refundAfter(delayMs: number, backend: Backend): void {
+    const { clock, closing } = this.#layer;
+    const refund = (): void => {
+      const back = this.#takeRest();
+      if (back !== undefined) backend.refund(back);
+    };
+    if (closing.aborted) return refund();
+    const stops = [clock.after(delayMs, refund, { idle: true }), onAbort(closing, refund)];
+    this.#cancelRefund = () => stops.forEach((stop) => stop());
+  }
+
+  /** Empties the share, and returns what to refund. */
+  #takeRest(): Reply | undefined {
+    const taken = this.#available;
+    this.#cancelRefund?.();
+    [this.#available, this.#cancelRefund] = [0, undefined];
+    return taken > 0 && this.#reply ? { ...this.#reply, taken } : undefined;
+  }
+}
+
+/** Calls of any cost use the same share. */
+export function shareOf(layer: CommitmentLayer, { keys, policies }: TakeStep): Share {
+  const name = `limit share ${layer.prefix}${JSON.stringify([keys, policies])}`;
+  return lru(layer.keyspace, name, new Share(layer));
+}
