@@ -5,8 +5,8 @@
  * Invariants:
  * - I1 A staged call runs exactly once, shortly after the transaction commits. It never runs if the
  *   transaction rolls back.
- * - I2 Calls run in the order in which they were staged, both within a transaction and across
- *   transactions that do not overlap.
+ * - I2 The calls of one object run in the order of their commits, and those of one transaction in
+ *   the order in which they were staged.
  * - I3 For each `Settlement`, exactly one of `onCommit` and `onRollback` runs, even if the process
  *   dies.
  * - I4 An open transaction delays only calls that use the same idempotency key or guard.
@@ -65,6 +65,8 @@ export type SqlTransaction =
 export interface DeferredCall {
   readonly procedure: string;
   readonly args: unknown;
+  /** Set if the call takes work away, so that workers must wait for it. */
+  readonly isUrgent?: boolean | undefined;
 }
 
 /** Creates a `DeferredCall`. For a batch procedure, pass an array with one step. */
@@ -158,6 +160,8 @@ export interface JoinOptions {
   readonly prefix: Bytes;
   /** The kind and name of the object, such as `queue emails`. */
   readonly object: string;
+  /** Makes `awaitStaged` wait only up to the object's last urgent call. */
+  readonly onlyUrgent?: boolean | undefined;
 }
 
 /**

@@ -55,7 +55,7 @@ export class StagedWaiters {
   }
 
   #waitersOf(of: JoinOptions | undefined): Set<Waiter> {
-    const object = of === undefined ? "" : JSON.stringify([of.prefix, of.object]);
+    const object = of === undefined ? "" : JSON.stringify([of.prefix, of.object, of.onlyUrgent]);
     let waiters = this.#waiters.get(object);
     if (waiters !== undefined) return waiters;
     this.#waiters.set(object, (waiters = new Set()));

@@ -259,7 +259,8 @@ class Postgres extends CommandClient {
     const remedy = `Try again. The table ${this.schema}.staged lists these calls.`;
     const waiters = new StagedWaiters(this, clock, remedy, (of, isWanted) => {
       const object = of && ownerText(of);
-      const read = (fields: object): Promise<unknown> => ask("staged", { object, ...fields });
+      const read = (fields: object): Promise<unknown> =>
+        ask("staged", { object, onlyUrgent: of?.onlyUrgent, ...fields });
       return pollStaged({ clock, entropy }, this.#mover, read, isWanted);
     });
     return {

@@ -137,8 +137,9 @@ function rowsSql(schema: string): Record<Table, string> {
     guards: `select * from ${schema}.guards`,
     once: `select * from ${schema}.once o where expires > ${NOW_MS}
       or exists (select from ${schema}.staged where id = o.staged)`,
-    staged: `select * from ${schema}.staged union all
-      select (select coalesce(max(id), 0) from ${schema}.staged) + row_number() over (order by key), 0, null, 'onRollback', encode(key, 'escape'), null, null, null
+    staged: `select id, at, procedure, call, pending, error, refused_by, object, false as is_open, is_urgent
+      from ${schema}.staged union all
+      select (select coalesce(max(id), 0) from ${schema}.staged) + row_number() over (order by key), 0, null, 'onRollback', encode(key, 'escape'), null, null, '', false, false
       from ${schema}.keys where key >= '${PENDING}' and key < '${PENDING_END}'
         and not exists (select from ${schema}.staged where pending = encode(key, 'escape'))`,
   };

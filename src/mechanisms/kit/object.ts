@@ -212,19 +212,20 @@ export async function sqlOf(
 }
 
 /**
- * Waits for the calls that committed SQL transactions have staged for the object `of`, or else for
- * all objects. Returns the options of `call`, with the waiting time subtracted from the timeout.
+ * Waits for the calls that committed SQL transactions have staged for the objects `of`. Returns the
+ * options of `call`, with the waiting time subtracted from the timeout.
  */
 export async function waitForStaged(
   on: PrimitiveObject,
   call: CallOptions = {},
-  of?: JoinOptions,
+  of: JoinOptions | readonly JoinOptions[],
 ): Promise<CallOptions> {
   const { keyspace, clock } = on.layer;
   if (keyspace.sql === undefined) return call;
   const endsAt = clock.monotonicMs() + (call.timeoutMs ?? TIMEOUT_MS);
   const sql = await sqlOf(on, call);
-  if (sql !== undefined) await withObjectName(on, sql.awaitStaged(call, of));
+  if (sql !== undefined)
+    await withObjectName(on, Promise.all([of].flat().map((each) => sql.awaitStaged(call, each))));
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 

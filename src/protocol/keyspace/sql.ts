@@ -11,7 +11,11 @@ import { type Grant, requireWrite } from "../access.ts";
 
 const bytes = is.bytes as is.Schema<Bytes>;
 const key = is.key as is.Schema<Bytes>;
-const of = is.struct<JoinOptions>({ prefix: bytes, object: is.text });
+const of = is.struct<JoinOptions>({
+  prefix: bytes,
+  object: is.text,
+  onlyUrgent: is.optional(is.flag),
+});
 const sqlCall = is.variants<SqlCall, "do">(
   "do",
   {},

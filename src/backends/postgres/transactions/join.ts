@@ -73,7 +73,7 @@ class Transaction implements joined.JoinedTransaction {
   }
 
   async stage(call: joined.DeferredCall): Promise<void> {
-    await this.#stage(call.procedure, this.#callText(call), null);
+    await this.#stage(call.procedure, this.#callText(call), null, call.isUrgent);
   }
 
   async prepare<A, R>(
@@ -133,9 +133,15 @@ class Transaction implements joined.JoinedTransaction {
    * Records a call in the table `staged`, to run after the user's transaction commits. Returns the
    * id of that transaction.
    */
-  #stage(procedure: string, call: string, pending: string | null): Promise<string> {
+  #stage(
+    procedure: string,
+    call: string,
+    pending: string | null,
+    isUrgent = false,
+  ): Promise<string> {
     this.#backend.onStage();
-    return this.#call("stage($1, $2, $3, $4, $5)", [this.#owner, procedure, call, pending]);
+    const values = [this.#owner, procedure, call, pending, `${isUrgent}`];
+    return this.#call("stage($1, $2, $3, $4, $5, $6)", values);
   }
 
   #callText({ procedure, args }: joined.DeferredCall): string {

@@ -3,8 +3,8 @@
  * these calls on the keyspace and deletes their rows. Every client has a mover.
  *
  * Invariants:
- * - I1 The mover always reads the oldest rows and keeps no cursor, because rows can be committed
- *   out of id order.
+ * - I1 The mover always reads the oldest rows of an object, because rows can be committed out of id
+ *   order. Objects take turns, so the backlog of one does not delay the others.
  * - I2 Concurrent movers are safe, because only one can delete a row. The loser pauses, so one
  *   mover usually does all the work.
  * - I3 A row is set aside (marked as failed) only if the row itself causes the error, never because
@@ -42,7 +42,7 @@ const ROWS_MAX = 96;
 /** No more rows are added to a page once it reaches this size. */
 const PAGE_BYTES = 1 << 20;
 /**
- * How long a call to an unknown procedure holds up later calls before it is set aside. During an
+ * How long a call to an unknown procedure holds up its object before it is set aside. During an
  * upgrade, a newer client can then run them all in order.
  */
 const UPGRADE_MS = 60_000;
@@ -62,6 +62,13 @@ interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"
   query(text: string): Promise<readonly SqlRow[]>;
 }
 
+interface PageRow extends StagedRow {
+  readonly object: string;
+  /** The row's position among those of its object, from 1. */
+  readonly place: string;
+  readonly recent: string;
+}
+
 interface MoverOptions {
   readonly procedures: ProcedureSet;
   readonly clock: Clock;
@@ -79,6 +86,8 @@ export class Mover {
   readonly #warnedAt = new Map<string, number>();
   #busyUntil = 0;
   #cleanupAt = 0;
+  /** The last object of a page that had no room for all objects. The next page begins after it. */
+  #after: string | undefined;
   /** Aborting this controller wakes the poll loop immediately. */
   #pause = new AbortController();
 
@@ -151,17 +160,23 @@ export class Mover {
    * Runs one page of calls from the table `staged`. Returns the delay before the next poll, in ms.
    */
   async #movePage(): Promise<number> {
-    const page = (await this.#readPage()) as readonly (SqlRow & StagedRow)[];
-    const unknown = page.findIndex(
-      ({ procedure, recent }) =>
-        recent === "true" && procedure !== null && !this.#options.procedures.has(procedure),
-    );
-    const rows = unknown < 0 ? page : page.slice(0, unknown);
+    const page = (await this.#readPage()) as readonly (SqlRow & PageRow)[];
+    const heldUp = new Set<string>();
+    const rows: StagedRow[] = [];
+    for (const { id, procedure, call, pending, object, recent } of page) {
+      if (recent === "true" && procedure !== null && !this.#options.procedures.has(procedure))
+        heldUp.add(object);
+      if (!heldUp.has(object)) rows.push({ id, procedure, call, pending });
+    }
     if (rows.length > 0) {
-      await this.#moveAll(rows);
+      await this.#moveAll(rows.sort((a, b) => Number(a.id) - Number(b.id)));
       this.expectRows();
     }
-    if (rows.length === ROWS_MAX) return 0;
+    const bytes = page.reduce((sum, { call }) => sum + call.length, 0);
+    const [last, isFull] = [page.at(-1), page.length === ROWS_MAX || bytes >= PAGE_BYTES];
+    const mayHaveMore = isFull || this.#after !== undefined;
+    this.#after = isFull && last?.place === "1" ? last.object : undefined;
+    if (this.#after !== undefined || (mayHaveMore && rows.length > 0)) return 0;
     return this.#clock.monotonicMs() < this.#busyUntil ? BUSY_POLL_MS : IDLE_POLL_MS;
   }
 
@@ -172,7 +187,7 @@ export class Mover {
   #readPage(): Promise<readonly SqlRow[]> {
     const { schema } = this.#keyspace;
     const read = (cleanup = ""): Promise<readonly SqlRow[]> =>
-      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema, this.release)}`);
+      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema, this.release, this.#after)}`);
     const now = this.#clock.monotonicMs();
     if (now < this.#cleanupAt) return read();
     this.#cleanupAt = now + IDLE_POLL_MS;
@@ -209,11 +224,25 @@ function isCausedByRow(error: unknown): error is QuorateError {
   return codes.some((code) => QuorateError.is(error, code));
 }
 
-function pageSql(schema: string, release: number): string {
-  return `select id::text, procedure, call, pending, (at > ${NOW_MS} - ${UPGRADE_MS})::text as recent from (
-    select *, sum(octet_length(call)) over (order by id) - octet_length(call) as bytes_before
-    from (select * from ${schema}.staged where ${isMovableSql(`${release}`)} order by id limit ${ROWS_MAX}) oldest
-  ) page where bytes_before < ${PAGE_BYTES} order by page.id`;
+/**
+ * Selects the first row of each object, then the second of each, and so on. The recursion skips
+ * through the index from one object to the next, so the cost does not grow with the backlog.
+ */
+function pageSql(schema: string, release: number, after: string | undefined): string {
+  const movable = `${schema}.staged where ${isMovableSql(`${release}`)}`;
+  const start = after === undefined ? "" : `and object > (${jsonLiteral(after)}::json #>> '{}')`;
+  return `with recursive walk (name) as (
+    (select object from ${movable} ${start} order by object limit 1) union all
+    select (select object from ${movable} and object > name order by object limit 1) from walk where name is not null
+  ), objects as (select name from walk where name is not null limit ${ROWS_MAX})
+  select id::text, procedure, call, pending, object, place::text, (at > ${NOW_MS} - ${UPGRADE_MS})::text as recent from (
+    select *, sum(octet_length(call)) over (order by place, object) - octet_length(call) as bytes_before from (
+      select oldest.* from objects, lateral (
+        select *, row_number() over (order by object, id) as place from ${movable} and object between name and name
+        order by object, id limit ${ROWS_MAX + 1} - (select count(*) from objects)
+      ) oldest order by place, object limit ${ROWS_MAX}
+    ) turns
+  ) page where bytes_before < ${PAGE_BYTES} order by page.place, object`;
 }
 
 /**

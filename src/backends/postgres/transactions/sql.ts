@@ -25,6 +25,7 @@ export function transactionTablesSql(schema: string): string {
 -- Calls staged by user transactions, to be run in the keyspace. A row with an error is set aside.
 -- "refused_by" lists the releases that have set it aside. Any other release tries it again.
 -- If "pending" names a key, "call" selects the "onCommit" or "onRollback" call stored in that key.
+-- A row with "is_open" gets a new id when its transaction commits. Workers wait for urgent rows.
 create table ${schema}.staged (
   id bigint generated always as identity primary key,
   at bigint not null default ${NOW_MS},
@@ -33,10 +34,13 @@ create table ${schema}.staged (
   pending text,
   error text,
   refused_by bigint[],
-  object text
+  object text not null default '',
+  is_open boolean not null default false,
+  is_urgent boolean not null default false
 );
 create index staged_object on ${schema}.staged (object, id);
 create index staged_refused on ${schema}.staged (object, id) where error is not null;
+create index staged_urgent on ${schema}.staged (object, id) where is_urgent;
 
 -- SHA-256 hashes of inbox message ids, and of the keys that transactions have locked.
 -- The row of a lock expires at once, but stays until its staged call has run. Meanwhile it shows
@@ -80,11 +84,31 @@ export function isMovableSql(release: string): string {
 
 function stagedSql(schema: string, requireStore: string): string {
   const isWanted = `id <= up_to and ${isMovableSql("(step->>'release')::bigint")}`;
+  // The row comparisons make the planner use the index of the object, whatever the statistics say.
+  const lastOfObject = (condition: string): string => `(select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
+      and ${condition} order by object desc, id desc limit 1)`;
   return `
-create or replace function ${schema}.stage(store text, owner text, name text, body text, key text)
+-- Gives a row its place in the order of commits. The transaction may have changed its role by now.
+-- A lookup in an index would make serializable transactions fail, and one by ctid does not.
+create or replace function ${schema}.number_staged() returns trigger language plpgsql security definer
+set search_path = pg_catalog, pg_temp set enable_seqscan = off set enable_tidscan = on as $$ begin
+  if current_setting('transaction_read_only') = 'off' then
+    update ${schema}.staged set id = default, is_open = false where ctid = new.ctid and is_open;
+  end if;
+  return null;
+end $$;
+if not exists (select from pg_trigger where tgrelid = '${schema}.staged'::regclass and tgname = 'staged_order') then
+  create constraint trigger staged_order after insert on ${schema}.staged initially deferred
+    for each row when (new.is_open) execute function ${schema}.number_staged();
+end if;
+
+create or replace function ${schema}.stage(store text, owner text, name text, body text, key text, urgent text)
 returns text language plpgsql as $$ begin
   ${requireStore}
-  insert into ${schema}.staged (object, procedure, call, pending) values (owner, name, body, key);
+  set constraints ${schema}.staged_order deferred;
+  insert into ${schema}.staged (object, procedure, call, pending, is_open, is_urgent)
+    values (owner, name, body, key, true, urgent::boolean);
   return pg_current_xact_id();
 end $$;
 
@@ -93,9 +117,8 @@ create or replace function ${schema}.last_staged(step jsonb) returns text langua
 declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
 begin
   if not step ? 'object' then return (select id from staged where ${isWanted} order by id desc limit 1); end if;
-  -- The row comparisons make the planner use the index of the object, whatever the statistics say.
-  return (select id from staged where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
-    and ${isWanted} order by object desc, id desc limit 1);
+  if (step->>'onlyUrgent')::boolean then return ${lastOfObject(`is_urgent and ${isWanted}`)}; end if;
+  return ${lastOfObject(isWanted)};
 end $$;
 
 create or replace function ${schema}.refusals(owner text) returns json language plpgsql stable as $$ begin
@@ -189,6 +212,7 @@ returns text language plpgsql as $$
 declare row_id bigint;
 begin
   ${requireStore}
+  -- The lock of the key already orders these calls, so the row keeps its id.
   if body is not null then
     insert into ${schema}.staged (object, procedure, call) values (owner, callee, body) returning id into row_id;
   end if;

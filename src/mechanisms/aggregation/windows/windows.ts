@@ -24,6 +24,7 @@ import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import type { Work } from "../../kit/worker.ts";
 import { groupKey } from "../../ordering/topic/consumer/positions.ts";
+import { TOPIC } from "../../ordering/topic/definition.ts";
 import {
   defineWindows,
   parseDefinition,
@@ -33,7 +34,7 @@ import {
   type WindowsOptions,
 } from "./definition.ts";
 import { explainWindows, readWorkers, type WindowsExplanation } from "./explanation.ts";
-import { flushKey, groupName, jobKey, jobRecord, sourcePrefix } from "./layout.ts";
+import { flushKey, type Form, groupName, jobKey, jobRecord, sourcePrefix } from "./layout.ts";
 import { declare, requestFlush } from "./procedures.ts";
 import { Processor } from "./processor.ts";
 
@@ -151,10 +152,17 @@ async function flush(
 ): Promise<Flushed> {
   requireCallOptions(on.object, options, { waitMs: true });
   const { prefix } = on;
+  let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
+  const form = definition ? parseDefinition(definition).form : await readForm(on, call);
   // The events that a transaction has published come before the flush.
-  const call = await waitForStaged(on, { signal: options.signal, timeoutMs: options.timeoutMs });
+  if (form)
+    call = await waitForStaged(
+      on,
+      call,
+      objectOf({ commitment: on.layer }, TOPIC, form.source).inSql,
+    );
   // A worker that has just been started may not have created the job yet.
-  if (definition) await on.run(declare, { prefix, form: parseDefinition(definition).form }, call);
+  if (definition && form) await on.run(declare, { prefix, form }, call);
   const { result, revision } = await runProcedure(on, requestFlush, { prefix }, call);
   if (result === "not-found") return notFound(on.object);
   if (result === "no-source") return { ok: true };
@@ -167,14 +175,18 @@ async function flush(
   return { ok: false, reason: "timeout", why };
 }
 
+async function readForm(on: PrimitiveObject, call: CallOptions): Promise<Form | undefined> {
+  const { kv } = await on.read(jobKey(on.prefix), call);
+  return kv && jobRecord.read(kv)?.form;
+}
+
 /** The job's record goes last, so that no worker takes the pages of half a job for its own. */
 async function deleteJob(
   on: PrimitiveObject,
   options: CallOptions = {},
 ): Promise<Deleted | Refused<"running">> {
-  const { kv } = await on.read(jobKey(on.prefix), options);
   // A job whose record cannot be read can still be deleted.
-  const form = kv && jobRecord.read(kv)?.form;
+  const form = await readForm(on, options);
   if (form !== undefined) {
     if ((await readWorkers(on, form.source, options)).count > 0)
       return { ok: false, reason: "running", why: "it has a worker, which would start it again" };

@@ -80,6 +80,7 @@ export interface ClaimResult {
   readonly isCutShort: boolean;
   /** True if the queue's concurrency limit lets no other worker claim a job. */
   readonly isAtLimit?: boolean | undefined;
+  readonly hasMetId?: boolean | undefined;
   /** The job that is delayed until the worker can run it alone. */
   readonly awaits?: string | undefined;
 }
@@ -88,26 +89,25 @@ export interface ClaimResult {
 type Wanted = Pick<Turn, "want" | "claimMs" | "busyMs" | "concurrency" | "rate" | "priority"> & {
   readonly worker: string | undefined;
   readonly waiter?: string | undefined;
+  readonly stopsAtId?: Turn["stopsAtId"];
 };
 
 /**
  * Claims ready jobs. Tenants take turns. A tenant's jobs go by priority, then oldest first. The ready
  * job `first` goes before all others.
  */
-export function claimJobs(
-  jobs: Jobs,
-  { worker, waiter, want, claimMs, busyMs = Infinity, concurrency, rate, priority }: Wanted,
-  first?: FoundJob,
-): ClaimResult {
+export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
+  const { worker, waiter, want, claimMs, busyMs = Infinity, concurrency, rate, priority } = wanted;
   const [{ tx }, onlyPriority] = [jobs, priority === undefined ? "" : priorityText(priority)];
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
   const allowed =
     concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
   const limit = Math.min(want, allowed);
-  let [bytes, pauseMs, left] = [0, 0, limit + SKIPPED_MAX];
+  let [bytes, pauseMs, left, hasMetId] = [0, 0, limit + SKIPPED_MAX, false];
   let awaits: string | undefined;
-  const isTurnFull = (): boolean => bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
+  const isTurnFull = (): boolean =>
+    hasMetId || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
   let started: readonly number[] = (rate && jobs.numbers(keys.rate)) ?? [];
   const hasCancelledAncestor = cancelledAncestorTest(jobs);
   while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0 && !awaits) {
@@ -130,6 +130,8 @@ export function claimJobs(
       if (taken.length > 0 && (kv?.value.length ?? 0) > PAYLOAD_BYTES) bytes = Infinity;
       if (isTurnFull()) break;
       const job = kv === undefined ? undefined : readJob(kv);
+      hasMetId = wanted.stopsAtId === true && job?.id !== undefined;
+      if (hasMetId) break;
       const tries = triesOf(value);
       if ((taken.length > 0 ? 0 : busyMs) < (aloneMsOf(tries) ?? 0)) {
         // Only a worker loop comes back for the job when its other jobs have ended.
@@ -175,7 +177,7 @@ export function claimJobs(
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
-  return { taken, pauseMs: pauseMs > 0 ? pauseMs : undefined, isCutShort, isAtLimit, awaits };
+  return { taken, pauseMs: pauseMs || undefined, isCutShort, isAtLimit, hasMetId, awaits };
 }
 
 /** A result is stored only for `result`, or for the job's parent. */

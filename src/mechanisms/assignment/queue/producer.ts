@@ -12,6 +12,7 @@ import {
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { parseRetry } from "../../../contract/retry-options.ts";
+import type { JoinOptions } from "../../../contract/sql.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
@@ -220,6 +221,16 @@ export async function prepareParts(
     if (below.length > 0) parts.push(await prepareParts(own, definition, below, depth + 1));
   }
   return [...parts.flat(), "end"];
+}
+
+/** Returns the queues that `children` and their descendants name. */
+export function queuesOf(on: PrimitiveObject, children: readonly ChildJob[]): JoinOptions[] {
+  const namesOf = ({ queue, children: below = [] }: ChildJob): string[] => [
+    queue === undefined ? on.name : definitionOf(queue).name,
+    ...below.flatMap(namesOf),
+  ];
+  const names = new Set(children.flatMap(namesOf));
+  return [...names].map((name) => objectOf({ commitment: on.layer }, QUEUE, name).inSql);
 }
 
 /**

@@ -41,6 +41,7 @@ import {
   partOf,
   prepareJob,
   prepareParts,
+  queuesOf,
 } from "./producer.ts";
 import type { BatchHandler, BatchOptions } from "./batches.ts";
 import {
@@ -274,13 +275,13 @@ export class Queue<K extends string> extends Claims<unknown> {
     if (options.tx !== undefined) {
       const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
       const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
-      const deferred = queueSteps.defer(step);
+      const deferred = { ...queueSteps.defer(step), isUrgent: replace === true };
       await (await joinTransaction(on, options)).stage(deferred);
       return { ok: true, duplicate: false, id: id ?? named.id };
     }
     let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
     // The children may belong to other queues.
-    if (parts !== false) call = await waitForStaged(on, call);
+    if (parts !== false) call = await waitForStaged(on, call, queuesOf(on, children));
     const reply = await (parts === false
       ? this.#step({ do: "add", job, ...start, replace }, call).catch((error: unknown) => {
           throw explainSize(on, job.payload, error);
@@ -478,7 +479,9 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   async pause(options?: CallOptions): Promise<Accepted> {
-    return toAccepted(await this.#step({ do: "pause" }, options));
+    // Staged calls only add jobs, so a pause need not wait for a backlog of them.
+    const step = { do: "pause", prefix: this.#on.prefix } as const;
+    return toAccepted(await this.#on.unordered.step(queueSteps, step, options));
   }
   async resume(options?: CallOptions): Promise<Accepted> {
     return toAccepted(await this.#step({ do: "resume" }, options));

@@ -42,6 +42,8 @@ export interface Turn {
   readonly rate?: readonly number[] | undefined;
   /** If set, the worker stops claiming at the first job with another priority. */
   readonly priority?: number | undefined;
+  /** If set, the worker stops claiming at the first job with an id. See `Replacements`. */
+  readonly stopsAtId?: boolean | undefined;
   /** Stored in the worker's record. */
   readonly version?: number | undefined;
 }
@@ -56,6 +58,8 @@ export type TurnResult =
       readonly pauseMs?: number | undefined;
       /** Set if the worker has claims in a paused queue. */
       readonly isPaused?: true | undefined;
+      /** Set if `stopsAtId` has stopped the turn. */
+      readonly hasMetId?: true | undefined;
       /** Set if the worker is idle, so it is woken when there is work. */
       readonly idleSince?: number | undefined;
     }
@@ -77,6 +81,7 @@ const turnFields: is.FieldsOf<Turn> = {
   concurrency: is.optional(is.positive),
   rate: is.optional(rateSchema),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
+  stopsAtId: is.optional(is.flag),
   version: is.optional(is.count),
 };
 
@@ -148,6 +153,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     is: "claimed",
     tokenBase: tx.tokenBase,
     jobs: taken,
+    ...(result.hasMetId === true && { hasMetId: true as const }),
     ...(failures.length > 0 && { failures }),
     ...(claims > 0 && jobs.get(keys.paused) !== undefined && { isPaused: true as const }),
   } as const;

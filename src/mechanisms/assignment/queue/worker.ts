@@ -24,6 +24,7 @@ import { policyOf, type QueueDefinition } from "./definition.ts";
 import { formatJobId, keys, ranges } from "./layout.ts";
 import { queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
+import { Replacements } from "./replacements.ts";
 import type { Report } from "./reports.ts";
 import { IDLE_TURN_MS, type TurnResult, type WorkerStep } from "./turn.ts";
 
@@ -204,6 +205,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 export class QueueSource<T> extends JobSource<RunningJob<T>> {
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition<unknown, T>;
+  readonly #replacements: Replacements | undefined;
 
   constructor(
     on: PrimitiveObject,
@@ -212,6 +214,9 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
   ) {
     super(on, policyOf(definition).claimMs, events);
     [this.#on, this.#definition] = [on, definition];
+    // The messages of an outbox cannot be replaced.
+    if (on.layer.keyspace.sql !== undefined && on.itemName === "job")
+      this.#replacements = new Replacements(on, this.claimMs);
   }
 
   protected override describe(task: JobTask): JobTask {
@@ -221,7 +226,10 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
     const [{ prefix }, { concurrency, rate }] = [this.#on, policyOf(this.#definition)];
     const given = step.do === "turn" ? { ...step, prefix, concurrency, rate } : { ...step, prefix };
-    return this.#on.unordered.step(queueTurns, given, options) as Promise<TurnResult>;
+    const send = (sent: typeof given): Promise<TurnResult> =>
+      this.#on.unordered.step(queueTurns, sent, options) as Promise<TurnResult>;
+    if (given.do !== "turn" || given.want === 0 || !this.#replacements) return send(given);
+    return this.#replacements.turn((stopsAtId) => send({ ...given, stopsAtId }));
   }
 
   async prepare(

@@ -7,6 +7,7 @@ import { utf8 } from "../../../../src/base/bytes.ts";
 import { deferCall } from "../../../../src/contract/sql.ts";
 import { COUNTER } from "../../../../src/mechanisms/aggregation/counter/counter.ts";
 import { add } from "../../../../src/mechanisms/aggregation/counter/procedures.ts";
+import { QUEUE } from "../../../../src/mechanisms/assignment/queue/definition.ts";
 import { joinTransaction } from "../../../../src/mechanisms/kit/sql-transaction.ts";
 import { objectOf } from "../../../../src/mechanisms/kit/object.ts";
 import { admit, guardRecord } from "../../../../src/mechanisms/selection/guard/procedures.ts";
@@ -249,7 +250,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await using tx = await fixture.begin();
     await fixture.q.queue("upgrade").add(1, { tx });
     await (
-      await joinTransaction(objectOf(fixture.q, GUARD, "a"), { tx })
+      await joinTransaction(objectOf(fixture.q, QUEUE, "upgrade"), { tx })
     ).stage({ procedure: "new@2", args: 1 });
     await fixture.q.queue("upgrade").add(2, { tx });
     await tx.query("commit");

@@ -6,6 +6,7 @@ import { requireKnownOptions } from "../../../../contract/call-options.ts";
 import { OPEN_END } from "../../../../contract/requests.ts";
 import { changesOf, runAttempts } from "../../../agreement/transact/transact.ts";
 import type { Attempt, Transaction } from "../../../agreement/transact/transaction.ts";
+import type { JoinOptions } from "../../../../contract/sql.ts";
 import { objectOf, type PrimitiveObject, waitForStaged } from "../../../kit/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../definition.ts";
 import { joinEvents, prepareEvent } from "../events.ts";
@@ -45,9 +46,9 @@ export async function transactEvent<R>(
     on.layer,
     (tx) => collect(on, tx, work),
     options,
-    async (attempt, { value, appends }, call): Promise<EventTransacted<R> | "conflict"> => {
+    async (attempt, { value, appends, topics }, call): Promise<EventTransacted<R> | "conflict"> => {
       const args = { ...target, ...keysOf(on.layer.prefix, attempt), appends };
-      const outcome = await on.unordered.run(transact, args, await waitForStaged(on, call));
+      const outcome = await on.unordered.run(transact, args, await waitForStaged(on, call, topics));
       if (outcome === "committed") return { ok: true, duplicate: false, value };
       if (outcome === "duplicate") return { ok: true, duplicate: true };
       if (outcome === "overlap") throw overlap(on);
@@ -66,7 +67,11 @@ async function collect<R>(
   on: PrimitiveObject,
   keys: Transaction,
   work: (tx: EventTransaction) => R | Promise<R>,
-): Promise<{ readonly value: R; readonly appends: Appends }> {
+): Promise<{
+  readonly value: R;
+  readonly appends: Appends;
+  readonly topics: readonly JoinOptions[];
+}> {
   const staged = new Map<string, { topic: TopicRef; events: Promise<EventLines>[] }>();
   let hasEnded = false;
   const publish: EventTransaction["publish"] = (given, payload, routing = {}) => {
@@ -90,7 +95,10 @@ async function collect<R>(
   const appends = [];
   for (const { topic, events } of staged.values())
     appends.push({ topic, events: joinEvents(await Promise.all(events)) });
-  return { value, appends };
+  const topics = [...staged.keys()].map(
+    (name) => objectOf({ commitment: on.layer }, TOPIC, name).inSql,
+  );
+  return { value, appends, topics };
 }
 
 /** Converts an attempt's compares and writes. A procedure's keys do not include the namespace. */

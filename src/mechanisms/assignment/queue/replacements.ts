@@ -1,0 +1,50 @@
+/**
+ * Keeps a worker from claiming a job that a committed SQL transaction has replaced.
+ *
+ * Invariants:
+ * - I1 Only a job with an id can be replaced. Before a turn may claim one, the worker waits for the
+ *   staged replacements of its queue.
+ * - I2 A turn also renews claims, so that wait is short. After it, turns go on without waiting until
+ *   it has ended. A replacement then finds its job running, and runs after it.
+ *
+ * Cost: none until the worker meets a job with an id. Then one read before each turn that claims.
+ */
+import { type PrimitiveObject, waitForStaged } from "../../kit/object.ts";
+import type { TurnResult } from "./turn.ts";
+
+const WAIT_MS_MAX = 2_000;
+const CLAIM_SHARE = 1 / 6;
+
+export class Replacements {
+  readonly #on: PrimitiveObject;
+  readonly #waitMs: number;
+  #hasMetId = false;
+  #isWaiting = false;
+
+  constructor(on: PrimitiveObject, claimMs: number) {
+    [this.#on, this.#waitMs] = [on, Math.min(WAIT_MS_MAX, claimMs * CLAIM_SHARE)];
+  }
+
+  /** Takes a turn that may claim jobs. */
+  async turn(send: (stopsAtId: boolean) => Promise<TurnResult>): Promise<TurnResult> {
+    if (this.#hasMetId && !this.#isWaiting) await this.#wait();
+    const reply = await send(!this.#hasMetId);
+    this.#hasMetId ||= reply.is === "claimed" && reply.hasMetId === true;
+    return reply;
+  }
+
+  #wait(): Promise<void> {
+    const on = this.#on;
+    this.#isWaiting = true;
+    return new Promise((resolve) => {
+      const cancel = on.layer.clock.after(this.#waitMs, resolve);
+      const end = (): void => {
+        this.#isWaiting = false;
+        cancel();
+        resolve();
+      };
+      // The turn itself reports an outage.
+      waitForStaged(on, {}, { ...on.inSql, onlyUrgent: true }).then(end, end);
+    });
+  }
+}
