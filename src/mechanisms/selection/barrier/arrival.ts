@@ -5,6 +5,7 @@
  * - I1 A party that stops waiting withdraws its arrival. If all parties have arrived by then, the
  *   party passes the barrier instead.
  * - I2 All waiters watch the same key, so the last arrival wakes them with one write.
+ * - I3 An error is definite only if the party is known not to have been counted.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
@@ -28,7 +29,7 @@ import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
 import { retryAcrossSessions, type QueueingOptions } from "../../kit/sessions.ts";
 import { retryRelease, undoLateJoin } from "../../kit/retry-release.ts";
-import { interruptionError } from "../../kit/retry-waiting.ts";
+import { asIndefinite, interruptionError } from "../../kit/retry-waiting.ts";
 import {
   arrive,
   depart,
@@ -83,7 +84,7 @@ export interface BarrierParty {
 
 /**
  * The state of a barrier. `waiters` are the parties that have arrived. For a double barrier,
- * `holders` are the parties that entered in the latest round and have not left yet.
+ * `holders` are the parties that have entered, in any round, and have not left yet.
  */
 export interface BarrierExplanation extends Explanation<
   "barrier" | "double-barrier",
@@ -170,12 +171,27 @@ export async function arriveAndWait(
       : await waitForParties(on, last, { ...result, revision }, signal, time);
   };
   try {
-    const arrival = await retryAcrossSessions(on, options, attempt, Infinity);
+    const arrival = await retryAcrossSessions(on, options, attempt, Infinity).catch(
+      async (error: unknown) => {
+        if (last === undefined) throw error;
+        return await settleLast(on, last, error);
+      },
+    );
     if (arrival instanceof Error) throw arrival;
     return arrival;
   } finally {
     done();
   }
+}
+
+/** Ends a call that has failed while its arrival may still count (I3). */
+async function settleLast(on: BarrierObject, last: Arrival, error: unknown): Promise<Arrival> {
+  // In a live session, `withdrawLater` has the arrival already.
+  const reply = last.session.signal.aborted
+    ? await stopWaiting(on, last, GRACE_MS).catch(() => undefined)
+    : undefined;
+  if (reply?.passed === true) return last;
+  throw reply?.passed === false ? error : asIndefinite(error);
 }
 
 /**
@@ -201,13 +217,21 @@ async function sendArrival(
   } catch (error) {
     const known = attachObjectName(on, toSessionError(session, error));
     if (!QuorateError.is(error) || error.outcome === "definite") throw known;
-    undoLateJoin(layer, session, () =>
-      withdrawArrival(on, { prefix, id, generation: 0 }, session.ttlMs),
-    );
+    undoLateJoin(layer, session, () => undoArrival(on, id, session.ttlMs));
     return known as Error;
   }
 }
 
+/** Deletes the arrival `id`, whose round is unknown. Any number of rounds may have passed. */
+async function undoArrival(on: BarrierObject, id: string, timeoutMs: number): Promise<void> {
+  const { result } = await runProcedure(on, survey, { prefix: on.prefix }, { timeoutMs });
+  const own = [...result.arrived, ...result.inside].find(({ key }) => key.endsWith(`/${id}`));
+  if (own === undefined) return;
+  const args = { prefix: on.prefix, id, generation: Number(own.key.split("/").at(-2)) };
+  await runProcedure(on, leaveGeneration, args, { timeoutMs });
+}
+
+/** Returns an error that is final. Throws one that leaves open whether the arrival counts. */
 async function waitForParties(
   on: BarrierObject,
   arrival: Arrival,
@@ -240,11 +264,11 @@ async function waitForParties(
     if (counted === true || counted === "unknown") return await pass(on, arrival, counted);
     // `arriveAndWait` withdraws this arrival and retries with a new session.
     if (session.signal.aborted) throw session.signal.reason;
-    if (counted === false) throw lostArrivalError(on.object);
+    if (counted === false) return lostArrivalError(on.object);
     if (time.hasTimedOut) {
       const { passed } = await stopWaiting(on, arrival, GRACE_MS);
       if (passed !== false) return await pass(on, arrival, passed);
-      throw time.timeoutError(
+      return time.timeoutError(
         on.object,
         `${first.parties} parties had not arrived`,
         layer.keyspace,
@@ -252,8 +276,8 @@ async function waitForParties(
     }
     const { passed, absent, arrived } = await stopWaiting(on, arrival);
     if (passed !== false) return await pass(on, arrival, passed);
-    if (following.signal.aborted) throw interruptionError(on, signal);
-    if (absent) throw lostArrivalError(on.object);
+    if (following.signal.aborted) return interruptionError(on, signal) as Error;
+    if (absent) return lostArrivalError(on.object);
     const { parties } = first;
     const why = `${arrived} of ${parties} had arrived`;
     return { ok: false, reason: "timeout", why, arrived, parties };
@@ -319,10 +343,6 @@ function lostArrivalError(object: string): QuorateError {
   });
 }
 
-/**
- * Withdraws the arrival `id` from the barrier. Pass 0 as `generation` if the arrival's round is
- * unknown.
- */
 function withdrawArrival(
   { layer }: BarrierObject,
   args: DepartArgs,

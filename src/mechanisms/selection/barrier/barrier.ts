@@ -40,7 +40,7 @@ export interface BarrierHandle {
   readonly name: string;
   /**
    * Arrives and waits at most `waitMs` (default: no limit) for the other parties. Throws ABORTED
-   * (definite) if `signal` aborts first.
+   * if `signal` aborts first. An error is indefinite if the party may have been counted.
    */
   arrive(options?: QueueingOptions): Promise<AllArrived | BarrierRefused>;
   /** Yields the current state, then each arrival, departure and completed round. */

@@ -125,7 +125,7 @@ export const arrive = procedure(
 const departArgs = is.shape({
   prefix: is.prefix,
   id: is.key,
-  /** The round in which the party arrived, or 0 if the caller does not know it. */
+  /** The round in which the party arrived. */
   generation: is.count,
 });
 export type DepartArgs = is.Read<typeof departArgs>;
@@ -146,12 +146,11 @@ export const depart: Procedure<DepartArgs, DepartReply> = lockProcedure(
   (tx, { prefix, id, generation }) => {
     const state = readState(tx, prefix);
     const last = state?.generation ?? 0;
-    const met = state && generation !== 0 ? wasCounted(state, generation, id) : undefined;
+    const met = state && wasCounted(state, generation, id);
     if (met !== undefined) return { passed: met, absent: !met, arrived: 0 };
     const arrivals = readArrivals(tx, prefix, last + 1);
     const own = arrivals.find((kv) => kv.key.endsWith(`/${id}`));
     if (own !== undefined) tx.delete(own.key);
-    else if (generation === 0) tx.delete((generationPrefix(prefix, last) + id) as Bytes);
     return { passed: false, absent: own === undefined, arrived: arrivals.length };
   },
   byPrefix,
@@ -202,10 +201,12 @@ export const survey = lockProcedure(
   (tx, { prefix }): BarrierSnapshot => {
     const state = readState(tx, prefix);
     const generation = state?.generation ?? 0;
-    const all = (of: number): readonly StoredArrival[] =>
-      readArrivals(tx, prefix, of).map((kv) => ({ key: kv.key, record: decodeRecord(kv) }));
-    const arrived = all(generation + 1);
-    const inside = generation === 0 ? [] : all(generation);
+    const [from, next] = [`${prefix}at/` as Bytes, generationPrefix(prefix, generation + 1)];
+    const all = tx
+      .byAge(from, prefixEnd(from))
+      .map((kv) => ({ key: kv.key, record: decodeRecord(kv) }));
+    const arrived = all.filter(({ key }) => key.startsWith(next));
+    const inside = all.filter(({ key }) => !key.startsWith(next));
     return { parties: state?.parties, generation, now: tx.now, arrived, inside };
   },
   byPrefix,

@@ -68,7 +68,7 @@ export interface DoubleBarrierHandle {
   readonly name: string;
   /**
    * Arrives and waits at most `waitMs` (default: no limit) for the other parties. Throws ABORTED
-   * (definite) if `signal` aborts first.
+   * if `signal` aborts first. An error is indefinite if the party may have been counted.
    */
   enter(options?: QueueingOptions): Promise<BarrierEntry | BarrierRefused>;
   /** Yields the current state, then each arrival, departure and completed round. */
