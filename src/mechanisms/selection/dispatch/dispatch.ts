@@ -18,7 +18,7 @@ import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../k
 import { readPages } from "../../kit/pages.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
-import { offer, type OfferOptions, type OfferResult } from "./offer.ts";
+import { jobDeletedError, offer, type OfferOptions, type OfferResult } from "./offer.ts";
 import { jobKey, jobRecord, remainingOf, takerRecord, type DispatchState } from "./procedures.ts";
 import { send } from "./steps.ts";
 import {
@@ -138,7 +138,8 @@ export interface DispatchHandle<T = unknown> {
   /** Counts open offers and busy takers. Cost: 1 round trip for each 1,000 of them. */
   explain(options?: CallOptions): Promise<DispatchExplanation>;
   /**
-   * Yields the job's current state, then each change, until the job is completed or cancelled.
+   * Yields the job's current state, then each change, until the job is completed, cancelled or
+   * deleted. It waits for an unknown job. Throws EXPIRED if it missed the end of a deleted job.
    * Cost: 1 round trip and 1 watch.
    */
   follow(job: string, options?: CallOptions): AsyncGenerator<DispatchedJob<T>, void>;
@@ -203,14 +204,18 @@ async function* followJob<T>(
 ): AsyncGenerator<DispatchedJob<T>, void> {
   requireCallOptions(on.object, call, {});
   requireId(on, "the job", job);
-  let last = "";
+  let last: { readonly text: string; readonly state: DispatchState } | undefined;
   for await (const { kv } of follow(on, jobKey({ prefix: on.prefix, job }), call)) {
-    if (kv === undefined) continue;
+    if (kv === undefined) {
+      if (last === undefined) continue;
+      if (last.state === "nobody") return;
+      throw jobDeletedError(on, job);
+    }
     const found = decodeJob<T>(job, kv);
     // After an outage, `follow` yields the current state even if it has not changed.
     const text = JSON.stringify(found);
-    if (text !== last) yield found;
-    last = text;
+    if (text !== last?.text) yield found;
+    last = { text, state: found.state };
     if (found.state === "completed" || found.state === "cancelled") return;
   }
 }

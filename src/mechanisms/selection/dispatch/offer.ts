@@ -170,7 +170,7 @@ function stoppedWaitingError(
   return fail(code, { object, what, remedy, outcome: "indefinite" }, cause);
 }
 
-function jobDeletedError({ object }: PrimitiveObject, job: string): Error {
+export function jobDeletedError({ object }: PrimitiveObject, job: string): Error {
   const what = `${job} ended and was deleted before this process saw the result`;
   return fail("EXPIRED", { object, what, remedy: "Raise keepMs.", outcome: "indefinite" });
 }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ExtendJobResult, OfferResult, TakerResult } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
+import { take } from "../../../support/shorthands.ts";
 
 const BOTH = { to: ["ann", "bob"], respondMs: 1_000 };
 const START = { ...BOTH, waitMs: 0 };
@@ -244,4 +245,23 @@ test("[DIS-12] a new job cannot take a candidate that has just become free from 
   await world.clock.advance(5);
   const states = [(await rides.get("old"))?.state, (await rides.get("new"))?.state];
   assert.deepEqual(states, ["taken", "nobody"]);
+});
+
+test("[DIS-9] follow() ends when a job that nobody took is deleted", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides", { keepMs: 1_000 });
+  await rides.offer("ride", START);
+  const states = await world.clock.runUntil(take(rides.follow("ride")), { withinMs: 600_000 });
+  assert.equal(states.length, 3);
+});
+
+test("[DIS-9] follow() throws if the job is deleted before it has seen the end", async () => {
+  await using world = await virtual();
+  const rides = world.q.dispatch("rides");
+  await rides.offer("ride", START);
+  const states = rides.follow("ride");
+  await states.next();
+  await world.q.kv.delete("dispatch/rides/j/ride");
+  const next = world.clock.runUntil(states.next(), { withinMs: 1_000 });
+  await assert.rejects(next, { code: "EXPIRED" });
 });
