@@ -82,6 +82,8 @@ export interface RoomState {
    * do not poll.
    */
   graceUntil: number;
+  /** No called place lasts longer than this. */
+  calledUntil?: number | undefined;
   dueAt: number;
   /** The number of entries that were set aside (I5). */
   unreadable?: number | undefined;
@@ -112,6 +114,7 @@ export const roomState: StoredRecord<RoomState> = record(
     creditAt: is.count,
     stayMs: is.number,
     graceUntil: is.integer,
+    calledUntil: is.optional(is.integer),
     dueAt: is.integer,
     unreadable: is.optional(is.count),
   }),
@@ -255,6 +258,7 @@ class Room {
 
   leave(visitor: string): RoomReply {
     this.#tx.useReserve("work");
+    if (this.#isAfterOutage()) this.advance();
     const kv = this.#tx.get(this.#key(`v/${visitor}`));
     if (kv === undefined) return { is: "absent" };
     const place = placeRecord.read(kv);
@@ -275,13 +279,12 @@ class Room {
   advance(): void {
     const state = this.#state;
     this.#hasChanged = true;
-    const { awayMs } = state.policy;
-    if (this.#now - state.dueAt > Math.max(OUTAGE_MS_MIN, awayMs / 4))
-      state.graceUntil = this.#now + awayMs;
+    if (this.#isAfterOutage()) state.graceUntil = this.#now + state.policy.awayMs;
     state.dueAt = Infinity;
     const [inside, line] = [this.#page("i"), this.#page("w")];
     this.#expire(inside);
     this.#admitFromLine(line);
+    if (state.inside > 0 && (state.calledUntil ?? 0) > this.#now) this.#watchForOutage();
     const full = fullCredit(state.policy);
     if (state.inside + state.waiting === 0 && state.credit < full) this.#wakeAtCredit(full);
   }
@@ -399,9 +402,18 @@ class Room {
 
   #wakeForFront(place: Place): void {
     this.#wakeAt(this.#endOf(place));
-    // The room assumes an outage if its deadline fires late, so the deadline must fire regularly.
-    this.#wakeAt(this.#now + Math.ceil(this.#state.policy.awayMs / 4));
+    this.#watchForOutage();
     if (this.#state.credit < ADMISSION_COST) this.#wakeAtCredit(ADMISSION_COST);
+  }
+
+  /** The room assumes an outage if its deadline fires late, so the deadline must fire regularly. */
+  #watchForOutage(): void {
+    this.#wakeAt(this.#now + Math.ceil(this.#state.policy.awayMs / 4));
+  }
+
+  #isAfterOutage(): boolean {
+    const { dueAt, policy } = this.#state;
+    return this.#now - dueAt > Math.max(OUTAGE_MS_MIN, policy.awayMs / 4);
   }
 
   #wakeAtCredit(wanted: number): void {
@@ -470,6 +482,8 @@ class Room {
     this.#tx.put(this.#key(`v/${place.visitor}`), value);
     this.#tx.put(this.#indexKey(place), value);
     if (place.state !== "waiting") this.#wakeAt(place.until);
+    if (place.state === "called")
+      this.#state.calledUntil = Math.max(place.until, this.#state.calledUntil ?? 0);
     return place;
   }
 

@@ -128,3 +128,28 @@ test("[WAI-10] visitors keep their places during a backend outage, even if it is
       i < 80 ? `inside ${store.now + policy.stayMs}` : `waiting ${i - 79}`,
     );
 });
+
+/** Returns a room with an empty line, in which a place is reserved for Bob for 6 s. */
+function reservedForBob(policy: Policy): ProcedureStore {
+  const store = new ProcedureStore();
+  for (const each of ["ann", "bob"]) step(store, "enter", each, policy);
+  step(store, "leave", "ann", policy);
+  store.tick(1);
+  return store;
+}
+
+test("[WAI-10] a reserved place outlasts an outage while the line is empty", () => {
+  const policy = { ...POLICY, capacity: 1 };
+  const store = reservedForBob(policy);
+  store.tick(6_500);
+  assert.equal(step(store, "enter", "cid", policy), "waiting 1");
+  assert.match(step(store, "enter", "bob", policy), /^inside/);
+});
+
+test("[WAI-10] leave frees a reserved place as the first call after an outage", () => {
+  const policy = { ...POLICY, capacity: 1 };
+  const store = reservedForBob(policy);
+  store.now += 60_000;
+  assert.equal(step(store, "leave", "bob", policy), "left");
+  assert.match(step(store, "enter", "cid", policy), /^inside/);
+});
