@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Acquirable } from "../../../src/mechanisms/selection/contention/api.ts";
-import type { Quorate } from "../../../src/sdk/index.ts";
+import type { Leadership, Quorate } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { faultyConnection } from "../faulty-connection.ts";
 
@@ -91,3 +91,23 @@ test("[OUT-4] when close() stops waiting, the log names the callbacks that still
   assert.equal(lines.length, 1);
   assert.match(lines.join(), /waited 25 s .* Still running: lock report, election poller\. /);
 });
+
+for (const how of ["resign", "handover"] as const)
+  test(`[ELE-3] after ${how}, lead does not repeat the work, and rethrows its error`, async () => {
+    for (const error of [undefined, new Error("bug")]) {
+      await using world = await virtual();
+      const election = world.q.election("e");
+      const stop = new AbortController();
+      let runs = 0;
+      const work = async (leadership: Leadership): Promise<void> => {
+        if (++runs > 1) return stop.abort();
+        const next = election.campaign();
+        await world.clock.sleep(1);
+        await leadership[how]();
+        await (await next).resign();
+        if (error !== undefined) throw error;
+      };
+      const ended = election.lead(work, { signal: stop.signal }).catch((thrown: unknown) => thrown);
+      assert.deepEqual([await world.clock.runUntil(ended), runs], [error, 1]);
+    }
+  });

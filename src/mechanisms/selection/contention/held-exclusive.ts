@@ -31,6 +31,7 @@ export type HandedOver =
 /** An exclusively held lock, which can be handed over to a waiter. */
 export class HeldExclusive extends Held {
   readonly #on: LockObject;
+  #wasGivenUp: boolean | undefined;
 
   constructor(on: LockObject, acquired: Acquired) {
     super(acquired);
@@ -84,6 +85,20 @@ export class HeldExclusive extends Held {
     }
   }
 
+  /**
+   * True if `release` or `handover` has ended the hold before it was lost.
+   * @internal
+   */
+  get wasGivenUp(): boolean {
+    return this.#wasGivenUp === true;
+  }
+
+  /** @internal */
+  protected override end(what: string): Promise<void> {
+    this.#wasGivenUp ??= !this.session.signal.aborted;
+    return super.end(what);
+  }
+
   /** Its errors are definite, because it writes nothing. */
   async #readQueue(options: CallOptions): Promise<ProcedureResult<Listing>> {
     const { prefix, etcdName } = this.#on;
@@ -109,6 +124,7 @@ export class HeldExclusive extends Held {
     const what = "is no longer held by this process";
     const lost = fail("LOST", { object: held.#on.object, what, remedy: "Acquire it again." });
     Held.requestStop(held, lost);
+    held.#wasGivenUp ??= false;
     await held.end("was lost");
     return lost;
   }

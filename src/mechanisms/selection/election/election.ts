@@ -97,7 +97,7 @@ export interface ElectionHandle extends Leasable<Pick<CampaignOptions, "value">>
   /**
    * Campaigns, and runs `work` while this process leads. Campaigns again after losing leadership or
    * after an outage. Returns when `signal` aborts, when the connection closes, or when `work`
-   * returns while still leading.
+   * returns without having lost leadership. `resign` and `handover` are no loss.
    *
    * To stop, `lead` aborts the work's signal, waits for the work, and then resigns. So the next
    * leader's work can overlap only if this session is lost.
@@ -234,7 +234,7 @@ function requireLead(object: string, work: unknown, given: LeadOptions | undefin
 
 /**
  * Runs `work` for one term, then resigns. Returns true if the work finished before its signal
- * aborted.
+ * aborted, or has given up leadership by itself.
  */
 async function leadOnce(
   on: LockObject,
@@ -250,10 +250,11 @@ async function leadOnce(
   try {
     if (held.signal.aborted) return false;
     await work(leadership(on, held));
-    return !held.signal.aborted;
+    return !held.signal.aborted || held.wasGivenUp;
   } catch (error) {
-    if (isCausedByAbort(error, held.signal) || isCausedByAbort(error, signal)) return false;
-    if (held.remainingMs() > 0) throw error;
+    if (isCausedByAbort(error, held.signal) || isCausedByAbort(error, signal))
+      return held.wasGivenUp;
+    if (held.remainingMs() > 0 || held.wasGivenUp) throw error;
     on.layer.logger?.warn(
       `${on.object}: the work failed after leadership had ended: ${errorText(error)}`,
     );
