@@ -48,12 +48,15 @@ export function storePermits(tx: Tx, prefix: Bytes, { permits, kept = 0 }: Permi
 
 /**
  * Deletes the stored number of permits if `leaving` is the last holder or waiter, so that an unused
- * semaphore leaves no key behind.
+ * semaphore leaves no key behind. In a long queue it first looks behind `leaving`, because a read
+ * from the front has to skip every key that the same commit deletes.
  */
-export function deleteUnusedPermits(tx: Tx, prefix: Bytes, leaving: Bytes): void {
-  // Reading three keys is enough: the leaving caller's key, the permits key, and one more to show
-  // that the semaphore is still in use.
-  const some = tx.range(prefix, prefixEnd(prefix), { limit: 3 });
-  if (some.some(({ key }) => key !== leaving && isContender(prefix, key))) return;
+export function deleteUnusedPermits(tx: Tx, prefix: Bytes, leaving: Bytes, isLong = false): void {
+  for (const from of isLong && leaving.startsWith(prefix) ? [leaving, prefix] : [prefix]) {
+    // Reading three keys is enough: the leaving caller's key, the permits key, and one more to show
+    // that the semaphore is still in use.
+    const some = tx.range(from, prefixEnd(prefix), { limit: 3 });
+    if (some.some(({ key }) => key !== leaving && isContender(prefix, key))) return;
+  }
   tx.delete(permitsKey(prefix));
 }

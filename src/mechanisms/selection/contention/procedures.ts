@@ -75,6 +75,16 @@ function readPlaces(tx: Tx, args: Place & Named, whole: boolean): readonly Found
   });
 }
 
+/** Reads whole queues, and deletes some leases whose deadlines have passed but have not fired. */
+function readWithoutExpired(tx: Tx, args: Place & Named): readonly Found[] {
+  const places = readPlaces(tx, args, true);
+  const expired = places
+    .flatMap(({ present, own }) => present.filter((kv) => kv.lease === 0n && kv !== own))
+    .filter((kv) => (decodeRecord(kv).expiresAt ?? Infinity) <= tx.now);
+  for (const { key } of expired.slice(0, NAMES_MAX)) tx.delete(key);
+  return expired.length === 0 ? places : readPlaces(tx, args, true);
+}
+
 const enterArgs = is.shape({
   prefix: is.prefix,
   key: is.key,
@@ -106,7 +116,7 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
   "selection/contention/enter@4",
   enterArgs,
   (tx, args) => {
-    const places = readPlaces(tx, args, !args.queue);
+    const places = args.queue ? readPlaces(tx, args, false) : readWithoutExpired(tx, args);
     // A retried request keeps the existing keys, because the create revision is the place in the
     // queue.
     if (places.every(({ own }) => own !== undefined)) return positionOf(tx, places, args);
@@ -269,6 +279,8 @@ export const leave = lockProcedure(
      * permits.
      */
     semaphore: is.optional(is.prefix),
+    /** True if the queue was long when the caller joined. It changes only the cost. */
+    isLong: is.optional(is.flag),
     /** If true, a key is deleted only if `lease` created it. */
     onlyLease: is.optional(is.flag),
   }),
@@ -281,7 +293,8 @@ export const leave = lockProcedure(
       const { expiresAt } = decodeRecord(kv);
       if (args.onlyLease === true && isNewer(kv)) throw newerLayoutError(`hold ${key}`);
       if (args.onlyLease === true && expiresAt === undefined) continue;
-      if (args.semaphore !== undefined) deleteUnusedPermits(tx, args.semaphore as Bytes, key);
+      if (args.semaphore !== undefined)
+        deleteUnusedPermits(tx, args.semaphore as Bytes, key, args.isLong);
       tx.delete(key);
       if (expiresAt !== undefined) tx.cancelDeadline(expiresAt, key);
       left = true;
@@ -317,7 +330,7 @@ export const extend = lockProcedure(
   "selection/contention/extend@2",
   is.shape({ key: is.key, others, ttlMs: is.durationMs }),
   (tx, args): { readonly expiresAt?: number } => {
-    const kvs = readHold(tx, args, (kv) => decodeRecord(kv).expiresAt !== undefined);
+    const kvs = readHold(tx, args, (kv) => (decodeRecord(kv).expiresAt ?? 0) > tx.now);
     if (kvs[0] === undefined) return {};
     const id = args.key.slice(prefixOfKey(args.key).length);
     const leased = (decodeRecord(kvs[0]).with ?? []).map((prefix) => (prefix + id) as Bytes);

@@ -51,6 +51,8 @@ export class Ticket {
   readonly #held: readonly string[] | undefined;
   /** The arguments that name the keys. */
   readonly #named: { readonly key: string; readonly others: readonly string[] | undefined };
+  /** Set if the queue was too long to read when the call joined. */
+  #isLong: true | undefined;
 
   /** `held` has the keys of the locks named in `within`. */
   constructor(on: Queues, id: string, held?: readonly string[]) {
@@ -71,6 +73,7 @@ export class Ticket {
     const record = { layout: 1 as const, ...layer.identity, ...fields, with: prefixes };
     const args = { ...this.#named, ...how, prefix, record, rule, raw, held: this.#held, etcdName };
     const position = await this.#enter(args, call);
+    if (position.queues?.[0] === null) this.#isLong = true;
     if (position.outdated !== true || rule.kind !== "permits") return position;
     await this.#resize(rule.permits, call);
     // Join again, and accept the stored number of permits. If another call has resized the
@@ -129,7 +132,11 @@ export class Ticket {
     const which = created === "lease" ? { created: 0, onlyLease: true } : { created };
     const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
-    return this.#run(leave, { ...this.#named, ...which, waits, semaphore }, call);
+    return this.#run(
+      leave,
+      { ...this.#named, ...which, waits, semaphore, isLong: this.#isLong },
+      call,
+    );
   }
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {

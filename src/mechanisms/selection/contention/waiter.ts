@@ -5,9 +5,6 @@ import { type Blocked, holderOf, type QueuePosition } from "./contenders.ts";
 import { Line, type Seat } from "./line.ts";
 import type { Ticket } from "./ticket.ts";
 
-/** A crowd that has just joined waits this long for its line to read the queue. */
-const CATCH_UP_MS = 1_000;
-
 export class Waiter {
   readonly #ticket: Ticket;
   readonly #joined: QueuePosition;
@@ -43,11 +40,9 @@ export class Waiter {
   async next(signal: AbortSignal, time: CallTime): Promise<"owns" | "check" | undefined> {
     const hasNews = (): boolean => this.#waiting.size === 0 || this.#mustCheck;
     await this.#until(hasNews, signal, time.waitMs);
-    const catchUpMs = time.hasTimedOut ? 0 : Math.min(CATCH_UP_MS, time.requestTimeoutMs);
-    const created = Number(this.#joined.created);
-    const isBehind = ({ isCrowded, copy }: Line): boolean =>
-      isCrowded && (copy?.revision ?? 0) < created;
-    await this.#until(() => hasNews() || !this.#lines.some(isBehind), signal, catchUpMs);
+    // A crowd waits for its line to catch up, as long as it would wait for a request.
+    const catchUpMs = time.hasTimedOut ? 0 : time.requestTimeoutMs;
+    await this.#until(() => hasNews() || !this.#isBehind, signal, catchUpMs);
     if (this.#waiting.size === 0) return "owns";
     if (!this.#mustCheck) return undefined;
     this.#mustCheck = false;
@@ -66,7 +61,13 @@ export class Waiter {
    * which would otherwise read the queue once for each waiter whose time is up.
    */
   get isCurrent(): boolean {
-    return this.#blocked(true) !== undefined;
+    return this.#blocked(true) !== undefined || this.#isBehind;
+  }
+
+  /** True while a line with a crowd has not seen the call join. */
+  get #isBehind(): boolean {
+    const created = Number(this.#joined.created);
+    return this.#lines.some(({ isCrowded, copy }) => isCrowded && (copy?.revision ?? 0) < created);
   }
 
   leave(): void {

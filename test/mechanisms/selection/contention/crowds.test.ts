@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { OnCommitment } from "../../../../src/contract/layer.ts";
+import { CROWD } from "../../../../src/mechanisms/selection/contention/line.ts";
 import { lock } from "../../../../src/mechanisms/selection/lock/lock.ts";
 import { locks } from "../../../../src/mechanisms/selection/locks/locks.ts";
 import { rwlock } from "../../../../src/mechanisms/selection/rwlock/rwlock.ts";
@@ -138,4 +139,26 @@ test("[DLK-2] if a lower number of permits closes a cycle, the semaphore's waite
   await clock.runUntil(refused, { withinMs: 1_000 });
   await held.release();
   await younger;
+});
+
+test("[SEL-41] waiters whose time is up do not each read the queue while their watch lags", async () => {
+  await using world = await virtual();
+  await world.q.lock("x").acquire();
+  let checks = 0;
+  const lagging = wrapped(world.q, (inner) => ({
+    run: (procedure, args, options) => {
+      if (procedure.name.includes("/check@")) checks++;
+      return inner.run(procedure, args, options);
+    },
+    watch: (request, options) => ({
+      ready: Promise.resolve(0),
+      async *[Symbol.asyncIterator]() {
+        await world.clock.sleep(3_000);
+        yield* inner.watch(request, options);
+      },
+    }),
+  }));
+  const calls = Array.from({ length: FEW }, () => lock(lagging, "x").tryAcquire({ waitMs: 10 }));
+  await world.clock.runUntil(Promise.all(calls));
+  assert.ok(checks <= CROWD, `${checks} waiters read the queue`);
 });
