@@ -92,7 +92,9 @@ export class Members<O extends Owned, Options extends MemberOptions> {
     const { signal } = member.stop;
     member.done = work(member, { weight, zone, drainMs, signal, onError }).done;
     const { name } = member.process;
-    world.check("member-joins", await world.until(() => isListed(`${name}@`), 10), () => name);
+    // A join takes several commits, and a busy machine can need seconds for each.
+    const hasJoined = await world.until(() => isListed(`${name}@`), 10 * world.slackMs);
+    world.check("member-joins", hasJoined, () => name);
   }
 
   /** The callback of every member. `work` runs until the signal aborts, unless `endsEarly`. */
@@ -160,6 +162,8 @@ export class Members<O extends Owned, Options extends MemberOptions> {
     this.changes += step.do === "pause" || step.do === "heal" ? 2 : 1;
     if (step.do === "heal") return member.healed.abort();
     if (step.do === "pause") {
+      // Pauses add up until the session has had time to renew.
+      if (world.now() > process.pausedUntil + TTL_MS) member.pausedMs = 0;
       if (process.pause(step.ms)) member.pausedMs += step.ms;
       // "An outage of up to half the TTL interrupts nothing" (shards.md).
       if (member.pausedMs > TTL_MS / 2) member.mayLoseAt = Math.min(member.mayLoseAt, world.now());

@@ -27,20 +27,22 @@ export interface Call extends Omit<Ask, "process"> {
   value: string;
   /** Set once the operator has deleted the key of the current wait or hold. */
   isDeleted?: boolean | undefined;
+  /** Set once the call has handed over. */
+  hasHandedOver?: boolean | undefined;
   why?: string | undefined;
 }
 
 /** A call makes progress at least this soon after its process has resumed. */
 const RECOVERY_MS = 15_000;
 
-export function isDisturbed(world: World, { isKilled, pausedUntil }: Process): boolean {
+function isDisturbed(world: World, { isKilled, pausedUntil }: Process): boolean {
   return isKilled || world.now() < pausedUntil + RECOVERY_MS;
 }
 
 /** Reports whether the call has every reason to believe that it holds. */
-export function holds(world: World, call: Call): boolean {
+export function holds(world: World, call: Call, marginMs: number = world.slackMs): boolean {
   if (call.state !== "holds" || call.isDeleted === true) return false;
-  if (call.expiresAt !== undefined) return world.now() + world.slackMs < call.expiresAt;
+  if (call.expiresAt !== undefined) return world.now() + marginMs < call.expiresAt;
   // "If the holder is paused or cut off for that long, it loses the lock."
   if (call.process.isKilled || world.now() < call.process.pausedUntil) return false;
   return (call.hold?.remainingMs() ?? 0) > 0;
@@ -60,10 +62,12 @@ export function checkGrant(
   call: Call,
   tokens: Map<ObjectName, number>,
 ): void {
-  if (!holds(world, call)) return;
+  // No request follows, so the margin covers only the difference between the clocks.
+  const isHeld = (each: Call): boolean => holds(world, each, Math.min(world.slackMs, 200));
+  if (!isHeld(call)) return;
   const token = (call.hold ?? call.lease)?.token ?? 0;
   for (const object of call.objects) {
-    const holders = calls.filter((each) => each.objects.includes(object) && holds(world, each));
+    const holders = calls.filter((each) => each.objects.includes(object) && isHeld(each));
     const labels = (): string => holders.map(({ label }) => label).join();
     world.check("exclusion", fit(object, holders, call.permitsMax), () => `${object}: ${labels()}`);
     world.check("tokens-grow", token > (tokens.get(object) ?? 0), () => call.label);
@@ -74,7 +78,10 @@ export function checkGrant(
 /** Checks that an error has a documented cause. */
 export function checkError(world: World, calls: readonly Call[], call: Call, error: unknown): void {
   const { process, parent, stop, timeoutMs = Infinity } = call;
-  const wasPaused = process.pausedUntil >= (parent ?? call).askedAt;
+  const isOver = world.now() + 1 >= call.askedAt + Math.min(call.waitMs ?? Infinity, timeoutMs);
+  // SEL-35: while it has time left, a waiter "opens a new session and joins the queue again".
+  const canFail = isOver || (parent ?? call).hold !== undefined;
+  const wasPaused = canFail && process.pausedUntil >= (parent ?? call).askedAt;
   // "`lead` … campaigns again if leadership is lost."
   const isLost = call.method !== "lead" && (call.isDeleted === true || wasPaused);
   const causes: Record<string, () => boolean> = {
@@ -121,7 +128,7 @@ export function disagreement(
   }
   // A candidate with `etcdName` stores only its value, which begins with its label.
   const labels = listed.map(({ label, value }) => label ?? value?.split(" ")[0]);
-  if (labels.includes(undefined)) return undefined;
+  if (labels.includes(undefined)) return "a contender has no label";
   const stranger = labels.find((label) => !calls.some((each) => each.label === label));
   if (stranger !== undefined) return `${stranger} is listed`;
   for (const call of calls) {

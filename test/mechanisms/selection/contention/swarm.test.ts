@@ -10,14 +10,7 @@ import {
   type ObjectName,
   type Program,
 } from "./swarm-program.ts";
-import {
-  type Call,
-  checkError,
-  checkGrant,
-  disagreement,
-  holds,
-  isDisturbed,
-} from "./swarm-promises.ts";
+import { type Call, checkError, checkGrant, disagreement, holds } from "./swarm-promises.ts";
 
 /** DLK-4: the check for deadlocks reads "the first 256 contenders" of an object. */
 const CALLS_MAX = 250;
@@ -96,7 +89,7 @@ class Run {
       if (result?.ok !== false) return;
       world.note(`${label} is refused`, (call.why = result.why));
       const isDue = world.now() + 1 >= call.askedAt + (call.waitMs ?? Infinity);
-      world.check("refusals-wait", isDue || isDisturbed(world, process), () => label);
+      world.check("refusals-wait", isDue, () => label);
     } catch (error) {
       world.note(`${label} throws ${String(error)}`);
       if (!this.#closed.has(process)) checkError(world, this.calls, call, error);
@@ -153,6 +146,7 @@ class Run {
   #grant(call: Call, finish: () => void): void {
     Object.assign(call, { state: "holds", finish });
     this.#world.note(`${call.label} holds`);
+    this.#world.check("handover-is-final", call.hasHandedOver !== true, () => call.label);
     checkGrant(this.#world, this.calls, call, this.#tokens);
   }
 
@@ -203,7 +197,7 @@ class Run {
       const handed = hold.handover({ waitMs: ms % 1_000 }).catch((error: unknown) => {
         world.check("errors-have-causes", hold.signal.aborted, () => String(error));
       });
-      await world.wait("handover", handed);
+      call.hasHandedOver = (await world.wait("handover", handed))?.ok;
     } else if (action === "proclaim") {
       const proclaimed = hold.proclaim((call.value = `${call.label} ${ms}`));
       await world.wait("proclaim", proclaimed).catch((error: unknown) => {

@@ -42,8 +42,20 @@ export interface Call {
 const occupies = ({ state }: Phase): boolean => state === "offered" || state === "taken";
 const show = (value: unknown) => (): string => JSON.stringify(value);
 
+/** Checks all stored jobs at one revision. */
+export async function checkTakers(world: World): Promise<void> {
+  const { entries } = await world.wait("range", world.q.kv.range({ prefix: "dispatch/d/j/job" }));
+  const stored = entries.map(({ value }) => JSON.parse(value) as Phase);
+  const takers = stored.filter(occupies).map(({ taker }) => taker);
+  world.check("one-job-per-taker", new Set(takers).size === takers.length, show(stored));
+}
+
 export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
   const all = [...jobs.values()].flatMap(({ phases }) => phases);
+  // On a real backend, a step takes its time before it reads, so close times can be out of order.
+  // `checkTakers` needs no times.
+  const skewMs = world.slackMs - 1;
+  const isBefore = (a: number, b: number): boolean => a + skewMs < b;
   const waitEndOf = ({ job, from }: Phase): number => from + 2 * (jobs.get(job)?.respondMs ?? 0);
   const waitersOf = (taker: string): Phase[] =>
     all.filter(({ state, remaining }) => state === "waiting" && remaining.includes(taker));
@@ -51,7 +63,10 @@ export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
   /** "When a candidate becomes free, the job that has waited longest gets that candidate." */
   const isBusy = (taker: string, { job, from: at }: Phase): boolean =>
     [...usesOf(taker), ...waitersOf(taker)].some(
-      (p) => p.job !== job && p.from <= at && at <= p.to + (occupies(p) ? 0 : world.slackMs),
+      (p) =>
+        p.job !== job &&
+        p.from <= at + skewMs &&
+        at <= p.to + (occupies(p) ? skewMs : world.slackMs),
     );
 
   for (const { phases, respondMs, to } of jobs.values())
@@ -65,7 +80,9 @@ export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
       world.check("ends-are-final", !isFinal, show([before, phase]));
       world.check("asked-once", new Set(asked).size === asked.length, show(phase));
       if (occupies(phase)) {
-        const other = usesOf(taker).find((p) => p !== phase && p.from < phase.to && from < p.to);
+        const other = usesOf(taker).find(
+          (p) => p !== phase && isBefore(p.from, phase.to) && isBefore(from, p.to),
+        );
         world.check("one-job-per-taker", other === undefined, show([phase, other]));
       }
       // `follow` yields commits, so it omits an offer that is accepted in the same commit.
@@ -79,7 +96,7 @@ export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
         const better = passed.find((each) => !isBusy(each, phase));
         world.check("best-first", better === undefined, show([better, phase]));
         const since = before?.state === "waiting" ? before.from : from;
-        const older = waitersOf(taker).find((p) => p.from < since && from < p.to);
+        const older = waitersOf(taker).find((p) => isBefore(p.from, since) && isBefore(from, p.to));
         world.check("oldest-first", older === undefined, show([phase, older]));
       }
       if (state === "waiting")
@@ -94,7 +111,9 @@ export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
       // waits for up to twice `respondMs`."
       if (state === "nobody" && !(before?.state === "waiting" && waitEndOf(before) <= from)) {
         const isConsidering = (each: string): boolean =>
-          usesOf(each).some((p) => p.state === "offered" && p.from < from && from < p.to);
+          usesOf(each).some(
+            (p) => p.state === "offered" && isBefore(p.from, from) && isBefore(from, p.to),
+          );
         const chance = remaining.find((each) => !isBusy(each, phase) || isConsidering(each));
         world.check("nobody-has-cause", chance === undefined, show([chance, phase]));
       }
@@ -116,7 +135,11 @@ export function checkCalls(world: World, jobs: ReadonlyMap<string, Job>, calls: 
     else if (verb === "cancel") isTrue(!ok || later.at(-1)?.taker === result.taker);
     else if (ok) {
       const state = { decline: "offered", complete: "completed" }[verb as string] ?? "taken";
-      isTrue(saw(state, taker));
+      // An offer that is declined in the same commit shows only in `asked`.
+      const wasAsked =
+        later.some(({ asked }) => asked.includes(taker ?? "")) &&
+        !known?.asked.includes(taker ?? "");
+      isTrue(saw(state, taker) || (verb === "decline" && wasAsked));
     } else if (known !== undefined && known.taker === taker && offerId === undefined) {
       const needed = verb === "accept" || verb === "decline" ? "offered" : "taken";
       const wasOpen = endedAt + Math.min(world.slackMs, 200) < Math.min(known.to, known.until);

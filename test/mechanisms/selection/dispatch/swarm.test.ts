@@ -4,7 +4,15 @@ import type { DispatchedJob } from "../../../../src/sdk/index.ts";
 import type { Draw } from "../../swarm/draw.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
-import { type Call, checkCalls, checkJobs, type Job, type Verb, VERBS } from "./swarm-promises.ts";
+import {
+  type Call,
+  checkCalls,
+  checkJobs,
+  checkTakers,
+  type Job,
+  type Verb,
+  VERBS,
+} from "./swarm-promises.ts";
 
 const FEATURES = [
   ...[...VERBS, "cancel", "holdMs", "waitMs", "again", "rush", "many", "strangers", "offerId"],
@@ -162,7 +170,8 @@ async function run(world: World, { steps }: Program): Promise<void> {
     return offered === inState("offered").length && taken === inState("taken").length;
   };
 
-  for (const step of steps)
+  for (const step of steps) {
+    if (world.slackMs > 1) await checkTakers(world);
     if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "pause") phone.pause(step.ms);
     else if (step.do === "look")
@@ -202,6 +211,7 @@ async function run(world: World, { steps }: Program): Promise<void> {
           : record({ verb, job, taker, offerId }, () => on[verb](job, taker, given));
       await world.wait(verb, call);
     }
+  }
 
   // In virtual time, every search and hold ends by itself. Cancelling ends each `follow`.
   const isVirtual = world.slackMs === 1;
