@@ -116,6 +116,8 @@ class Run {
       if (!lease.ok) return lease;
       Object.assign(call, { lease, expiresAt: lease.expiresAt.getTime() });
       await new Promise<void>((resolve) => this.#grant(call, resolve));
+      // The next holder may begin before the reply arrives.
+      call.expiresAt = 0;
       return void (await this.#leases(call.objects).releaseLease(lease.id));
     }
     if (method === "lead") return await election.lead(work, { signal, value });
