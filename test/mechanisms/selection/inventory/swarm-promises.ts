@@ -76,11 +76,14 @@ export class Shop {
   /** Returns a function that forgets the sales that are made from now on. */
   savepoint(): () => void {
     const [sales, paid] = [new Map(this.#sales), new Set(this.#paid)];
-    const before = this.holds.map((told) => [told, told.now] as const);
+    const before = new Map(this.holds.map((told) => [told, told.now]));
     return () => {
       [this.#sales, this.#paid] = [sales, paid];
-      for (const [told, now] of before)
+      for (const told of this.holds) {
+        // A waiter may have got its hold during the transaction.
+        const now = before.get(told) ?? told.whole;
         if (told.now !== now) [told.now, told.pinnedUntil] = [now, this.#world.now()];
+      }
     };
   }
 
