@@ -74,15 +74,19 @@ function checkCalls(view: View, step: StepInfo): void {
       check(view, "steps-see-results", context.results[earlier.name] === earlier.result, step);
     }
   for (const calls of [forward, back]) {
-    const isRepeated = calls.some(
+    const repeated = calls.filter(
       (call, at) =>
         call.end === "returned" &&
         counts(view, call) &&
-        // "A result that does not fit fails its step", and an operator's retry will "try again".
-        !(isLarge(call) && hasOverflowed(run) && run.decisions.includes("retry")) &&
         calls.slice(at + 1).some((later) => isSound(view, later)),
     );
-    check(view, "done-work-is-not-repeated", !isRepeated, step);
+    // "A result that does not fit fails its step", and each retry by an operator will "try again".
+    const retries = hasOverflowed(run)
+      ? run.decisions.filter((each) => each === "retry").length
+      : 0;
+    const isAllowed = repeated.length <= retries && repeated.every(isLarge);
+    check(view, "done-work-is-not-repeated", isAllowed, step);
+    if (repeated.length > 0) run.mustReport.add(step.name);
     const failures = calls.filter((call) => call.end !== undefined && counts(view, call)).length;
     const rounds = 1 + run.decisions.filter((each) => /^(retry|compensate)/.test(each)).length;
     check(view, "attempts-are-limited", failures <= rounds * attemptsOf(view), step);
@@ -180,10 +184,8 @@ function checkWait(view: View, step: StepInfo): void {
 function checkTurningBack(view: View): void {
   const { world, workers, run, info, calls } = view;
   const undone = calls.filter(({ context }) => context.action === "compensate");
-  if (info.cause === undefined) {
-    const isAsked = run.decisions.some((each) => each === "cancel" || each === "compensate");
-    return check(view, "runs-turn-back-when-asked", !isAsked && undone.length === 0);
-  }
+  if (info.cause === undefined)
+    return check(view, "runs-turn-back-when-asked", !run.mustTurnBack && undone.length === 0);
   const isByOperator = run.decisions.includes("compensate");
   if (hasTurnedBackAt(info) === undefined)
     check(view, "turning-back-has-a-cause", isByOperator || run.decisions.includes("cancel"));

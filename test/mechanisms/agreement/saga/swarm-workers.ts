@@ -40,8 +40,10 @@ export interface Run {
   readonly calls: Call[];
   /** The accepted values of signals and of skipped steps, by the step's name. */
   readonly given: Map<string, unknown[]>;
-  /** The operator's calls that were accepted, such as `cancel` and `skip a`. */
+  /** The operator's calls that were accepted or have no reply yet, such as `cancel` and `skip a`. */
   readonly decisions: string[];
+  /** Set once a reply has accepted `cancel` or `compensate`. */
+  mustTurnBack?: true;
   /** The steps that have failed for good, and those for which `onError` got a final failure. */
   readonly mustReport: Set<string>;
   readonly reported: Set<string>;

@@ -114,6 +114,7 @@ class Operator {
     world.note("reply", reply);
     if (!reply.ok) run.decisions.pop();
     else if (action.do === "delete") this.#runs.delete(id);
+    else if (action.do === "cancel" || action.do === "compensate") run.mustTurnBack = true;
     const after = await saga.get(id);
     const isStuck = before.state === "needs-attention";
     const isPastPivot = (info = before): boolean =>
@@ -288,11 +289,19 @@ function stateOf({ steps }: RunInfo, name: string): string {
   return steps.find((step) => step.name === name)?.state ?? "";
 }
 
+/** On a slow machine, no healthy worker may lose a claim, and no run may expire within one action. */
+function withSlack(program: SagaProgram, { slackMs }: World): SagaProgram {
+  const options = { ...program.options };
+  for (const name of ["claimMs", "keepMs"] as const)
+    if (options[name] !== undefined) options[name] = Math.max(options[name], slackMs);
+  return { ...program, options };
+}
+
 swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses", {
   features: FEATURES,
   generate,
   run: async (world, program) => {
-    const operator = new Operator(world, program);
+    const operator = new Operator(world, withSlack(program, world));
     for (const action of program.steps) await operator.act(action);
     await operator.drain();
   },
