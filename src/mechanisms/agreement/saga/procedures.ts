@@ -2,6 +2,7 @@
  * The procedures of a saga: the requests of clients, the turns of workers, and deadlines.
  * `machine.ts` and `runs.ts` list the invariants.
  */
+import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
@@ -100,7 +101,11 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
     if (request.do === "delete") return remove(runs, id);
     const run = runs.decode(id);
     if (request.do === "start") {
-      if (run !== undefined && !hasExpired(run, tx.now)) return startAgain(id, run, request.input);
+      if (run !== undefined && !hasExpired(run, tx.now)) {
+        // It throws, so that a staged call is set aside and not dropped.
+        requireSameInput("saga", text(id as Bytes), run, request);
+        return { is: "exists" };
+      }
       if (run !== undefined) remove(runs, id);
       const [{ input, nonce, keepMs, traceparent }, bytes] = [request, jsonBytes(request.input)];
       requireFits("saga", sizeProblem("the input", bytes));
@@ -243,11 +248,15 @@ function withAssignments(
   return { ...result, jobs };
 }
 
-/** Throws for another input, so that a staged call is set aside and not dropped. */
-function startAgain(id: string, run: Run, input: unknown): RunReply {
-  if (canonicalJson(run.input) === canonicalJson(input)) return { is: "exists" };
+export function requireSameInput(
+  object: string,
+  id: string,
+  run: Run,
+  { input }: Pick<Run, "input">,
+): void {
+  if (canonicalJson(run.input) === canonicalJson(input)) return;
   const what = `run ${id} exists with another input`;
-  throw fail("INVALID", { object: "saga", what, remedy: "Give each run its own id." });
+  throw fail("INVALID", { object, what, remedy: "Give each run its own id." });
 }
 
 function refuse(reason: string, why: string): RunReply {

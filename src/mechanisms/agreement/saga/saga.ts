@@ -48,6 +48,7 @@ import { explainSaga, type SagaExplanation } from "./explanation.ts";
 import {
   jsonBytes,
   requireFits,
+  type Run,
   RUN_STATES,
   runRecord,
   type RunState,
@@ -57,7 +58,7 @@ import {
   stepName,
   isWait,
 } from "./layout.ts";
-import { type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
+import { requireSameInput, type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
 import {
   infoOf,
   resultOf,
@@ -69,8 +70,8 @@ import type { RequiredResults, StepContext, StepList, Steps } from "./steps.ts";
 import { startSagaWorker } from "./worker.ts";
 
 /**
- * With `tx`, the run starts about 50 ms after the commit. If its id is taken by then, it is dropped,
- * although `start` returned `duplicate: false`.
+ * With `tx`, the run starts about 50 ms after the commit. `duplicate` is always false. If the id has
+ * another input by then, the call is set aside, and `explain` reports it.
  */
 export interface StartOptions extends TxOptions {
   /** The run's id, up to 512 bytes. Default: a random id. Set it to repeat `start` safely. */
@@ -80,7 +81,7 @@ export interface StartOptions extends TxOptions {
 /** `duplicate` is true if a run with this id is open or still kept, so nothing was started. */
 export interface StartedRun<Results = Readonly<Record<string, unknown>>> extends Accepted {
   readonly id: string;
-  /** The same as `result(id)` on the saga. */
+  /** The same as `result(id)` on the saga, but throws INVALID if that run has another input. */
   result(options?: WaitOptions): Promise<SagaRunResult<Results>>;
 }
 
@@ -216,7 +217,7 @@ class Saga implements SagaHandle {
     const input = await this.#storable("input", given, this.#definition.input);
     const traceparent = currentTraceparent(on.layer);
     const request = { do: "start", input, nonce, keepMs, traceparent } as const;
-    const result: StartedRun["result"] = (wait) => this.result(id, wait);
+    const result: StartedRun["result"] = (wait) => this.#result(id, wait, { input });
     if (tx !== undefined) {
       const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
       await (await joinTransaction(on, options)).stage(deferred);
@@ -242,11 +243,22 @@ class Saga implements SagaHandle {
     return startSagaWorker(this.#on, steps, options);
   }
 
-  async result(id: string, options: WaitOptions = {}): Promise<SagaRunResult> {
+  result(id: string, options?: WaitOptions): Promise<SagaRunResult> {
+    return this.#result(id, options);
+  }
+
+  async #result(
+    id: string,
+    options: WaitOptions = {},
+    started?: Pick<Run, "input">,
+  ): Promise<SagaRunResult> {
     const wait = async (): Promise<SagaRunResult> =>
-      (await waitForKey(this.#on, this.#keyOf(id), options, (kv) =>
-        kv === undefined ? notFound(`run ${id}`) : resultOf(runRecord.decode(kv)),
-      )) ?? { ok: false, reason: "timeout", why: `run ${id} has not ended` };
+      (await waitForKey(this.#on, this.#keyOf(id), options, (kv) => {
+        if (kv === undefined) return notFound(`run ${id}`);
+        const run = runRecord.decode(kv);
+        if (started !== undefined) requireSameInput(this.#on.object, id, run, started);
+        return resultOf(run);
+      })) ?? { ok: false, reason: "timeout", why: `run ${id} has not ended` };
     const ended = await wait();
     if (!ended.ok) return ended;
     const { signals = {}, results: declared = {} } = this.#definition;

@@ -139,3 +139,16 @@ test("[WRK-14] a failure reaches onError of a worker that has no code for its st
   await world.clock.advance(5_000);
   assert.deepEqual(told, ["approval"]);
 });
+
+test("[SAG-4] a start that was refused after its commit does not report the other run's result", async () => {
+  await using world = await virtual();
+  const [{ clock }, orders, id] = [world, world.q.saga(Order), "Zoë"];
+  orders.work(steps(Order).step("charge", { run: ({ input }) => input }));
+  await orders.start(500, { id });
+  const resultOf = async (cents: number): Promise<unknown> =>
+    await (await world.transaction((tx) => orders.start(cents, { id, tx }))).result();
+  assert.deepEqual(await clock.runUntil(resultOf(500)), { ok: true, results: { charge: 500 } });
+  const refusal = { code: "INVALID", message: /run Zoë exists with another input/ };
+  await assert.rejects(clock.runUntil(resultOf(900)), refusal);
+  await assert.rejects(orders.start(900, { id }), refusal);
+});
