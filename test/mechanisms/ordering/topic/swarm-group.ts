@@ -52,6 +52,10 @@ export class Group {
   readonly name: string;
   readonly workers: Worker[] = [];
   resets = 0;
+  /** The number of calls of handlers. */
+  starts = 0;
+  /** True while `redrive` runs without a filter. It can include an event that fails meanwhile. */
+  isRedriving = false;
   /** Until then, a crash, a pause or a reset may repeat events. */
   disturbedUntil = -Infinity;
   /** When an operator has last asked for more attempts. */
@@ -71,6 +75,16 @@ export class Group {
   ) {
     [this.name, this.#world, this.#options] = [name, world, shared.options];
     [this.#published, this.#healed] = [shared.published, shared.healed];
+  }
+
+  get isIdle(): boolean {
+    return [...this.#calls].every(({ worker }) => worker.process.isKilled);
+  }
+
+  /** Notes that each event that may be a dead letter may have been redriven. */
+  markRedriven(): void {
+    for (const each of this.#published)
+      this.historyOf(each).wasRedriven ||= this.mayHaveFailed(each);
   }
 
   historyOf({ id }: Payload): History {
@@ -112,6 +126,8 @@ export class Group {
     const note = (what: string): void =>
       this.#world.note(`${worker.process.name} of ${this.name} ${what} ${ids}`);
     note("begins");
+    this.starts++;
+    if (this.isRedriving) this.markRedriven();
     this.#checkStart(call, events);
     this.#calls.add(call);
     const countFailure = (): void => {

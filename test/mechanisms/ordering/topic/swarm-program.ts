@@ -13,7 +13,7 @@ export const FEATURES = [
     "concurrency",
     "drainMs",
   ],
-  ...["throw", "final", "delayMs", "slow"],
+  ...["throw", "final", "delayMs", "slow", "too slow"],
   ...["transact", "unawaited", "includeEarlier", "throw after"],
   ...["redrive", "discard", "retry", "skip", "reset", "deleteGroup"],
   ...["stop", "kill", "pause"],
@@ -96,6 +96,7 @@ export function generate(draw: Draw<string>): TopicProgram {
   // Several behaviours must meet in one event, so each is frequent.
   const often = <T>(feature: string, value: T): T | undefined =>
     draw.chance(3, 4) ? when(feature, value) : undefined;
+  const timeoutMs = when("timeoutMs", ms(1)) ?? when("too slow", ms(1));
   const group = (): string => draw.sometimes("two groups", () => "b") ?? "a";
   const publish = (): Step => {
     const isBacklog = draw.has("backlog") && draw.chance(1, 10);
@@ -105,8 +106,10 @@ export function generate(draw: Draw<string>): TopicProgram {
       failures: often("throw", draw.pick([0, 1, 1, 1, 2, 1_000])),
       isFinal: flag("final"),
       delayMs: draw.sometimes("delayMs", ms),
-      sleepMs: often("slow", ms()),
-      ignoresSignal: often("slow", true as const),
+      sleepMs:
+        draw.sometimes("too slow", () => (timeoutMs ?? 0) + draw.pick([0, 10, 100])) ??
+        often("slow", ms()),
+      ignoresSignal: often("slow", true as const) ?? often("too slow", true as const),
       transact: often("transact", flag("unawaited") ? "unawaited" : "awaited"),
       includeEarlier: flag("includeEarlier"),
       throwsAfter: flag("throw after"),
@@ -155,7 +158,7 @@ export function generate(draw: Draw<string>): TopicProgram {
     partitions: when("partitions", 2 + draw.below(2)),
     attempts: draw.sometimes("more attempts", () => draw.pick([2, 5])) ?? 1,
     pauseMs: ms(1) % 2_000,
-    timeoutMs: when("timeoutMs", ms(1)),
+    timeoutMs,
     schemaWaitMs: draw.sometimes("schema", ms),
     onFailure: often("dead-letter", "dead-letter" as const),
   };

@@ -42,7 +42,9 @@ class Run {
     else if (step.do === "publish") await world.wait("publish", this.#publish(step));
     else if ("group" in step) await world.wait(step.do, this.#operate(group, step));
     else this.#disturb(step);
-    if (step.do === "advance") await world.wait("the checks", this.#check());
+    if (step.do !== "advance") return;
+    await world.wait("the checks", this.#check());
+    for (const each of this.#groups) await this.#checkProgress(each);
   }
 
   /** Ends all failures, and then does what the guide tells an operator to do. */
@@ -126,10 +128,11 @@ class Run {
   }
 
   async #redrive(group: Group, letters: readonly Letter[], filter: Partial<Place>) {
-    const failed = this.#published.filter((each) => group.mayHaveFailed(each));
-    for (const each of "position" in filter ? letters.map(({ payload }) => payload) : failed)
-      group.historyOf(each).wasRedriven = true;
+    for (const { payload } of letters) group.historyOf(payload).wasRedriven = true;
+    group.isRedriving = !("position" in filter);
     this.#world.note("redriven", await this.#topic.redrive(group.name, filter));
+    if (group.isRedriving) group.markRedriven();
+    group.isRedriving = false;
   }
 
   async #reset(group: Group, pick: number, isOne: boolean): Promise<void> {
@@ -165,6 +168,24 @@ class Run {
       event === undefined ? [] : [{ partition, position: event.position }],
     );
     return { lag, trouble, failing, letters: listed as Letter[] };
+  }
+
+  /** An event that is not failing must not wait beside idle workers until an operator wakes them. */
+  async #checkProgress(group: Group): Promise<void> {
+    const [world, { starts }] = [this.#world, group];
+    // Waiting for each takeover would keep the next steps from meeting one.
+    if (!group.isIdle || liveWorkers(group).length === 0 || world.now() <= group.disturbedUntil)
+      return;
+    const goesOn = async (): Promise<boolean> => {
+      const { groups } = await world.wait("explain", this.#topic.explain());
+      const { partitions = [] } = groups.find((each) => each.group === group.name) ?? {};
+      return group.starts > starts || partitions.every(({ lag, failing }) => lag === 0 || failing);
+    };
+    world.check(
+      "ready-work-runs",
+      await world.until(goesOn, SETTLE_MS),
+      () => `${group.name} is idle`,
+    );
   }
 
   async #check(): Promise<void> {
