@@ -136,3 +136,35 @@ test("[CON-14] an event that has failed alone, with its worker alive, no longer 
   await world.clock.advance(4 * TTL_MS);
   assert.equal((await lagOf(orders)).lag, 1);
 });
+
+const MINUTE_MS = 60_000;
+const Three = define.topic<number>("orders", { partitions: 3, retry: { attempts: 1 } });
+
+test("[CON-14] a handler that hangs holds up the other partitions for a minute at most", async () => {
+  await using world = await virtual({ sessionTtlMs: TTL_MS });
+  const orders = world.q.topic(Three);
+  await publishNumbers(orders, 1);
+  await kill(world, 3, () => never, Three);
+  orders.work(({ partition }) => (partition === 0 ? never : undefined), { group, concurrency: 2 });
+  await world.clock.advance(2 * TTL_MS);
+  // The first waits while the handler runs alone. The second waits to run alone itself.
+  for (const partition of [1, 2]) {
+    await publishNumbers(orders, 5, { partition });
+    await world.clock.advance(MINUTE_MS + TTL_MS);
+    assert.equal((await lagOf(orders)).lag, 1);
+  }
+});
+
+test("[CON-14] an event that kills its process after more than a minute still fails", async () => {
+  await using world = await virtual();
+  await publishNumbers(world.q.topic(Three), 1);
+  let runs = 0;
+  for (const _ of upTo(8)) {
+    const process = await world.another("worker");
+    topic(observed(process.q).on, Three).work(() => (runs++, never), { group, concurrency: 2 });
+    await world.clock.advance(1.5 * MINUTE_MS);
+    process.kill();
+  }
+  // Three runs make it the suspect. The fourth is no longer alone when it ends, unlike the next three.
+  assert.deepEqual([runs, (await lagOf(world.q.topic(Three))).stopped], [7, 1]);
+});

@@ -21,6 +21,7 @@ import {
   positionIn,
   positionRecord,
   type PositionRecord,
+  STALL_MINUTES,
   type Tries,
 } from "./positions.ts";
 
@@ -43,6 +44,8 @@ export interface PartitionLag {
   /** Such as `billing@pod-7 (pid 12)`. */
   readonly owner?: string | undefined;
   readonly failing?: FailingEvent | undefined;
+  /** The event that has run, or has waited for a free handler, for over 10 minutes. */
+  readonly stalled?: { readonly position: number; readonly hasBegun: boolean } | undefined;
 }
 
 export interface GroupLag {
@@ -166,12 +169,13 @@ function describeOldest(groups: readonly GroupLag[], nowMs: number): string | fa
 
 function lagOf(
   { partition, first, next }: PartitionInfo,
-  { position, tries }: PositionRecord,
+  { position, tries, stall }: PositionRecord,
   owner: string | undefined,
 ): PartitionLag {
   const lag = Math.max(0, next - Math.max(position, first));
   const failing = tries && failingOf(tries);
-  return { partition, position, lag, ...(owner && { owner }), ...(failing && { failing }) };
+  const owned = owner && { owner, ...(stall && { stalled: stall }) };
+  return { partition, position, lag, ...owned, ...(failing && { failing }) };
 }
 
 function failingOf({ position, error, retryAt, refusedAt, history }: Tries): FailingEvent {
@@ -191,9 +195,19 @@ function troubleOf({ group, partitions, stopped, deadLetters }: GroupLag): strin
   const facts = joinFacts(
     first && `has stopped at ${place(first)}${others}`,
     refused && `refuses the payload of ${place(refused)}`,
+    describeStall(partitions),
     deadLetters > 0 && `has ${plural(deadLetters, "dead letter")}`,
   );
   return facts === "" ? [] : [`group ${group} ${facts}`];
+}
+
+/** Prefers a running handler, because it may be what the other partitions wait for. */
+function describeStall(partitions: readonly PartitionLag[]): string | false {
+  const all = partitions.filter(({ stalled }) => stalled !== undefined);
+  const { partition, stalled } = all.find((each) => each.stalled?.hasBegun) ?? all[0] ?? {};
+  if (stalled === undefined) return false;
+  const what = stalled.hasBegun ? "has been handling" : "has had no free handler for";
+  return `${what} event ${stalled.position} of partition ${partition} for over ${STALL_MINUTES} minutes`;
 }
 
 type Counter = "lag" | "members" | "missed" | "stopped" | "deadLetters";

@@ -58,6 +58,12 @@ export const groupsSchema: z.ZodType<readonly GroupLag[]> = z.array(
         lag: is.count,
         owner: z.string().optional(),
         failing: failing.optional().describe("the event at which the partition waits"),
+        stalled: is
+          .object({ position, hasBegun: z.boolean() })
+          .optional()
+          .describe(
+            "the event that has run, or has waited for a free handler, for over 10 minutes",
+          ),
       }),
     ),
   }),

@@ -5,7 +5,7 @@
  * `lost` narrows that down. It counts the workers that ended without handing the partition over:
  *
  * - From 2, the owner commits after every event, so the stored position is that of the suspect.
- * - At 3, the suspect runs alone in its worker.
+ * - At 3, the suspect runs alone in its worker, for a time that doubles with each further loss.
  * - An attempt that ends lowers the count to 2. An owner that has passed all suspects clears it.
  *
  * Those workers may have been idle, or busy with other events, so `lost` fails nothing. `suspect`
@@ -45,10 +45,20 @@ import {
   readGroup,
   writePosition,
   readPosition,
+  type Stall,
+  stallSchema,
   type Suspect,
 } from "./positions.ts";
 
 export const LOST_BEFORE_SUSPECT: number = LOST_BEFORE_ALONE + 1;
+
+const ALONE_MS_MIN = 60_000;
+export const ALONE_MS_MAX: number = 64 * ALONE_MS_MIN;
+
+/** The time is limited because a handler may hang. It doubles, because an event may kill slowly. */
+export function aloneMsOf(suspect: Suspect | undefined): number {
+  return Math.min(ALONE_MS_MIN * 2 ** (suspect?.doublings ?? 0), ALONE_MS_MAX);
+}
 
 /** An attempt that has failed. Without `attempt`, it does not count against the event. */
 const failed = is.shape({
@@ -76,6 +86,7 @@ export type OwnerStep =
     })
   /** From an owner that was replaced after it had marked an event. It has finished it, or never began. */
   | (Progress & { readonly do: "survive"; readonly at: number; readonly isDone: boolean })
+  | (Progress & { readonly do: "stall"; readonly stall?: Stall | undefined })
   /** Commits a position that a client has named, and checks that the event before it exists. */
   | (Progress & { readonly do: "ack" })
   /** Counts the events in [from, until), which retention has removed. */
@@ -138,6 +149,7 @@ export const ownerStep: is.Schema<OwnerStep> = is.variants<OwnerStep, "do", keyo
       hasPassedSuspects: is.optional(is.flag),
     },
     survive: { position, at: position, isDone: is.flag },
+    stall: { position, stall: is.optional(stallSchema) },
     ack: { position },
     miss: { position, from: position, until: position },
     fail: {
@@ -168,6 +180,7 @@ export function stepOwner(tx: Tx, step: OwnerStep): Standing | Fenced | "not-fou
   // The outcome of a letter counts even if the partition has moved meanwhile.
   if (step.do === "settle") settle(tx, step);
   if (step.do === "survive") survive(tx, step);
+  if (step.do === "stall") storeStall(tx, step);
   const stored = checkFence(tx, step);
   if (typeof stored === "string") return stored;
   if (step.do === "ack" && step.position > readHead(tx, step.prefix, step.partition).next)
@@ -202,12 +215,15 @@ function open(tx: Tx, step: Step<"open">): Standing | Fenced {
 function takenOver(stored: PositionRecord): PositionRecord {
   const { running, lost = 0, suspect, token } = stored;
   if (running === undefined) return { ...stored, running: "shared" };
-  const isSuspected = running === "alone" && suspect !== undefined;
   return {
     ...stored,
     running: "shared",
     lost: Math.min(lost + 1, LOST_BEFORE_SUSPECT),
-    suspect: isSuspected ? { ...suspect, lost: suspect.lost + 1, token } : suspect,
+    suspect: suspect && {
+      ...suspect,
+      doublings: (suspect.doublings ?? 0) + 1,
+      ...(running === "alone" && { lost: suspect.lost + 1, token }),
+    },
   };
 }
 
@@ -233,6 +249,13 @@ function survive(tx: Tx, step: Step<"survive">): void {
     const lost = Math.max(0, suspect.lost - 1);
     writePosition(tx, step, { ...stored, suspect: { ...suspect, lost, token: undefined } });
   }
+}
+
+/** Ignores the generation, because an owner learns of a reset only after its handler has ended. */
+function storeStall(tx: Tx, step: Step<"stall">): void {
+  const group = readGroup(tx, step);
+  const stored = group && readPosition(tx, step, group);
+  if (stored?.token === step.token) writePosition(tx, step, { ...stored, stall: step.stall });
 }
 
 function withGap(stored: PositionRecord, { from, until }: Step<"miss">): PositionRecord {

@@ -9,6 +9,7 @@
  */
 import { must } from "../../../../base/assert.ts";
 import type { QuorateError } from "../../../../base/errors.ts";
+import { type Cancel, idle } from "../../../../base/ports/clock.ts";
 import { onAbort } from "../../../../base/ports/on-abort.ts";
 import type { OwnedPartition } from "../../../assignment/group/partitions.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "../../../kit/attempt.ts";
@@ -26,9 +27,10 @@ import {
   type FailurePolicy,
   pauseStep,
 } from "./failures.ts";
-import { LOST_BEFORE_SUSPECT } from "./owner-steps.ts";
+import { ALONE_MS_MAX, aloneMsOf, LOST_BEFORE_SUSPECT } from "./owner-steps.ts";
 import type { Slots, Ticket } from "./slots.ts";
 import { Span } from "./span.ts";
+import { StallWatch } from "./stall.ts";
 import type { Subscription } from "./start.ts";
 import type { RunningEvent } from "./api.ts";
 
@@ -54,6 +56,8 @@ export class PartitionWorker<T> {
   readonly #worker: WorkerContext<T>;
   readonly #context: Context<T>;
   readonly #committer: Committer;
+  /** Absent with `timeoutMs`, which ends a handler that hangs. */
+  readonly #stalls: StallWatch | undefined;
   readonly #signal: AbortSignal;
   readonly #overdue: AbortSignal;
   readonly #claim = { isHeld: (): boolean => !this.#overdue.aborted };
@@ -70,6 +74,8 @@ export class PartitionWorker<T> {
     const { subscription, source, onError } = (this.#worker = worker);
     this.cursor = new Cursor(subscription, owned);
     this.#committer = new Committer(this.cursor, subscription.on.layer.clock);
+    if (worker.policy.timeoutMs === undefined)
+      this.#stalls = new StallWatch(this.cursor, subscription.on.layer.clock);
     [this.#signal, this.#overdue] = [owned.signal, overdue];
     const handler = (events: Events<T>): unknown => {
       const attempt = this.#attempt;
@@ -96,6 +102,7 @@ export class PartitionWorker<T> {
       if (!this.#signal.aborted) throw error;
     } finally {
       for (const stop of stops) stop();
+      this.#stalls?.close();
       cursor.close();
       if (cursor.isOpen && !cursor.isFenced)
         await this.#committer.close(this.#signal).catch(() => {});
@@ -155,10 +162,18 @@ export class PartitionWorker<T> {
     const isAlone = lost >= LOST_BEFORE_SUSPECT;
     const ticket = slots.request(isAlone, this.#wake);
     let [isMarked, outcome] = [false, UNSTARTED];
+    // A worker with one slot runs every event alone.
+    const aloneMs = ticket.count > 1 ? aloneMsOf(suspect) : undefined;
+    let cancelSharing: Cancel | undefined;
     try {
-      while (!ticket.isGranted && this.#mayStart) await cursor.wait();
+      if (!ticket.isGranted) await this.#awaitSlot(ticket, first.position, aloneMs);
       isMarked = isAlone && this.#mayStart;
       if (isMarked) await this.#committer.commit(first.position, this.#signal);
+      if (isMarked && aloneMs !== undefined) {
+        const share = (): Promise<void> => this.#share(ticket, aloneMs);
+        if (ticket.count === 1) await share();
+        else cancelSharing = idle(subscription.on.layer.clock).after(aloneMs, () => void share());
+      }
       if (!this.#mayStart) return;
       const beganAt = subscription.on.layer.clock.monotonicMs();
       outcome = await this.#call(delivery, isMarked ? undefined : ticket);
@@ -168,10 +183,30 @@ export class PartitionWorker<T> {
       else if (outcome.is === "failed" || outcome.is === "refused")
         await this.#fail(delivery, outcome, subscription.on.layer.clock.monotonicMs() - beganAt);
     } finally {
+      cancelSharing?.();
       if (isMarked) await this.#endAlone(delivery, outcome).finally(() => slots.release(ticket));
       else slots.release(ticket);
     }
     if (lost >= LOST_BEFORE_ALONE || failing !== undefined) await this.#committer.flush();
+  }
+
+  /** Another handler may hang, so after `aloneMs` one slot is enough. */
+  async #awaitSlot(ticket: Ticket, position: number, aloneMs?: number): Promise<void> {
+    const { slots, subscription } = this.#worker;
+    const share = (): void => slots.share(ticket);
+    const cancel =
+      aloneMs === undefined ? undefined : subscription.on.layer.clock.after(aloneMs, share);
+    this.#stalls?.begin({ position, hasBegun: false });
+    while (!ticket.isGranted && this.#mayStart) await this.cursor.wait();
+    this.#stalls?.end();
+    cancel?.();
+  }
+
+  /** Lets other handlers run beside a suspect. With the longest time, a crash still counts against it. */
+  async #share(ticket: Ticket, aloneMs: number): Promise<void> {
+    // `#endAlone` meets the same error.
+    if (aloneMs < ALONE_MS_MAX) await this.#committer.commit("shared").catch(() => {});
+    this.#worker.slots.share(ticket);
   }
 
   /** If a later owner has counted this worker as lost, reports what clears the event. */
@@ -191,10 +226,12 @@ export class PartitionWorker<T> {
   async #call(delivery: Delivery, ticket: Ticket | undefined): Promise<Outcome<never>> {
     const attempt = (this.#attempt = new Attempt(this.#context, delivery));
     this.#succeeded = undefined;
+    this.#stalls?.begin({ position: firstOf(delivery.events).position, hasBegun: true });
     await new Promise<void>((resolve) => {
       this.#onEnd = resolve;
       void attempt.run(this.#claim);
     });
+    this.#stalls?.end();
     if (ticket !== undefined) this.#worker.slots.release(ticket);
     const outcome = must(attempt.outcome, "an outcome");
     const hasSuccess = outcome.is === "done" || this.#succeeded !== undefined;
@@ -258,7 +295,7 @@ export class PartitionWorker<T> {
     const { on } = subscription;
     const ticket = slots.request(false, this.#wake);
     try {
-      while (!ticket.isGranted && this.#mayStart) await cursor.wait();
+      await this.#awaitSlot(ticket, at);
       if (!this.#mayStart) return;
       const letter = (await cursor.step({ do: "take", at }, this.#signal))?.letter;
       if (letter === undefined) return;

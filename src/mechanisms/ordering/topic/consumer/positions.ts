@@ -75,8 +75,16 @@ const suspectSchema = is.shape({
   token: is.optional(is.count),
   /** Set if one of them has lived to finish the event. */
   isDone: is.optional(is.flag),
+  /** How often its time alone has doubled: once for each lost worker, alone or not. */
+  doublings: is.optional(is.count),
 });
 export type Suspect = is.Read<typeof suspectSchema>;
+
+export const STALL_MINUTES = 10;
+
+/** An event that has run, or has waited for a free handler, for over `STALL_MINUTES`. */
+export const stallSchema = is.shape({ position: is.count, hasBegun: is.flag });
+export type Stall = is.Read<typeof stallSchema>;
 
 export const positionRecord = record(
   "topic",
@@ -97,6 +105,8 @@ export const positionRecord = record(
     /** The number of workers that one of the next events may have killed. */
     lost: is.optional(is.count),
     suspect: is.optional(suspectSchema),
+    /** Only the owner sets and clears it. A reset does not end a handler. */
+    stall: is.optional(stallSchema),
   }),
 );
 export type PositionRecord = RecordOf<typeof positionRecord>;
@@ -150,8 +160,8 @@ export function positionIn(
   stored: PositionRecord | undefined,
 ): PositionRecord {
   if (stored !== undefined && stored.generation >= generation) return stored;
-  const { token = 0, running } = stored ?? {};
-  return { position: starts[partition] ?? 0, generation, token, running };
+  const { token = 0, running, stall } = stored ?? {};
+  return { position: starts[partition] ?? 0, generation, token, running, stall };
 }
 
 export function readPosition(tx: Tx, at: PartitionRef, group: GroupRecord): PositionRecord {
@@ -176,7 +186,7 @@ export function openPosition(
   const stored = readPosition(tx, at, group);
   if (at.token < stored.token) return "stale-token";
   if (at.token === stored.token) return stored;
-  const opened = { ...onNewOwner(stored), token: at.token };
+  const opened = { ...onNewOwner(stored), token: at.token, stall: undefined };
   writePosition(tx, at, opened);
   return opened;
 }

@@ -102,10 +102,10 @@ function redrive(tx: Tx, at: AtPosition): Operated {
 function changePosition(tx: Tx, step: Operation & AtPosition, group: GroupRecord): Operated {
   const { position } = step;
   const stored = readPosition(tx, step, group);
-  const { token, running, tries } = stored;
+  const { token, running, stall, tries } = stored;
   if (step.do === "move") {
     const generation = changeGroup(tx, step, group).version;
-    writePosition(tx, step, { position, generation, token, running });
+    writePosition(tx, step, { position, generation, token, running, stall });
     return "changed";
   }
   if (position < stored.position) return "duplicate";

@@ -9,7 +9,7 @@ import type { Clock } from "../../../../base/ports/clock.ts";
 const SLICE_MS = 2;
 
 export interface Ticket {
-  readonly count: number;
+  count: number;
   readonly wake: () => void;
   isGranted: boolean;
 }
@@ -40,12 +40,14 @@ export class Slots {
     if (ticket.isGranted) this.#free += ticket.count;
     else this.#waiting.delete(ticket);
     ticket.isGranted = false;
-    for (const next of this.#waiting) {
-      if (next.count > this.#free) return;
-      this.#waiting.delete(next);
-      this.#grant(next);
-      next.wake();
-    }
+    this.#grantWaiting();
+  }
+
+  /** Reduces a ticket to one slot, whether it is granted or waits. */
+  share(ticket: Ticket): void {
+    if (ticket.isGranted) this.#free += ticket.count - 1;
+    ticket.count = 1;
+    this.#grantWaiting();
   }
 
   /** Returns a promise if the caller must let commits and heartbeats leave first. */
@@ -57,6 +59,15 @@ export class Slots {
         resolve();
       }),
     ));
+  }
+
+  #grantWaiting(): void {
+    for (const next of this.#waiting) {
+      if (next.count > this.#free) return;
+      this.#waiting.delete(next);
+      this.#grant(next);
+      next.wake();
+    }
   }
 
   #grant(ticket: Ticket): void {
