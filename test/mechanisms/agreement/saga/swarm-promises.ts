@@ -4,7 +4,7 @@ import type { World } from "../../swarm/world.ts";
 import { isWait, type Plan } from "./swarm-program.ts";
 import type { Call, Run, Workers } from "./swarm-workers.ts";
 
-/** `calls` are those that had begun before `info` was read. */
+/** `calls` are those that had begun before `info` was read, or all if the run has ended. */
 export interface View {
   readonly world: World;
   readonly workers: Workers;

@@ -194,7 +194,9 @@ class Operator {
     world.check("ends-are-final", (ended ?? info.state) === info.state, () => info.why);
     if (info.cause !== undefined) run.turnedBackAt = Math.min(run.turnedBackAt, world.now());
     run.last = info;
-    checkRun({ world, workers, run, info, calls: calls ?? run.calls });
+    // A run may have made its last calls while it was being read.
+    const known = info.endedAt === undefined ? calls : undefined;
+    checkRun({ world, workers, run, info, calls: known ?? run.calls });
   }
 
   async #list(): Promise<readonly RunInfo[]> {
