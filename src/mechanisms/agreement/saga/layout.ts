@@ -68,6 +68,8 @@ export interface Step extends PlannedStep {
   state: StepState;
   /** Also set when a worker with a compensation claims the step. */
   hasCompensation?: true | undefined;
+  /** Set on a plain step when a worker claims it whose own list has it as the pivot. */
+  isFinal?: true | undefined;
   /** The job that is working on the step. */
   job?: string | undefined;
   isPrepared?: true | undefined;
@@ -182,6 +184,7 @@ const stepSchema = is.struct<Step>({
   ...plannedFields,
   state: is.oneOf(...STEP_STATES),
   job: is.optional(is.key),
+  isFinal: isSet,
   isPrepared: isSet,
   claims: is.optional(is.count),
   result: is.optional(is.json),

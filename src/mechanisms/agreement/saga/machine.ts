@@ -63,8 +63,9 @@ export class Machine {
 
   /** A skipped pivot counts too, because the steps after it need not have compensations. */
   get isPastPivot(): boolean {
-    const pivot = this.run.steps.find(({ kind }) => kind === "pivot");
-    return pivot !== undefined && (pivot.state === "skipped" || RULES.mayHaveRun(pivot));
+    return this.run.steps.some(
+      (step) => isPivot(step) && (step.state === "skipped" || RULES.mayHaveRun(step)),
+    );
   }
 
   advance(): void {
@@ -112,8 +113,7 @@ export class Machine {
       if (end.is !== "done") step.error = error;
     } else if (end.is === "failed") {
       // A refusal says that this attempt had no effect. An earlier one may still have had.
-      if (step.kind === "pivot" && action === "run" && end.isRejected === true)
-        this.countClaim(step, -1);
+      if (isPivot(step) && action === "run" && end.isRejected === true) this.countClaim(step, -1);
       this.#fail(step, error);
     } else if (end.is === "cancelled") {
       if (action === "run") this.setResult(step, end.result);
@@ -135,6 +135,11 @@ export class Machine {
     return problem;
   }
 
+  clearResult(step: Step): void {
+    this.run.bytes = Math.max(0, this.run.bytes - jsonBytes(step.result));
+    step.result = undefined;
+  }
+
   /** Counts data against the run's limit, or returns why it does not fit. */
   addData(what: string, value: unknown): string | undefined {
     const bytes = jsonBytes(value);
@@ -151,13 +156,14 @@ export class Machine {
   retry(step: Step): void {
     if (step.state === "compensation-failed") return this.#startJob(step, "compensating");
     [step.state, step.error] = ["pending", undefined];
-    if (isWait(step)) step.isPrepared = undefined;
+    if (isWait(step) && step.result === undefined) step.isPrepared = undefined;
   }
 
   /** Only workers have the schemas. So a step with a schema is skipped once one accepts `result`. */
   skip(step: Step, result: unknown): void {
     if (this.run.cause !== undefined) step.state = "compensation-skipped";
     else if (step.hasSchema) {
+      this.clearResult(step);
       step.skip = { result };
       this.#startJob(step, "running");
     } else {
@@ -203,7 +209,8 @@ export class Machine {
     const last = run.steps.findLast(
       (step) =>
         step.kind === undefined &&
-        RULES.mayHaveRun(step) &&
+        // An operator who gives a result has done the step by hand.
+        (RULES.mayHaveRun(step) || step.result !== undefined) &&
         step.state !== "compensated" &&
         step.state !== "compensation-skipped",
     );
@@ -242,7 +249,8 @@ export class Machine {
     const signal = step.kind === "signal" && run.signals?.find(({ name }) => name === step.name);
     if (signal) {
       [step.result, run.signals] = [signal.value, run.signals?.filter((each) => each !== signal)];
-      return this.#endWait(step, "done");
+      // A worker checks a signal before the next step. The last step needs a job of its own for that.
+      return this.#endWait(step, step.hasSchema && step === run.steps.at(-1) ? "pending" : "done");
     }
     if (step.kind === "lock" && this.#effects.acquire(run.locks ?? []))
       return this.#endWait(step, "done");
@@ -264,6 +272,10 @@ export class Machine {
     if (this.run.locks !== undefined) this.#effects.release();
     this.run.locks = undefined;
   }
+}
+
+function isPivot({ kind, isFinal }: Step): boolean {
+  return kind === "pivot" || isFinal === true;
 }
 
 /** Notes when a step or its compensation has begun or ended. The times decide nothing. */

@@ -49,7 +49,13 @@ import { Versions, type WorkerVersion } from "./versions.ts";
 
 export type RunRequest =
   | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs" | "traceparent">)
-  | { readonly do: "signal"; readonly name: string; readonly value?: unknown }
+  /** `replaces` is an earlier value that the sender's schema refuses. */
+  | {
+      readonly do: "signal";
+      readonly name: string;
+      readonly value?: unknown;
+      readonly replaces?: unknown;
+    }
   | { readonly do: "cancel" | "compensate"; readonly reason: string }
   | { readonly do: "skip"; readonly step: string; readonly result?: unknown }
   | { readonly do: "retry" | "delete" | "look" };
@@ -64,7 +70,7 @@ const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
       keepMs: is.between(0, 1e13),
       traceparent: traceparentField,
     },
-    signal: { name: stepName, value: is.optional(is.json) },
+    signal: { name: stepName, value: is.optional(is.json), replaces: is.optional(is.json) },
     cancel: { reason: is.shortText },
     compensate: { reason: is.shortText },
     skip: { step: is.shortText, result: is.optional(is.json) },
@@ -117,8 +123,7 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
     return runs.change(id, run, (machine) => {
       // A timeout that has passed counts, even if its deadline has not fired yet.
       machine.advance();
-      if (request.do === "signal")
-        return signal(runs, machine, request.name, request.value ?? null);
+      if (request.do === "signal") return signal(runs, machine, request);
       if (request.do === "cancel") return cancelRun(machine, request.reason);
       return resolve(runs, machine, request);
     });
@@ -273,18 +278,28 @@ function look(runs: Runs, id: string, run: Run): RunReply {
   return { is: "found", run, jobs, lock };
 }
 
-function signal(runs: Runs, machine: Machine, name: string, value: unknown): RunReply {
+function signal(
+  runs: Runs,
+  machine: Machine,
+  { name, value = null, replaces }: RunRequest & { readonly do: "signal" },
+): RunReply {
   const { run } = machine;
   const { steps, signals = [] } = run;
   const step = steps.find((each) => each.kind === "signal" && each.name === name);
   const earlier = signals.find((each) => each.name === name)?.value;
-  if (earlier !== undefined) return { is: "exists", value: earlier };
-  if (step?.state === "done") {
+  const isReplaced = (stored: unknown): boolean =>
+    replaces !== undefined && canonicalJson(stored) === canonicalJson(replaces);
+  if (earlier !== undefined && !isReplaced(earlier)) return { is: "exists", value: earlier };
+  if (step?.result !== undefined && step.state !== "skipped") {
     // The workers' schema may refuse the value. No step has seen it then, so it can be corrected.
     const isUnseen = steps.slice(steps.indexOf(step) + 1).every(isUntouched);
-    if (!isUnseen || run.cause !== undefined || unrunnable(runs, run).length === 0)
+    const isStuck =
+      (step.hasSchema === true && run.state === "needs-attention") ||
+      unrunnable(runs, run).length > 0;
+    const goesOn = run.cause === undefined && run.endedAt === undefined;
+    if (!isUnseen || !goesOn || !(isStuck || isReplaced(step.result)))
       return { is: "exists", value: step.result };
-    run.bytes = Math.max(0, run.bytes - jsonBytes(step.result));
+    machine.clearResult(step);
     requireFits("saga", machine.setResult(step, value));
     return { is: "ok" };
   }
@@ -293,8 +308,9 @@ function signal(runs: Runs, machine: Machine, name: string, value: unknown): Run
   if (step === undefined && (steps.length > 0 || signals.length >= STEPS_MAX))
     return refuse("no-step", `has no step that waits for the signal ${name}`);
   if (step?.state === "skipped") return refuse("late", `has gone on without the signal ${name}`);
+  run.bytes = Math.max(0, run.bytes - jsonBytes(earlier));
   requireFits("saga", machine.addData(`the signal ${name}`, value));
-  run.signals = [...signals, { name, value }];
+  run.signals = [...signals.filter((each) => each.name !== name), { name, value }];
   return { is: "ok" };
 }
 

@@ -49,7 +49,7 @@ export interface Assignment extends Pick<Run, "input" | "nonce" | "traceparent">
   readonly id: string;
   readonly action: StepAction;
   readonly step: Pick<Step, "name" | "kind" | "hasCompensation" | "result">;
-  /** The steps of earlier stages that have a result. */
+  /** The steps of earlier stages that have a result, and a last signal that is being checked. */
   readonly earlier: readonly Pick<Step, "name" | "kind" | "result">[];
 }
 
@@ -128,7 +128,10 @@ export class Runs implements JobOwner {
       if (step === undefined) return undefined;
       machine.countClaim(step, 1);
       // This worker's code may have an effect that the code of the run's first worker had not.
-      step.hasCompensation ??= plan.find((each) => each.name === step.name)?.hasCompensation;
+      const planned = plan.find((each) => each.name === step.name);
+      step.hasCompensation ??= planned?.hasCompensation;
+      if (step.kind === undefined && planned?.kind === "pivot" && actionOf(step) === "run")
+        step.isFinal = true;
       return assignmentOf(id, run, step);
     });
   }
@@ -206,8 +209,9 @@ function assignmentOf(id: string, run: Run, found: Step): Assignment {
   const { name, kind, hasCompensation } = found;
   const action = actionOf(found);
   const result = action === "skip" ? found.skip?.result : found.result;
+  const [from, to] = stageAt(steps, steps.indexOf(found));
   const earlier = steps
-    .slice(0, stageAt(steps, steps.indexOf(found))[0])
+    .slice(0, kind === "signal" && action === "run" ? to : from)
     .filter((each) => each.result !== undefined)
     .map((each) => ({ name: each.name, kind: each.kind, result: each.result }));
   const step = { name, kind, hasCompensation, result };

@@ -134,8 +134,8 @@ export interface SagaHandle<
   result(id: string, options?: WaitOptions): Promise<SagaRunResult<StepResults<S, Results>>>;
   /**
    * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
-   * TOO_LARGE (both definite) for a value that cannot be stored. While workers refuse the next step, a
-   * second value replaces the first.
+   * TOO_LARGE (both definite) for a value that cannot be stored. A second value replaces one that no
+   * step has seen, if this handle's schema refuses that one, or if the run is stuck at it.
    */
   signal<N extends keyof S & string>(
     id: string,
@@ -290,7 +290,9 @@ class Saga implements SagaHandle {
     const value = await this.#storable("signal", given, schema);
     if (value === undefined)
       throw this.#on.invalid("the signal has no value", "Give one, such as true.");
-    const reply = await this.#send(id, { do: "signal", name, value }, call);
+    let reply = await this.#send(id, { do: "signal", name, value }, call);
+    if (reply.is === "exists" && "problem" in (await tryValidate(schema, reply.value)))
+      reply = await this.#send(id, { do: "signal", name, value, replaces: reply.value }, call);
     if (reply.is !== "exists") return toResult(id, reply);
     if (canonicalJson(reply.value) === canonicalJson(value)) return { ok: true, duplicate: true };
     return {

@@ -129,6 +129,8 @@ class SagaSource extends JobSource<Call> {
       if (code?.compensate !== undefined) return code.compensate;
       return hasCompensation ? `the worker has no compensation for the step ${name}` : () => {};
     }
+    // `#validate` checks the signal.
+    if (kind === "signal" && action === "run") return () => {};
     const found = action === "prepare" ? code?.prepare : code?.run;
     const isSameKind =
       code?.planned.kind === kind || (!isWait({ kind }) && code?.run !== undefined);

@@ -189,7 +189,13 @@ function checkTurningBack(view: View): void {
   const isByOperator = run.decisions.includes("compensate");
   if (hasTurnedBackAt(info) === undefined)
     check(view, "turning-back-has-a-cause", isByOperator || run.decisions.includes("cancel"));
-  const pivot = info.steps.find(({ kind }) => kind === "pivot");
+  const pivot = info.steps.find(
+    (step) =>
+      step.kind === "pivot" ||
+      callsOf(view, step, "run").some(
+        ({ worker }) => workers.pivotOf(worker.version) === step.name,
+      ),
+  );
   if (pivot !== undefined) {
     // "If its first attempt throws a JobError with retry: false", the run is compensated.
     const [first, ...later] = callsOf(view, pivot, "run");

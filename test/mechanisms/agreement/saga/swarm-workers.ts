@@ -112,6 +112,10 @@ export class Workers {
     else if (how === "stop" || !process.kill()) stop.abort();
   }
 
+  pivotOf(version: number): string | undefined {
+    return this.#plan(version).find(({ kind }) => kind === "pivot")?.name;
+  }
+
   #plan(version: number): Plan {
     return this.program.plans[version] ?? [];
   }

@@ -117,8 +117,9 @@ class Operator {
     else if (action.do === "cancel" || action.do === "compensate") run.mustTurnBack = true;
     const after = await saga.get(id);
     const isStuck = before.state === "needs-attention";
+    const pivots = this.#workers.all.flatMap(({ version }) => this.#workers.pivotOf(version) ?? []);
     const isPastPivot = (info = before): boolean =>
-      info.steps.some(({ kind, state }) => kind === "pivot" && state !== "pending");
+      info.steps.some((each) => pivots.includes(each.name) && each.state !== "pending");
     // A run goes on by itself, so a refusal may be right for the state after the call.
     const isTrue = reply.ok
       ? (action.do !== "repeat" || reply.duplicate) && (action.do !== "delete" || !after)
@@ -231,11 +232,7 @@ class Operator {
     const [world, { runs }] = [this.#world, this.#workers];
     const explanation = await this.#saga.explain();
     for (const { id, state, steps } of infos.filter((info) => info.state === "done")) {
-      const handle = steps.some(({ result }) => typeof result === "number")
-        ? this.#saga
-        : this.#typed;
-      // "result throws INVALID if a schema refuses a stored result", so the CLI reads those.
-      const end = await handle.result(id).catch((error: unknown) => String(error));
+      const end = await this.#typed.result(id).catch((error: unknown) => String(error));
       const isRight =
         typeof end !== "string" &&
         (end.ok
