@@ -85,6 +85,16 @@ export function readLetter(tx: Tx, at: LetterRef): Letter | undefined {
   return kv && letterRecord.read(kv);
 }
 
+/** Returns the lowest position from `from` to `at` that has a letter. */
+export function firstLetter(
+  tx: Tx,
+  span: PartitionRef & { readonly from: number; readonly at: number },
+): number | undefined {
+  const key = (position: number): Bytes => keyOf(LETTERS, { ...span, position });
+  const [kv] = tx.range(key(Math.min(span.from, span.at)), key(span.at + 1), { limit: 1 });
+  return kv && parseLetterKey(kv.key)?.position;
+}
+
 /** Stores a letter, or with undefined deletes it. Keeps its second key in step. */
 export function writeLetter(tx: Tx, at: LetterRef, letter: Letter | undefined): void {
   if (letter === undefined) tx.delete(keyOf(LETTERS, at));

@@ -280,10 +280,11 @@ function fail(tx: Tx, stored: PositionRecord, step: Step<"fail">): PositionRecor
   };
   // The worker has lived to report the attempt, so the next one need not run alone.
   const lost = stored.lost && Math.min(stored.lost, LOST_BEFORE_ALONE);
-  const next = { ...stored, lost, ...(step.isRefused === true && { refusalFailedAt: tx.now }) };
-  if (event === undefined) return { ...next, tries: { ...tries, ...counted } };
+  if (event === undefined) return { ...stored, lost, tries: { ...tries, ...counted } };
   writeLetter(tx, { ...step, position: at }, { group, partition, event, ...counted });
-  return advanced(next, at + 1);
+  const refusalFailedAt = step.isRefused === true ? tx.now : stored.refusalFailedAt;
+  const lastLetter = Math.max(at, stored.lastLetter ?? 0);
+  return advanced({ ...stored, lost, refusalFailedAt, lastLetter }, at + 1);
 }
 
 function settle(tx: Tx, step: Step<"settle">): void {

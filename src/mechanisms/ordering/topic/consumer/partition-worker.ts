@@ -182,6 +182,7 @@ export class PartitionWorker<T> {
       else if (outcome.is === "done") this.#finish(delivery.events);
       else if (outcome.is === "failed" || outcome.is === "refused")
         await this.#fail(delivery, outcome, subscription.on.layer.clock.monotonicMs() - beganAt);
+      else this.#finish(delivery.events.slice(0, this.#succeeded ?? 0));
     } finally {
       cancelSharing?.();
       if (isMarked) await this.#endAlone(delivery, outcome).finally(() => slots.release(ticket));

@@ -98,13 +98,15 @@ export const positionRecord = record(
     /** `missed` includes every gap before this position. */
     missedUntil: is.optional(is.count),
     tries: is.optional(triesSchema),
-    /** When a payload that schemas refuse has last failed. Those that follow it do not wait again. */
+    /** When a payload that schemas refuse has last become a letter. Those that follow it do not wait again. */
     refusalFailedAt: is.optional(is.instantMs),
     /** Set from when a worker opens the partition until it hands it over. See `owner-steps.ts`. */
     running: is.optional(is.oneOf("shared", "alone")),
     /** The number of workers that one of the next events may have killed. */
     lost: is.optional(is.count),
     suspect: is.optional(suspectSchema),
+    /** No dead letter has a higher position. It outlives a reset, and saves `transact` a read. */
+    lastLetter: is.optional(is.count),
     /** Only the owner sets and clears it. A reset does not end a handler. */
     stall: is.optional(stallSchema),
   }),
@@ -160,8 +162,8 @@ export function positionIn(
   stored: PositionRecord | undefined,
 ): PositionRecord {
   if (stored !== undefined && stored.generation >= generation) return stored;
-  const { token = 0, running, stall } = stored ?? {};
-  return { position: starts[partition] ?? 0, generation, token, running, stall };
+  const { token = 0, running, stall, lastLetter } = stored ?? {};
+  return { position: starts[partition] ?? 0, generation, token, running, stall, lastLetter };
 }
 
 export function readPosition(tx: Tx, at: PartitionRef, group: GroupRecord): PositionRecord {

@@ -21,7 +21,7 @@ import {
   requirePartition,
   requirePartitions,
 } from "../log.ts";
-import { markRedriven, readLetter, writeLetter } from "./letters.ts";
+import { firstLetter, markRedriven, readLetter, writeLetter } from "./letters.ts";
 import { type OwnerStep, ownerStep, stepOwner } from "./owner-steps.ts";
 import {
   advanced,
@@ -102,10 +102,10 @@ function redrive(tx: Tx, at: AtPosition): Operated {
 function changePosition(tx: Tx, step: Operation & AtPosition, group: GroupRecord): Operated {
   const { position } = step;
   const stored = readPosition(tx, step, group);
-  const { token, running, stall, tries } = stored;
+  const { token, running, stall, lastLetter, tries } = stored;
   if (step.do === "move") {
     const generation = changeGroup(tx, step, group).version;
-    writePosition(tx, step, { position, generation, token, running, stall });
+    writePosition(tx, step, { position, generation, token, running, stall, lastLetter });
     return "changed";
   }
   if (position < stored.position) return "duplicate";
@@ -139,7 +139,7 @@ const transactArgs = is.shape({
 });
 export type TransactArgs = is.Read<typeof transactArgs>;
 
-export type Transacted = "committed" | "duplicate" | "overlap" | "conflict" | Fenced;
+export type Transacted = "committed" | "duplicate" | "overlap" | "letter" | "conflict" | Fenced;
 
 export const transact: Procedure<TransactArgs, Transacted> = {
   ...procedure(
@@ -149,12 +149,16 @@ export const transact: Procedure<TransactArgs, Transacted> = {
       const stored = checkFence(tx, args);
       if (typeof stored === "string") return stored;
       const letter = { ...args, position: args.at };
+      const mayMeetLetter = !args.isLetter && args.from <= (stored.lastLetter ?? -1);
+      const dead = mayMeetLetter ? firstLetter(tx, args) : undefined;
+      // A reset repeats dead events too. Each commits alone, because a commit has few keys to spare.
+      if (dead !== undefined && (dead < args.at || dead < stored.position)) return "letter";
       if (args.isLetter ? readLetter(tx, letter) === undefined : args.at < stored.position)
         return "duplicate";
       if (!args.isLetter && args.from < stored.position) return "overlap";
       if (!args.reads.every((read) => isUnchanged(tx, read))) return "conflict";
-      if (args.isLetter) writeLetter(tx, letter, undefined);
-      else writePosition(tx, args, advanced(stored, args.at + 1));
+      if (args.isLetter || dead !== undefined) writeLetter(tx, letter, undefined);
+      if (!args.isLetter) writePosition(tx, args, advanced(stored, args.at + 1));
       // A handler that has timed out can commit while the owner waits for the next attempt.
       if (stored.tries !== undefined && (stored.tries.retryAt ?? Infinity) > tx.now)
         wakeMembers(tx, args);

@@ -28,7 +28,7 @@ import { transactEvent } from "./transaction.ts";
 export class Span {
   /** The first position that none of the transactions has committed. */
   from: number;
-  /** True if I2 has refused a transaction. The batch then runs again, whatever its handler returns. */
+  /** True if I2 or an overlap has refused a transaction. The batch then runs again in any case. */
   isOutOfOrder = false;
   /** Resolves when all transactions so far have ended. Undefined if there was none. */
   ended: Promise<unknown> | undefined;
@@ -62,7 +62,13 @@ export class Span {
       const { includeEarlier, ...call } = options;
       const commit = (): Promise<EventTransacted<R>> => {
         const target = { at, from: Math.min(this.from, at), isLetter: this.#isLetter };
-        return transactEvent(on, { ...this.#fence, ...target }, work, call);
+        return transactEvent(
+          on,
+          { ...this.#fence, ...target },
+          work,
+          call,
+          () => void (this.isOutOfOrder = true),
+        );
       };
       const run = async (): Promise<EventTransacted<R>> => {
         if (this.refusal !== undefined) return this.refusal;

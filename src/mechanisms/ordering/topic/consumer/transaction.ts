@@ -40,6 +40,7 @@ export async function transactEvent<R>(
   target: Target,
   work: (tx: EventTransaction) => R | Promise<R>,
   options: Omit<EventTransactOptions, "includeEarlier">,
+  onOverlap: () => void,
 ): Promise<EventTransacted<R>> {
   return await runAttempts(
     on.layer,
@@ -50,14 +51,20 @@ export async function transactEvent<R>(
       const outcome = await on.unordered.run(transact, args, await waitForStaged(on, call));
       if (outcome === "committed") return { ok: true, duplicate: false, value };
       if (outcome === "duplicate") return { ok: true, duplicate: true };
-      if (outcome === "overlap") throw overlap(on);
+      if (outcome === "overlap" || outcome === "letter") {
+        onOverlap();
+        throw overlap(on, outcome);
+      }
       return outcome === "conflict" ? outcome : fenceRefusal(outcome);
     },
   );
 }
 
-function overlap({ object }: PrimitiveObject): Error {
-  const what = "another transaction has committed a part of this batch, so this one wrote nothing";
+function overlap({ object }: PrimitiveObject, cause: "overlap" | "letter"): Error {
+  const what =
+    cause === "letter"
+      ? "the transaction wrote nothing, because one of its events is a dead letter"
+      : "another transaction has committed a part of this batch, so this one wrote nothing";
   return fail("CONTENTION", { object, what, remedy: "Throw, and the other events run again." });
 }
 

@@ -60,14 +60,22 @@ export function workBatches<T>(
   if (!isDuration(waitMs)) throw on.invalidValue("waitMs", waitMs, "Give milliseconds, 0 or more.");
   const handleBatch: Handling<T>["handler"] = async (events, onPartly) => {
     // The handler may change its array.
-    const results = await handler([...events]);
-    if (!Array.isArray(results)) return;
-    const index = results.slice(0, events.length).findIndex((each) => each instanceof Error);
+    const returned = await handler([...events]);
+    if (returned instanceof Error) throw returned;
+    if (!Array.isArray(returned)) return;
+    const results = returned.slice(0, events.length).map(unwrapRejection);
+    const index = results.findIndex((each) => each instanceof Error);
     if (index < 0) return;
     onPartly(index);
     throw results[index];
   };
   return startWorker(on, definition, options, { size, waitMs, handler: handleBatch, onError });
+}
+
+/** `Promise.allSettled` wraps each error. */
+function unwrapRejection(result: unknown): unknown {
+  const { status, reason } = (result ?? {}) as { status?: unknown; reason?: unknown };
+  return status === "rejected" ? reason : result;
 }
 
 function startWorker<T>(

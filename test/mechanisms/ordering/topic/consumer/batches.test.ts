@@ -79,3 +79,37 @@ test("[CON-16] includeEarlier does not pass an event whose transaction was out o
   await world.clock.advance(100);
   assert.equal((await world.q.kv.get("booked-1"))?.value, "yes");
 });
+
+for (const [what, handle] of Object.entries({
+  "Promise.allSettled": (events: Batch) =>
+    Promise.allSettled(
+      events.map(async ({ payload }) => assert.notEqual(await Promise.resolve(payload), 2)),
+    ),
+  "a single Error": (events: Batch) =>
+    events.some(({ payload }) => payload === 2) && new Error("bad"),
+}))
+  test(`[CON-13] a handler that returns ${what} loses no failure`, async () => {
+    await using world = await virtual();
+    const orders = world.q.topic(Orders);
+    await publishNumbers(orders, 4);
+    orders.workBatches(handle, options);
+    await world.clock.advance(200);
+    const { stopped, lag } = await lagOf(orders);
+    assert.deepEqual({ stopped, lag }, { stopped: 1, lag: 2 });
+  });
+
+test("[CON-9] [CON-13] the events before an Error are done, also if a stop has interrupted the batch", async () => {
+  await using world = await virtual();
+  const [orders, stop] = [world.q.topic(Orders), new AbortController()];
+  await publishNumbers(orders, 4);
+  const handle = async (events: Batch): Promise<unknown[]> => {
+    stop.abort();
+    await world.clock.sleep(100);
+    return events.map(({ position, signal }): unknown => position === 3 && signal.reason);
+  };
+  await world.clock.runUntil(
+    orders.workBatches(handle, { ...options, signal: stop.signal, drainMs: 0 }).done,
+  );
+  const { stopped, lag } = await lagOf(orders);
+  assert.deepEqual({ stopped, lag }, { stopped: 0, lag: 1 });
+});

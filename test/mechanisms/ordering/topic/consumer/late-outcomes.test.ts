@@ -76,3 +76,31 @@ test("[CON-17] a transaction after the timeout of the last attempt lets its part
   await world.clock.advance(400);
   assert.equal((await lagOf(orders)).lag, 0);
 });
+
+for (const size of [1, 3])
+  test(`[CON-12] a transaction after a reset deletes the letters of its events, in batches of ${size}`, async () => {
+    await using world = await virtual();
+    const [{ clock }, orders] = [world, world.q.topic(Letters)];
+    await publishNumbers(orders, 3);
+    let isFixed = false;
+    const handle = (events: readonly RunningEvent[]): unknown =>
+      events.at(-1)?.transact(() => assert.ok(isFixed, "bug"), { includeEarlier: true });
+    orders.workBatches(handle, { ...quiet, size });
+    await clock.advance(100);
+    assert.equal((await lagOf(orders)).deadLetters, 3);
+    isFixed = true;
+    await orders.reset(group, "beginning");
+    await clock.advance(100);
+    const { lag, deadLetters } = await lagOf(orders);
+    assert.deepEqual({ lag, deadLetters }, { lag: 0, deadLetters: 0 });
+  });
+
+test("[CON-12] a late transaction does not report a dead letter as done", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic("orders", { ...once, onFailure: "dead-letter", timeoutMs: 100 });
+  await orders.publish(1);
+  const late = new Promise((resolve) => {
+    orders.work((event) => world.clock.sleep(200).then(() => resolve(book(event))), quiet);
+  });
+  await assert.rejects(world.clock.runUntil(late), { code: "CONTENTION", message: /dead letter/ });
+});

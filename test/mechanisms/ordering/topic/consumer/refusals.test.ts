@@ -44,3 +44,16 @@ test("[CON-15] onError gets an event that fails because its payload is refused, 
   await clock.advance(2_000);
   assert.deepEqual(told, [expected, expected]);
 });
+
+test("[CON-15] after a refused payload was skipped, the next one waits for a deployment again", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const orders = q.topic("orders", { payload: z.number(), schemaWaitMs: 1_000 });
+  await q.topic("orders").publish("junk");
+  orders.work(() => {}, { group: "billing" });
+  await clock.advance(1_100);
+  await orders.skip("billing", { partition: 0, position: 0 });
+  await q.topic("orders").publish("newer");
+  await clock.advance(100);
+  assert.equal((await lagOf(orders)).partitions[0]?.failing?.state, "refused");
+});
