@@ -51,7 +51,10 @@ export interface SagaRules {
   readonly mayHaveRun: (step: Step) => boolean;
 }
 
-export const RULES: SagaRules = { mayHaveRun: ({ claims = 0 }) => claims > 0 };
+export const RULES: SagaRules = {
+  // An operator who skips a step with a result has done it by hand.
+  mayHaveRun: ({ claims = 0, result }) => claims > 0 || result !== undefined,
+};
 
 export class Machine {
   readonly run: Run;
@@ -209,8 +212,7 @@ export class Machine {
     const last = run.steps.findLast(
       (step) =>
         step.kind === undefined &&
-        // An operator who gives a result has done the step by hand.
-        (RULES.mayHaveRun(step) || step.result !== undefined) &&
+        RULES.mayHaveRun(step) &&
         step.state !== "compensated" &&
         step.state !== "compensation-skipped",
     );
