@@ -40,8 +40,10 @@ export interface Run {
   readonly calls: Call[];
   /** The accepted values of signals and of skipped steps, by the step's name. */
   readonly given: Map<string, unknown[]>;
-  /** The operator's calls that were accepted, such as `cancel` and `skip a`. */
+  /** The operator's calls that were accepted or have no reply yet, such as `cancel` and `skip a`. */
   readonly decisions: string[];
+  /** Set once a reply has accepted `cancel` or `compensate`. */
+  mustTurnBack?: true;
   /** The steps that have failed for good, and those for which `onError` got a final failure. */
   readonly mustReport: Set<string>;
   readonly reported: Set<string>;
@@ -108,6 +110,10 @@ export class Workers {
     worker.disturbedAt = Math.min(worker.disturbedAt, this.#world.now());
     if (how === "pause") process.pause(ms);
     else if (how === "stop" || !process.kill()) stop.abort();
+  }
+
+  pivotOf(version: number): string | undefined {
+    return this.#plan(version).find(({ kind }) => kind === "pivot")?.name;
   }
 
   #plan(version: number): Plan {

@@ -114,10 +114,12 @@ class Operator {
     world.note("reply", reply);
     if (!reply.ok) run.decisions.pop();
     else if (action.do === "delete") this.#runs.delete(id);
+    else if (action.do === "cancel" || action.do === "compensate") run.mustTurnBack = true;
     const after = await saga.get(id);
     const isStuck = before.state === "needs-attention";
+    const pivots = this.#workers.all.flatMap(({ version }) => this.#workers.pivotOf(version) ?? []);
     const isPastPivot = (info = before): boolean =>
-      info.steps.some(({ kind, state }) => kind === "pivot" && state !== "pending");
+      info.steps.some((each) => pivots.includes(each.name) && each.state !== "pending");
     // A run goes on by itself, so a refusal may be right for the state after the call.
     const isTrue = reply.ok
       ? (action.do !== "repeat" || reply.duplicate) && (action.do !== "delete" || !after)
@@ -193,7 +195,9 @@ class Operator {
     world.check("ends-are-final", (ended ?? info.state) === info.state, () => info.why);
     if (info.cause !== undefined) run.turnedBackAt = Math.min(run.turnedBackAt, world.now());
     run.last = info;
-    checkRun({ world, workers, run, info, calls: calls ?? run.calls });
+    // A run may have made its last calls while it was being read.
+    const known = info.endedAt === undefined ? calls : undefined;
+    checkRun({ world, workers, run, info, calls: known ?? run.calls });
   }
 
   async #list(): Promise<readonly RunInfo[]> {
@@ -228,11 +232,7 @@ class Operator {
     const [world, { runs }] = [this.#world, this.#workers];
     const explanation = await this.#saga.explain();
     for (const { id, state, steps } of infos.filter((info) => info.state === "done")) {
-      const handle = steps.some(({ result }) => typeof result === "number")
-        ? this.#saga
-        : this.#typed;
-      // "result throws INVALID if a schema refuses a stored result", so the CLI reads those.
-      const end = await handle.result(id).catch((error: unknown) => String(error));
+      const end = await this.#typed.result(id).catch((error: unknown) => String(error));
       const isRight =
         typeof end !== "string" &&
         (end.ok
@@ -288,11 +288,19 @@ function stateOf({ steps }: RunInfo, name: string): string {
   return steps.find((step) => step.name === name)?.state ?? "";
 }
 
+/** On a slow machine, no healthy worker may lose a claim, and no run may expire within one action. */
+function withSlack(program: SagaProgram, { slackMs }: World): SagaProgram {
+  const options = { ...program.options };
+  for (const name of ["claimMs", "keepMs"] as const)
+    if (options[name] !== undefined) options[name] = Math.max(options[name], slackMs);
+  return { ...program, options };
+}
+
 swarmTest("[SAG-28] a saga keeps its promises, whichever features a program uses", {
   features: FEATURES,
   generate,
   run: async (world, program) => {
-    const operator = new Operator(world, program);
+    const operator = new Operator(world, withSlack(program, world));
     for (const action of program.steps) await operator.act(action);
     await operator.drain();
   },
