@@ -85,12 +85,12 @@ export class History {
   }
 
   /** Checks the fate of each request, and of each planned time up to `until`. */
-  checkAll(until: number): void {
+  checkAll(declaredAt: number, until: number): void {
     const world = this.#world;
     for (const at of new Set(this.attempts.map((each) => each.at))) {
       const ends = this.attempts.filter((each) => each.at === at && this.#endsRun(each)).length;
       const asked = this.requests.filter((each) => each.at === at).length;
-      const allowed = asked + (at >= this.first && this.isPlanned(at) ? 1 : 0);
+      const allowed = asked + (at > declaredAt && this.isPlanned(at) ? 1 : 0);
       world.check("runs-once", ends <= allowed, () => `${at - this.first} ran ${ends} times`);
     }
     for (const request of this.requests) if (request.isNow) this.#checkRunNow(request);

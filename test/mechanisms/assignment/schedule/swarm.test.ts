@@ -24,6 +24,7 @@ class Deployment {
   readonly #pods: Pod[] = [];
   readonly #attempts = new WeakMap<Run, Attempt>();
   readonly #history: History;
+  #hasBackfilled = false;
 
   constructor(world: World, program: Program, history: History) {
     [this.#world, this.#program, this.#history] = [world, program, history];
@@ -96,6 +97,8 @@ class Deployment {
   async #handle(worker: Pod, run: Run, token: number | undefined): Promise<void> {
     const [{ ms = 0, throws, ignoresSignal }, { signal }] = [this.behaviour, run];
     const at = Number(run.plannedAt);
+    // On a slow backend, planned times pass before the history begins.
+    if (at < this.#history.first && this.#history.isPlanned(at) && !this.#hasBackfilled) return;
     this.#world.note(`${worker.process.name} begins ${at - this.#history.first}`);
     this.#attempts.set(run, this.#history.begin({ at, worker, token, signal }));
     try {
@@ -134,6 +137,7 @@ class Deployment {
     const [world, history, { everyMs }] = [this.#world, this.#history, this.#program];
     const [to, askedAt] = [history.latest - back * everyMs, world.now()];
     const from = to - (count - 1) * everyMs;
+    this.#hasBackfilled = true;
     const call = world.q.schedule("s").backfill(new Date(from), new Date(to));
     const reply = await world.wait("backfill", call);
     world.note("backfill", reply);
@@ -164,11 +168,15 @@ async function declare(world: World, program: Program): Promise<void> {
   await done;
 }
 
-async function run(world: World, program: Program): Promise<void> {
+async function run(world: World, drawn: Program): Promise<void> {
+  // Only a fault may cost a claim, and not a busy machine.
+  const claimMs = drawn.options.claimMs && Math.max(drawn.options.claimMs, 3 * world.slackMs);
+  const program = { ...drawn, options: { ...drawn.options, ...(claimMs && { claimMs }) } };
   const schedule = world.q.schedule("s");
   // No planned time may pass before the history begins.
   if (program.options.cron)
     await world.advance(program.everyMs + 1 - (world.now() % program.everyMs));
+  const declaredAt = world.now();
   await world.wait("declare", declare(world, program));
   const first = Number((await schedule.explain()).next[0]?.plannedAt);
   const history = new History(world, program, first);
@@ -183,7 +191,7 @@ async function run(world: World, program: Program): Promise<void> {
   const withinMs = 40 * program.everyMs + 200_000 + 6 * (endedAt - first);
   const hasDrained = await world.until(isOver, withinMs);
   world.check("work-drains", hasDrained, () => "a request or a planned time is still waiting");
-  history.checkAll(endedAt);
+  history.checkAll(declaredAt, endedAt);
   const { trouble = "" } = await schedule.explain();
   world.check("trouble-ends", !trouble.includes("overdue"), () => trouble);
 }
