@@ -81,7 +81,7 @@ function advance(
   }
   if (run !== undefined && plan.overlap !== "allow") return [before, run.until];
   const mayOverlap = plan.overlap === "allow" || added === undefined;
-  const isBusy = !mayOverlap && !hasEnded(tx, added);
+  const isBusy = !mayOverlap && !hasEnded(tx, added, plan);
   // While work waits for the job, its end is noticed only by the next check.
   const wasBusy = !mayOverlap && now - (before.waitedAt ?? -Infinity) <= 2 * POLL_MS_MAX;
   let state: ScheduleState = { ...before, waitedAt: undefined };

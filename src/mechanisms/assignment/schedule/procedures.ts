@@ -9,7 +9,7 @@
  * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads at most two keys and writes at most four.
+ * Cost: each step reads at most four keys and writes at most four.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
@@ -37,7 +37,7 @@ import {
   type Skipped,
   UNTOLD_MAX,
 } from "./state.ts";
-import { isRunRequested, markBusy, markStarted, oneShotTime } from "./times.ts";
+import { isRunRequested, LATE_MS, markBusy, markStarted, oneShotTime, togglePause } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 
@@ -157,12 +157,21 @@ export function queuePrefix(queue: string): Bytes {
 /** A planned time that waits for the previous job checks it at least this often. */
 export const POLL_MS_MAX = 1_000;
 
-/** A job that the caller may not read, or that is unreadable, counts as ended. */
-export function hasEnded(tx: Tx, { queue, job, at }: Added): boolean {
-  const key = (queuePrefix(queue) + keys.job(job)) as Bytes;
-  const kv = tx.mayRead(key) ? tx.get(key) : undefined;
+/**
+ * A job that the caller may not read, or that is unreadable, counts as ended. So does an overdue job
+ * in a queue that the schedule no longer uses, because that queue may have no workers left.
+ */
+export function hasEnded(tx: Tx, { queue, job, at, addedAt }: Added, { target }: Plan): boolean {
+  const get = (part: string): KeyValue | undefined => {
+    const key = (queuePrefix(queue) + part) as Bytes;
+    return tx.mayRead(key) ? tx.get(key) : undefined;
+  };
+  const kv = get(keys.job(job));
   const found = kv && jobRecord.read(kv);
-  return found?.plannedAt !== at || found.end !== undefined;
+  if (found?.plannedAt !== at || found.end !== undefined) return true;
+  if (target?.queue === queue || tx.now - addedAt < LATE_MS) return false;
+  const { tenant = "", priority, key = "" } = found;
+  return (get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job))) !== undefined;
 }
 
 /**
@@ -220,7 +229,8 @@ function define(tx: Tx, plan: Plan, state: ScheduleState | undefined): ScheduleS
   if (state !== undefined && same(state.plan, plan)) return state;
   // The transaction that adds a job also stores the schedule, which has a copy of it.
   if (plan.target !== undefined) requireRoom(tx, utf8(JSON.stringify(plan.target)), 2);
-  if (state !== undefined && same(state.plan.times, plan.times)) return { ...state, plan };
+  const timesOf = ({ times: { timeZone = "UTC", ...others } }: Plan): unknown => [timeZone, others];
+  if (state !== undefined && same(timesOf(state.plan), timesOf(plan))) return { ...state, plan };
   const since = Math.floor(tx.now);
   const at = oneShotTime(plan.times, since) ?? Infinity;
   const backfill = state !== undefined && isRunRequested(state) ? state.backfill : undefined;
@@ -240,9 +250,8 @@ function change(
     const untold = state.untold?.filter(({ at }) => at !== step.at);
     return { ...state, untold: untold?.length === 0 ? undefined : untold };
   }
-  if (step.do === "pause") return paused ? undefined : { ...state, paused: true };
-  if (step.do === "resume")
-    return paused ? { ...state, paused: undefined, resumedAt: now } : undefined;
+  if (step.do === "pause" || step.do === "resume")
+return paused === (step.do === "pause") ? undefined : togglePause(state, now);
   if (step.do === "backfill") return beginBackfill(now, state, step.from, step.to);
   if (step.do === "run-now") return paused ? undefined : requestRun(Math.floor(now), state);
   if (step.do === "skip" || step.do === "claim") {
@@ -255,9 +264,9 @@ function change(
   // Only a worker's own reports show that it was working. The time after the last one may be an outage.
   const busy = { from: run.claimedAt, to: now, backfill: run.backfill === true };
   if (step.do === "extend")
-    return markBusy({ ...state, run: { ...run, until: now + step.claimMs } }, busy);
+    return markBusy({ ...state, run: { ...run, until: now + step.claimMs } }, busy, run.startedAt);
   const after = endAttempt(now, state, run, step);
-  return markBusy(after, { ...busy, to: Math.max(now, after.run?.until ?? now) });
+  return markBusy(after, { ...busy, to: Math.max(now, after.run?.until ?? now) }, run.startedAt);
 }
 
 function endAttempt(
@@ -320,7 +329,7 @@ function claim(
     const backfill = backfilled !== undefined;
     if (backfill && state.backfill?.last !== backfilled) return undefined;
     // A job from before the change to `work` is the previous run.
-    if (added !== undefined && !hasEnded(tx, added))
+    if (added !== undefined && !hasEnded(tx, added, plan))
       return markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });
     const begun = {
       at,

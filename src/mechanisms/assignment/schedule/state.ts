@@ -53,7 +53,9 @@ export const skippedSchema = is.shape({
 export type Skipped = is.Read<typeof skippedSchema>;
 
 /** A period that begins after `from`, and includes `to`. */
-const busySchema = is.shape({ from: is.number, to: is.number, backfill: is.flag });
+const busySchema = is.shape({ from: is.number, to: is.number, backfill: is.flag,
+/** If an extra run has delayed these regular runs, how long the latest of them has taken. */
+delayedRunMs: is.optional(is.number) });
 export type Busy = is.Read<typeof busySchema>;
 
 const run = {
@@ -108,6 +110,8 @@ export const scheduleState = record(
     busy: is.optional(is.list(busySchema)),
     skipped: is.optional(skippedSchema),
     paused: is.optional(is.flag),
+    /** The pauses that may contain planned times after `last`, oldest first. */
+    pauses: is.optional(is.list(is.shape({ from: is.number, to: is.number }))),
     resumedAt: is.optional(is.instantMs),
     /**
      * A range of past planned times to run, inclusive. The times up to `last` have been started.

@@ -81,7 +81,7 @@ export type Decision =
  * has requested comes first, then the regular runs that are due, then a backfill.
  */
 export function decide(next: NextTime, state: ScheduleState, now: number): Decision {
-  const { last, busy = [], resumedAt = -Infinity, plan, backfill } = state;
+  const { last, busy = [], pauses = [], resumedAt = -Infinity, plan, backfill } = state;
   const first = next(last);
   if (first === undefined || first > now || isRunRequested(state)) {
     if (backfill === undefined) return { do: "wait", until: first };
@@ -95,10 +95,14 @@ export function decide(next: NextTime, state: ScheduleState, now: number): Decis
   const skip = (until: number, why: Skipped["why"]): Decision => {
     return { do: "skip", skipped: { from: first, to: latestTime(next, first, until), why } };
   };
-  if (first <= resumedAt) return skip(resumedAt, "paused");
-  const period = busy.find(({ to }) => first <= to);
+  const pause = pauses.find(({ from, to }) => first > from && first <= to);
+  const pausedUntil = plan.misfire === "all" ? (pause?.to ?? -Infinity) : resumedAt;
+  if (first <= pausedUntil) return skip(pausedUntil, "paused");
+  // Without its delay, such a run would have ended before this time.
+  const isExtra = (each: Busy): boolean => each.backfill || (each.delayedRunMs ?? Infinity) < first - last;
+  const period = busy.find((each) => first <= each.to && (isExtra(each) || plan.overlap === "skip"));
   if (period !== undefined && first > period.from)
-    return period.backfill ? run : skip(Math.min(period.to, now), "overlap");
+    return isExtra(period) ? run : skip(Math.min(period.to, now), "overlap");
   if (plan.misfire === "all") return run;
   const newest = latestTime(next, first, Math.min(period?.from ?? now, now));
   if (plan.misfire === "skip" && now - newest > LATE_MS) return skip(newest, "missed");
@@ -110,16 +114,28 @@ export function isRunRequested({ backfill }: ScheduleState): boolean {
   return backfill !== undefined && backfill.from === backfill.requestedAt;
 }
 
-/** Returns the state with a period in which a run or job was in progress. */
-export function markBusy(state: ScheduleState, period: Busy): ScheduleState {
-  // With `wait`, the times that become due during a regular run count as missed.
-  if (!period.backfill && state.plan.overlap !== "skip") return state;
+/** Returns the state with a period in which a run or job was in progress. It began at `startedAt`. */
+export function markBusy(state: ScheduleState, given: Busy, startedAt: number = given.from): ScheduleState {
   const busy = (state.busy ?? []).filter(({ to }) => to > state.last);
   const before = busy.at(-1);
-  const continues = before?.backfill === period.backfill && period.from <= before.to + GAP_MS;
+  const follows = before !== undefined && given.from <= before.to + GAP_MS;
+  const isDelayed = follows && (before.backfill || before.delayedRunMs !== undefined);
+  // With `wait`, the times that become due during a regular run count as missed.
+  if (!given.backfill && !isDelayed && state.plan.overlap !== "skip") return state;
+  const period = isDelayed ? { ...given, delayedRunMs: given.to - startedAt } : given;
+  const continues = follows && before.backfill === period.backfill;
   if (continues) busy[busy.length - 1] = { ...period, from: before.from };
   else busy.push(period);
   return { ...state, busy: busy.slice(-BUSY_MAX) };
+}
+
+/** Returns the state after a pause has begun or ended. */
+export function togglePause(state: ScheduleState, now: number): ScheduleState {
+  const pauses = [...(state.pauses ?? [])];
+  const { from = now } = (state.paused === true ? pauses.pop() : undefined) ?? {};
+  const kept = [...pauses.filter(({ to }) => to > state.last), { from, to: now }].slice(-BUSY_MAX);
+  if (state.paused !== true) return { ...state, paused: true, pauses: kept };
+  return { ...state, paused: undefined, pauses: kept, resumedAt: now };
 }
 
 /** Returns the state after the planned time `at` has been started. */

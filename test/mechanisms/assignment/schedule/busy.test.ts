@@ -114,3 +114,39 @@ test("[SCH-20] a run that its worker has released becomes a job after a change t
   assert.deepEqual(ran, [1, 3]);
   assert.equal((await world.q.schedule("s").explain()).running, undefined);
 });
+
+test("[SCH-21] a regular run that a backfill has delayed skips no time", async () => {
+  await using world = await virtual();
+  const zero = world.clock.now().getTime();
+  const ran = await start(world, "work", {}, () => 750);
+  await world.q.schedule("s").backfill(new Date(zero - 3_000), new Date(zero - 1_000));
+  await world.clock.advance(12_500);
+  assert.deepEqual([ran.filter((second) => second > 0).length, ran.length], [12, 15]);
+});
+
+for (const change of ["a pause", "naming the default time zone"])
+  test(`[SCH-8] [SCH-10] ${change} keeps the times that misfire all owes`, async () => {
+    await using world = await virtual();
+    const [{ q, clock }, stop, ran] = [world, new AbortController(), [] as number[]];
+    const [options, isPause] = [{ cron: "* * * * * *", misfire: "all" } as const, change === "a pause"];
+    q.schedule("s", options).work(() => {}, { signal: stop.signal });
+    await clock.advance(500);
+    stop.abort();
+    await clock.advance(2_000);
+    if (isPause) await q.schedule("s").pause();
+    await clock.advance(1_000);
+    await q.schedule("s").resume();
+    q.schedule("s", isPause ? options : { ...options, timeZone: "UTC" }).work(({ plannedAt }) => ran.push(plannedAt.getUTCSeconds()));
+    await clock.advance(1_000);
+    assert.deepEqual(ran, isPause ? [1, 2, 4] : [1, 2, 3, 4]);
+  });
+
+test("[SCH-20] a job in a queue without workers does not stop a schedule that has changed to work", async () => {
+  await using world = await virtual();
+  const [schedule, ran] = [world.q.schedule("s", { everyMs: 100_000 }), [] as Date[]];
+  await schedule.addTo("jobs", null);
+  await world.clock.advance(150_000);
+  schedule.work(({ plannedAt }) => ran.push(plannedAt));
+  await world.clock.advance(200_000);
+  assert.equal(ran.length, 2);
+});

@@ -121,7 +121,9 @@ export class History {
   #maySkip(at: number): boolean {
     // SCH-10: "`resume` continues with the next planned time, and skips the times that have passed."
     const couldWait = this.#mayWait(at) || this.#isInRun(at, true);
-    if (this.pauses.some((pause) => pause.to + this.#edgeMs >= at) && couldWait) return true;
+    // "With `misfire: "all"`, the times that were due before the pause still run."
+    const skips = ({ from, to }: Period): boolean => within(at, { from: this.#options.misfire === "all" ? from : -Infinity, to }, this.#edgeMs);
+    if (this.pauses.some(skips) && couldWait) return true;
     // "The previous run has not finished: `skip` drops the new time."
     if (this.#overlap === "skip" && this.#isInRun(at, false)) return true;
     const { misfire = "latest" } = this.#options;
@@ -133,13 +135,20 @@ export class History {
   #mustSkip(at: number): boolean {
     if (this.pauses.some((pause) => within(at, pause, -this.#edgeMs))) return true;
     const isInside = (each: Attempt): boolean =>
-      !each.isExtra && this.#isHealthy(each) && within(at, each, -this.#edgeMs);
+      !each.isExtra && !this.#followsExtra(each) && this.#isHealthy(each) && within(at, each, -this.#edgeMs);
     if (this.#overlap === "skip" && this.attempts.some(isInside)) return true;
     const both = { from: at - this.#edgeMs, to: at + this.#everyMs + this.#edgeMs };
     const isOutage =
       !this.workers.some((worker) => intersect(worker, both)) &&
       !this.attempts.some((each) => intersect(this.#occupied(each), both));
     return this.#options.misfire !== "all" && isOutage;
+  }
+
+  /** SCH-21: "A regular run that an extra run has delayed skips no time either". */
+  #followsExtra(attempt: Attempt): boolean {
+    const before = this.attempts[this.attempts.indexOf(attempt) - 1];
+    if (before === undefined || attempt.at > this.#occupied(before).to + 1_000 + this.#edgeMs) return false;
+    return attempt.from > attempt.at && (before.isExtra || this.#followsExtra(before));
   }
 
   /** Whether anything but a run that somebody asked for kept `at` from starting. */
