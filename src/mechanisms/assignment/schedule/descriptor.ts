@@ -27,7 +27,7 @@ export const scheduleDescriptor: Descriptor = {
   ],
   layout: [
     "schedule/<name>/state",
-    'value: JSON {"layout":1,"plan","since","last","run","ended","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt"}',
+    'value: JSON {"layout":1,"plan","since","former","last","run","ended","busy","skipped","paused","pauses","resumedAt","backfill","added","waitedAt","dueAt"}',
   ],
   examples: [
     "list",

@@ -11,7 +11,14 @@ import type { ScheduleTimes } from "./plan.ts";
 import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
-import { LATE_MS, loadPlannedTimes, type NextTime, oneShotTime } from "./times.ts";
+import {
+  jobId,
+  LATE_MS,
+  loadOwedTimes,
+  loadPlannedTimes,
+  type NextTime,
+  oneShotTime,
+} from "./times.ts";
 
 /** A delay is stored as the time at which it ends. */
 type StoredTimes = Exclude<ScheduleTimes, { readonly delayMs: number }>;
@@ -51,30 +58,45 @@ export async function explainSchedule(
     next,
     ...status,
   };
-  const lateMs = now - dueSince(state, nextTime);
+  const lateMs = now - dueSince(state, (await loadOwedTimes(state)).regular);
   const cause = target === undefined ? "no worker has started the run" : "no job was added";
   const trouble = joinFacts(
     lateMs > LATE_MS && `overdue by ${formatDuration(lateMs)}: ${cause}`,
+    formerJobTrouble(on.name, state),
     status.last?.ok === false && `the last run failed: ${status.last.error}`,
   );
-  const shared = explanationOf("schedule", on, summarize(details), trouble);
+  const shared = explanationOf("schedule", on, summarize(details, run?.claim === ""), trouble);
   if (run === undefined || run.claim === "") return { ...shared, ...details };
   const holders = [{ who: run.by, sinceMs: Math.max(0, Math.round(now - run.claimedAt)) }];
   return { ...shared, since: dateOf(run.startedAt), holders, ...details };
+}
+
+/** Nobody may be watching a queue that the schedule no longer uses. */
+function formerJobTrouble(
+  schedule: string,
+  { added, plan, skipped }: ScheduleState,
+): string | false {
+  if (added === undefined || added.queue === plan.target?.queue) return false;
+  if (skipped?.why !== "overlap" || skipped.to - added.addedAt < LATE_MS) return false;
+  return `runs were skipped because job ${jobId({ schedule }, added.at)} of queue ${added.queue} had not ended`;
 }
 
 /** Returns the time from which the next run or attempt could have started. It may be Infinity. */
 function dueSince(state: ScheduleState, nextTime: NextTime): number {
   const { paused, run, last, since, resumedAt = -Infinity, ended, added, backfill } = state;
   if (paused === true) return Infinity;
-  const planned = nextTime(Math.max(last, resumedAt)) ?? Infinity;
+  // With `all`, the times from before a pause are still owed.
+  let planned =
+    nextTime(state.plan.misfire === "all" ? last : Math.max(last, resumedAt)) ?? Infinity;
+  for (const { from, to } of state.pauses ?? [])
+    if (planned > from && planned <= to) planned = nextTime(to) ?? Infinity;
   const dueAt = run?.until ?? Math.min(planned, backfill?.requestedAt ?? Infinity);
   // A schedule that is catching up is making progress.
   return Math.max(dueAt, since, resumedAt, ended?.endedAt ?? 0, added?.addedAt ?? 0);
 }
 
 /** Returns a line such as `cron 0 2 * * * (UTC); adds to queue reports; next 2026-03-02T02:00:00.000Z`. */
-function summarize(details: Details): string {
+function summarize(details: Details, isBetweenAttempts: boolean): string {
   const { times, queue, paused, next, running, last, added, skipped, backfill } = details;
   const at = (date: Date | undefined): string => date?.toISOString() ?? "none";
   const facts = [
@@ -83,7 +105,12 @@ function summarize(details: Details): string {
     times && "at" in times && `once at ${at(times.at)}`,
     queue && `adds to queue ${queue}`,
     paused ? "paused" : `next ${at(next[0]?.plannedAt)}`,
-    running && `${running.by} runs ${at(running.plannedAt)}, attempt ${running.attempt}`,
+    running &&
+      isBetweenAttempts &&
+      `${at(running.plannedAt)} waits for attempt ${running.attempt + 1}`,
+    running &&
+      !isBetweenAttempts &&
+      `${running.by} runs ${at(running.plannedAt)}, attempt ${running.attempt}`,
     last && `last ${at(last.plannedAt)} ${last.ok ? "done" : `failed: ${last.error}`}`,
     added && `last job ${added.id}`,
     skipped && `skipped ${at(skipped.firstAt)} to ${at(skipped.lastAt)} (${skipped.why})`,

@@ -24,7 +24,7 @@ import {
   type FireArgs,
 } from "./procedures.ts";
 import { type Added, scheduleState, type ScheduleState, type Target } from "./state.ts";
-import { decide, jobId, markBusy, markStarted, plannedTimes, type NextTime } from "./times.ts";
+import { decide, jobId, markBusy, markStarted, owedTimes, type OwedTimes } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import { PAGE_BYTES, procedure } from "../../kit/procedure.ts";
 
@@ -52,14 +52,14 @@ function addDueJobs(tx: Tx, { key, queue }: FireArgs): void {
   const kv = tx.get(key as Bytes);
   if (kv === undefined) return;
   let state = scheduleState.decode(kv);
-  const { times, target } = state.plan;
+  const { target } = state.plan;
   if (target?.queue !== queue || state.paused === true) return;
-  const next = plannedTimes(times, state.since, cronTimes);
+  const times = owedTimes(state, cronTimes);
   let dueAt: number | undefined = tx.now;
   // Each job holds a copy of the payload, which is part of the schedule's record.
   const page = Math.min(PAGE, Math.ceil(PAGE_BYTES / kv.value.length));
   for (let left = page; left > 0 && dueAt === tx.now; left--)
-    [state, dueAt] = advance(tx, next, state, target);
+    [state, dueAt] = advance(tx, times, state, target);
   tx.put(kv.key, scheduleState.encode(withDeadline(tx, key, state, dueAt)));
 }
 
@@ -69,7 +69,7 @@ function addDueJobs(tx: Tx, { key, queue }: FireArgs): void {
  */
 function advance(
   tx: Tx,
-  next: NextTime,
+  times: OwedTimes,
   before: ScheduleState,
   target: Target,
 ): readonly [ScheduleState, number | undefined] {
@@ -87,7 +87,7 @@ function advance(
   let state: ScheduleState = { ...before, waitedAt: undefined };
   if (added !== undefined && (isBusy || wasBusy))
     state = markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });
-  const decision = decide(next, state, now);
+  const decision = decide(times, state, now);
   if (decision.do === "wait") {
     const until = Math.min(decision.until ?? Infinity, run?.until ?? Infinity);
     return [state, until < Infinity ? until : undefined];

@@ -37,7 +37,14 @@ import {
   type Skipped,
   UNTOLD_MAX,
 } from "./state.ts";
-import { isRunRequested, LATE_MS, markBusy, markStarted, oneShotTime, togglePause } from "./times.ts";
+import {
+  changeTimes,
+  isRunRequested,
+  LATE_MS,
+  markBusy,
+  markStarted,
+  togglePause,
+} from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 
@@ -220,10 +227,7 @@ function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
   return step.do !== "claim" || run?.claim === step.claim;
 }
 
-/**
- * Applies a schedule's configuration. An identical configuration changes nothing. If the times
- * changed, the schedule restarts from now and any backfill is dropped. A request of `runNow` stays.
- */
+/** Applies a schedule's configuration. An identical configuration changes nothing. */
 function define(tx: Tx, plan: Plan, state: ScheduleState | undefined): ScheduleState {
   const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
   if (state !== undefined && same(state.plan, plan)) return state;
@@ -231,10 +235,7 @@ function define(tx: Tx, plan: Plan, state: ScheduleState | undefined): ScheduleS
   if (plan.target !== undefined) requireRoom(tx, utf8(JSON.stringify(plan.target)), 2);
   const timesOf = ({ times: { timeZone = "UTC", ...others } }: Plan): unknown => [timeZone, others];
   if (state !== undefined && same(timesOf(state.plan), timesOf(plan))) return { ...state, plan };
-  const since = Math.floor(tx.now);
-  const at = oneShotTime(plan.times, since) ?? Infinity;
-  const backfill = state !== undefined && isRunRequested(state) ? state.backfill : undefined;
-  return { ...state, plan, since, last: Math.min(since, at - 1), backfill, busy: undefined };
+  return changeTimes(state, plan, Math.floor(tx.now));
 }
 
 /** Returns the state after a step, or undefined if the step no longer applies. */
@@ -251,7 +252,7 @@ function change(
     return { ...state, untold: untold?.length === 0 ? undefined : untold };
   }
   if (step.do === "pause" || step.do === "resume")
-return paused === (step.do === "pause") ? undefined : togglePause(state, now);
+    return paused === (step.do === "pause") ? undefined : togglePause(state, now);
   if (step.do === "backfill") return beginBackfill(now, state, step.from, step.to);
   if (step.do === "run-now") return paused ? undefined : requestRun(Math.floor(now), state);
   if (step.do === "skip" || step.do === "claim") {
@@ -306,9 +307,12 @@ function beginBackfill(
   from: number,
   to: number,
 ): ScheduleState | undefined {
-  const { backfill } = state;
+  const { backfill, plan, since } = state;
   if (backfill === undefined)
-    return { ...state, backfill: { from, to, last: from - 1, requestedAt: now } };
+    return {
+      ...state,
+      backfill: { from, to, last: from - 1, requestedAt: now, times: plan.times, since },
+    };
   return backfill.from === from && backfill.to === to ? state : undefined;
 }
 

@@ -102,9 +102,12 @@ export interface ScheduleHandle {
     to: Date,
     options?: CallOptions,
   ): AsyncGenerator<{ readonly plannedAt: Date }, void>;
-  /** Prevents new runs until `resume` is called. A run in progress continues. */
+  /** Prevents new runs until `resume` is called. An attempt in progress continues, and a retry waits. */
   pause(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
-  /** Resumes from the next planned time. Times that have already passed are skipped. */
+  /**
+   * Resumes from the next planned time. Times that have already passed are skipped. With
+   * `misfire: "all"`, those that were due before the pause still run.
+   */
   resume(options?: CallOptions): Promise<Accepted | Refused<"not-found">>;
   /**
    * Deletes the schedule and stops its workers. Jobs that were already added stay in their queue.

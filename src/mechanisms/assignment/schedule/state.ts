@@ -10,17 +10,22 @@ export const RETRY = { attempts: 3, minMs: 1_000, maxMs: 60_000 } as const;
 /** Such failures add up only while each worker dies before it has told its listener. */
 export const UNTOLD_MAX = 16;
 
+/** Each lookup of a planned time searches all former times, so there are few. */
+export const FORMER_MAX = 8;
+
+/** Exactly one of `cron`, `everyMs`, `at` and `delayMs` is set. */
+const timesSchema = is.shape({
+  // Parsed expressions are cached. One that lists every value has under 600 characters.
+  cron: is.optional(is.shortText),
+  timeZone: is.optional(is.shortText),
+  everyMs: is.optional(is.positive),
+  at: is.optional(is.instantMs),
+  delayMs: is.optional(is.count),
+});
+
 /** The user's configuration of a schedule. */
 export const planSchema = is.shape({
-  /** Exactly one of `cron`, `everyMs`, `at` and `delayMs` is set. */
-  times: is.shape({
-    // Parsed expressions are cached. One that lists every value has under 600 characters.
-    cron: is.optional(is.shortText),
-    timeZone: is.optional(is.shortText),
-    everyMs: is.optional(is.positive),
-    at: is.optional(is.instantMs),
-    delayMs: is.optional(is.count),
-  }),
+  times: timesSchema,
   overlap: is.oneOf("skip", "wait", "allow"),
   misfire: is.oneOf("latest", "all", "skip"),
   attempts: is.positive,
@@ -53,9 +58,13 @@ export const skippedSchema = is.shape({
 export type Skipped = is.Read<typeof skippedSchema>;
 
 /** A period that begins after `from`, and includes `to`. */
-const busySchema = is.shape({ from: is.number, to: is.number, backfill: is.flag,
-/** If an extra run has delayed these regular runs, how long the latest of them has taken. */
-delayedRunMs: is.optional(is.number) });
+const busySchema = is.shape({
+  from: is.number,
+  to: is.number,
+  backfill: is.flag,
+  /** The length of a regular run that an extra run has delayed, until the next regular run starts. */
+  delayedRunMs: is.optional(is.number),
+});
 export type Busy = is.Read<typeof busySchema>;
 
 const run = {
@@ -79,6 +88,13 @@ export const scheduleState = record(
     plan: planSchema,
     /** When `plan.times` was first stored or last changed. */
     since: is.count,
+    /** The times from before a change, oldest first. They applied after `from`, and up to `to`. */
+    former: is.optional(
+      is.list(
+        is.shape({ times: timesSchema, since: is.count, from: is.number, to: is.number }),
+        FORMER_MAX,
+      ),
+    ),
     /** Every planned time up to and including this time was claimed or skipped. */
     last: is.number,
     /**
@@ -123,6 +139,9 @@ export const scheduleState = record(
         to: is.instantMs,
         last: is.number,
         requestedAt: is.instantMs,
+        /** The times of the schedule when the request was accepted. */
+        times: timesSchema,
+        since: is.count,
       }),
     ),
     /** The most recently added job. */

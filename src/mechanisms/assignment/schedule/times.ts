@@ -4,8 +4,16 @@
  * The computations are pure and only look up the next planned time after a given time. A binary
  * search handles any number of missed times in about 20 lookups.
  */
+import { must } from "../../../base/assert.ts";
 import { dateOf } from "../../kit/date-of.ts";
-import type { Busy, Plan, ScheduleState, Skipped, Target } from "./state.ts";
+import {
+  type Busy,
+  FORMER_MAX,
+  type Plan,
+  type ScheduleState,
+  type Skipped,
+  type Target,
+} from "./state.ts";
 
 /** Returns the first planned time after `after`, in Unix ms, or undefined if there is none. */
 export type NextTime = (after: number) => number | undefined;
@@ -37,10 +45,75 @@ export async function loadPlannedTimes(times: Plan["times"], since: number): Pro
   return plannedTimes(times, since, cronTimes ?? (await loadCron()));
 }
 
-/** The synchronous version of `loadPlannedTimes`, for procedures, which cannot await an import. */
-export function plannedTimes(times: Plan["times"], since: number, readCron: ReadCron): NextTime {
+function plannedTimes(times: Plan["times"], since: number, readCron?: ReadCron): NextTime {
   const { cron, timeZone = "UTC" } = times;
-  return cron === undefined ? plainTimes(times, since) : readCron(cron, timeZone);
+  return cron === undefined
+    ? plainTimes(times, since)
+    : must(readCron, "the cron parser")(cron, timeZone);
+}
+
+/** The times that a schedule has to run or skip, including those from before a change. */
+export interface OwedTimes {
+  readonly regular: NextTime;
+  readonly backfill: NextTime;
+}
+
+export async function loadOwedTimes(state: ScheduleState): Promise<OwedTimes> {
+  const { plan, backfill, former = [] } = state;
+  const hasCron = [plan, backfill, ...former].some((each) => each?.times.cron !== undefined);
+  return owedTimes(state, hasCron ? (cronTimes ?? (await loadCron())) : undefined);
+}
+
+/** The synchronous version of `loadOwedTimes`, for procedures, which cannot await an import. */
+export function owedTimes(state: ScheduleState, readCron: ReadCron | undefined): OwedTimes {
+  const { plan, since, backfill, former = [] } = state;
+  const current = plannedTimes(plan.times, since, readCron);
+  const nextOf = (
+    old: { times: Plan["times"]; since: number },
+    after: number,
+  ): number | undefined => {
+    try {
+      return plannedTimes(old.times, old.since, readCron)(after);
+    } catch {
+      // Storing new times must repair a schedule whose times were unreadable.
+      return undefined;
+    }
+  };
+  const regular: NextTime = (after) => {
+    const next = current(Math.max(after, startOf(plan.times, since)));
+    for (const old of former) {
+      const at = after < old.to ? nextOf(old, Math.max(after, old.from)) : undefined;
+      if (at !== undefined && at <= old.to) return Math.min(at, next ?? at);
+    }
+    return next;
+  };
+  return { regular, backfill: (after) => backfill && nextOf(backfill, after) };
+}
+
+/** Returns the instant after which the times apply. Only a single run can be planned in the past. */
+function startOf(times: Plan["times"], since: number): number {
+  return Math.min(since, (oneShotTime(times, since) ?? Infinity) - 1);
+}
+
+/** Returns the state with new times. The old times that are due stay, but a single run is replaced. */
+export function changeTimes(
+  state: ScheduleState | undefined,
+  plan: Plan,
+  since: number,
+): ScheduleState {
+  const start = startOf(plan.times, since);
+  if (state === undefined) return { plan, since, last: start };
+  const ended = { times: state.plan.times, since: state.since, from: state.since, to: since };
+  const former = [...(state.former ?? []), ended]
+    .map((old) => ({ ...old, from: Math.max(old.from, state.last) }))
+    .filter((old) => oneShotTime(old.times, old.since) === undefined)
+    // Without the parser, any period of a cron expression may contain a planned time.
+    .filter((old) => (plainTimes(old.times, old.since)(old.from) ?? old.from + 1) <= old.to);
+  // After a burst of changes, the shortest period is the least likely to contain one.
+  const lengths = former.map(({ from, to }) => to - from);
+  if (former.length > FORMER_MAX) former.splice(lengths.indexOf(Math.min(...lengths)), 1);
+  const last = Math.min(former[0]?.from ?? start, start);
+  return { ...state, plan, since, last, former, busy: start < since ? undefined : state.busy };
 }
 
 /** Returns the planned time of a one-shot schedule, or undefined if the schedule repeats. */
@@ -80,14 +153,15 @@ export type Decision =
  * Returns the next action for a schedule that is neither running nor paused. The run that `runNow`
  * has requested comes first, then the regular runs that are due, then a backfill.
  */
-export function decide(next: NextTime, state: ScheduleState, now: number): Decision {
+export function decide(times: OwedTimes, state: ScheduleState, now: number): Decision {
   const { last, busy = [], pauses = [], resumedAt = -Infinity, plan, backfill } = state;
+  const next = times.regular;
   const first = next(last);
   if (first === undefined || first > now || isRunRequested(state)) {
     if (backfill === undefined) return { do: "wait", until: first };
     return {
       do: "run",
-      at: Math.min(next(backfill.last) ?? Infinity, backfill.to),
+      at: Math.min(times.backfill(backfill.last) ?? Infinity, backfill.to),
       backfill: true,
     };
   }
@@ -98,9 +172,10 @@ export function decide(next: NextTime, state: ScheduleState, now: number): Decis
   const pause = pauses.find(({ from, to }) => first > from && first <= to);
   const pausedUntil = plan.misfire === "all" ? (pause?.to ?? -Infinity) : resumedAt;
   if (first <= pausedUntil) return skip(pausedUntil, "paused");
-  // Without its delay, such a run would have ended before this time.
-  const isExtra = (each: Busy): boolean => each.backfill || (each.delayedRunMs ?? Infinity) < first - last;
-  const period = busy.find((each) => first <= each.to && (isExtra(each) || plan.overlap === "skip"));
+  const isExtra = (each: Busy): boolean => countsAsExtra(each, first - last);
+  const period = busy.find(
+    (each) => first <= each.to && (isExtra(each) || plan.overlap === "skip"),
+  );
   if (period !== undefined && first > period.from)
     return isExtra(period) ? run : skip(Math.min(period.to, now), "overlap");
   if (plan.misfire === "all") return run;
@@ -115,18 +190,35 @@ export function isRunRequested({ backfill }: ScheduleState): boolean {
 }
 
 /** Returns the state with a period in which a run or job was in progress. It began at `startedAt`. */
-export function markBusy(state: ScheduleState, given: Busy, startedAt: number = given.from): ScheduleState {
-  const busy = (state.busy ?? []).filter(({ to }) => to > state.last);
-  const before = busy.at(-1);
-  const follows = before !== undefined && given.from <= before.to + GAP_MS;
-  const isDelayed = follows && (before.backfill || before.delayedRunMs !== undefined);
+export function markBusy(
+  state: ScheduleState,
+  given: Busy,
+  startedAt: number = given.from,
+): ScheduleState {
+  const busy = (state.busy ?? []).filter(({ to }) => to >= state.last);
+  const isDelayed = !given.backfill && busy.some(({ backfill }) => backfill);
   // With `wait`, the times that become due during a regular run count as missed.
   if (!given.backfill && !isDelayed && state.plan.overlap !== "skip") return state;
   const period = isDelayed ? { ...given, delayedRunMs: given.to - startedAt } : given;
-  const continues = follows && before.backfill === period.backfill;
-  if (continues) busy[busy.length - 1] = { ...period, from: before.from };
-  else busy.push(period);
-  return { ...state, busy: busy.slice(-BUSY_MAX) };
+  return { ...state, busy: joinPeriods([...busy, period]) };
+}
+
+/** A delayed run that is shorter than the interval would have overlapped nothing without its delay. */
+function countsAsExtra({ backfill, delayedRunMs = Infinity }: Busy, intervalMs: number): boolean {
+  return backfill || delayedRunMs < intervalMs;
+}
+
+/** Joins adjacent periods of the same kind. A delayed run stays apart from the runs before it. */
+function joinPeriods(periods: readonly Busy[]): readonly Busy[] {
+  const joined: Busy[] = [];
+  for (const period of periods) {
+    const before = joined.at(-1);
+    const isApart = period.delayedRunMs !== undefined && before?.delayedRunMs === undefined;
+    if (before?.backfill === period.backfill && !isApart && period.from <= before.to + GAP_MS)
+      joined[joined.length - 1] = { ...period, from: before.from };
+    else joined.push(period);
+  }
+  return joined.slice(-BUSY_MAX);
 }
 
 /** Returns the state after a pause has begun or ended. */
@@ -140,13 +232,21 @@ export function togglePause(state: ScheduleState, now: number): ScheduleState {
 
 /** Returns the state after the planned time `at` has been started. */
 export function markStarted(state: ScheduleState, at: number, isBackfill: boolean): ScheduleState {
-  if (!isBackfill) return { ...state, last: at };
+  if (!isBackfill) {
+    const busy = state.busy?.map((each) => ({
+      from: each.from,
+      to: each.to,
+      backfill: countsAsExtra(each, at - state.last),
+    }));
+    const former = at < state.since ? state.former : undefined;
+    return { ...state, last: at, former, busy: busy && joinPeriods(busy) };
+  }
   const { backfill } = state;
   const isOver = backfill === undefined || at >= backfill.to;
   return { ...state, backfill: isOver ? undefined : { ...backfill, last: at } };
 }
 
 /** Returns the job id for a planned time, such as `report@2026-03-01T02:00:00.000Z`. */
-export function jobId({ schedule }: Target, at: number): string {
+export function jobId({ schedule }: Pick<Target, "schedule">, at: number): string {
   return `${schedule}@${dateOf(at).toISOString()}`;
 }

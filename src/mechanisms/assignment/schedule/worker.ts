@@ -20,7 +20,7 @@ import type * as kit from "../../kit/work-source.ts";
 import { requireCron, type ScheduleOptions } from "./plan.ts";
 import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
 import { type Plan, type ScheduleState, scheduleState } from "./state.ts";
-import { decide, type Decision, loadPlannedTimes } from "./times.ts";
+import { decide, type Decision, loadOwedTimes } from "./times.ts";
 
 /** The argument passed to the work function. */
 export interface ScheduledRun {
@@ -164,7 +164,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
 
   async #decide(state: ScheduleState, now: number): Promise<Decision> {
     try {
-      return decide(await loadPlannedTimes(state.plan.times, state.since), state, now);
+      return decide(await loadOwedTimes(state), state, now);
     } catch (error) {
       const what = `has times that this process cannot read: ${errorText(error)}`;
       throw fail("LAYOUT", { object: this.#on.object, what, remedy: "Store the schedule again." });

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { ScheduleOptions } from "../../../../src/mechanisms/assignment/schedule/plan.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
 
-type Policy = Pick<ScheduleOptions, "overlap" | "misfire">;
+type Policy = Pick<ScheduleOptions, "overlap" | "misfire"> & { readonly everyMs?: number };
 
 /** Starts a schedule for each second. Returns the planned times that begin, in seconds. */
 async function start(
@@ -128,7 +128,10 @@ for (const change of ["a pause", "naming the default time zone"])
   test(`[SCH-8] [SCH-10] ${change} keeps the times that misfire all owes`, async () => {
     await using world = await virtual();
     const [{ q, clock }, stop, ran] = [world, new AbortController(), [] as number[]];
-    const [options, isPause] = [{ cron: "* * * * * *", misfire: "all" } as const, change === "a pause"];
+    const [options, isPause] = [
+      { cron: "* * * * * *", misfire: "all" } as const,
+      change === "a pause",
+    ];
     q.schedule("s", options).work(() => {}, { signal: stop.signal });
     await clock.advance(500);
     stop.abort();
@@ -136,7 +139,9 @@ for (const change of ["a pause", "naming the default time zone"])
     if (isPause) await q.schedule("s").pause();
     await clock.advance(1_000);
     await q.schedule("s").resume();
-    q.schedule("s", isPause ? options : { ...options, timeZone: "UTC" }).work(({ plannedAt }) => ran.push(plannedAt.getUTCSeconds()));
+    q.schedule("s", isPause ? options : { ...options, timeZone: "UTC" }).work(({ plannedAt }) =>
+      ran.push(plannedAt.getUTCSeconds()),
+    );
     await clock.advance(1_000);
     assert.deepEqual(ran, isPause ? [1, 2, 4] : [1, 2, 3, 4]);
   });
@@ -149,4 +154,56 @@ test("[SCH-20] a job in a queue without workers does not stop a schedule that ha
   schedule.work(({ plannedAt }) => ran.push(plannedAt));
   await world.clock.advance(200_000);
   assert.equal(ran.length, 2);
+});
+
+test("[SCH-21] one slow run among the delayed ones skips only the times that it overlaps", async () => {
+  await using world = await virtual();
+  const msOf = (second: number): number => ({ 0.5: 5_000, 4: 1_100 })[second] ?? 700;
+  const ran = await start(world, "work", {}, msOf);
+  await world.clock.advance(500);
+  await world.q.schedule("s").runNow();
+  await world.clock.advance(20_000);
+  assert.deepEqual(ran.slice(0, 12), [0.5, 1, 2, 3, 4, 5, 6, 7, 9, 10, 11, 12]);
+});
+
+for (const how of ["work", "addTo"] as const)
+  for (const misfire of ["all", "latest"] as const)
+    test(`[SCH-7] [SCH-22] with ${how}, new times keep a backfill and what misfire ${misfire} owes`, async () => {
+      await using world = await virtual();
+      const [stop, zero] = [new AbortController(), world.clock.now().getTime()];
+      await start(world, "work", { misfire }, () => 0, stop.signal);
+      stop.abort();
+      await world.clock.advance(2_500);
+      await world.q.schedule("s").backfill(new Date(zero - 3_000), new Date(zero - 1_000));
+      const ran = await start(world, how, { misfire, everyMs: 2_000 }, () => 0);
+      await world.clock.advance(3_000);
+      const { skipped } = await world.q.schedule("s").explain();
+      assert.deepEqual(ran, [...(misfire === "all" ? [1] : []), 2, -3, -2, -1, 4.5]);
+      assert.equal(skipped?.why, misfire === "all" ? undefined : "missed");
+    });
+
+test("[SCH-26] trouble names the job of a former queue while it holds up the schedule", async () => {
+  await using world = await virtual();
+  const [{ q, clock }, schedule] = [world, world.q.schedule("s", { everyMs: 50_000 })];
+  await schedule.addTo("jobs", null);
+  q.queue("jobs").work(() => clock.sleep(130_000));
+  await clock.advance(60_000);
+  schedule.work(() => {});
+  await clock.advance(100_000);
+  assert.match((await schedule.explain()).trouble ?? "", /job s@\S+ of queue jobs/);
+  await clock.advance(50_000);
+  assert.equal((await schedule.explain()).trouble, undefined);
+});
+
+test("[SCH-10] a retry waits for resume, and explain says that it waits", async () => {
+  await using world = await virtual();
+  const schedule = world.q.schedule("s", { delayMs: 1_000 });
+  schedule.work(({ attempt }) => assert.equal(attempt, 2), { onError: () => {} });
+  await world.clock.advance(1_500);
+  await schedule.pause();
+  await world.clock.advance(5_000);
+  assert.match((await schedule.explain()).summary, /waits for attempt 2/);
+  await schedule.resume();
+  await world.clock.advance(100);
+  assert.equal((await schedule.explain()).last?.ok, true);
 });

@@ -11,7 +11,7 @@ import type {
   ScheduleState,
   Skipped,
 } from "../../../../src/mechanisms/assignment/schedule/state.ts";
-import { decide, loadPlannedTimes } from "../../../../src/mechanisms/assignment/schedule/times.ts";
+import { decide, loadOwedTimes } from "../../../../src/mechanisms/assignment/schedule/times.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 
 export const CLAIM_MS = 10;
@@ -65,7 +65,7 @@ export class ScheduleStore {
         if (this.step(claim).ok) return true;
         continue;
       }
-      const next = decide(await loadPlannedTimes(state.plan.times, state.since), state, now);
+      const next = decide(await loadOwedTimes(state), state, now);
       if (next.do === "wait") return false;
       if (next.do === "run") {
         assert.ok(this.step({ ...claim, at: next.at }).ok);

@@ -122,10 +122,11 @@ export class History {
     // SCH-10: "`resume` continues with the next planned time, and skips the times that have passed."
     const couldWait = this.#mayWait(at) || this.#isInRun(at, true);
     // "With `misfire: "all"`, the times that were due before the pause still run."
-    const skips = ({ from, to }: Period): boolean => within(at, { from: this.#options.misfire === "all" ? from : -Infinity, to }, this.#edgeMs);
+    const skips = ({ from, to }: Period): boolean =>
+      within(at, { from: this.#options.misfire === "all" ? from : -Infinity, to }, this.#edgeMs);
     if (this.pauses.some(skips) && couldWait) return true;
     // "The previous run has not finished: `skip` drops the new time."
-    if (this.#overlap === "skip" && this.#isInRun(at, false)) return true;
+    if (this.#overlap === "skip" && this.#overlaps(at)) return true;
     const { misfire = "latest" } = this.#options;
     if (misfire === "all" || !this.#isMissed(at)) return false;
     // "`latest` runs the last missed time immediately and skips earlier times."
@@ -135,7 +136,9 @@ export class History {
   #mustSkip(at: number): boolean {
     if (this.pauses.some((pause) => within(at, pause, -this.#edgeMs))) return true;
     const isInside = (each: Attempt): boolean =>
-      !each.isExtra && !this.#followsExtra(each) && this.#isHealthy(each) && within(at, each, -this.#edgeMs);
+      within(at, each, -this.#edgeMs) &&
+      this.#isHealthy(each) &&
+      !this.#countsAsExtra(each, this.#edgeMs);
     if (this.#overlap === "skip" && this.attempts.some(isInside)) return true;
     const both = { from: at - this.#edgeMs, to: at + this.#everyMs + this.#edgeMs };
     const isOutage =
@@ -144,11 +147,29 @@ export class History {
     return this.#options.misfire !== "all" && isOutage;
   }
 
-  /** SCH-21: "A regular run that an extra run has delayed skips no time either". */
-  #followsExtra(attempt: Attempt): boolean {
-    const before = this.attempts[this.attempts.indexOf(attempt) - 1];
-    if (before === undefined || attempt.at > this.#occupied(before).to + 1_000 + this.#edgeMs) return false;
-    return attempt.from > attempt.at && (before.isExtra || this.#followsExtra(before));
+  /** Whether `at` became due during a run to which `overlap` may apply. */
+  #overlaps(at: number): boolean {
+    const isIn = (each: Attempt): boolean => within(at, this.#occupied(each), this.#edgeMs);
+    return this.attempts.some((each) => isIn(each) && !this.#countsAsExtra(each, -this.#edgeMs));
+  }
+
+  /**
+   * SCH-21: "A regular run that an extra run has delayed skips no time either, if it takes less than
+   * the interval." A positive `edgeMs` includes the doubtful cases, and a negative one excludes them.
+   */
+  #countsAsExtra(attempt: Attempt, edgeMs: number): boolean {
+    let extraUntil = -Infinity;
+    for (const each of this.attempts) {
+      const { to } = this.#occupied(each);
+      const { from } = this.attempts.find(({ at }) => at === each.at) ?? each;
+      const last = this.attempts.findLast(({ at, isExtra }) => at === each.at && !isExtra) ?? each;
+      const ms = edgeMs > 0 ? each.to - each.from : this.#occupied(last).to - from;
+      const isShort = this.#isHealthy(each) ? ms < this.#everyMs + edgeMs : edgeMs > 0;
+      const counts = each.isExtra || (isShort && each.at <= extraUntil + edgeMs);
+      if (each === attempt) return counts;
+      if (counts && (edgeMs > 0 || this.#isHealthy(each))) extraUntil = edgeMs > 0 ? to : each.to;
+    }
+    return false;
   }
 
   /** Whether anything but a run that somebody asked for kept `at` from starting. */
@@ -161,7 +182,7 @@ export class History {
   #isMissed(at: number): boolean {
     const edgeMs = this.#edgeMs;
     // "`wait` waits for the run to end. `misfire` then decides which overdue times run."
-    if (this.#overlap === "wait" && this.#isInRun(at, false)) return true;
+    if (this.#overlap === "wait" && this.#overlaps(at)) return true;
     const isUp = (worker: Worker): boolean =>
       within(at, worker, -edgeMs) && !worker.faults.some((fault) => within(at, fault, edgeMs));
     if (!this.workers.some(isUp)) return true;

@@ -16,6 +16,8 @@ interface Run {
 }
 
 const PODS_MAX = 3;
+/** SCH-7: "The record keeps eight former sets of times". */
+const CHANGES_MAX = 8;
 
 class Deployment {
   behaviour: Behaviour = {};
@@ -25,6 +27,7 @@ class Deployment {
   readonly #attempts = new WeakMap<Run, Attempt>();
   readonly #history: History;
   #hasBackfilled = false;
+  #changes = 0;
 
   constructor(world: World, program: Program, history: History) {
     [this.#world, this.#program, this.#history] = [world, program, history];
@@ -36,6 +39,7 @@ class Deployment {
     if (step.do === "behave") this.behaviour = step.options;
     else if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "start") await this.#start();
+    else if (step.do === "change") this.#changes = Math.min(this.#changes + 1, CHANGES_MAX);
     else if (step.do === "runNow") await this.#runNow();
     else if (step.do === "backfill") await this.#backfill(step.back, step.count);
     else if (step.do === "pause" || step.do === "resume") {
@@ -75,7 +79,7 @@ class Deployment {
 
   async #start(): Promise<void> {
     const [world, program] = [this.#world, this.#program];
-    if (program.options.addTo) await declare(world, program);
+    if (program.options.addTo) await declare(world, program, this.#changes);
     if (this.#pods.length >= (program.options.addTo ? 1 : PODS_MAX)) return;
     const [process, stop] = [await world.start(), new AbortController()];
     const pod: Pod = { process, stop, from: world.now(), to: Infinity, faults: [] };
@@ -90,7 +94,7 @@ class Deployment {
         .work((job) => this.#handle(pod, job, undefined), { ...options, concurrency: 1_000 });
     else
       process.q
-        .schedule("s", optionsOf(program))
+        .schedule("s", optionsOf(program, this.#changes))
         .work((run) => this.#handle(pod, run, run.token), options);
   }
 
@@ -148,9 +152,15 @@ class Deployment {
   }
 }
 
-function optionsOf({ everyMs, options }: Program) {
+/** Each change spells the expression differently. The store takes that for new times. */
+function optionsOf({ everyMs, options }: Program, changes: number) {
   const { addTo: _, keepResultMs: __, cron, ...policies } = options;
-  return { ...policies, ...(cron ? { cron: `*/${everyMs / 1_000} * * * * *` } : { everyMs }) };
+  return {
+    ...policies,
+    ...(cron
+      ? { cron: `*/${everyMs / 1_000} ${changes % 2 ? "0-59" : "*"} * * * *` }
+      : { everyMs }),
+  };
 }
 
 function queueOf({ options: { keepResultMs } }: Program) {
@@ -158,8 +168,8 @@ function queueOf({ options: { keepResultMs } }: Program) {
 }
 
 /** Stores the schedule without running anything. */
-async function declare(world: World, program: Program): Promise<void> {
-  const schedule = world.q.schedule("s", optionsOf(program));
+async function declare(world: World, program: Program, changes = 0): Promise<void> {
+  const schedule = world.q.schedule("s", optionsOf(program, changes));
   if (program.options.addTo) return void (await schedule.addTo(queueOf(program), null));
   const stop = new AbortController();
   const { done } = schedule.work(() => {}, { signal: stop.signal });
