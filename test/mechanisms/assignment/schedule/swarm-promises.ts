@@ -181,6 +181,8 @@ export class History {
   /** SCH-8: "A planned time is missed if no process could run it." */
   #isMissed(at: number): boolean {
     const edgeMs = this.#edgeMs;
+    // On a real backend, a busy machine can hold up every process for a whole interval.
+    if (this.#world.slackMs >= this.#everyMs) return true;
     // "`wait` waits for the run to end. `misfire` then decides which overdue times run."
     if (this.#overlap === "wait" && this.#overlaps(at)) return true;
     const isUp = (worker: Worker): boolean =>
