@@ -195,7 +195,10 @@ export function markBusy(
   given: Busy,
   startedAt: number = given.from,
 ): ScheduleState {
-  const busy = (state.busy ?? []).filter(({ to }) => to >= state.last);
+  // An extra run that has ended at `last` can still have delayed the run of that time.
+  const busy = (state.busy ?? []).filter(
+    ({ to, backfill }) => to > state.last || (backfill && to === state.last),
+  );
   const isDelayed = !given.backfill && busy.some(({ backfill }) => backfill);
   // With `wait`, the times that become due during a regular run count as missed.
   if (!given.backfill && !isDelayed && state.plan.overlap !== "skip") return state;

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ScheduleOptions } from "../../../../src/mechanisms/assignment/schedule/plan.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
+import { ScheduleStore } from "./fixture.ts";
 
 type Policy = Pick<ScheduleOptions, "overlap" | "misfire"> & { readonly everyMs?: number };
 
@@ -206,4 +207,14 @@ test("[SCH-10] a retry waits for resume, and explain says that it waits", async 
   await schedule.resume();
   await world.clock.advance(100);
   assert.equal((await schedule.explain()).last?.ok, true);
+});
+
+test("[SCH-8] a run that is released at its planned time does not turn an outage into an overlap", async () => {
+  const store = new ScheduleStore(0);
+  store.define({ everyMs: 250 });
+  store.store.now = 250;
+  await store.claim("a");
+  store.step({ do: "end", claim: "a", how: "release" });
+  await store.runsUntil(850);
+  assert.deepEqual(store.ran, [250, 750]);
 });
