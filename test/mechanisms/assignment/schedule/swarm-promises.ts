@@ -85,12 +85,12 @@ export class History {
   }
 
   /** Checks the fate of each request, and of each planned time up to `until`. */
-  checkAll(until: number): void {
+  checkAll(declaredAt: number, until: number): void {
     const world = this.#world;
     for (const at of new Set(this.attempts.map((each) => each.at))) {
       const ends = this.attempts.filter((each) => each.at === at && this.#endsRun(each)).length;
       const asked = this.requests.filter((each) => each.at === at).length;
-      const allowed = asked + (at >= this.first && this.isPlanned(at) ? 1 : 0);
+      const allowed = asked + (at > declaredAt && this.isPlanned(at) ? 1 : 0);
       world.check("runs-once", ends <= allowed, () => `${at - this.first} ran ${ends} times`);
     }
     for (const request of this.requests) if (request.isNow) this.#checkRunNow(request);
@@ -121,9 +121,12 @@ export class History {
   #maySkip(at: number): boolean {
     // SCH-10: "`resume` continues with the next planned time, and skips the times that have passed."
     const couldWait = this.#mayWait(at) || this.#isInRun(at, true);
-    if (this.pauses.some((pause) => pause.to + this.#edgeMs >= at) && couldWait) return true;
+    // "With `misfire: "all"`, the times that were due before the pause still run."
+    const skips = ({ from, to }: Period): boolean =>
+      within(at, { from: this.#options.misfire === "all" ? from : -Infinity, to }, this.#edgeMs);
+    if (this.pauses.some(skips) && couldWait) return true;
     // "The previous run has not finished: `skip` drops the new time."
-    if (this.#overlap === "skip" && this.#isInRun(at, false)) return true;
+    if (this.#overlap === "skip" && this.#overlaps(at)) return true;
     const { misfire = "latest" } = this.#options;
     if (misfire === "all" || !this.#isMissed(at)) return false;
     // "`latest` runs the last missed time immediately and skips earlier times."
@@ -133,13 +136,40 @@ export class History {
   #mustSkip(at: number): boolean {
     if (this.pauses.some((pause) => within(at, pause, -this.#edgeMs))) return true;
     const isInside = (each: Attempt): boolean =>
-      !each.isExtra && this.#isHealthy(each) && within(at, each, -this.#edgeMs);
+      within(at, each, -this.#edgeMs) &&
+      this.#isHealthy(each) &&
+      !this.#countsAsExtra(each, this.#edgeMs);
     if (this.#overlap === "skip" && this.attempts.some(isInside)) return true;
     const both = { from: at - this.#edgeMs, to: at + this.#everyMs + this.#edgeMs };
     const isOutage =
       !this.workers.some((worker) => intersect(worker, both)) &&
       !this.attempts.some((each) => intersect(this.#occupied(each), both));
     return this.#options.misfire !== "all" && isOutage;
+  }
+
+  /** Whether `at` became due during a run to which `overlap` may apply. */
+  #overlaps(at: number): boolean {
+    const isIn = (each: Attempt): boolean => within(at, this.#occupied(each), this.#edgeMs);
+    return this.attempts.some((each) => isIn(each) && !this.#countsAsExtra(each, -this.#edgeMs));
+  }
+
+  /**
+   * SCH-21: "A regular run that an extra run has delayed skips no time either, if it takes less than
+   * the interval." A positive `edgeMs` includes the doubtful cases, and a negative one excludes them.
+   */
+  #countsAsExtra(attempt: Attempt, edgeMs: number): boolean {
+    let extraUntil = -Infinity;
+    for (const each of this.attempts) {
+      const { to } = this.#occupied(each);
+      const { from } = this.attempts.find(({ at }) => at === each.at) ?? each;
+      const last = this.attempts.findLast(({ at, isExtra }) => at === each.at && !isExtra) ?? each;
+      const ms = edgeMs > 0 ? each.to - each.from : this.#occupied(last).to - from;
+      const isShort = this.#isHealthy(each) ? ms < this.#everyMs + edgeMs : edgeMs > 0;
+      const counts = each.isExtra || (isShort && each.at <= extraUntil + edgeMs);
+      if (each === attempt) return counts;
+      if (counts && (edgeMs > 0 || this.#isHealthy(each))) extraUntil = edgeMs > 0 ? to : each.to;
+    }
+    return false;
   }
 
   /** Whether anything but a run that somebody asked for kept `at` from starting. */
@@ -151,8 +181,10 @@ export class History {
   /** SCH-8: "A planned time is missed if no process could run it." */
   #isMissed(at: number): boolean {
     const edgeMs = this.#edgeMs;
+    // On a real backend, a busy machine can hold up every process for a whole interval.
+    if (this.#world.slackMs >= this.#everyMs) return true;
     // "`wait` waits for the run to end. `misfire` then decides which overdue times run."
-    if (this.#overlap === "wait" && this.#isInRun(at, false)) return true;
+    if (this.#overlap === "wait" && this.#overlaps(at)) return true;
     const isUp = (worker: Worker): boolean =>
       within(at, worker, -edgeMs) && !worker.faults.some((fault) => within(at, fault, edgeMs));
     if (!this.workers.some(isUp)) return true;

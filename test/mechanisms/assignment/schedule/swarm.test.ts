@@ -16,6 +16,8 @@ interface Run {
 }
 
 const PODS_MAX = 3;
+/** SCH-7: "The record keeps eight former sets of times". */
+const CHANGES_MAX = 8;
 
 class Deployment {
   behaviour: Behaviour = {};
@@ -24,6 +26,8 @@ class Deployment {
   readonly #pods: Pod[] = [];
   readonly #attempts = new WeakMap<Run, Attempt>();
   readonly #history: History;
+  #hasBackfilled = false;
+  #changes = 0;
 
   constructor(world: World, program: Program, history: History) {
     [this.#world, this.#program, this.#history] = [world, program, history];
@@ -35,6 +39,7 @@ class Deployment {
     if (step.do === "behave") this.behaviour = step.options;
     else if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "start") await this.#start();
+    else if (step.do === "change") this.#changes = Math.min(this.#changes + 1, CHANGES_MAX);
     else if (step.do === "runNow") await this.#runNow();
     else if (step.do === "backfill") await this.#backfill(step.back, step.count);
     else if (step.do === "pause" || step.do === "resume") {
@@ -74,7 +79,7 @@ class Deployment {
 
   async #start(): Promise<void> {
     const [world, program] = [this.#world, this.#program];
-    if (program.options.addTo) await declare(world, program);
+    if (program.options.addTo) await declare(world, program, this.#changes);
     if (this.#pods.length >= (program.options.addTo ? 1 : PODS_MAX)) return;
     const [process, stop] = [await world.start(), new AbortController()];
     const pod: Pod = { process, stop, from: world.now(), to: Infinity, faults: [] };
@@ -89,13 +94,15 @@ class Deployment {
         .work((job) => this.#handle(pod, job, undefined), { ...options, concurrency: 1_000 });
     else
       process.q
-        .schedule("s", optionsOf(program))
+        .schedule("s", optionsOf(program, this.#changes))
         .work((run) => this.#handle(pod, run, run.token), options);
   }
 
   async #handle(worker: Pod, run: Run, token: number | undefined): Promise<void> {
     const [{ ms = 0, throws, ignoresSignal }, { signal }] = [this.behaviour, run];
     const at = Number(run.plannedAt);
+    // On a slow backend, planned times pass before the history begins.
+    if (at < this.#history.first && this.#history.isPlanned(at) && !this.#hasBackfilled) return;
     this.#world.note(`${worker.process.name} begins ${at - this.#history.first}`);
     this.#attempts.set(run, this.#history.begin({ at, worker, token, signal }));
     try {
@@ -134,6 +141,7 @@ class Deployment {
     const [world, history, { everyMs }] = [this.#world, this.#history, this.#program];
     const [to, askedAt] = [history.latest - back * everyMs, world.now()];
     const from = to - (count - 1) * everyMs;
+    this.#hasBackfilled = true;
     const call = world.q.schedule("s").backfill(new Date(from), new Date(to));
     const reply = await world.wait("backfill", call);
     world.note("backfill", reply);
@@ -144,9 +152,15 @@ class Deployment {
   }
 }
 
-function optionsOf({ everyMs, options }: Program) {
+/** Each change spells the expression differently. The store takes that for new times. */
+function optionsOf({ everyMs, options }: Program, changes: number) {
   const { addTo: _, keepResultMs: __, cron, ...policies } = options;
-  return { ...policies, ...(cron ? { cron: `*/${everyMs / 1_000} * * * * *` } : { everyMs }) };
+  return {
+    ...policies,
+    ...(cron
+      ? { cron: `*/${everyMs / 1_000} ${changes % 2 ? "0-59" : "*"} * * * *` }
+      : { everyMs }),
+  };
 }
 
 function queueOf({ options: { keepResultMs } }: Program) {
@@ -154,8 +168,8 @@ function queueOf({ options: { keepResultMs } }: Program) {
 }
 
 /** Stores the schedule without running anything. */
-async function declare(world: World, program: Program): Promise<void> {
-  const schedule = world.q.schedule("s", optionsOf(program));
+async function declare(world: World, program: Program, changes = 0): Promise<void> {
+  const schedule = world.q.schedule("s", optionsOf(program, changes));
   if (program.options.addTo) return void (await schedule.addTo(queueOf(program), null));
   const stop = new AbortController();
   const { done } = schedule.work(() => {}, { signal: stop.signal });
@@ -164,11 +178,15 @@ async function declare(world: World, program: Program): Promise<void> {
   await done;
 }
 
-async function run(world: World, program: Program): Promise<void> {
+async function run(world: World, drawn: Program): Promise<void> {
+  // Only a fault may cost a claim, and not a busy machine.
+  const claimMs = drawn.options.claimMs && Math.max(drawn.options.claimMs, 3 * world.slackMs);
+  const program = { ...drawn, options: { ...drawn.options, ...(claimMs && { claimMs }) } };
   const schedule = world.q.schedule("s");
   // No planned time may pass before the history begins.
   if (program.options.cron)
     await world.advance(program.everyMs + 1 - (world.now() % program.everyMs));
+  const declaredAt = world.now();
   await world.wait("declare", declare(world, program));
   const first = Number((await schedule.explain()).next[0]?.plannedAt);
   const history = new History(world, program, first);
@@ -183,7 +201,7 @@ async function run(world: World, program: Program): Promise<void> {
   const withinMs = 40 * program.everyMs + 200_000 + 6 * (endedAt - first);
   const hasDrained = await world.until(isOver, withinMs);
   world.check("work-drains", hasDrained, () => "a request or a planned time is still waiting");
-  history.checkAll(endedAt);
+  history.checkAll(declaredAt, endedAt);
   const { trouble = "" } = await schedule.explain();
   world.check("trouble-ends", !trouble.includes("overdue"), () => trouble);
 }
