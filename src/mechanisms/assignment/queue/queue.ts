@@ -26,6 +26,7 @@ import {
   type Refused,
   waitForStaged,
 } from "../../kit/object.ts";
+import { inCallOrder } from "../../kit/call-order.ts";
 import { readPages } from "../../kit/pages.ts";
 import { traceSend } from "../../kit/diagnostics.ts";
 import { errorText } from "../../kit/error-text.ts";
@@ -65,7 +66,7 @@ import type { ClaimMethods } from "./claim-types.ts";
 import { Claims } from "./claims.ts";
 import { type Ending, ENDING_MS } from "./endings.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
-import type { FoundJob } from "./jobs.ts";
+import type { FoundJob, JobToAdd } from "./jobs.ts";
 import { type QueueReply, type QueueStep, queueSteps } from "./procedures.ts";
 import {
   asEnded,
@@ -100,7 +101,8 @@ export interface AddOptions<Children = readonly ChildJob[]>
   readonly id?: string | undefined;
   /**
    * Replaces a waiting job with the same `id` and restarts the delay, which debounces updates. If
-   * that job is already running, it is not retried, and the new job runs after it.
+   * that job is already running, it is not retried, and the new job runs after it. If it has failed,
+   * it is deleted.
    */
   readonly replace?: boolean | undefined;
 }
@@ -156,7 +158,9 @@ export interface QueueHandle<
 > extends ClaimMethods<Out, ResultIn> {
   readonly name: string;
   /**
-   * Adds a job. Throws INVALID for an invalid payload.
+   * Adds a job. Throws INVALID for an invalid payload. The jobs of one connection, or of one `tx`,
+   * are added in the order of the calls, even if you do not await each call. Await a call with
+   * `children`, or on an edge runtime, before you make the next one.
    *
    * A job with many `children` is added in several requests. If a request after the first fails,
    * the job and its children are cancelled. The error is then indefinite, because some children may
@@ -261,10 +265,26 @@ export class Queue<K extends string> extends Claims<unknown> {
     const on = this.#on;
     if (extra !== undefined) throw on.invalid("add got 3 arguments", "Call add(payload, options).");
     requireCallOptions(on.object, options, ADD_OPTIONS);
-    const { id, replace, children = [] } = options;
-    if (replace === true && id === undefined)
+    if (options.replace === true && options.id === undefined)
       throw on.invalid("replace needs an id", "Give the id of the job to be replaced.");
-    const { job, ...start } = await prepareJob(on, this.#definition, payload, options);
+    // The caller may change its options for the next call.
+    const own = { ...options };
+    return await inCallOrder(on, own, {
+      hasSchema: this.#definition.payload !== undefined,
+      prepare: () => prepareJob(on, this.#definition, payload, own),
+      send: (job, onSent, left) => this.#send(job, own, onSent, left),
+    });
+  }
+
+  async #send(
+    { job, ...start }: JobToAdd,
+    options: AddOptions,
+    onSent: () => void,
+    left: CallOptions,
+  ): Promise<Added> {
+    const [on, { id, replace, children = [] }] = [this.#on, options];
+    // The next call resumes after this one has reached its first `await`.
+    if (options.tx === undefined) onSent();
     const parts = job.isParent === true && (await prepareParts(on, this.#definition, children));
     if (parts !== false && (replace === true || options.tx !== undefined))
       throw on.invalid(
@@ -275,12 +295,13 @@ export class Queue<K extends string> extends Claims<unknown> {
       const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
       const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
       const deferred = queueSteps.defer(step);
-      await (await joinTransaction(on, options)).stage(deferred);
+      const staging = (await joinTransaction(on, options)).stage(deferred);
+      onSent();
+      await staging;
       return { ok: true, duplicate: false, id: id ?? named.id };
     }
-    let call: CallOptions = { signal: options.signal, timeoutMs: options.timeoutMs };
     // The children may belong to other queues.
-    if (parts !== false) call = await waitForStaged(on, call);
+    const call = parts === false ? left : await waitForStaged(on, left);
     const reply = await (parts === false
       ? this.#step({ do: "add", job, ...start, replace }, call).catch((error: unknown) => {
           throw explainSize(on, job.payload, error);

@@ -9,6 +9,7 @@ import {
 import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
 import { deferCall, type JoinedTransaction } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
+import { inCallOrder } from "../../kit/call-order.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
@@ -81,10 +82,12 @@ export class Producer {
 
   async publish(payload: unknown, options: TopicPublishOptions & TxOptions = {}): Promise<unknown> {
     requireCallOptions(this.#on.object, options, this.#options.one);
-    const event = prepareEvent(this.#on, this.#definition, payload, options);
-    const events = event instanceof Promise ? event.then((each) => [each]) : [event];
+    const events = (): Prepared => {
+      const event = prepareEvent(this.#on, this.#definition, payload, options);
+      return event instanceof Promise ? event.then((each) => [each]) : [event];
+    };
     if (options.tx !== undefined) return await this.#stage(events, options);
-    return (await this.#publisher().send(this.#topic, events, options))[0];
+    return (await this.#publisher().send(this.#topic, events(), options))[0];
   }
 
   async publishMany(
@@ -101,12 +104,12 @@ export class Producer {
       requireKnownOptions(on.object, event, EVENT_FIELDS);
       return prepareEvent(on, this.#definition, event.payload, event);
     };
-    const events =
+    const events = (): Prepared =>
       this.#definition.payload === undefined
         ? (given.map(prepare) as EventLines[])
         : Promise.all(given.map(async (event) => await prepare(event)));
     if (options.tx !== undefined) return await this.#stage(events, options);
-    return given.length === 0 ? [] : await this.#publisher().send(this.#topic, events, options);
+    return given.length === 0 ? [] : await this.#publisher().send(this.#topic, events(), options);
   }
 
   /** Takes the name over from every earlier producer. */
@@ -132,14 +135,12 @@ export class Producer {
    * Stages events after those of the transaction's earlier calls. It waits only until their statements
    * are sent, because a statement that is held back could come after the end of the transaction.
    */
-  async #stage(prepared: Prepared, options: TxOptions): Promise<Staged> {
-    const tx: object = Object(options.tx);
-    const isTurn = Promise.allSettled([STAGING.get(tx), prepared]);
-    let onSent = (): void => {};
-    STAGING.set(tx, new Promise((resolve) => (onSent = resolve)));
-    await isTurn
-      .then(async () => this.#sendStaged(await prepared, options, onSent))
-      .finally(onSent);
+  async #stage(prepare: () => Prepared, options: TxOptions): Promise<Staged> {
+    await inCallOrder(this.#on, options, {
+      hasSchema: this.#definition.payload !== undefined,
+      prepare,
+      send: (events, onSent) => this.#sendStaged(events, options, onSent),
+    });
     return { ok: true };
   }
 
@@ -179,9 +180,6 @@ export class Producer {
     if (refusal !== undefined) throw refusal;
   }
 }
-
-/** Resolves when the latest call in a transaction has sent its statements, or has failed. */
-const STAGING = new WeakMap<object, Promise<void>>();
 
 /** The settings that a connection has last read for a topic. */
 const SETTINGS = new WeakMap<Publisher, Settings | undefined>();

@@ -7,6 +7,7 @@ import { after, before, describe, test } from "node:test";
 import type { SqlTransaction } from "../../../../src/sdk/index.ts";
 import { guardColumnsSql, guardedRow } from "../../../../src/sdk/postgres.ts";
 import { freePort } from "../../../support/free-ports.ts";
+import { take } from "../../../support/shorthands.ts";
 import { Recipe } from "../../../docs/guide/recipe.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { libraries } from "./libraries.ts";
@@ -35,6 +36,19 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
         [await fixture.countNotes(`undone ${name}`), await fixture.countJobs("undone", name)],
         [0, 0],
       );
+    });
+
+    test(`[UTX-1] if one of several concurrent calls is refused, the rollback discards the others (${name})`, async () => {
+      await using db = await open(fixture.url);
+      const [jobs, topic] = [fixture.q.queue(["all", name]), fixture.q.topic(["all", name])];
+      const calls: Promise<unknown>[] = [];
+      const failing = db.transaction((tx) => {
+        for (const n of [1, 2n, 3]) calls.push(jobs.add(n, { tx }), topic.publish(n, { tx }));
+        return Promise.all(calls);
+      });
+      await assert.rejects(failing, { code: "INVALID" });
+      await Promise.allSettled(calls);
+      assert.deepEqual([await fixture.countJobs("all", name), await take(topic.events())], [0, []]);
     });
 
     test(`[UTX-1] the row and the job survive if the process is killed right after the commit (${name})`, async () => {

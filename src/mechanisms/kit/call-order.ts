@@ -1,0 +1,81 @@
+/**
+ * Sends calls in the order in which they were made, however long their schemas take.
+ *
+ * Invariants:
+ * - I1 A call with `tx` waits only for the calls of its transaction. Any other call waits only for
+ *   those of its object and connection.
+ * - I2 A schema that hangs holds up later calls only until its own call times out.
+ * - I3 A call with `tx` throws only after the concurrent calls have sent their statements. Otherwise
+ *   those could follow the rollback, and commit by themselves.
+ */
+import { fail } from "../../base/errors.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
+import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import type { PrimitiveObject } from "./object.ts";
+import type { TxOptions } from "./sql-transaction.ts";
+
+export interface OrderedCall<P, R> {
+  readonly hasSchema: boolean;
+  /** Runs at once. */
+  readonly prepare: () => P | Promise<P>;
+  /** The next call is sent once this calls `onSent`, or has ended. `left` has the remaining time. */
+  readonly send: (prepared: P, onSent: () => void, left: CallOptions) => Promise<R>;
+}
+
+/** By transaction or connection, and then by object. Resolves when all its calls have been sent. */
+const UNSENT = new WeakMap<object, Map<string, Promise<void>>>();
+
+export async function inCallOrder<P, R>(
+  on: PrimitiveObject,
+  { tx, signal, timeoutMs }: TxOptions,
+  { hasSchema, prepare, send }: OrderedCall<P, R>,
+): Promise<R> {
+  const [{ keyspace }, isInTx] = [on.layer, tx !== undefined];
+  const owner: object = isInTx ? Object(tx) : keyspace;
+  const name = isInTx ? "" : on.withNamespace(on.prefix);
+  const before = UNSENT.get(owner)?.get(name);
+  let onSent = (): void => {};
+  if (!isInTx && (keyspace.spansRequests === true || (!hasSchema && before === undefined)))
+    return await send(await prepare(), onSent, { signal, timeoutMs });
+  const unsent = UNSENT.get(owner) ?? new Map<string, Promise<void>>();
+  const own = Promise.all([before, new Promise<void>((sent) => (onSent = sent))]).then(() => {
+    if (unsent.get(name) === own) unsent.delete(name);
+  });
+  UNSENT.set(owner, unsent.set(name, own));
+  try {
+    const prepared = prepare();
+    const left = await (isInTx
+      ? withinLimits(on, [prepared], {}).finally(() => before)
+      : withinLimits(on, [prepared, before], { signal, timeoutMs }));
+    return await send(await prepared, onSent, left).finally(onSent);
+  } catch (error) {
+    // Wait first, so that the later calls of this tick have joined.
+    await Promise.resolve().then(onSent);
+    if (isInTx) await unsent.get(name);
+    throw error;
+  }
+}
+
+/** Waits for all of `work`. Returns the limits, with the waiting time subtracted from the timeout. */
+async function withinLimits(
+  { object, layer: { clock } }: PrimitiveObject,
+  work: readonly unknown[],
+  { signal, timeoutMs = TIMEOUT_MS }: CallOptions,
+): Promise<CallOptions> {
+  const endsAt = clock.monotonicMs() + timeoutMs;
+  const stops: (() => void)[] = [];
+  await new Promise((resolve, reject) => {
+    const giveUp = (code: "ABORTED" | "TIMEOUT", what: string): void =>
+      reject(
+        fail(code, { object, what, remedy: "Try again.", outcome: "definite" }, signal?.reason),
+      );
+    const abort = (): void => giveUp("ABORTED", "was aborted");
+    const timeOut = (): void =>
+      giveUp("TIMEOUT", `waited ${timeoutMs} ms for the schema of this or an earlier payload`);
+    Promise.all(work).then(resolve, reject);
+    if (signal?.aborted === true) return abort();
+    stops.push(onAbort(signal, abort));
+    if (timeoutMs < Infinity) stops.push(clock.after(timeoutMs, timeOut));
+  }).finally(() => stops.forEach((stop) => stop()));
+  return { signal, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
+}
