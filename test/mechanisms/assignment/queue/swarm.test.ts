@@ -6,6 +6,7 @@ import { Ledger } from "./swarm/ledger.ts";
 import { Operator, type View } from "./swarm/operator.ts";
 import { FEATURES, generate, type QueueProgram, type Step } from "./swarm/program.ts";
 import {
+  checkBurst,
   checkEnds,
   checkHangs,
   checkIdle,
@@ -34,6 +35,8 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
     switch (step.do) {
       case "add":
         return await operator.add(step.options, view);
+      case "echo":
+        return await operator.add({ ...step.options, replace: true }, new Map());
       case "work":
         return await workers.start(step.options);
       case "claim":
@@ -63,6 +66,7 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
       case "pauseProcess":
         return workers.fault(step);
       case "wait":
+      case "burst":
       case "backlog":
         return undefined;
     }
@@ -78,6 +82,7 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
     world.note(step.do, step);
     if (step.do === "wait") await world.advance(step.ms);
     else if (step.do === "backlog") await checkShares(world, step.options);
+    else if (step.do === "burst") await checkBurst(world, step);
     else await world.wait(step.do, perform(step, view));
     if (step.do === "wait" && step.ms >= WAKE_MS)
       checkIdle(ledger, workers, step.ms, [view, await look()]);

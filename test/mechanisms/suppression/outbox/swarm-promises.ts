@@ -93,6 +93,10 @@ export class Promises {
   async overdue(timeoutMs: number): Promise<readonly string[]> {
     const blocked = new Set<string | undefined>();
     const open = (await this.look()).filter(({ state }) => state !== "failed");
+    // "From its fifth lost claim, a job or message with attempts left is delayed" (workers.md).
+    for (const { id, state, lostClaims, error } of open)
+      if (state === "delayed" && lostClaims >= 5 && error?.includes("stopped reporting"))
+        await this.#box.retry(id);
     const neverEnds = ({ payload }: JobInfo<number>): boolean => {
       const { ms = 0, attempts } = this.sent[payload ?? 0] as Sent;
       return attempts === undefined && (ms === "for ever" || ms >= timeoutMs);

@@ -38,7 +38,9 @@ class Run {
 
   #open(q: Primitives): OutboxHandle<number> {
     const { timeoutMs, claimMs, options } = this.#program;
-    return q.outbox<number>("o", { timeoutMs, claimMs, retry: this.#retry(options.attempts) });
+    // A relay cannot work if a reply takes longer than its claim.
+    const limits = { timeoutMs, claimMs: Math.max(claimMs, this.#world.slackMs) };
+    return q.outbox<number>("o", { ...limits, retry: this.#retry(options.attempts) });
   }
 
   #retry(attempts: number | undefined) {
@@ -190,7 +192,7 @@ class Run {
     const attemptMs = 2 * timeoutMs + retryMs + DELAY_STEP_MS;
     let overdue: readonly string[] = [];
     const hasDrained = async () => (overdue = await promises.overdue(timeoutMs)).length === 0;
-    await world.until(hasDrained, claimMs + 6 * attemptMs * promises.sent.length);
+    await world.until(hasDrained, claimMs + 6 * (attemptMs + world.slackMs) * promises.sent.length);
     world.check("accepted-work-ends", overdue.length === 0, () => overdue.join());
     // "The keys of a dead idle worker are deleted after 90 s" (WRK-12), and its failures are free.
     await world.until(() => promises.untold().length === 0, Math.max(claimMs, 90_000) + 31_000);
@@ -223,5 +225,9 @@ class Run {
 swarmTest("[BOX-7] an outbox keeps its promises whichever features and faults meet", {
   features: FEATURES,
   generate,
-  run: (world, program) => new Run(world, program).run(),
+  run: (world, program) => {
+    // In real time, messages that fail without a pause would take the CPU from the other programs.
+    const retryMs = Math.max(program.retryMs, Math.floor(world.slackMs / 10));
+    return new Run(world, { ...program, retryMs }).run();
+  },
 });

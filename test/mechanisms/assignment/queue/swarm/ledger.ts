@@ -13,6 +13,7 @@ export interface Run {
   readonly job: Entry;
   readonly startedAt: number;
   readonly token: number;
+  readonly attempt: number;
   /** When the run ended, or may have lost its claim. */
   heldUntil: number;
   outcome?: "done" | "threw";
@@ -34,6 +35,8 @@ export interface Entry {
   readonly namedBy: Set<"cancelled" | "replaced">;
   /** When a call that certainly stopped the job returned. */
   stoppedAt?: number;
+  /** A token from after that call. Every later claim has a higher one. */
+  stoppedToken?: number;
   /** The run of a later job of its key that began while this job waited. */
   overtakenBy?: Run | undefined;
   wasRetried?: boolean;
@@ -47,6 +50,10 @@ export class Ledger {
   pausedAt = Infinity;
   /** Set once a worker was stopped, closed, killed or paused. */
   hadFault = false;
+  /** When the latest fault ends. */
+  faultEndsAt = -Infinity;
+  /** The number of faults and claims by id. Each can cost a job one claim. */
+  risks = 0;
   kills = 0;
   /** The longest `waitMs` of a worker. Specification: a job in a batch that fills is "listed as running". */
   fillMs = 0;
@@ -117,16 +124,29 @@ export class Ledger {
    * Checks the start of a run, and records it. `wasPaused` is true if its process has just resumed.
    * Guide: its handler then continues, "although another worker may now have the job".
    */
-  start(given: { payload: Payload; token: number; effectKey: string }, wasPaused = false): Run {
-    const [{ world }, job, { token, effectKey }] = [this, this.of(given.payload), given];
+  start(
+    given: { payload: Payload; token: number; attempt: number; effectKey: string },
+    wasPaused = false,
+  ): Run {
+    const [{ world }, job, { token, attempt, effectKey }] = [this, this.of(given.payload), given];
     const [now, last, { delayMs = 0 }] = [world.now(), job.runs.at(-1), job.spec];
     const check = (promise: string, holds: boolean, what: string): void =>
-      world.check(promise, holds || wasPaused, () => `job ${job.n} starts ${what}`);
+      world.check(promise, holds, () => `job ${job.n} starts ${what}`);
     world.note(`job ${job.n} starts`);
     check("never-early", job.wasRetried || now + 1 >= job.addedAt + delayMs, "before its time");
-    check("stopped-never-starts", now <= (job.stoppedAt ?? now) + world.slackMs, "after its end");
-    check("paused", now <= this.pausedAt + world.slackMs, "in a paused queue");
+    const isAfter = (atMs = Infinity): boolean => !wasPaused && now > atMs + world.slackMs;
+    check("stopped-never-starts", !isAfter(job.stoppedAt), "after its end");
+    check(
+      "stopped-never-starts",
+      token <= (job.stoppedToken ?? token),
+      "with a claim after its end",
+    );
+    check("paused", !isAfter(this.pausedAt), "in a paused queue");
     check("token-grows", token > (last?.token ?? 0), "with an old token");
+    // Guide: a worker that is silent "for longer than `claimMs` can still lose its job". On a busy
+    // machine, that can happen before the outcome is stored.
+    const mayHaveExpired = !this.isExact && now - job.addedAt >= (this.options.claimMs ?? 10_000);
+    if (last !== undefined && mayHaveExpired && attempt > last.attempt) last.isDisturbed = true;
     const hasCause = last === undefined || last.outcome === "threw" || this.isDisturbed(last);
     check("runs-once", hasCause, "again, without a cause");
     const isOwn = this.jobs.every((other) => other === job || other.effectKey !== effectKey);
@@ -138,7 +158,7 @@ export class Ledger {
     check("children-first", !waits, "before its children have ended");
     // Guide: "A handler that ignores `signal` keeps running alongside the next job".
     const heldUntil = now + (this.options.timeoutMs ?? Infinity);
-    const run = { job, startedAt: now, token, heldUntil };
+    const run = { job, startedAt: now, token, attempt, heldUntil };
     if (this.isExact && !wasPaused) this.#checkLimits(run, check);
     job.runs.push(run);
     if (!wasPaused) this.#runs.push(run);
@@ -160,9 +180,12 @@ export class Ledger {
     check("rate", ofKey(recent) < (keyPerSecond ?? Infinity), "above the rate of its key");
     // Reference: later jobs may start while a job "waits for a delay, for its children or for a
     // running job with its id".
-    const hasWaited = ({ spec, n, wasRetried }: Entry): boolean =>
+    const hasWaited = ({ spec, n, wasRetried, addedAt }: Entry): boolean =>
       Boolean(spec.delayMs || spec.children || wasRetried) ||
-      this.jobs.some((each) => spec.id && each.spec.id === spec.id && each.n < n && each.runs[0]);
+      this.jobs.some(
+        (each) =>
+          spec.id && each.spec.id === spec.id && each.n < n && this.#mayHaveRunAt(each, addedAt),
+      );
     // Two processes can start their jobs in the same instant. The tokens then show the order.
     const { overtakenBy: later } = job;
     const isInOrder =
@@ -171,7 +194,7 @@ export class Ledger {
     // beside the later ones". A worker with a fault may do that before its handler begins.
     check(
       "key-order",
-      isInOrder || (slots > 1 && this.hadFault),
+      isInOrder || (slots > 1 && this.faultEndsAt + 1 >= job.addedAt),
       `after job ${later?.job.n} of its key`,
     );
     job.overtakenBy = undefined;
@@ -179,6 +202,11 @@ export class Ledger {
       const waits = each.spec.key === key && (slots === 1 || each.runs.length === 0);
       if (waits && this.isOpen(each) && !hasWaited(each)) each.overtakenBy ??= own;
     }
+  }
+
+  /** Specification: the jobs of a batch that fills "are listed as running". */
+  #mayHaveRunAt({ runs }: Entry, atMs: number): boolean {
+    return this.fillMs > 0 || runs.some((run) => run.heldUntil + 1 >= atMs || run.isDisturbed);
   }
 
   /** Records that a run has ended, or may have lost its claim. */

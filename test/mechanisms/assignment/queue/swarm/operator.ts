@@ -144,7 +144,14 @@ export class Operator {
     ledger.world.check("started-is-true", reply.started || !hasRun, () => `${name} has run`);
     const waits = (job: Entry): boolean =>
       ledger.isExact && !["done", "failed"].includes(view.get(job)?.state ?? "done");
-    for (const job of named) if (mustStop.includes(job) || waits(job)) this.#stop(job);
+    const stopped = named.filter((job) => mustStop.includes(job) || waits(job));
+    for (const job of stopped) this.#stop(job);
+    // Tokens show the order of a claim and this call at any speed.
+    const marks = ledger.world.q.queue("marks");
+    await marks.add(null);
+    const [mark] = (await marks.claim({ waitMs: 0, claimMs: 3_600_000 })).jobs;
+    for (const job of stopped.flatMap((each) => ledger.treeOf(each)))
+      job.stoppedToken ??= mark?.token ?? Infinity;
   }
 
   async cancelAll(state: Exclude<JobState, "done">, view: View): Promise<void> {

@@ -9,6 +9,7 @@ export const FEATURES = [
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "onError", "hang", "crash"] as const),
+  ...(["echo", "burst"] as const),
 ];
 export type Feature = (typeof FEATURES)[number];
 
@@ -46,10 +47,14 @@ export type JobSpec = Some<{
 
 export type WorkSpec = Some<{ concurrency: number; drainMs: number; size: number; waitMs: number }>;
 export type BacklogSpec = Some<{ weight: number; keys: number }>;
+export type BurstSpec = { readonly schemaMs: readonly number[] } & Some<{ tx: boolean }>;
 
 /** `which` counts back from the latest job, worker or claim. */
 export type Step =
   | { do: "add"; options: JobSpec }
+  /** Replaces a job without a view before it. */
+  | { do: "echo"; options: JobSpec }
+  | ({ do: "burst" } & BurstSpec)
   | { do: "wait"; ms: number }
   | { do: "work"; options: WorkSpec }
   | { do: "stop" | "close" | "kill" | "pauseProcess"; which: number; ms: number }
@@ -109,19 +114,24 @@ export function generate(given: Draw<Feature>): QueueProgram {
     do: draw.pick(["complete", "fail", "release", "extend"] as const),
     which: which(),
   });
-  const steps = draw.steps<Step>([
-    [undefined, 10, () => ({ do: "add", options: drawJob(draw) })],
-    [undefined, 5, () => ({ do: "wait", ms: Math.min(draw.durationMs(), draw.durationMs()) })],
-    [undefined, 2, () => ({ do: "work", options: drawWorker(draw) })],
-    ...(["stop", "close", "kill", "pauseProcess"] as const).map(fault),
-    ["claim", 3, claim],
-    ["claim", 4, settle],
-    ["cancel", 4, byName("cancel")],
-    ["retry", 2, byName("retry")],
-    ["cancelAll", 2, () => ({ do: "cancelAll", state: draw.pick(STATES) })],
-    ["retryAll", 1, () => ({ do: "retryAll" })],
-    ["pause", 2, () => ({ do: draw.pick(["pause", "resume"] as const) })],
-  ]);
+  const steps = draw
+    .steps<Step>([
+      [undefined, 10, () => ({ do: "add", options: drawJob(draw) })],
+      [undefined, 5, () => ({ do: "wait", ms: Math.min(draw.durationMs(), draw.durationMs()) })],
+      [undefined, 2, () => ({ do: "work", options: drawWorker(draw) })],
+      ...(["stop", "close", "kill", "pauseProcess"] as const).map(fault),
+      ["claim", 3, claim],
+      ["claim", 4, settle],
+      ["cancel", 4, byName("cancel")],
+      ["retry", 2, byName("retry")],
+      ["cancelAll", 2, () => ({ do: "cancelAll", state: draw.pick(STATES) })],
+      ["retryAll", 1, () => ({ do: "retryAll" })],
+      ["pause", 2, () => ({ do: draw.pick(["pause", "resume"] as const) })],
+    ])
+    .flatMap((step) => (step.do === "add" ? withSequel(draw, step.options) : step));
+  const schemaMs = Array.from({ length: 5 }, () => draw.below(50));
+  if (draw.has("burst"))
+    steps.push({ do: "burst", schemaMs, tx: draw.sometimes("tx", () => true) });
   const backlog = draw.sometimes("backlog", () => ({
     weight: draw.pick([0.25, 1, 4, 9]),
     keys: when("key", draw.pick([1, 1, 2])),
@@ -129,11 +139,29 @@ export function generate(given: Draw<Feature>): QueueProgram {
   return { options, steps: backlog ? [...steps, { do: "backlog", options: backlog }] : steps };
 }
 
+/** Returns the step that adds a job. Large jobs and flows are rare, so the next steps act on them. */
+function withSequel(draw: Draw<Feature>, job: JobSpec): Step[] {
+  const work: Step[] = [
+    { do: "work", options: { concurrency: 8 } },
+    { do: "wait", ms: 30 },
+  ];
+  if ((job.children ?? 0) > 4 && draw.has("cancel"))
+    return [{ do: "add", options: job }, ...work, { do: "cancel", which: 0, options: {} }];
+  const hasEcho = job.padBytes !== undefined || (draw.has("echo") && draw.chance(1, 5));
+  if (!hasEcho || job.children) return [{ do: "add", options: job }];
+  const options = { ...job, id: "x", replace: true, isObserved: undefined };
+  return [
+    { do: "add", options },
+    ...(job.padBytes === undefined ? [] : work),
+    { do: "echo", options: { ...options, tx: undefined } },
+  ];
+}
+
 function drawJob(draw: Draw<Feature>): JobSpec {
   const rarely = <T>(feature: Feature, oneIn: number, value: T): T | undefined =>
     draw.has(feature) && draw.chance(1, oneIn) ? value : undefined;
   const children =
-    rarely("largeFlow", 100, draw.around(43)) ?? rarely("flow", 5, draw.pick([1, 2, 4]));
+    rarely("largeFlow", 60, draw.around(43)) ?? rarely("flow", 5, draw.pick([1, 2, 4]));
   const leafDelayMs = children && draw.sometimes("reject", () => draw.durationMs());
   // Such parents end before their children, and below a root that still waits.
   const endsEarly = leafDelayMs !== undefined && draw.chance(1, 2);
@@ -147,7 +175,7 @@ function drawJob(draw: Draw<Feature>): JobSpec {
     key: draw.sometimes("key", () => draw.pick(["a", "a", "b"])),
     tenant: draw.sometimes("tenant", () => draw.pick(["gold", "free"])),
     tx: draw.sometimes("tx", () => true),
-    padBytes: rarely("large", 150, draw.pick([1_100_000, 2_200_000, 4_194_000])),
+    padBytes: rarely("large", 150, draw.pick([1_100_000, 2_200_000, 3_669_000, 4_194_000])),
     workMs: draw.sometimes("slow", () => (isShort ? 20 : draw.durationMs())),
     throws: rarely("throw", 3, draw.pick([1, 2, 9])),
     crashes: isShort ? undefined : rarely("crash", 8, draw.pick([1, 2, 2, 9])),

@@ -1,10 +1,11 @@
 /** The promises about what `list` and `explain` show, and about the shares of tenants. */
 import type { QueueHandle } from "../../../../../src/sdk/index.ts";
-import { upTo } from "../../../../support/shorthands.ts";
+import { take, upTo } from "../../../../support/shorthands.ts";
+import { slowSchema } from "../slow-schema.ts";
 import type { World } from "../../../swarm/world.ts";
 import type { Ledger, Payload } from "./ledger.ts";
 import type { Operator, View } from "./operator.ts";
-import type { BacklogSpec } from "./program.ts";
+import type { BacklogSpec, BurstSpec } from "./program.ts";
 import type { Workers } from "./workers.ts";
 
 export const UNFINISHED = ["ready", "delayed", "parked", "blocked", "running"] as const;
@@ -38,6 +39,7 @@ export async function checkViews(
       world.check(promise, holds, () => `job ${job.n} is ${info?.state ?? "not listed"}`);
     // A worker that dies between a claim and its handler costs a job a claim that no handler saw.
     const hasLostClaims = (info?.lostClaims ?? 0) >= 3 && (ledger.hadFault || !ledger.isExact);
+    check("lost-claim-has-cause", (info?.lostClaims ?? 0) <= ledger.risks || !ledger.isExact);
     if (hasLostClaims) job.namedBy.add("cancelled");
     check("accepted-work-is-visible", info !== undefined || !ledger.isOpen(job));
     if (info?.state === "done") check("done-is-true", ledger.hasSucceeded(job));
@@ -98,6 +100,19 @@ export async function checkEnds(ledger: Ledger, view: View): Promise<void> {
     const isReported = await ledger.world.until(() => job.wasReported === true, withinMs);
     ledger.world.check("failure-is-reported", isReported, () => `job ${job.n}`);
   }
+}
+
+/** Checks that calls which are not awaited add their jobs in order. Each schema takes its payload's time. */
+export async function checkBurst(world: World, { schemaMs, tx: isInTx }: BurstSpec): Promise<void> {
+  const process = await world.start();
+  const queue = process.q.queue("burst", { payload: slowSchema((ms) => process.sleep(ms)) });
+  const addAll = (options: object): Promise<unknown> =>
+    Promise.all(schemaMs.map((ms) => queue.add(ms, options)));
+  const adding = (isInTx ? world.transaction?.((tx) => addAll({ tx })) : undefined) ?? addAll({});
+  await world.wait("add", adding);
+  const listed = await world.wait("list", take(world.q.queue<number>("burst").list()));
+  const order = listed.map(({ payload }) => payload).join();
+  world.check("call-order", order === schemaMs.join(), () => order);
 }
 
 const BACKLOG = 40;

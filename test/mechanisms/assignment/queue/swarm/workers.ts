@@ -26,7 +26,8 @@ export class Workers {
   readonly #definition: Definition;
   readonly #queue: QueueHandle<Payload>;
   readonly #workers: Worker[] = [];
-  readonly #claims: { readonly claimId: string; readonly run: Run }[] = [];
+  readonly #claims: { readonly claimId: string; readonly run: Run; readonly timesOut: boolean }[] =
+    [];
   /** Set at the end, when handlers neither throw nor take time. */
   isHealthy = false;
   /** Lets the handlers that hang continue. */
@@ -144,6 +145,9 @@ export class Workers {
     if (kind === "kill" && !process.kill()) return;
     if (kind === "pauseProcess" && !process.pause(ms)) return;
     worker.hadFault = this.#ledger.hadFault = true;
+    this.#ledger.risks++;
+    const { faultEndsAt, world } = this.#ledger;
+    this.#ledger.faultEndsAt = Math.max(faultEndsAt, world.now(), process.pausedUntil);
     if (kind === "stop") return stop.abort();
     if (kind === "kill") this.#ledger.kills++;
     for (const run of runs) {
@@ -155,16 +159,24 @@ export class Workers {
   }
 
   async claim(options: Extract<Step, { do: "claim" }>["options"]): Promise<void> {
-    for (const job of (await this.#queue.claim({ ...options, waitMs: 0 })).jobs) {
+    this.#ledger.risks++;
+    const { jobs } = await this.#queue.claim({ ...options, waitMs: 0 });
+    // Guide: "If the call got one job, its attempt then fails."
+    const timesOut =
+      jobs.length === 1 && (options.claimMs ?? 0) >= (this.#ledger.options.timeoutMs ?? Infinity);
+    for (const job of jobs) {
       const run = this.#ledger.start(job);
       run.heldUntil = Math.min(run.heldUntil, Number(job.expiresAt));
       run.isDisturbed = true;
-      this.#claims.push({ claimId: job.claimId, run });
+      this.#claims.push({ claimId: job.claimId, run, timesOut });
     }
   }
 
   async settle(how: "complete" | "fail" | "release" | "extend", which: number): Promise<void> {
-    const [ledger, { claimId = "", run } = {}] = [this.#ledger, this.#claims.at(-1 - which)];
+    const [ledger, { claimId = "", run, timesOut } = {}] = [
+      this.#ledger,
+      this.#claims.at(-1 - which),
+    ];
     if (run === undefined) return;
     const [{ world }, { job }] = [ledger, run];
     const isHeld = run.heldUntil > world.now() + world.slackMs && job.namedBy.size === 0;
@@ -180,7 +192,8 @@ export class Workers {
     world.note(`job ${job.n}`, reply);
     world.check("claim-holds", reply.ok || !isHeld, () => `${how} of job ${job.n} is refused`);
     if (!reply.ok || ("duplicate" in reply && reply.duplicate)) return;
-    const goesOn = how === "complete" || how === "extend";
+    // Guide: if the claim expires, "a late `complete` or `fail` still counts".
+    const goesOn = how === "extend" || (how === "complete" && timesOut === true);
     world.check("timeout", !(goesOn && isOverdue), () => `job ${job.n} outlives its timeout`);
     if ("expiresAt" in reply)
       run.heldUntil = Math.min(run.startedAt + timeoutMs, Number(reply.expiresAt));
