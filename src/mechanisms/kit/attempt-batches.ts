@@ -58,11 +58,22 @@ export class AttemptBatches<T extends Task, J, D> {
     const { handler } = this.#batching;
     await Promise.all(all.map((attempt) => attempt.prepare(claim)));
     const batch = all.filter((attempt) => attempt.confirmStart());
-    const call = async (): Promise<unknown> => await handler(batch.map((a) => a.argument as J));
-    let results: Promise<unknown> | undefined;
+    // Results are matched by position, so the handler must not reorder its argument.
+    const given = Object.freeze(batch.map((attempt) => attempt.argument as J));
+    const call = async (): Promise<readonly unknown[]> => {
+      try {
+        return resultsOf(await handler(given), given.length);
+      } catch (thrown) {
+        // A batch that stops for one cancelled job costs the others no attempt.
+        if (batch.some((attempt) => attempt.isCancellation(thrown)))
+          for (const attempt of batch) attempt.end({ is: "release" });
+        throw thrown;
+      }
+    };
+    let results: Promise<readonly unknown[]> | undefined;
     for (const [at, attempt] of batch.entries())
       void attempt.call(async () => {
-        const result = ((await (results ??= call())) as readonly unknown[] | undefined)?.[at];
+        const result = (await (results ??= call()))[at];
         if (result instanceof Error) throw result;
         return result;
       });
@@ -72,6 +83,23 @@ export class AttemptBatches<T extends Task, J, D> {
     this.#running = this.#running.filter((all) => all.some((a) => a.outcome === undefined));
     return this.#running.length < this.#concurrency;
   }
+}
+
+/** Returns a result or an Error for each attempt, or nothing. Throws an error that has no position. */
+function resultsOf(returned: unknown, count: number): readonly unknown[] {
+  if (returned instanceof Error) throw returned;
+  if (!Array.isArray(returned)) return [];
+  const results = Array.from(returned, (each: unknown) => {
+    const { status, reason } = (each ?? {}) as { status?: unknown; reason?: unknown };
+    return status === "rejected" && reason instanceof Error ? reason : each;
+  });
+  if (results.length === count) return results;
+  const cause = results.find((each) => each instanceof Error);
+  if (cause === undefined) return [];
+  throw new Error(
+    `the handler returned ${results.length} of ${count} results, so its error fails the whole batch`,
+    { cause },
+  );
 }
 
 function cannotWait({ task }: { readonly task: Task }): boolean {

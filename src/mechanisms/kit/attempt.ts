@@ -115,6 +115,12 @@ export class Attempt<T extends Task, J, D> {
     if (this.outcome === undefined) this.#signal.abort(reason);
   }
 
+  /** Reports whether a handler threw because this work was cancelled. */
+  isCancellation(thrown: unknown): boolean {
+    const { reason } = this.#signal;
+    return reason?.code === "CANCELLED" && isCausedBy(reason, thrown);
+  }
+
   /** Continues under a new claim on the same work, so that the work does not run twice. */
   reclaim(task: T): void {
     [this.task, this.isHeld, this.#isReclaimed] = [task, true, true];
@@ -232,7 +238,7 @@ export class Attempt<T extends Task, J, D> {
     if (reason === undefined) return undefined;
     // During a shutdown the handler's own resources close too, so any error may be its result.
     if (reason.code !== "LOST") return "release";
-    if (!isAbortBy(reason, thrown)) return undefined;
+    if (!isCausedBy(reason, thrown)) return undefined;
     return this.#isReclaimed ? "release" : "lost";
   }
 
@@ -260,4 +266,10 @@ export class Attempt<T extends Task, J, D> {
       this.fail(unstorableResult(`a schema took longer than ${timeoutMs} ms`)),
     );
   }
+}
+
+/** Libraries such as axios report an abort with an error of their own. A final `JobError` stands. */
+function isCausedBy(reason: QuorateError, thrown: unknown): boolean {
+  const { error = "", final } = failureOf(thrown);
+  return isAbortBy(reason, thrown) || (final !== true && /abort|cancel/i.test(error));
 }

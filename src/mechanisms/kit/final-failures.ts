@@ -5,9 +5,12 @@
  * - I1 A listener hears that work has failed for good only after the backend has stored that.
  * - I2 The backend keeps a failure until a worker confirms that its listener has had it.
  */
+import { idle, sleep } from "../../base/ports/clock.ts";
 import { Attempt, type AttemptContext } from "./attempt.ts";
-import { waitBounded } from "./retry-release.ts";
 import type { StoredFailure, Task } from "./work-source.ts";
+
+/** A listener that hangs counts as told after this time. */
+const LISTENER_MS_MAX = 60_000;
 
 export class FinalFailures<T extends Task, J, D> {
   readonly #context: AttemptContext<T, J, D>;
@@ -48,7 +51,9 @@ export class FinalFailures<T extends Task, J, D> {
 
   async #tell(failure: StoredFailure<T>, attempt: Attempt<T, J, D>): Promise<void> {
     this.#telling.add(failure.id);
-    await waitBounded(this.#context.on.layer.clock, attempt.tellFinal(failure));
+    const ended = new AbortController();
+    void attempt.tellFinal(failure).then(() => ended.abort());
+    await sleep(idle(this.#context.on.layer.clock), LISTENER_MS_MAX, ended.signal);
     this.#telling.delete(failure.id);
     this.#told.add(failure.id);
     this.#flush();

@@ -50,6 +50,7 @@ interface RenewStep extends ClaimRef {
 export interface ReportStep extends ClaimRef, Failure {
   readonly is: "done" | "failed" | "refused" | "release";
   readonly value?: unknown;
+  readonly rate?: readonly number[] | undefined;
 }
 
 /** The requests of a caller that holds claims by id. */
@@ -79,6 +80,7 @@ export const callerStepFields: {
     ...refFields,
     is: is.oneOf("done", "failed", "refused", "release"),
     value: is.optional(is.json),
+    rate: is.optional(rateSchema),
     ...failureFields,
   },
 };
@@ -122,7 +124,8 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
   jobs.isInTurn = true;
   jobs.idle.arrive(waiter);
   const result = claimJobs(jobs, { ...step, worker: undefined });
-  const held = { by, turn: 0, claims: 1, graceMs: outageGraceMs(claimMs) };
+  const isOneOfMany = result.taken.length > 1 || undefined;
+  const held = { by, turn: 0, claims: 1, isOneOfMany, graceMs: outageGraceMs(claimMs) };
   for (const job of result.taken) {
     const until = claimEnd(job, tx.now, tx.now + claimMs);
     storeWorker(jobs, holderOf(job.name), { ...held, until }, undefined);
@@ -164,7 +167,8 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   if (entry === undefined || record === undefined) return endOf(jobs, step);
   if (jobs.isCancelled(name)) return cancellationOf(jobs, name);
   const { startedAt = now } = triesOf(entry.value);
-  if (now - startedAt >= (job.timeoutMs ?? Infinity)) return timeOut(jobs, step, job);
+  if (now - startedAt >= (job.timeoutMs ?? Infinity))
+    return record.isOneOfMany ? endOf(jobs, step) : timeOut(jobs, step, job);
   // A delayed request must not end the claim before a deadline that its holder has been given.
   const until = claimEnd(job, startedAt, Math.max(record.until, now + claimMs));
   const renewed = { ...record, until, graceMs: outageGraceMs(claimMs) };
@@ -177,8 +181,8 @@ export function timeOutHolder(jobs: Jobs, worker: string): void {
   const name = jobOfHolder(worker);
   if (name === undefined) return;
   const [entry, job] = [jobs.get(keys.claim(worker, name)), jobs.job(name)];
-  const { until = 0 } = workerOf(jobs.get(keys.worker(worker))) ?? {};
-  if (entry === undefined || job?.timeoutMs === undefined) return;
+  const { until = 0, isOneOfMany } = workerOf(jobs.get(keys.worker(worker))) ?? {};
+  if (entry === undefined || job?.timeoutMs === undefined || isOneOfMany) return;
   const { startedAt = Infinity } = triesOf(entry.value);
   if (Math.min(until, jobs.tx.now) >= startedAt + job.timeoutMs)
     timeOut(jobs, { job: name, token: jobs.tx.tokenBase + entry.modRevision }, job);
@@ -190,12 +194,10 @@ function timeOut(jobs: Jobs, { job, token }: ClaimRef, { timeoutMs }: Job): Clai
   return { is: "claim-ended", reason: "timeout", why };
 }
 
-/** Returns when the attempt of a claim began, if its outcome can still count. */
+/** Returns when the attempt of a claim began, if it still holds its job and that time is known. */
 function startOf(jobs: Jobs, ref: ClaimRef): number | undefined {
-  const entry = entryOf(jobs, ref);
-  if (entry !== undefined) return triesOf(entry.value).startedAt;
-  const { lostClaim, history } = jobs.find(ref.job)?.tries ?? {};
-  return lostClaim === ref.token - jobs.tx.tokenBase ? history?.at(-1)?.startedAt : undefined;
+  const [entry, record] = [entryOf(jobs, ref), workerOf(jobs.get(keys.worker(holderOf(ref.job))))];
+  return entry === undefined || record?.isOneOfMany ? undefined : triesOf(entry.value).startedAt;
 }
 
 export function report(jobs: Jobs, step: ReportStep): Reported {

@@ -15,6 +15,7 @@ import {
 import { cancelledAncestorTest, PARENT_CANCELLED } from "./flows.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { chargeKeyRate, chargeRate, noteStart } from "./key-slots.ts";
+import { promoteMessage } from "./outbox-order.ts";
 import { nextTenant, requeueTenant } from "./tenants.ts";
 import type { Turn } from "./turn.ts";
 
@@ -102,6 +103,7 @@ export function claimJobs(
   const [{ tx }, onlyPriority] = [jobs, priority === undefined ? "" : priorityText(priority)];
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
+  first ??= promoteMessage(jobs);
   const allowed =
     concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
   const limit = Math.min(want, allowed);

@@ -190,7 +190,8 @@ export class Claims<T> implements ClaimMethods<T> {
         const error = errorText(
           `the payload does not match the worker's schema: ${parsed.problem}`,
         );
-        await waitBounded(this.#on.layer.clock, this.#report(claimId, { is: "refused", error }));
+        const refusal = { is: "refused", error, rate: policyOf(this.#definition).rate } as const;
+        await waitBounded(this.#on.layer.clock, this.#report(claimId, refusal));
         return [];
       }
       return [

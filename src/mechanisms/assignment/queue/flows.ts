@@ -58,9 +58,8 @@ export interface Family {
   readonly above?: JobRef | undefined;
   /** Set once a child has ended without being done, or before its own descendants were. */
   hasLeftovers?: true | undefined;
-  /** Set once the children must not start. With `isDetached`, their outcomes no longer count. */
+  /** Set once the children must not start. Their outcomes no longer count. */
   readonly isCancelled?: true | undefined;
-  readonly isDetached?: true | undefined;
 }
 
 export interface Outcome {
@@ -94,7 +93,6 @@ const familySchema = is.struct<Family>({
   above: is.optional(is.shape(refFields)),
   hasLeftovers: is.optional(is.oneOf(true)),
   isCancelled: is.optional(is.oneOf(true)),
-  isDetached: is.optional(is.oneOf(true)),
 });
 
 export const partSchema: is.Schema<FlowPart> = is.either(
@@ -160,16 +158,10 @@ export function block(jobs: Jobs, name: string, family: Family, tries: Tries): v
 
 export function familyOf(jobs: Jobs, name: string): Family | undefined {
   const family = jobs.getJson(keys.family(name), familySchema);
-  return family?.isDetached === true ? undefined : family;
+  return family?.isCancelled === true ? undefined : family;
 }
 
 export const PARENT_CANCELLED = "its parent was cancelled";
-
-/** Keeps the children of a running parent from starting. They are cancelled when it has ended. */
-export function stopChildren(jobs: Jobs, name: string): void {
-  const family = familyOf(jobs, name);
-  if (family !== undefined) jobs.putJson(keys.family(name), { ...family, isCancelled: true });
-}
 
 /** Returns a test for jobs that have a cancelled ancestor. It reads each ancestor once. */
 export function cancelledAncestorTest(jobs: Jobs): (job: Job) => boolean {
@@ -257,12 +249,12 @@ export function failIfDue(jobs: Jobs, name: string, { openUntil, failing, error 
 export function detachChildren(jobs: Jobs, name: string, cancels: boolean): void {
   if (jobs.get(keys.family(name)) === undefined) return;
   const family = jobs.getJson(keys.family(name), familySchema);
-  if (family?.isDetached === true) return;
+  if (family?.isCancelled === true) return;
   const above = !cancels && hasLeftovers(family) ? family?.above : undefined;
   if (above !== undefined && readableFamily(jobs, above) !== undefined)
     return jobs.settleAt(jobs.tx.now + LEFTOVERS_CHECK_MS, name);
   if (cancels && family !== undefined)
-    jobs.putJson(keys.family(name), { ...family, isCancelled: true, isDetached: true });
+    jobs.putJson(keys.family(name), { ...family, isCancelled: true });
   else jobs.delete(keys.family(name));
   jobs.settleAt(jobs.tx.now, name, cancels ? "cancel" : "forget");
 }

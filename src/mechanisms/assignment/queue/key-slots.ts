@@ -130,9 +130,30 @@ export function chargeKeyRate(jobs: Jobs, { key, rate }: Job): number | undefine
  * the earliest start time instead.
  */
 export function chargeRate(state: State, now: number, rate: readonly number[]): State | number {
-  const [most = 1, periodMs = 1] = rate;
-  const policy: Policy = { algorithm: "sliding-counter", count: most, periodMs, burst: most };
+  const policy = ratePolicy(rate);
   const rules = RULES[policy.algorithm];
   const at = rules.availableAt(state, now, policy, 1);
   return at > now ? at : rules.take(state, now, policy, 1, at);
+}
+
+/** Takes back what a claim at `claimedAt` has counted against the rates of its key and its queue. */
+export function refundRates(
+  jobs: Jobs,
+  { key, rate }: Job,
+  claimedAt: number,
+  queueRate: readonly number[] | undefined,
+): void {
+  const refund = (state: State, policy: Policy): State => {
+    const rules = RULES[policy.algorithm];
+    return rules.refund(state, jobs.tx.now, policy, 1, rules.mark(state, policy, claimedAt));
+  };
+  if (queueRate !== undefined)
+    jobs.put(keys.rate, refund(jobs.numbers(keys.rate), ratePolicy(queueRate)).join(" "));
+  if (key === undefined || rate === undefined) return;
+  const usage = keyUsage(jobs, key);
+  setKeyUsage(jobs, key, { ...usage, rate: refund(usage.rate, ratePolicy(rate)) });
+}
+
+function ratePolicy([count = 1, periodMs = 1]: readonly number[]): Policy {
+  return { algorithm: "sliding-counter", count, periodMs, burst: count };
 }

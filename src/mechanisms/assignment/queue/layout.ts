@@ -347,6 +347,8 @@ export const WORKERS_MAX = 900;
 const workerSchema = is.shape({
   /** The worker's process, such as `billing@pod-7`. */
   by: is.shortText,
+  /** Set for a claim by id whose caller got further jobs, and so may not have begun this one. */
+  isOneOfMany: is.optional(is.flag),
   /** The number of the worker's latest turn, and of the jobs that it holds. */
   turn: is.count,
   claims: is.count,

@@ -61,7 +61,22 @@ export function addNotice(jobs: Jobs, name: string, job: Job, { count, error = "
   if (keepMs !== keep[1])
     tx.setDeadline(instantOf(rest), prefix + NOTICES + rest, jobs.deadlines.ripen, { prefix });
   if (reporter === undefined) jobs.idle.wake();
-  else reporter.failures.push(failedJob(rest, notice, undefined));
+  else reporter.failures.push(failedJob(rest, notice, undefined, jobs.salt()));
+}
+
+/** Calls `remove`, which deletes a failed job. Its notice stays, because nobody has seen the failure. */
+export function keepNotice(
+  jobs: Jobs,
+  name: string,
+  { end, payload }: Job,
+  remove: () => void,
+): void {
+  const key = NOTICES + encodeInstant(end?.until ?? 0) + name;
+  const notice = jobs.getJson(key, noticeSchema);
+  remove();
+  if (notice === undefined) return;
+  const copy = jsonBytes(payload) <= PAYLOAD_BYTES_MAX ? { payload } : undefined;
+  jobs.putJson(key, { ...notice, copy });
 }
 
 export function confirmNotices(jobs: Jobs, told: readonly string[]): void {
@@ -88,7 +103,7 @@ export function takeNotices(
     else if ((notice.worker ?? worker) === worker || !jobs.hasWorker(notice.worker ?? "")) {
       const source = notice.copy ?? jobs.job(afterInstant(rest));
       jobs.putJson(NOTICES + rest, { ...notice, worker });
-      failures.push(failedJob(rest, notice, source));
+      failures.push(failedJob(rest, notice, source, jobs.salt(worker)));
       bytes += jsonBytes(source?.payload);
       if (bytes > PAYLOAD_BYTES_MAX) return { failures, isLarge: true };
     }
@@ -105,8 +120,9 @@ function failedJob(
   rest: string,
   { error, attempt, addedAt, plannedAt, id }: Notice,
   source: Pick<Job, "payload"> | undefined,
+  salt: string | undefined,
 ): FailedJob {
   const [name, payload] = [afterInstant(rest), source?.payload];
-  const job = { name, claim: 0, attempt, attempts: attempt, addedAt, plannedAt, id, payload };
+  const job = { name, claim: 0, attempt, attempts: attempt, addedAt, plannedAt, id, payload, salt };
   return { notice: rest, error, job, hasPayload: source !== undefined };
 }

@@ -28,7 +28,6 @@ import {
   notifyParent,
   PARENT_CANCELLED,
   partSchema,
-  stopChildren,
   type FlowPart,
 } from "./flows.ts";
 import {
@@ -66,6 +65,7 @@ import * as is from "../../kit/schema.ts";
 import { readJson } from "../../kit/record.ts";
 import { byPrefix, deadlineProcedure, rangeByBytes } from "../../kit/procedure.ts";
 import { prefixEnd } from "../../kit/name.ts";
+import { keepNotice } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker } from "./worker-records.ts";
@@ -281,6 +281,8 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   if (owner.action === "refuse") return { is: "taken", name: owner.name };
   if (owner.action === "remove" && owner.found !== undefined)
     endWaiting(jobs, owner.found, { is: "cancelled", isReplaced: true });
+  if (owner.action === "delete" && owner.found !== undefined)
+    keepNotice(jobs, owner.name, owner.found.job, () => void cancel(jobs, owner.name, ""));
   const name = jobs.create(job, { atMs, delayMs }, owner.running);
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
@@ -375,7 +377,7 @@ export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   const { job, tries } = found;
   if (action === "abort") {
     jobs.markCancelled(name, reason);
-    if (job.isParent === true) stopChildren(jobs, name);
+    if (job.isParent === true) detachChildren(jobs, name, true);
     return { is: "ok", duplicate: phase === "cancelling", started: true };
   }
   if (action === "end") endWaiting(jobs, found, { is: "cancelled", reason });

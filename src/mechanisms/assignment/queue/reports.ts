@@ -17,7 +17,7 @@ import {
   REFUSED_RETRY_MS,
 } from "../../kit/attempt-history.ts";
 import * as is from "../../kit/schema.ts";
-import { OUTBOX_PREFIX } from "./definition.ts";
+import { refundRates } from "./key-slots.ts";
 import {
   addFields,
   ALONE_MS_MAX,
@@ -33,13 +33,14 @@ import {
   LOG_LINES_MAX,
   notesSchema,
   PLAIN,
-  PRIORITY_MAX,
+  rateSchema,
   retryDelay,
   type Tries,
   triesOf,
   triesText,
   workerId,
 } from "./layout.ts";
+import { demoteMessage, isOutbox } from "./outbox-order.ts";
 import type { FoundJob, Jobs, JobToAdd, QueueArgs } from "./jobs.ts";
 
 /** A change that commits together with a job's success. A key without a value is deleted. */
@@ -49,6 +50,8 @@ export type Change =
 
 /** A transaction on etcd has room for this many added jobs, beside the end of one job. */
 export const CHANGES_MAX = 8;
+/** A job that has lost this many claims alone pauses before each further attempt. */
+const LOST_ALONE_BEFORE_PAUSE = 3;
 
 const changeSchema = is.variants<Change, "do">(
   "do",
@@ -72,6 +75,8 @@ export const reportSchema = is.shape({
   changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
   /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
   retry: is.optional(is.list(is.durationMs, 3)),
+  /** The queue's rate, if the claim was counted against one. */
+  rate: is.optional(rateSchema),
   /** The log of this attempt. Only in `progress` reports. */
   lines: is.optional(linesSchema),
   ...failureFields,
@@ -152,25 +157,26 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   // Most jobs succeed and are not kept, so they need no history.
   if (outcome === "done" && !isCancelled && (job.keep[0] ?? 0) === 0 && jobs.owner === undefined)
     return succeed(jobs, job, tries, report);
-  if (outcome === "refused" || report.isUnstarted === true) jobs.owner?.returned(name, job);
+  if (outcome === "refused" || report.isUnstarted === true) {
+    jobs.owner?.returned(name, job);
+    refundRates(jobs, job, tries.startedAt ?? 0, report.rate);
+  }
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
   if (isCancelled) return jobs.end(name, job, uncounted, { is: "cancelled", result: report.value });
   if (outcome === "release") return endAttempt(jobs, name, job, uncounted, false);
-  if (outcome === "lost") {
-    const lost = asLost(jobs, tries, by);
-    return endAttempt(jobs, name, job, lost, isCulprit(job, lost, jobs.reporter?.claims));
-  }
+  if (outcome === "lost") return loseClaim(jobs, name, job, tries, by, jobs.reporter?.claims);
+  const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
   if (outcome === "refused") {
     const { refusedAt = now } = tries;
     jobs.put(keys.refused(name), "");
-    const isFinal = now - refusedAt >= REFUSED_MS;
-    const refused = { ...uncounted, error, refusedAt };
+    const isEndless = isOutbox(jobs) && job.retry[0] === Number.MAX_SAFE_INTEGER;
+    const isFinal = !isEndless && now - refusedAt >= REFUSED_MS;
+    const refused = { ...uncounted, error, refusedAt, cleared };
     // Idle workers take turns. After a fixed delay, a job could meet the same one every time.
     const delayMs = REFUSED_RETRY_MS * jitterOf(jobNumber(name) + now - refusedAt);
     return endAttempt(jobs, name, job, refused, isFinal, now + Math.ceil(delayMs));
   }
   if (tries.refusedAt !== undefined) jobs.delete(keys.refused(name));
-  const cleared = aloneMsOf(tries) === undefined ? tries.cleared : tries.lost;
   const ended = { ...withEnded(jobs, tries, by, error, stack), cleared, refusedAt: undefined };
   if (outcome === "done") return succeed(jobs, job, ended, report);
   const failures = tries.count - (tries.lost ?? 0);
@@ -179,9 +185,7 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), retry);
   const retryAt = Math.max(now, report.retryAtMs ?? now + delayMs);
   const isRejected = report.final === true && report.hasSucceeded !== true;
-  // The oldest job goes first. Messages that fail without limit would take all handlers for ever.
-  if (!isFinal && jobs.prefix.startsWith(`${OUTBOX_PREFIX}/`))
-    jobs.setPriority(name, -Math.min(failures, PRIORITY_MAX));
+  if (!isFinal) demoteMessage(jobs, name, failures);
   endAttempt(jobs, name, job, ended, isFinal, retryAt, isRejected);
 }
 
@@ -198,7 +202,7 @@ function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report): void {
 }
 
 /** Ends an unsuccessful attempt. The job runs again at `retryAt`, or by default at once. */
-export function endAttempt(
+function endAttempt(
   jobs: Jobs,
   name: string,
   job: Job,
@@ -223,15 +227,36 @@ function withEnded(jobs: Jobs, tries: Tries, by: string, error?: string, stack?:
   return { ...others, error: error ?? tries.error, history: withAttempt(tries.history, ended) };
 }
 
-export function asLost(jobs: Jobs, tries: Tries, by: string): Tries {
-  return { ...withEnded(jobs, tries, by, LOST_ERROR), lost: (tries.lost ?? 0) + 1 };
+/** Ends an attempt whose claim is lost. `claims` is the number of jobs that its worker had. */
+export function loseClaim(
+  jobs: Jobs,
+  name: string,
+  job: Job,
+  before: Tries,
+  by: string,
+  claims = 0,
+): void {
+  const lost = (before.lost ?? 0) + 1;
+  const tries = { ...withEnded(jobs, before, by, LOST_ERROR), lost };
+  // A job with many attempts would otherwise be first in each new process, and kill it.
+  const mayPause = claims === 1 && jobs.owner === undefined;
+  const pauseMs = mayPause
+    ? aloneMsOf({ ...tries, lost: lost - LOST_ALONE_BEFORE_PAUSE })
+    : undefined;
+  endAttempt(
+    jobs,
+    name,
+    job,
+    tries,
+    isCulprit(job, tries, claims),
+    pauseMs && jobs.tx.now + pauseMs,
+  );
 }
 
 /**
  * A job fails only for a claim that it has lost while it ran alone, or after its longest time alone.
- * `claims` is the number of jobs that its worker had.
  */
-export function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims = 0): boolean {
+function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims: number): boolean {
   const { lost = 0 } = tries;
   const aloneMs = aloneMsOf({ ...tries, lost: lost - 1 });
   const wasAlone = aloneMs !== undefined && claims === 1;

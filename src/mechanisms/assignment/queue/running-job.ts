@@ -1,4 +1,5 @@
 /** The argument of a job handler, and what the handler leaves in it for the worker to report. */
+import { fail } from "../../../base/errors.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { optionalDate } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
@@ -10,7 +11,7 @@ import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { readResult, storedResult } from "../../kit/typed-values.ts";
 import { definitionOf } from "./definition.ts";
 import { type ChildInfo, type ChildQueue, childrenOf } from "./job-info.ts";
-import { effectKeyOf, jsonBytes, LOG_LINES_MAX, PROGRESS_BYTES_MAX } from "./layout.ts";
+import { effectKeyOf, jsonBytes, keys, LOG_LINES_MAX, PROGRESS_BYTES_MAX } from "./layout.ts";
 import { type OnSuccess, StagedChanges } from "./on-success.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import type { Report } from "./reports.ts";
@@ -54,7 +55,7 @@ export interface RunningJob<T> {
   /**
    * Returns the job's children and their results, in the order given to `add`. With `queue`, returns
    * only the children in that queue, with its result type, and throws INVALID if its schema refuses a
-   * result. Cost: one round trip per 32 children.
+   * result. Cost: one round trip, and one more per 32 children.
    */
   readonly children: <Result = unknown>(
     queue?: ChildQueue<Result>,
@@ -168,7 +169,14 @@ async function allChildren<Result>(
       all.push({ ...child, result: await readResult(on, what, only.result, child.result) });
     }
   }
-  // If the claim was lost, the children's outcomes may have been deleted during the read.
+  // After a lost claim or a cancellation, the children's outcomes may have been deleted during the read.
+  const { kv } = await on.unordered.read(on.key(keys.cancelled(name)));
   signal.throwIfAborted();
+  if (kv !== undefined)
+    throw fail("CANCELLED", {
+      object: on.object,
+      what: "the job was cancelled",
+      remedy: "Stop the work.",
+    });
   return all as ChildInfo<Result>[];
 }

@@ -24,8 +24,9 @@ export type Phase = JobState | "cancelling" | "replacing" | "setAside" | "gone";
  * - `take`: it gets the id.
  * - `follow`: it gets the id, and waits until this job has ended.
  * - `remove`: it gets the id, and this job ends as replaced.
+ * - `delete`: it gets the id, and this job is deleted, so that no retry brings its payload back.
  */
-type IdAction = "refuse" | "take" | "follow" | "remove";
+type IdAction = "refuse" | "take" | "follow" | "remove" | "delete";
 
 interface Actions {
   readonly add: IdAction;
@@ -47,7 +48,7 @@ export const ACTIONS: Readonly<Record<Phase, Actions>> = {
   running: { ...LEAVING, add: "refuse" },
   cancelling: LEAVING,
   replacing: LEAVING,
-  failed: { ...ENDED, cancel: "delete", retry: "requeue" },
+  failed: { ...ENDED, replace: "delete", cancel: "delete", retry: "requeue" },
   done: ENDED,
   gone: ENDED,
 };

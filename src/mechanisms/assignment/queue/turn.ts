@@ -129,7 +129,8 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const want = isLarge ? 0 : step.want;
   let claims = before?.claims ?? 0;
   jobs.reporter = { worker, failures, claims };
-  for (const report of step.reports) {
+  for (const given of step.reports) {
+    const report = step.rate === undefined ? given : { ...given, rate: step.rate };
     const claim = RULES.claimOf(jobs, report.worker ?? worker, report);
     if (claim === undefined) applyLateReport(jobs, report);
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;

@@ -4,7 +4,7 @@ import * as is from "../../kit/schema.ts";
 import { keys, ranges, triesOf, workerId, workerOf, type WorkerRecord } from "./layout.ts";
 import type { ExpireArgs, Jobs } from "./jobs.ts";
 import { wakeForNotices } from "./notices.ts";
-import { asLost, endAttempt, isCulprit } from "./reports.ts";
+import { loseClaim } from "./reports.ts";
 
 export const expireArgs: is.Schema<ExpireArgs> = is.struct({
   prefix: is.prefix,
@@ -72,8 +72,7 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
     if (at > 0 && jobs.isPageFull) return again();
     jobs.removeClaim(prefix + keys.claim(worker, name));
     if (job === undefined) continue;
-    const tries = asLost(jobs, { ...triesOf(value), lostClaim: modRevision }, by);
-    endAttempt(jobs, name, job, tries, isCulprit(job, tries, record?.claims));
+    loseClaim(jobs, name, job, { ...triesOf(value), lostClaim: modRevision }, by, record?.claims);
   }
   if (claims.length === page) again();
 }

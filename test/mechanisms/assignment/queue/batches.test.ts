@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { virtual } from "../../../../src/testing/index.ts";
+import { take } from "../../../support/shorthands.ts";
 
 test("[QUE-25] a job's timeout starts when its batch does", async () => {
   await using world = await virtual();
@@ -92,4 +93,52 @@ test("[QUE-25] a batch takes as many ready jobs as fit, also above the limit of 
   jobs.workBatches((all) => void sizes.push(all.length), { size: 100, waitMs: 0 });
   await world.clock.advance(100);
   assert.deepEqual(sizes, [100, 20]);
+});
+
+const send = ({ payload }: { payload: number }): Error | undefined =>
+  payload === 3 ? new Error("refused") : undefined;
+type Batch = { payload: number }[];
+
+for (const [what, handler, failed] of [
+  [
+    "sorts its argument",
+    (all: Batch) => all.sort((a, b) => a.payload - b.payload).map(send),
+    [2, 3, 1],
+  ],
+  ["returns only its errors", (all: Batch) => all.map(send).filter(Boolean), [2, 3, 1]],
+  [
+    "returns settled promises",
+    (all: Batch) => Promise.allSettled(all.map(async (job) => assert.ifError(send(job)))),
+    [3],
+  ],
+  ["returns no rows", () => [], []],
+] as const)
+  test(`[QUE-25] no failure counts as a success if a handler ${what}`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue<number>("j", { retry: { attempts: 1 } });
+    for (const n of [2, 3, 1]) await jobs.add(n);
+    jobs.workBatches(handler as never, { size: 3, onError: () => {} });
+    await world.clock.advance(100);
+    assert.deepEqual(
+      (await take(jobs.list())).map(({ payload }) => payload),
+      failed,
+    );
+  });
+
+test("[QUE-25] a batch that stops for a cancelled job costs the others no attempt", async () => {
+  await using world = await virtual();
+  const [jobs, done] = [world.q.queue("j", { retry: { attempts: 1 } }), [] as string[]];
+  for (const id of "abc") await jobs.add(1, { id });
+  jobs.workBatches(
+    async (all) => {
+      await world.clock.sleep(1_000);
+      for (const { signal } of all) signal.throwIfAborted();
+      done.push(...all.map(({ id }) => id));
+    },
+    { size: 3 },
+  );
+  await world.clock.advance(100);
+  await jobs.cancel("b");
+  await world.clock.advance(3_000);
+  assert.deepEqual(done, ["a", "c"]);
 });

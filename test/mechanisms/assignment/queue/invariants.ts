@@ -58,7 +58,7 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
       add(slotsTaken, rest, Number(value.split(" ")[0]));
     if (letter === "t") tickets.set(after, before);
     if (letter === "w") add(holds, rest, workerOf({ value })?.claims ?? NaN);
-    if (letter === "m" && value.includes('"isDetached":true')) continue;
+    if (letter === "m" && value.includes('"isCancelled":true')) continue;
     if (letter === "m" && value.includes('"above"') && !jobs.has(rest)) continue;
     if ("ilmxy".includes(letter)) assert.ok(jobs.has(rest), `${letter}${rest} has no job`);
     if (letter === "m") {

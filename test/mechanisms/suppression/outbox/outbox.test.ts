@@ -146,3 +146,29 @@ test("[BOX-6] a message whose receiver hangs is trouble during its attempts too"
   assert.equal(running, 1);
   assert.match(trouble, /a message has failed 1\d times \(.*TIMEOUT/);
 });
+
+test("[BOX-8] a message that has failed is sent again during a backlog", async () => {
+  await using world = await virtual();
+  const box = world.q.outbox("o");
+  for (let n = 0; n < 20; n++) await box.publish(n, { id: `m${n}` });
+  box.relay(
+    async ({ id, attempt }) => {
+      await world.clock.sleep(1_000);
+      assert.ok(id !== "m0" || attempt > 2);
+    },
+    { concurrency: 1, onError: () => {} },
+  );
+  await world.clock.advance(12_000);
+  assert.equal(await box.get("m0"), undefined);
+});
+
+test("[WRK-5] a message that kills each relay lets the others pass", async () => {
+  await using world = await virtual();
+  const [box, claimed] = [world.q.outbox("o"), [] as unknown[]];
+  for (const payload of ["kills", "healthy"]) await box.publish(payload);
+  for (let starts = 0; starts < 6; starts++) {
+    claimed.push((await box.claim({ limit: 1, claimMs: 1_000 })).messages[0]?.payload);
+    await world.clock.advance(20_000);
+  }
+  assert.equal(claimed.indexOf("healthy"), 5);
+});

@@ -1,0 +1,131 @@
+/** Tests refused payloads and failed jobs together with rates, keys and replacements. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { virtual } from "../../../../src/testing/index.ts";
+import { slowSchema } from "./slow-schema.ts";
+
+const positive = slowSchema(() => Promise.resolve());
+
+for (const way of ["work", "claim"])
+  test(`[QUE-21] refused payloads leave the queue's rate to other jobs, with ${way}`, async () => {
+    await using world = await virtual();
+    const [jobs, ran] = [world.q.queue("j", { rate: "2/min", payload: positive }), [] as number[]];
+    const run = ({ payload }: { payload: number }): void => void ran.push(payload);
+    for (const n of [-1, -2, 1, 2, 3]) await world.q.queue("j").add(n);
+    if (way === "work") jobs.work(run);
+    else for (let n = 0; n < 5; n++) (await jobs.claim({ waitMs: 0 })).jobs.forEach(run);
+    await world.clock.advance(50_000);
+    assert.deepEqual(ran, [1, 2]);
+  });
+
+test("[QUE-21] a refused payload uses none of its key's rate", async () => {
+  await using world = await virtual();
+  const [jobs, ran] = [world.q.queue("j"), [] as unknown[]];
+  for (const n of [-1, 1]) await jobs.add(n, { key: "k", perKey: { rate: "1/d" } });
+  await world.q.queue("j", { payload: positive }).claim({ waitMs: 0 });
+  jobs.work(({ payload }) => void ran.push(payload));
+  await world.clock.advance(60_000);
+  assert.deepEqual(ran, [-1]);
+});
+
+test("[WRK-8] a refused message of an outbox keeps its place for more than an hour", async () => {
+  await using world = await virtual();
+  const [box, sent] = [world.q.outbox("o"), [] as unknown[]];
+  for (const n of [-1, 1]) await box.publish(n, { key: "k" });
+  for (let hours = 0; hours < 2; hours++) {
+    await world.q.outbox("o", { payload: positive }).claim({ waitMs: 0 });
+    await world.clock.advance(3_700_000);
+  }
+  box.relay(({ payload }) => void sent.push(payload));
+  await world.clock.advance(100);
+  assert.deepEqual(sent, [-1, 1]);
+});
+
+test("[QUE-24] [QUE-73] retryAll runs only the latest replacement, and a listener gets each failure", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { retry: { attempts: 1 } });
+  const [failed, told, ran] = [[] as unknown[], [] as unknown[], [] as unknown[]];
+  for (const version of [1, 2, 3]) {
+    await jobs.add(version, { id: "x", replace: true });
+    for (const { claimId, effectKey } of (await jobs.claim()).jobs) {
+      failed.push([version, effectKey]);
+      await jobs.fail(claimId, "down");
+    }
+  }
+  await jobs.retryAll();
+  jobs.work(({ payload }) => void ran.push(payload), {
+    onError: (_, { payload, effectKey }) => told.push([payload, effectKey]),
+  });
+  await world.clock.advance(100);
+  assert.deepEqual([ran, told, await jobs.retryAll()], [[3], failed, 0]);
+});
+
+test("[WRK-8] a refused job that has lost claims does not drain its worker again and again", async () => {
+  await using world = await virtual();
+  const [jobs, { clock }] = [world.q.queue("j"), world];
+  await jobs.add(-1);
+  for (let lost = 0; lost < 2; lost++) {
+    await jobs.claim({ claimMs: 100 });
+    await clock.advance(2_000);
+  }
+  for (const ms of [50_000, 6_000, 6_000, 6_000]) await jobs.add(ms);
+  world.q
+    .queue("j", { payload: positive })
+    .work(({ payload }) => clock.sleep(payload), { concurrency: 2 });
+  await clock.advance(20_000);
+  assert.equal(await jobs.get("#5"), undefined);
+});
+
+test("[QUE-51] the time limit fails no job that waits behind another of its claim call", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("j", { timeoutMs: 3_000, retry: { attempts: 1 } });
+  for (const n of [1, 2, 3]) await jobs.add(n);
+  for (const { claimId } of (await jobs.claim({ limit: 3, claimMs: 30_000 })).jobs.slice(0, 2)) {
+    await world.clock.advance(2_000);
+    assert.ok((await jobs.complete(claimId)).ok);
+  }
+  const { state, lostClaims } = (await jobs.get("#3")) ?? {};
+  assert.deepEqual([state, lostClaims], ["ready", 1]);
+});
+
+test("[WRK-14] another worker gets a failure whose listener had not finished", async () => {
+  await using world = await virtual();
+  const [jobs, other, told] = [world.q.queue("j"), await world.another("p"), [] as string[]];
+  other.q.queue("j").work(() => assert.fail(), { onError: () => new Promise(() => {}) });
+  await jobs.add(1, { retry: { attempts: 1 } });
+  await world.clock.advance(5_000);
+  other.kill();
+  jobs.work(() => {}, { onError: (_, { id }) => told.push(id) });
+  await world.clock.advance(120_000);
+  assert.deepEqual(told, ["#1"]);
+});
+
+test("[WRK-5] a handler that gives up a lost claim with its library's error loses no attempt", async () => {
+  await using world = await virtual();
+  const [jobs, other] = [world.q.queue("j"), await world.another("p")];
+  await jobs.add(1, { retry: { attempts: 1 }, keepResultMs: 600_000 });
+  other.q.queue("j").work(async ({ attempt, signal }) => {
+    if (attempt > 1) return;
+    await new Promise((resolve) => signal.addEventListener("abort", resolve));
+    throw Object.assign(new Error("canceled"), { name: "CanceledError" });
+  });
+  await world.clock.advance(100);
+  other.pause(15_000);
+  await world.clock.advance(30_000);
+  assert.equal((await jobs.get("#1"))?.state, "done");
+});
+
+test("[QUE-43] cancelling a root that runs aborts its running children", async () => {
+  await using world = await virtual();
+  const [jobs, signals] = [world.q.queue("j"), [] as AbortSignal[]];
+  await jobs.add(0, { children: [{ payload: 1, onFailure: "start-parent" }, { payload: 2 }] });
+  await jobs.cancel("#2");
+  jobs.work(({ signal }) => (signals.push(signal), world.clock.sleep(5_000)), { concurrency: 2 });
+  await world.clock.advance(100);
+  await jobs.cancel("#1");
+  await world.clock.advance(1_000);
+  assert.deepEqual(
+    signals.map(({ aborted }) => aborted),
+    [true, true],
+  );
+});
