@@ -117,8 +117,7 @@ export function claimJobs(
       ? { tenant: first.job.tenant ?? "", turns: 1, ticketAfter: () => 0 }
       : nextTenant(jobs);
     if (next === undefined) break;
-    const { tenant } = next;
-    const room = Math.min(limit - taken.length, next.turns, left);
+    const [{ tenant }, room] = [next, Math.min(limit - taken.length, next.turns, left)];
     let served = 0;
     const entries = first
       ? [{ rest: priorityText(first.job.priority) + first.name, value: triesText(first.tries) }]
