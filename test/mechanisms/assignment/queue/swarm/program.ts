@@ -146,7 +146,11 @@ function withSequel(draw: Draw<Feature>, job: JobSpec): Step[] {
     { do: "wait", ms: 30 },
   ];
   if ((job.children ?? 0) > 4 && draw.has("cancel"))
-    return [{ do: "add", options: job }, ...work, { do: "cancel", which: 0, options: {} }];
+    return [
+      { do: "add", options: { ...job, workMs: 20 } },
+      ...work,
+      { do: "cancel", which: 0, options: {} },
+    ];
   const hasEcho = job.padBytes !== undefined || (draw.has("echo") && draw.chance(1, 5));
   if (!hasEcho || job.children) return [{ do: "add", options: job }];
   const options = { ...job, id: "x", replace: true, isObserved: undefined };
