@@ -15,6 +15,7 @@ import {
 import { cancelledAncestorTest, PARENT_CANCELLED } from "./flows.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { chargeKeyRate, chargeRate, noteStart } from "./key-slots.ts";
+import { promoteMessage } from "./outbox-order.ts";
 import { nextTenant, requeueTenant } from "./tenants.ts";
 import type { Turn } from "./turn.ts";
 
@@ -101,6 +102,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   const [{ tx }, onlyPriority] = [jobs, priority === undefined ? "" : priorityText(priority)];
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
+  first ??= promoteMessage(jobs);
   const allowed =
     concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
   const limit = Math.min(want, allowed);
@@ -115,8 +117,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       ? { tenant: first.job.tenant ?? "", turns: 1, ticketAfter: () => 0 }
       : nextTenant(jobs);
     if (next === undefined) break;
-    const { tenant } = next;
-    const room = Math.min(limit - taken.length, next.turns, left);
+    const [{ tenant }, room] = [next, Math.min(limit - taken.length, next.turns, left)];
     let served = 0;
     const entries = first
       ? [{ rest: priorityText(first.job.priority) + first.name, value: triesText(first.tries) }]
