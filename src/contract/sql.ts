@@ -119,7 +119,13 @@ export interface JoinedTransaction {
     procedure: Procedure<A, R>,
     args: (transactionId: string) => A,
     settle: (result: R, transactionId: string) => Settlement | undefined,
+    signal?: AbortSignal,
   ): Promise<R>;
+  /**
+   * Runs `work`, which needs another connection. If the backend gets none, this aborts `signal`,
+   * fails the transaction and throws UNAVAILABLE (definite).
+   */
+  outside<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T>;
   /**
    * Reads keys of the namespace. If the transaction's snapshot is too old to show a value, the
    * statement fails to serialize, unless `mayBeStale` is set.

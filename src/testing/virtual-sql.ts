@@ -114,6 +114,7 @@ export class VirtualDatabase implements sql.SqlSupport {
         }
         return result;
       },
+      outside: (work) => work(own.ended.signal),
       read,
       lock: async (keys, waitMs) => {
         const key = prefix + keys[0];

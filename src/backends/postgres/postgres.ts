@@ -44,6 +44,7 @@ import { StagedWaiters } from "../../contract/staged-waiters.ts";
 import { pollStaged } from "./transactions/poll-staged.ts";
 import { Guards } from "./transactions/guards.ts";
 import { join, keysText, LOCKED, ownerText, parseValues } from "./transactions/join.ts";
+import { requireTransaction } from "./transactions/libraries.ts";
 import { Mover } from "./transactions/mover.ts";
 
 export const GUARANTEE: Guarantee = {
@@ -256,17 +257,18 @@ class Postgres extends CommandClient {
       command.step(step, { ...fields });
       return (await send({ kind: "range", key: step as Bytes }, command, options)).answers[0];
     };
-    const remedy = `Try again. The table ${this.schema}.staged lists these calls.`;
+    const remedy = `Try again while a client that may write is active. The table ${this.schema}.staged lists these calls.`;
     const waiters = new StagedWaiters(this, clock, remedy, (of, isWanted) => {
       const object = of && ownerText(of);
-      const read = (fields: object): Promise<unknown> => ask("staged", { object, ...fields });
+      // A read-only client cannot retry the rows that another release has set aside.
+      const release = this.#access.isReadOnly ? undefined : this.#mover.release;
+      const read = (upTo: unknown): Promise<unknown> => ask("staged", { object, release, upTo });
       return pollStaged({ clock, entropy }, this.#mover, read, isWanted);
     });
     return {
       join: (tx, options) => this.#join(tx, options),
-      // A read-only client has staged nothing, and there may be no client that could move a call.
       awaitStaged: (options = {}, of) =>
-        this.#access.isReadOnly ? Promise.resolve() : waiters.wait(of, options),
+        waiters.wait(of, options),
       refusals: async (of, options) =>
         (await ask("refusals", { object: ownerText(of) }, options)) as string[],
       peek: async (of, keys, options) => {
@@ -281,9 +283,10 @@ class Postgres extends CommandClient {
   async #join(tx: unknown, options: JoinOptions): Promise<JoinedTransaction> {
     if (this.closing.signal.aborted) throw closedError(this.label);
     this.#access.requireWritable();
-    const [{ schema, entropy }, store] = [this.#options, this.#store];
+    const [{ schema, clock, entropy }, store] = [this.#options, this.#store];
     const onStage = (): void => this.#mover.expectRows();
-    return await join({ keyspace: this, schema, store, entropy, onStage }, tx, options);
+    const open = await requireTransaction(options.object, tx);
+    return join({ keyspace: this, schema, store, clock, entropy, onStage }, open, options);
   }
 
   checkHealth(): Promise<boolean> {

@@ -175,6 +175,20 @@ onPostgres("a read-only role of PostgreSQL", 2, (test) => {
     assert.equal(missing, undefined);
   });
 
+  test("[UTX-9] a reader sees a committed call, or says that no writer runs it", async (fixture) => {
+    const writer = await fixture.client();
+    const jobs = (await fixture.client(await readerUrl(fixture))).queue("jobs");
+    const tx = await fixture.pool.connect();
+    await tx.query("begin");
+    await writer.queue("jobs").add("receipt", { id: "a", tx });
+    await writer.close();
+    await tx.query("commit").finally(() => tx.release());
+    const stuck = { code: "TIMEOUT", outcome: "definite", message: /a client that may write/ };
+    await assert.rejects(jobs.get("a", { timeoutMs: 1_000 }), stuck);
+    const [job] = await Promise.all([jobs.get("a", { timeoutMs: 30_000 }), fixture.client()]);
+    assert.equal(job?.payload, "receipt");
+  });
+
   test("[PG-25] the protocol tells its callers that a reader's connection can only read", async (fixture) => {
     const writer = await fixture.client();
     const reader = await fixture.client(await readerUrl(fixture));

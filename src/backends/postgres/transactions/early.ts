@@ -6,7 +6,7 @@
  * creates the schema if it is missing. Behind a pooler, even that connection may get no turn. The
  * transaction itself then tells the identity, if its database has the configured name.
  */
-import { fail, QuorateError } from "../../../base/errors.ts";
+import { QuorateError } from "../../../base/errors.ts";
 import { type Clock, sleep } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
 import type { SqlConnect } from "../../../base/ports/sql.ts";
@@ -20,11 +20,9 @@ import { executeOn, requireTransaction } from "./libraries.ts";
 
 /** How long calls wait for the connection outside the pool, before they ask their transaction. */
 const PATIENCE_MS = 500;
-/** How long a call that must prepare outside its transaction waits for the backend to open. */
-const OPEN_MS = 2_000;
 
 interface EarlyOptions {
-  readonly keyspace: JoinedBackend["keyspace"] & { ready(): Promise<void> };
+  readonly keyspace: JoinedBackend["keyspace"];
   /** Opens a connection that does not come from the user's pool. */
   readonly connect: SqlConnect;
   readonly database: string;
@@ -37,18 +35,11 @@ interface EarlyOptions {
 type Identity = JoinedBackend["store"];
 
 export function earlyJoin(options: EarlyOptions): Join {
-  const { clock, schema, entropy } = options;
-  const { label } = options.keyspace;
+  const { keyspace, clock, schema, entropy } = options;
   let finding: { readonly found: Promise<Identity>; readonly until: number } | undefined;
-  const run: JoinedBackend["keyspace"]["run"] = async (...args) => {
-    const isOpen = options.keyspace.ready().then(() => true);
-    if (await within(clock, OPEN_MS, isOpen)) return await options.keyspace.run(...args);
-    const what = "has no connection yet, and this call must prepare outside the transaction";
-    const remedy = "Roll back. Call await q.ready() before the first transaction begins.";
-    throw fail("UNAVAILABLE", { object: label, what, remedy, outcome: "definite" });
-  };
   return async (tx, of) => {
-    await requireTransaction(of.object, tx);
+    const open = await requireTransaction(of.object, tx);
+    await open.pin();
     if (finding === undefined) {
       finding = { found: findOutside(options), until: clock.monotonicMs() + PATIENCE_MS };
       finding.found.catch(() => (finding = undefined));
@@ -58,8 +49,8 @@ export function earlyJoin(options: EarlyOptions): Join {
       (await within(clock, until - clock.monotonicMs(), found)) ??
       (await findInside(options, of.object, tx)) ??
       (await found);
-    const backend = { keyspace: { label, run }, schema, store, entropy, onStage: () => {} };
-    return await join(backend, tx, of);
+    const backend = { keyspace, schema, store, clock, entropy, onStage: () => {} };
+    return join(backend, open, of);
   };
 }
 

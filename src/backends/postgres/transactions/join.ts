@@ -10,14 +10,16 @@ import { asciiJson, encodeArgs } from "../../../contract/json-data.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
 import { REQUEST_BYTES_MAX } from "../../../contract/validate.ts";
+import type { Clock } from "../../../base/ports/clock.ts";
 import { type Entropy, randomId } from "../../../base/ports/entropy.ts";
 import { notServing } from "../errors.ts";
 import type { Store } from "../install.ts";
 import { NOT_SERVING } from "../move-sql.ts";
 import { DIALECT } from "../rows.ts";
-import { type Execute, executeOn, requireTransaction, sqlStateOf } from "./libraries.ts";
+import { type OpenTransaction, sqlStateOf } from "./libraries.ts";
 import { ELSEWHERE } from "./sql.ts";
 import { parseJsonAfterWord, PENDING, withPendingKey } from "./staged.ts";
+import { untilStarved } from "./starved.ts";
 
 /**
  * The maximum length of the percent-encoded namespace and name. It leaves room for an id within
@@ -37,36 +39,36 @@ const WAIT_MS_MAX = 0x7fff_ffff;
 const WRONG_DATABASE_STATES = [ELSEWHERE, "3F000", "42883"];
 
 export interface JoinedBackend {
-  readonly keyspace: Pick<Keyspace, "label" | "run">;
+  readonly keyspace: Pick<Keyspace, "label" | "call" | "run">;
   readonly schema: string;
   readonly store: Pick<Store, "id" | "database">;
+  readonly clock: Clock;
   readonly entropy: Entropy;
   readonly onStage: () => void;
 }
 
-/** Joins the user's transaction. Throws INVALID unless `tx` is an open transaction. */
-export async function join(
+/** Joins the user's transaction. */
+export function join(
   backend: JoinedBackend,
-  tx: unknown,
+  tx: OpenTransaction,
   options: joined.JoinOptions,
-): Promise<joined.JoinedTransaction> {
+): joined.JoinedTransaction {
   const { object, prefix } = options;
-  await requireTransaction(object, tx);
   if (encodeURIComponent(text(prefix) + object).length > NAME_BYTES_MAX)
     throw tooLarge(`${object.slice(0, 60)}…`, "the name", NAME_BYTES_MAX);
-  return new Transaction(backend, executeOn(object, tx), options);
+  return new Transaction(backend, tx, options);
 }
 
 class Transaction implements joined.JoinedTransaction {
   readonly #backend: JoinedBackend;
-  readonly #execute: Execute;
+  readonly #tx: OpenTransaction;
   readonly #prefix: Bytes;
   readonly #object: string;
   readonly #owner: string;
 
-  constructor(backend: JoinedBackend, execute: Execute, of: joined.JoinOptions) {
+  constructor(backend: JoinedBackend, tx: OpenTransaction, of: joined.JoinOptions) {
     this.#backend = backend;
-    this.#execute = execute;
+    this.#tx = tx;
     this.#prefix = of.prefix;
     this.#object = of.object;
     this.#owner = ownerText(of);
@@ -80,12 +82,31 @@ class Transaction implements joined.JoinedTransaction {
     procedure: Procedure<A, R>,
     args: (transactionId: string) => A,
     settle: (result: R, transactionId: string) => joined.Settlement | undefined,
+    signal?: AbortSignal,
   ): Promise<R> {
     const { keyspace, entropy } = this.#backend;
     const key = PENDING + randomId(entropy);
     const transactionId = await this.#stage(procedure.name, "onCommit", key);
     const withKey = withPendingKey(procedure, { key, transactionId, prefix: this.#prefix }, settle);
-    return (await keyspace.run(withKey, args(transactionId))).result;
+    return (await keyspace.run(withKey, args(transactionId), { signal })).result;
+  }
+
+  async outside<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const [{ keyspace, clock }, over] = [this.#backend, new AbortController()];
+    void untilStarved(keyspace, clock, over.signal).then(() => over.abort());
+    try {
+      return await work(over.signal);
+    } catch (error) {
+      if (!over.signal.aborted || !QuorateError.is(error, "ABORTED")) throw error;
+      // A request may still arrive. Its change is undone if the transaction cannot commit.
+      await this.abort();
+      const what = `must prepare outside the transaction, but gets no connection to ${keyspace.label}`;
+      const remedy =
+        "Roll back. Give Quorate a direct URL or a pool of its own. With connect.lazy, await q.ready() before the first transaction.";
+      throw fail("UNAVAILABLE", { object: this.#object, what, remedy, outcome: "definite" });
+    } finally {
+      over.abort();
+    }
   }
 
   async read(keys: readonly Bytes[], mayBeStale = false): Promise<joined.Values> {
@@ -124,9 +145,8 @@ class Transaction implements joined.JoinedTransaction {
     return parseAdmitted(reply);
   }
 
-  async abort(): Promise<void> {
-    const sql = "do $$ begin raise 'a call of Quorate has failed in this transaction'; end $$";
-    await this.#execute(sql, []).catch(() => {});
+  abort(): Promise<void> {
+    return this.#tx.abort();
   }
 
   /**
@@ -150,11 +170,7 @@ class Transaction implements joined.JoinedTransaction {
   async #call(call: string, values: readonly (string | null)[]): Promise<string> {
     const { store, keyspace, schema } = this.#backend;
     try {
-      const [row = {}] = await this.#execute(`select ${schema}.${call}`, [
-        store.id + store.database,
-        ...values,
-      ]);
-      return Object.values(row)[0] as string;
+      return await this.#tx.select(`${schema}.${call}`, [store.id + store.database, ...values]);
     } catch (error) {
       if (sqlStateOf(error) === NOT_SERVING)
         throw new QuorateError(notServing(error, keyspace.label), error);

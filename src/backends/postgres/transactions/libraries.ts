@@ -24,6 +24,7 @@ interface Handle {
   $queryRawUnsafe(sql: string, ...values: Values): Result;
   getTransactionStatus?(): string | null;
   isCompleted?(): boolean;
+  readonly readyForQuery?: boolean;
   readonly isTransaction?: boolean;
   readonly session?: { readonly client?: Handle };
 }
@@ -36,6 +37,8 @@ interface Library {
   readonly remedy: string;
   send(handle: Handle, sql: string, values: Values): Result;
   isTransaction(handle: Handle): boolean | Promise<boolean>;
+  /** Reports whether the next statement could run after the transaction. Most libraries refuse it. */
+  mayOutlive?(handle: Handle): boolean;
 }
 
 const LIBRARIES: readonly Library[] = [
@@ -83,6 +86,7 @@ const LIBRARIES: readonly Library[] = [
     // too.
     isTransaction: (handle) =>
       has(handle, "rollback") && handle.session?.client?.getTransactionStatus?.() !== "I",
+    mayOutlive: (handle) => has(handle.session?.client, "query"),
   },
   {
     name: "pg",
@@ -90,6 +94,8 @@ const LIBRARIES: readonly Library[] = [
     remedy: 'Pass the client from pool.connect(), after await client.query("begin").',
     send: (handle, sql, values) => handle.query(sql, values),
     isTransaction: (handle) => has(handle, "escapeLiteral") && hasBegun(handle),
+    // The statement in flight may be a rollback.
+    mayOutlive: (handle) => handle.readyForQuery !== true || handle.getTransactionStatus?.() === "I",
   },
 ];
 
@@ -105,15 +111,53 @@ export function executeOn(object: string, given: unknown): Execute {
   };
 }
 
+/** The start time, in microseconds, tells the transactions of one connection apart. */
+const BEGAN = "(extract(epoch from now()) * 1000000)::bigint::text";
+
 /**
- * Throws INVALID unless `given` is an open transaction. Outside a transaction, each statement would
- * autocommit.
+ * Keeps statements inside one transaction. The user may roll back while a call is still running. Its
+ * next statement would then autocommit, or join the next transaction of the connection.
  */
-export async function requireTransaction(object: string, given: unknown): Promise<void> {
-  const library = libraryOf(object, given);
-  if (await library.isTransaction(given as Handle)) return;
+export interface OpenTransaction {
+  /** Identifies the transaction now, because the first `select` may come much later. */
+  pin(): Promise<void>;
+  /** Returns the value of an expression. Throws INVALID if the transaction has ended. */
+  select(expression: string, values: Values): Promise<string>;
+  /** Makes the transaction fail, unless it has ended. Never rejects. */
+  abort(): Promise<void>;
+}
+
+/** Throws INVALID unless `given` is an open transaction. */
+export async function requireTransaction(object: string, given: unknown): Promise<OpenTransaction> {
+  const [library, execute] = [libraryOf(object, given), executeOn(object, given)];
   const what = `tx comes from ${library.name}, but is not an open transaction`;
-  throw fail("INVALID", { object, what, remedy: library.remedy });
+  if (!(await library.isTransaction(given as Handle)))
+    throw fail("INVALID", { object, what, remedy: library.remedy });
+  let began: string | undefined;
+  const select: OpenTransaction["select"] = async (expression, values) => {
+    const sql = `select ${expression} as reply, ${BEGAN} as began`;
+    const [row] = await (began === undefined
+      ? execute(sql, values)
+      : execute(`${sql} where ${BEGAN} = $${values.length + 1}`, [...values, began]));
+    const remedy = "Await the call before you commit or roll back.";
+    if (row === undefined) throw fail("INVALID", { object, what, remedy });
+    const columns = Object.values(row) as [string, string];
+    began = columns[1];
+    return columns[0];
+  };
+  const pin = async (): Promise<void> => void (await select("'open'::text", []));
+  return {
+    pin,
+    select: async (expression, values) => {
+      if (began === undefined && library.mayOutlive?.(given as Handle) === true) await pin();
+      return await select(expression, values);
+    },
+    abort: async () => {
+      const isSame = began === undefined ? "true" : `${BEGAN} = '${began}'`;
+      const raise = "raise 'a call of Quorate has failed in this transaction'";
+      await execute(`do $$ begin if ${isSame} then ${raise}; end if; end $$`, []).catch(() => {});
+    },
+  };
 }
 
 /** Returns PostgreSQL's SQLSTATE from an error of any supported library, if there is one. */

@@ -14,13 +14,13 @@ const PAUSES = { minMs: 4, maxMs: 50 };
 export async function pollStaged(
   ports: ConstructorParameters<typeof Backoff>[0],
   mover: Mover,
-  ask: (fields: object) => Promise<unknown>,
+  ask: (upTo: unknown) => Promise<unknown>,
   isWanted: () => boolean,
 ): Promise<void> {
   const backoff = new Backoff(ports, PAUSES);
   for (let upTo: unknown; isWanted(); await backoff.pause()) {
     try {
-      upTo = await ask({ upTo, release: mover.release });
+      upTo = await ask(upTo);
     } catch (error) {
       // Each waiter has a timeout of its own.
       if (!QuorateError.is(error, "TIMEOUT")) throw error;

@@ -86,10 +86,11 @@ export async function confirmInTransaction(
         const onCommit = settle(transaction, { quantity, units, ranks });
         return { onCommit, onRollback: settle(transaction) };
       },
+      call.signal,
     );
     return unwrapStep(outcome);
   };
-  return await withObjectName(on, send(on, first, options, attempt));
+  return await joined.outside((signal) => withObjectName(on, send(on, first, { signal }, attempt)));
 }
 
 /**

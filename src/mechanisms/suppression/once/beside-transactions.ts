@@ -5,7 +5,10 @@
  * record, and then tests the lock. So at least one of them sees the other. If both do, the call
  * without `tx` gives way.
  *
- * Cost: one read after each claim, and one before each step of an expired claim.
+ * A transaction can take over an expired claim. So a step near or after the deadline follows the same
+ * order: it reserves the record, tests the lock, and only then takes effect.
+ *
+ * Cost: one read after each claim. A late step needs one more write and one read.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -59,18 +62,21 @@ export async function peek(
   return values && seenIn(on, key, values);
 }
 
-/** Sends a step of an existing claim. A transaction may have taken over a claim that has expired. */
-export function sendStep(
+/** Sends a step of an existing claim. It counts as late in the last third of `claimMs`. */
+export async function sendStep(
   on: PrimitiveObject,
   step: OnceStep,
+  claimMs: number,
   call: CallOptions | undefined,
 ): Promise<OnceReply> {
   const send = (given: OnceStep): Promise<OnceReply> => on.unordered.step(onceSteps, given, call);
-  if (on.layer.keyspace.sql === undefined || step.do === "release") return send(step);
-  return send({ ...step, mustBeTimely: true }).then(async (reply) => {
+  if (on.layer.keyspace.sql === undefined || step.do === "release") return await send(step);
+  const marginMs = Math.ceil(claimMs / 3);
+  for (let reserved: OnceStep["reserved"]; ; ) {
+    const reply = await send({ ...step, marginMs, reserved });
     if (reply.is !== "late") return reply;
     if ((await sqlOf(on, call)) === undefined) return await send(step);
     const seen = await peek(on, step.key as Bytes, call);
-    return seen?.state?.claim === step.claim ? await send(step) : { is: "lost" };
-  });
+    reserved = { until: reply.until, isTaken: seen?.state?.claim !== step.claim };
+  }
 }

@@ -76,17 +76,17 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
       return { ok: true, duplicate: false, claimId, effectKey, attempt, expiresAt: dateOf(until) };
     },
     extend: (claimId, options) =>
-      send(on, claimId, { do: "extend", claimMs }, options, ({ until }) => ({
+      send(on, claimMs, claimId, { do: "extend", claimMs }, options, ({ until }) => ({
         expiresAt: dateOf(until),
       })),
     finish: async (claimId, result, options) => {
       const copy = toJsonData(result, "result");
       if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
-      return await send(on, claimId, { do: "finish", result: copy.value }, options, duplicateOf);
+      return await send(on, claimMs, claimId, { do: "finish", result: copy.value }, options, duplicateOf);
     },
     fail: (claimId, error, options) =>
-      send(on, claimId, { do: "fail", error: errorText(error) }, options, duplicateOf),
-    forget: (claimId, options) => send(on, claimId, { do: "forget" }, options, () => ({})),
+      send(on, claimMs, claimId, { do: "fail", error: errorText(error) }, options, duplicateOf),
+    forget: (claimId, options) => send(on, claimMs, claimId, { do: "forget" }, options, () => ({})),
   };
 }
 
@@ -98,6 +98,7 @@ function duplicateOf({ duplicate }: Applied): Pick<Accepted, "duplicate"> {
 
 async function send<Fields>(
   on: PrimitiveObject,
+  claimMs: number,
   claimId: string,
   step: Step,
   options: CallOptions | undefined,
@@ -108,7 +109,7 @@ async function send<Fields>(
     const remedy = "Give the claimId that begin has returned.";
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
-  const reply = await sendStep(on, { key: recordKey(on, name), claim, ...step }, options);
+  const reply = await sendStep(on, { key: recordKey(on, name), claim, ...step }, claimMs, options);
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

@@ -72,18 +72,24 @@ async function lockKey(
     if (closing.aborted) throw closing.reason;
     // A result is final, so duplicates need not wait for each other's transactions.
     const first = seenIn(on, key, await joined.read(keysOf(key)));
-    let obstacle = layout.obstacleIn(first.state, step, first.now);
+    let obstacle = obstacleIn(first, step);
     if (first.state?.done !== true && (obstacle?.is !== "running" || leftMs() === 0)) {
       const values = await joined.lock(keysOf(key), leftMs());
       if (values === undefined) return refuseInFlight(name);
       const seen = seenIn(on, key, values);
-      obstacle = layout.obstacleIn(seen.state, step, seen.now);
+      obstacle = obstacleIn(seen, step);
       if (obstacle === undefined) return seen;
       await joined.finish(key);
     }
     if (obstacle?.is === "running" && leftMs() > 0) continue;
     if (obstacle !== undefined) return answerOf(on, name, obstacle);
   }
+}
+
+/** For a transaction, a key that a late step has reserved is still running. */
+function obstacleIn({ state, now }: Seen, step: Wanted["step"]): layout.Obstacle | undefined {
+  const held = state && { ...state, until: Math.max(state.until, state.reservedUntil ?? 0) };
+  return layout.obstacleIn(held, step, now);
 }
 
 /** Returns the write that ends an attempt. If an earlier outcome is unknown, `forget` leaves it so. */

@@ -22,6 +22,8 @@ export const stateSchema = is.shape({
   attempt: is.integer,
   /** When the claim expires, in ms. */
   until: is.number,
+  /** No transaction takes over the key before this time, because a late step is on its way. */
+  reservedUntil: is.optional(is.number),
   /** When the record may be deleted, in ms. */
   keep: is.number,
   /** How long the record is kept after each change. */

@@ -257,7 +257,7 @@ async function resolve(
   if (isSame) return { ok: true, duplicate: true };
   const decided = decision === "rerun" ? { done: false } : { done: true, result: decision.result };
   const step = { do: "decide", key, claim, ...decided } as const;
-  const { is } = await sendStep(on, step, options);
+  const { is } = await sendStep(on, step, 0, options);
   if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
 }

@@ -55,6 +55,8 @@ export interface Claimed {
   readonly until: number;
 }
 
+type ClaimOf = Pick<Claimed, "key" | "claim" | "claimMs">;
+
 /** The result of the work, or why it cannot be stored. */
 export interface Finished {
   readonly result?: unknown;
@@ -192,7 +194,7 @@ async function finish(
 }
 
 /** Releases a claim whose work never began. Retries in the background. */
-export function releaseClaim(on: PrimitiveObject, claimed: Pick<Claimed, "key" | "claim">): void {
+export function releaseClaim(on: PrimitiveObject, claimed: ClaimOf): void {
   const { clock, entropy, closing: signal } = on.layer;
   const attempt = (): Promise<boolean> => send(on, claimed, { do: "release" });
   retry({ clock: idle(clock), entropy }, attempt, { canRetry: isTransient, signal }).catch(
@@ -203,7 +205,7 @@ export function releaseClaim(on: PrimitiveObject, claimed: Pick<Claimed, "key" |
 /** Sends a step until the backend answers. Closing the connection waits for that. */
 async function report(
   on: PrimitiveObject,
-  claimed: Pick<Claimed, "key" | "claim">,
+  claimed: ClaimOf,
   step: Step,
 ): Promise<boolean> {
   const { layer } = on;
@@ -228,12 +230,12 @@ async function report(
 /** Returns false if another call has taken over the key. */
 async function send(
   on: PrimitiveObject,
-  { key, claim }: Pick<Claimed, "key" | "claim">,
+  { key, claim, claimMs }: ClaimOf,
   step: Step,
   timeoutMs?: number,
 ): Promise<boolean> {
   const options = timeoutMs === undefined ? undefined : { timeoutMs };
-  return (await sendStep(on, { key, claim, ...step }, options)).is === "applied";
+  return (await sendStep(on, { key, claim, ...step }, claimMs, options)).is === "applied";
 }
 
 /** Returns the error for work that is done, but whose result is not JSON data or too large. */

@@ -23,8 +23,10 @@ import { isHeld, type OnceState, onceState, prefixOf } from "./layout.ts";
 export type OnceStep = {
   readonly key: string;
   readonly claim: string;
-  /** If true, the step changes nothing once the claim has expired, and the reply is "late". */
-  readonly mustBeTimely?: boolean | undefined;
+  /** If the claim has no more than this time left, the step needs a reservation. */
+  readonly marginMs?: number | undefined;
+  /** The reservation of a "late" reply, and whether a transaction had the key after that reply. */
+  readonly reserved?: { readonly until: number; readonly isTaken: boolean } | undefined;
 } & (
   | {
       readonly do: "begin";
@@ -50,9 +52,9 @@ export type OnceStep = {
   | ({ readonly do: "raise"; readonly salt: string } & layout.Forgotten)
 );
 
-export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "mustBeTimely">(
+export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs" | "reserved">(
   "do",
-  { key: is.key, claim: is.text, mustBeTimely: is.optional(is.flag) },
+  { key: is.key, claim: is.text, marginMs: is.optional(is.durationMs), reserved: is.optional(is.shape({ until: is.number, isTaken: is.flag })) },
   {
     begin: {
       print: is.text,
@@ -79,8 +81,13 @@ export type OnceReply =
   | { readonly is: "unsalted" }
   /** A step other than `begin` has taken effect, now or earlier. `until` is the claim's deadline. */
   | { readonly is: "applied"; readonly until: number; readonly duplicate?: true }
-  /** "lost": the caller's claim is no longer valid. */
-  | { readonly is: "lost" | "late" };
+  /** The step has only reserved the key until then. The caller must look for a transaction. */
+  | { readonly is: "late"; readonly until: number }
+  /** The caller's claim is no longer valid. */
+  | { readonly is: "lost" };
+
+/** How long a reservation lasts, and how much of that is left for its step to commit. */
+const RESERVATION = { ms: 10_000, marginMs: 5_000 };
 
 type StepOf<Do> = OnceStep & { readonly do: Do };
 
@@ -99,14 +106,15 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const hasFailed = found.done !== true && found.error !== undefined && found.until <= tx.now;
     if (step.do === "finish" ? found.done === true : step.do === "fail" && hasFailed)
       return { is: "applied", until: found.until, duplicate: true };
-    if (found.done === true) return { is: "lost" };
-    if (step.mustBeTimely === true && found.until <= tx.now) return { is: "late" };
+    if (found.done === true || (step.do === "decide" && found.until > tx.now)) return { is: "lost" };
+    const stopped = stopIfLate(tx, key, step, found);
+    if (stopped !== undefined) return stopped;
     const change = (changed: Partial<OnceState>): void => {
       // Work can outlast `keepMs`, so the time counts from the latest change.
       const keep = (changed.until ?? tx.now) + (found.keepMs ?? 0);
       const wasHeld = isHeld(found);
       // `found` belongs to this step. Changing it is much faster than spreading it into a copy.
-      put(tx, key, wasHeld, Object.assign(found, changed, { keep }));
+      put(tx, key, wasHeld, Object.assign(found, changed, { keep, reservedUntil: undefined }));
       // With `onUnknown: "hold"`, an unfinished record never expires, so its cleanup may not be
       // scheduled yet.
       if (found.hold === true) sweepLater(tx, sweep, prefixOf(key), keep);
@@ -132,7 +140,6 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
         }
         break;
       case "decide":
-        if (found.until > tx.now) return { is: "lost" };
         change({
           claim: "",
           ...(step.done ? { done: true, result: step.result } : { rerun: true }),
@@ -142,6 +149,21 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     return { is: "applied", until: found.until };
   },
 );
+
+/** Returns a reply if a transaction could take the key before `step` commits, or has taken it. */
+function stopIfLate(tx: Tx, key: Bytes, step: OnceStep, found: OnceState): OnceReply | undefined {
+  const { marginMs = -Infinity, reserved } = step;
+  if (found.until > tx.now + marginMs) return undefined;
+  const reserve = (reservedUntil: number | undefined): void =>
+    put(tx, key, isHeld(found), { ...found, reservedUntil });
+  let until = found.reservedUntil ?? 0;
+  if (until <= tx.now + RESERVATION.marginMs) reserve((until = tx.now + RESERVATION.ms));
+  if (reserved?.until !== until) return { is: "late", until };
+  // A transaction that has locked the key of a live claim does not run its work.
+  if (!reserved.isTaken || found.until > tx.now) return undefined;
+  reserve(undefined);
+  return { is: "lost" };
+}
 
 function begin(tx: Tx, key: Bytes, step: StepOf<"begin">, state: OnceState | undefined): OnceReply {
   const { claim, print, hold, claimMs, keepMs } = step;

@@ -19,11 +19,13 @@ const CALLS: readonly Call[] = [
   (q, tx, id) => q.queue("jobs").add(id, { tx }),
   (q, tx, id) => q.outbox("messages").publish(id, { tx }),
   (q, tx, id) => q.topic(`events${id.length % 3}`).publish(id, { tx }),
+  (q, tx, id) => q.topic("batches").publishMany([{ payload: id }, { payload: id }], { tx }),
   (q, tx, id) => q.saga("orders").start(id, { tx }),
   (q, tx, id) => q.once("payments", ONCE).run(id, () => id, { tx }),
   (q, tx, id) => q.inbox("messages").receive(id, () => {}, { tx }),
   (q, tx, id) => q.guard(id).admit({ token: 1, holder: "a" }, { tx }),
   (q, tx, id) => q.sagaGuard("steps", { keepMs: ONCE.keepMs }).run(id, () => id, { tx }),
+  (q, tx, id) => q.sagaGuard("steps", { keepMs: ONCE.keepMs }).compensate(id, () => {}, { tx }),
 ];
 
 let ids = 0;
@@ -112,5 +114,30 @@ describe("transactions that fill the pool", { skip: postgresMissing, timeout: 40
       }
     };
     return withPooler(fixture.url, use, POOL_SIZE);
+  });
+
+  test("[UTX-12] confirm fails with a remedy if a pooler has no connection left for it", () => {
+    const use = async (url: string): Promise<void> => {
+      const stock = fixture.q.inventory("starved");
+      await stock.stock(1);
+      const hold = await stock.hold(1, { for: "ann" });
+      assert.ok(hold.ok);
+      await using open = await connect(url);
+      await using lazy = connect.lazy(url);
+      const pool = new pg.Pool({ connectionString: url });
+      const starved = { code: "UNAVAILABLE", outcome: "definite", message: /a pool of its own/ };
+      const cases = [[open, "refuse"], [open, "retake"], [lazy, "refuse"]] as const;
+      try {
+        // The caller ignores the error and commits.
+        for (const [q, onExpired] of cases)
+          await inTransaction(pool, (tx) =>
+            assert.rejects(q.inventory("starved").confirm(hold.id, { key: "a", onExpired, tx }), starved),
+          );
+      } finally {
+        await pool.end();
+      }
+      assert.ok((await stock.confirm(hold.id, { key: "b" })).ok);
+    };
+    return withPooler(fixture.url, use, 1);
   });
 });

@@ -12,6 +12,10 @@ import { postgresMissing } from "../postgres-process.ts";
 import { libraries } from "./libraries.ts";
 import { openFixture, type Fixture } from "./fixture.ts";
 
+async function afterTicks(count: number): Promise<void> {
+  for (let left = count; left > 0; left--) await Promise.resolve();
+}
+
 describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
   let fixture: Fixture;
   before(async () => {
@@ -35,6 +39,44 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
         [await fixture.countNotes(`undone ${name}`), await fixture.countJobs("undone", name)],
         [0, 0],
       );
+    });
+
+    test(`[UTX-1] a call that a rollback overtakes has no effect (${name})`, async () => {
+      await using db = await open(fixture.url);
+      for (let ticks = 0; ticks < 30; ticks++) {
+        let adding: Promise<unknown> | undefined;
+        const failing = db.transaction(async (tx) => {
+          // The call begins from 15 microtasks before the error to 15 after it.
+          adding = afterTicks(ticks)
+            .then(() => fixture.q.queue(["overtaken", name]).add(ticks, { tx }))
+            .catch(() => {});
+          await afterTicks(15);
+          throw new Error("something else has failed");
+        });
+        await assert.rejects(failing, /something else/);
+        await adding;
+      }
+      assert.equal(await fixture.countJobs("overtaken", name), 0);
+    });
+
+    test(`[UTX-7] work that a rollback overtakes leaves the next transaction alone (${name})`, async () => {
+      await using db = await open(fixture.url);
+      const once = fixture.q.once(["outlived", name], { keepMs: 600_000, onUnknown: "rerun" });
+      let [running, endWork] = [Promise.resolve<unknown>(undefined), (): void => {}];
+      const ended = new Promise<void>((resolve) => (endWork = resolve));
+      const failing = db.transaction(
+        (tx) =>
+          new Promise((_, reject) => {
+            running = once.run("k", () => (reject(new Error("too slow")), ended), { tx });
+          }),
+      );
+      await assert.rejects(failing, /too slow/);
+      await db.transaction(async (_, run) => {
+        endWork();
+        await assert.rejects(running);
+        await run("select 1");
+      });
+      assert.equal(await once.get("k"), undefined);
     });
 
     test(`[UTX-1] the row and the job survive if the process is killed right after the commit (${name})`, async () => {

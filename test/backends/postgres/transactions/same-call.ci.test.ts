@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { after, before, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
+import { lockSql } from "../../../../src/backends/postgres/commit-sql.ts";
 import { connect, type OnceAttempt, type SqlTransaction } from "../../../../src/sdk/index.ts";
 import { rounds } from "../../../support/effort.ts";
 import { until } from "../../../support/until.ts";
@@ -191,6 +193,20 @@ describe(
       const again = await once.run("k", ({ effectKey, attempt }) => [effectKey, attempt], { tx });
       assert.deepEqual(again.ok && again.value, [begun.effectKey, 2]);
       assert.equal((await once.finish(begun.claimId, "late")).ok, false);
+    });
+
+    test("[UTX-11] a finish that commits just after its deadline loses to a transaction", async () => {
+      const once = fixture.q.once("close", { ...ONCE, claimMs: 1_500 });
+      await using tx = await fixture.begin();
+      await using blocker = await fixture.begin();
+      const begun = await once.begin("k");
+      assert.ok(begun.ok && !begun.duplicate);
+      await sleep(Math.max(0, begun.expiresAt.getTime() - Date.now() - 150));
+      await blocker.query(`select ${lockSql("quorate")}`);
+      const finishing = once.finish(begun.claimId, "late");
+      await once.run("k", () => "tx", { tx });
+      await blocker.query("rollback");
+      assert.equal((await finishing).ok, false);
     });
 
     test("[UTX-11] a key runs once if both kinds of call race, at every isolation level", async () => {
