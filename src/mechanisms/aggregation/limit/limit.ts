@@ -23,8 +23,8 @@ import { objectOf, type Kind, type PrimitiveObject, type Refused } from "../../k
 import { type Accepted, type Deleted, deleteResult } from "../../kit/results.ts";
 import { interruptionError } from "../../kit/retry-waiting.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
-import { unpackReply } from "./admission.ts";
-import { decideCall, type Decision, forgetRefusals } from "./decision.ts";
+import { type Reply, unpackReply } from "./admission.ts";
+import { ASK_AGAIN_MS, decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { decideLocally, shareOf } from "./local.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
 import { take, type TakeStep } from "./procedures.ts";
@@ -82,7 +82,8 @@ export interface LimitHandle {
   reserve(key: Name, options?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted>;
   /**
    * Waits until the rate allows the call. A later call never delays a waiter. Returns `limited`
-   * immediately if the wait would exceed `waitMs` (default: no limit).
+   * immediately if the wait would exceed `waitMs` (default: no limit). `timeoutMs` means the same as
+   * in `allow`, and does not end the wait.
    */
   wait(key: Name, options?: WaitOptions & CostOptions): Promise<Admitted | NotAdmitted>;
   /** Clears the usage and the block of `key`. The `within` limit and rates of other periods are unchanged. */
@@ -142,8 +143,16 @@ class Limit implements LimitHandle {
 
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
+    return await this.#reserve(key, call, false);
+  }
+
+  async #reserve(
+    key: Name,
+    call: (WaitOptions & CostOptions) | undefined,
+    asksAgain: boolean,
+  ): Promise<Reservation | NotAdmitted> {
     const step = { ...this.#step(key, call), mayRefund: true };
-    const decision = await this.#book(step, call);
+    const decision = await this.#book(step, asksAgain, call);
     const result = this.#result(key, decision);
     if (!result.ok) return result;
     let cancelling: ReturnType<Reservation["cancel"]> | undefined;
@@ -166,12 +175,12 @@ class Limit implements LimitHandle {
     try {
       for (;;) {
         const leftMs = Math.max(0, endsAt - layer.clock.monotonicMs());
-        const reservation = await this.reserve(key, { ...call, waitMs: leftMs });
+        const reservation = await this.#reserve(key, { ...call, waitMs: leftMs }, true);
         if (!reservation.ok && (reservation.reason === "limited" || leftMs === 0))
           return reservation;
         const pauseMs = reservation.ok
           ? reservation.delayMs
-          : Math.min(leftMs, reservation.retryAfterMs);
+          : Math.min(leftMs, reservation.retryAfterMs, ASK_AGAIN_MS);
         if (pauseMs > 0) await sleep(layer.clock, pauseMs, following.signal);
         if (following.signal.aborted) {
           if (reservation.ok) void reservation.cancel();
@@ -259,9 +268,15 @@ class Limit implements LimitHandle {
    * Decides a call that can be refunded. An abort does not stop the request, because only its reply
    * tells what to refund.
    */
-  #book(step: TakeStep, { signal, timeoutMs }: CallOptions = {}): Promise<Decision> {
-    if (signal === undefined || signal.aborted) return this.#decide(step, { signal, timeoutMs });
-    const deciding = this.#decide(step, { timeoutMs });
+  #book(
+    step: TakeStep,
+    asksAgain: boolean,
+    { signal, timeoutMs }: CallOptions = {},
+  ): Promise<Decision> {
+    if (signal?.aborted === true) return this.#decide(step, { signal, timeoutMs });
+    const refund = asksAgain ? (late: Reply) => void this.#refund(step, [late, false]) : undefined;
+    const deciding = decideCall(this.#object, this.#options.onOutage, step, { timeoutMs }, refund);
+    if (signal === undefined) return deciding;
     return new Promise((resolve, reject) => {
       const stopListening = onAbort(signal, () => {
         const untrack = this.#object.layer.trackCallback(this.#object.object);

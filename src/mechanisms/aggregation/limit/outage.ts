@@ -20,6 +20,7 @@
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { idle, type Clock } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -76,12 +77,14 @@ export class OutageDetector {
   /**
    * Sends `step`, and waits until the backend replies or has been silent for `timeoutMs`. Sends
    * nothing if it has already been silent for that long. Throws errors that are not an outage.
+   * With `onLate`, silence does not cancel the request, and its reply goes there.
    */
   async send(
     on: PrimitiveObject,
     step: TakeStep,
     timeoutMs: number,
     signal: AbortSignal | undefined,
+    onLate?: (reply: Reply) => void,
   ): Promise<Outcome> {
     const isAborted = (): boolean => signal?.aborted === true;
     if (this.#silentMs >= timeoutMs && !isAborted() && !on.layer.closing.aborted) {
@@ -94,8 +97,15 @@ export class OutageDetector {
     const group = this.#join(timeoutMs);
     const either = signal && on.layer.anySignal([signal, group.giveUp.signal]);
     try {
-      const call = { signal: (either ?? group.giveUp).signal, timeoutMs: timeoutMs + DELAY_MS_MAX };
-      const reply = unpackReply(await on.step(take, step, call));
+      const giveUp = (either ?? group.giveUp).signal;
+      const call = { signal: onLate ? signal : giveUp, timeoutMs: timeoutMs + DELAY_MS_MAX };
+      const sent = on.step(take, step, call);
+      const packed = await (onLate ? unlessAborted(sent, group.giveUp.signal) : sent);
+      if (packed === undefined) {
+        sent.then(unpackReply).then(onLate, () => {});
+        return this.#onSilence(on, step, timeoutMs);
+      }
+      const reply = unpackReply(packed);
       this.#endSilence();
       return { is: "reply", reply };
     } catch (error) {
@@ -192,6 +202,13 @@ export class OutageDetector {
     this.#isProbing = false;
     this.#stopIfIdle();
   }
+}
+
+/** Resolves with undefined if `signal` aborts first. */
+function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    void work.then(resolve, reject).finally(onAbort(signal, () => resolve(undefined)));
+  });
 }
 
 /** Reports whether `error` means that the backend is unavailable, as opposed to a bad call. */

@@ -166,3 +166,29 @@ test("[LIM-17] a short timeout declares no outage for calls with a longer one", 
   assert.equal(await ask("ann", { timeoutMs: 50 }), "open");
   assert.equal(await ask("ann"), "counted");
 });
+
+test("[LIM-14] a wait counts once, although its first request arrives after an outage", async (t) => {
+  const { clock, layer, backend } = await setUp(t);
+  const calls = limit({ commitment: layer }, "calls", { rate: "10/h", onOutage: "closed" });
+  // An abort does not stop a request that is on its way.
+  const run = layer.keyspace.run.bind(layer.keyspace);
+  layer.keyspace.run = (procedure, args, call) =>
+    run(procedure, args, { ...call, signal: undefined });
+  backend.isHung = true;
+  const waits = Array.from({ length: 10 }, () => calls.wait("k", { waitMs: 300_000 }));
+  await clock.advance(2_500);
+  backend.isHung = false;
+  assert.equal((await clock.runUntil(Promise.all(waits))).filter(({ ok }) => ok).length, 10);
+  assert.equal((await clock.runUntil(calls.get("k"))).remaining, 0);
+});
+
+test("[LIM-14] with local-share, waiters regain the full rate after an outage", async (t) => {
+  const { clock, layer, backend, ask } = await setUp(t);
+  const calls = limit({ commitment: layer }, "calls", { rate: "10/s", onOutage: "local-share" });
+  backend.isHung = true;
+  await ask("ann");
+  const waits = Array.from({ length: 40 }, () => calls.wait("k"));
+  await clock.advance(300);
+  backend.isHung = false;
+  await clock.runUntil(Promise.all(waits), { withinMs: 8_000 });
+});
