@@ -135,8 +135,13 @@ export interface JoinedTransaction {
    * Locks the first key until the transaction ends, and then reads. The last write that `finish` has
    * staged under this lock counts, even if its call has not run yet. Returns undefined if another
    * transaction keeps the lock for `waitMs`, or if this one has it and has not called `finish`.
+   * Unless the first key has the value `expected`, the lock is released at once.
    */
-  lock(keys: readonly Bytes[], waitMs: number): Promise<Values | undefined>;
+  lock(
+    keys: readonly Bytes[],
+    waitMs: number,
+    expected: Bytes | undefined,
+  ): Promise<Values | undefined>;
   /** Ends the work under a locked key, and stages its write. */
   finish(key: Bytes, write?: StagedWrite): Promise<void>;
   /**

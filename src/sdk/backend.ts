@@ -39,6 +39,4 @@ export interface Backend {
   readonly mayHaveSql?: boolean;
 }
 
-export type JoinEarly = (
-  lazy: Pick<Keyspace, "label" | "run"> & { ready(): Promise<void> },
-) => Join;
+export type JoinEarly = (lazy: Pick<Keyspace, "label" | "call" | "run">) => Join;

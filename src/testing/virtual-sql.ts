@@ -24,6 +24,8 @@ type Action = () => unknown;
 interface Transaction {
   readonly id: string;
   readonly ended: AbortController;
+  /** Aborts when the transaction releases a lock or ends. */
+  unlocked: AbortController;
   readonly guards: Map<string, sql.GuardState>;
   /** The locked keys whose work has not finished, and the writes of the finished work. */
   readonly running: Set<string>;
@@ -55,6 +57,7 @@ export class VirtualDatabase implements sql.SqlSupport {
     const own: Transaction = {
       id: String(++this.#count),
       ended: new AbortController(),
+      unlocked: new AbortController(),
       guards: new Map(),
       running: new Set(),
       written: new Map(),
@@ -73,6 +76,7 @@ export class VirtualDatabase implements sql.SqlSupport {
       for (const act of own.now[end]) await act();
       for (const [key, holder] of this.#locks) if (holder === own) this.#locks.delete(key);
       own.ended.abort();
+      own.unlocked.abort();
       for (const call of own.staged[end]) this.#staged.push(call);
       this.#clock.after(STAGED_MS, () => void this.awaitStaged());
     }
@@ -116,11 +120,18 @@ export class VirtualDatabase implements sql.SqlSupport {
       },
       outside: (work) => work(own.ended.signal),
       read,
-      lock: async (keys, waitMs) => {
+      lock: async (keys, waitMs, expected) => {
         const key = prefix + keys[0];
-        if (own.running.has(key) || !(await this.#lock(own, key, waitMs))) return undefined;
+        const wasLocked = this.#locks.get(key) === own;
+        if (!(await this.#lock(own, key, waitMs)) || own.running.has(key)) return undefined;
         own.running.add(key);
-        return await read(keys);
+        const values = await read(keys);
+        if (values.values[0] === expected) return values;
+        own.running.delete(key);
+        if (!wasLocked && this.#locks.get(key) === own) this.#locks.delete(key);
+        own.unlocked.abort();
+        own.unlocked = new AbortController();
+        return values;
       },
       finish: async (key, write) => {
         own.running.delete(prefix + key);
@@ -170,7 +181,7 @@ export class VirtualDatabase implements sql.SqlSupport {
       if (holder === own) break;
       const leftMs = Math.min(until - this.#clock.monotonicMs(), WAIT_MS_MAX);
       if (leftMs <= 0) return false;
-      await sleep(this.#clock, leftMs, holder.ended.signal);
+      await sleep(this.#clock, leftMs, holder.unlocked.signal);
     }
     this.#locks.set(key, own);
     return true;

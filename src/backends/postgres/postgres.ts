@@ -267,8 +267,7 @@ class Postgres extends CommandClient {
     });
     return {
       join: (tx, options) => this.#join(tx, options),
-      awaitStaged: (options = {}, of) =>
-        waiters.wait(of, options),
+      awaitStaged: (options = {}, of) => waiters.wait(of, options),
       refusals: async (of, options) =>
         (await ask("refusals", { object: ownerText(of) }, options)) as string[],
       peek: async (of, keys, options) => {

@@ -114,10 +114,15 @@ class Transaction implements joined.JoinedTransaction {
     return parseValues(await this.#call("read_keys($1, $2, $3)", values), this.#backend.store);
   }
 
-  async lock(keys: readonly Bytes[], waitMs: number): Promise<joined.Values | undefined> {
+  async lock(
+    keys: readonly Bytes[],
+    waitMs: number,
+    expected: Bytes | undefined,
+  ): Promise<joined.Values | undefined> {
     const limit = waitMs > WAIT_MS_MAX ? null : `${Math.max(WAIT_MS_MIN, Math.ceil(waitMs))}`;
-    const values = [this.#owner, keysText(this.#prefix, keys), limit];
-    const reply = await this.#call("lock_key($1, $2, $3, $4)", values);
+    const value = expected === undefined ? null : DIALECT.encode(expected);
+    const values = [this.#owner, keysText(this.#prefix, keys), limit, value];
+    const reply = await this.#call("lock_key($1, $2, $3, $4, $5)", values);
     return reply === LOCKED ? undefined : parseValues(reply, this.#backend.store);
   }
 

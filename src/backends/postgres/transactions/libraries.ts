@@ -95,7 +95,8 @@ const LIBRARIES: readonly Library[] = [
     send: (handle, sql, values) => handle.query(sql, values),
     isTransaction: (handle) => has(handle, "escapeLiteral") && hasBegun(handle),
     // The statement in flight may be a rollback.
-    mayOutlive: (handle) => handle.readyForQuery !== true || handle.getTransactionStatus?.() === "I",
+    mayOutlive: (handle) =>
+      handle.readyForQuery !== true || handle.getTransactionStatus?.() === "I",
   },
 ];
 

@@ -110,13 +110,15 @@ end $$;
  */
 function readsSql(schema: string, requireStore: string): string {
   return `
--- Returns the time and the values of keys. Leaves no lock, because that would stop rewrite_keys.
+-- Returns the time and the values of keys. A lock on the table stops rewrite_keys. So only a
+-- transaction with an old snapshot keeps one: after a rewrite, its reads would fail to serialize.
 create or replace function ${schema}.values_of(names text, may_be_stale boolean, held ${schema}.once)
 returns text language plpgsql ${settingsSql(schema)} as $$
 declare
   has_old_snapshot boolean := current_setting('transaction_isolation') in ('repeatable read', 'serializable');
   name text; shown text; every text[] := '{}'; now_ms bigint;
 begin
+  if has_old_snapshot and not may_be_stale then lock table keys in access share mode; end if;
   if held.staged is not null then
     if not exists (select from staged where id = held.staged) then held := null; end if;
   end if;
@@ -164,11 +166,12 @@ begin
   return case when found then 'new' else 'known' end;
 end $$;
 
-create or replace function ${schema}.lock_key(store text, owner text, names text, wait_ms text)
+create or replace function ${schema}.lock_key(store text, owner text, names text, wait_ms text, expected text)
 returns text language plpgsql as $$
 declare
   usual text := current_setting('lock_timeout');
   held ${schema}.once;
+  reply text := 'locked';
 begin
   ${requireStore}
   perform pg_advisory_xact_lock_shared(${inUse});
@@ -177,11 +180,16 @@ begin
     insert into ${schema}.once as o values (${hashSql("names::json->>0")}, 0, true) on conflict (key)
       do update set is_running = true where not o.is_running returning * into held;
     perform set_config('lock_timeout', usual, true);
-  exception when lock_not_available then
-    if wait_ms is null then raise; end if;
+    if held.key is null then return reply; end if;
+    reply := ${schema}.values_of(names, false, held);
+    if ${schema}.bytes(substr(reply, strpos(reply, ' '))::json->>0) is distinct from ${schema}.bytes(expected) then
+      raise sqlstate '${UNDO}';
+    end if;
+  exception
+    when sqlstate '${UNDO}' then null;
+    when lock_not_available then if wait_ms is null or held.key is not null then raise; end if;
   end;
-  if held.key is null then return 'locked'; end if;
-  return ${schema}.values_of(names, false, held);
+  return reply;
 end $$;
 
 create or replace function ${schema}.finish_key(store text, owner text, name text, callee text, body text, target text, content text)

@@ -7,7 +7,7 @@ import { requireCallback, requireKnownOptions } from "../../../contract/call-opt
 import type { SqlTransaction } from "../../../contract/sql.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { joinTransaction } from "../../kit/sql-transaction.ts";
-import type { Name } from "../../kit/name.ts";
+import { isPart, type Name } from "../../kit/name.ts";
 import { type Kind, objectOf } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 
@@ -53,7 +53,7 @@ export function inbox(on: OnCommitment, name: Name, options: InboxOptions = {}):
   return {
     name: object.name,
     receive: async (id, apply, given) => {
-      if (typeof id !== "string" || id === "")
+      if (typeof id !== "string" || !isPart(id))
         throw object.invalidValue("the id", id, "Give the message id as a non-empty string.");
       requireCallback(object.object, apply);
       if (given?.tx === undefined)

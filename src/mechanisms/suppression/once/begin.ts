@@ -132,12 +132,14 @@ async function beginBesideTransactions(
       if (reply.is === "done" || through === on) return reply;
       continue;
     }
-    const seen = await peek(on, key, call());
+    let seen = await peek(on, key, call());
     if (reply.is === "yours") {
       const isCurrent = reply.attempt > 1 || seen?.counter === reply.counter;
       if (seen?.state?.claim === claim && isCurrent) return reply;
       await on.unordered.step(onceSteps, { do: "release", key, claim }, call());
       stale++;
+      // The transaction may have given way to this claim.
+      seen ??= await peek(on, key, call());
     }
     if (seen === undefined) break;
     step = { ...step, salt: seen.salt };
@@ -150,6 +152,7 @@ async function waitForTransaction(on: PrimitiveObject, key: Bytes, wait: Wait): 
   const backoff = new Backoff(on.layer, POLL_PAUSES);
   while (on.layer.clock.monotonicMs() < wait.until) {
     await backoff.pause(wait.call().signal);
+    if (on.layer.closing.aborted) throw on.layer.closing.reason;
     if ((await peek(on, key, wait.call())) !== undefined) return true;
   }
   return false;

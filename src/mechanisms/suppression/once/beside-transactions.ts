@@ -2,8 +2,8 @@
  * Keeps calls without `tx` from working on a key that an SQL transaction has taken.
  *
  * A transaction locks the key in SQL, and then reads the record. A call without `tx` claims the
- * record, and then tests the lock. So at least one of them sees the other. If both do, the call
- * without `tx` gives way.
+ * record, and then tests the lock. So at least one of them sees the other. If both do, both give
+ * way, and the call without `tx` tries again.
  *
  * A transaction can take over an expired claim. So a step near or after the deadline follows the same
  * order: it reserves the record, tests the lock, and only then takes effect.
@@ -72,11 +72,13 @@ export async function sendStep(
   const send = (given: OnceStep): Promise<OnceReply> => on.unordered.step(onceSteps, given, call);
   if (on.layer.keyspace.sql === undefined || step.do === "release") return await send(step);
   const marginMs = Math.ceil(claimMs / 3);
-  for (let reserved: OnceStep["reserved"]; ; ) {
+  for (let reserved: OnceStep["reserved"]; ;) {
     const reply = await send({ ...step, marginMs, reserved });
     if (reply.is !== "late") return reply;
     if ((await sqlOf(on, call)) === undefined) return await send(step);
-    const seen = await peek(on, step.key as Bytes, call);
+    // A transaction that gives way has the lock only for a moment.
+    const key = step.key as Bytes;
+    const seen = (await peek(on, key, call)) ?? (await peek(on, key, call));
     reserved = { until: reply.until, isTaken: seen?.state?.claim !== step.claim };
   }
 }

@@ -69,7 +69,8 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
     begin: async (name, options = {}) => {
       requireCallOptions(on.object, options, { payload: true, waitMs: true });
       const wanted = newClaim(on, policy, name, options);
-      const claimed = await claimKey(on, wanted);
+      // Closing waits for this call. Otherwise it could leave a claim that nobody has.
+      const claimed = await claimKey(on, wanted).finally(on.layer.trackCallback(on.object));
       if ("ok" in claimed) return claimed;
       const { effectKey, attempt, until } = claimed;
       const claimId = `${wanted.step.claim}:${boundedKey(name, on.layer.sha256)}`;
@@ -82,7 +83,14 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
     finish: async (claimId, result, options) => {
       const copy = toJsonData(result, "result");
       if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
-      return await send(on, claimMs, claimId, { do: "finish", result: copy.value }, options, duplicateOf);
+      return await send(
+        on,
+        claimMs,
+        claimId,
+        { do: "finish", result: copy.value },
+        options,
+        duplicateOf,
+      );
     },
     fail: (claimId, error, options) =>
       send(on, claimMs, claimId, { do: "fail", error: errorText(error) }, options, duplicateOf),

@@ -19,6 +19,11 @@ import * as layout from "./layout.ts";
 import type { OnceAttempt } from "./perform.ts";
 import { onceSteps } from "./procedures.ts";
 
+/** No record has this value. */
+const NO_MATCH = "" as Bytes;
+/** A staged write does not expire. `keepMs` counts from the time at which it is stored. */
+const UNTIL_STORED = Number.MAX_SAFE_INTEGER;
+
 /** Cost: three statements, or one for a duplicate. */
 export async function runInTransaction(
   on: PrimitiveObject,
@@ -45,7 +50,7 @@ export async function runInTransaction(
     const copy = toJsonData(await work({ effectKey, attempt, signal, forget }), "result");
     if ("problem" in copy) throw unstorable(copy.problem, JSON_REMEDY);
     const until = Math.ceil(seen.now + clock.monotonicMs() - beganAt);
-    const ended = { print, claim, salt, counter, attempt, until, keep: until + keepMs, keepMs };
+    const ended = { print, claim, salt, counter, attempt, until, keep: UNTIL_STORED, keepMs };
     const write = writeOf(key, { ...ended, done: true, result: copy.value }, isForgotten);
     await joined.finish(key, write).catch((error: unknown) => {
       if (!QuorateError.is(error, "TOO_LARGE")) throw error;
@@ -70,19 +75,21 @@ async function lockKey(
   const backoff = new Backoff(on.layer, POLL_PAUSES);
   for (; ; await backoff.pause(closing)) {
     if (closing.aborted) throw closing.reason;
-    // A result is final, so duplicates need not wait for each other's transactions.
-    const first = seenIn(on, key, await joined.read(keysOf(key)));
-    let obstacle = obstacleIn(first, step);
-    if (first.state?.done !== true && (obstacle?.is !== "running" || leftMs() === 0)) {
-      const values = await joined.lock(keysOf(key), leftMs());
-      if (values === undefined) return refuseInFlight(name);
+    let values = await joined.read(keysOf(key));
+    // Only `lock` shows a staged write. A call that will not run the work must not keep that lock.
+    for (let isCurrent = false; ; isCurrent = true) {
       const seen = seenIn(on, key, values);
-      obstacle = obstacleIn(seen, step);
-      if (obstacle === undefined) return seen;
-      await joined.finish(key);
+      const obstacle = obstacleIn(seen, step);
+      if (obstacle?.is === "running" && leftMs() > 0) break;
+      // A result is final, so duplicates need not wait for each other's transactions.
+      if (obstacle !== undefined && (isCurrent || seen.state?.done === true))
+        return answerOf(on, name, obstacle);
+      const expected = obstacle === undefined ? values.values[0] : NO_MATCH;
+      const locked = await joined.lock(keysOf(key), leftMs(), expected);
+      if (locked === undefined) return refuseInFlight(name);
+      if (locked.values[0] === expected) return seenIn(on, key, locked);
+      values = locked;
     }
-    if (obstacle?.is === "running" && leftMs() > 0) continue;
-    if (obstacle !== undefined) return answerOf(on, name, obstacle);
   }
 }
 
@@ -98,13 +105,13 @@ function writeOf(
   state: layout.OnceState,
   isForgotten: boolean,
 ): StagedWrite | undefined {
-  const { claim, salt } = state;
+  const { claim, salt, counter, keepMs } = state;
   if (!isForgotten) {
     const call = onceSteps.defer({ do: "store", key, claim, state });
     return { key, value: layout.onceState.encode(state), call };
   }
   if (state.attempt > 1) return undefined;
-  const left = layout.afterForget(state, state.until);
-  const call = onceSteps.defer({ do: "raise", key, claim, salt, ...left });
+  const left = { ...layout.afterForget(state, 0), keep: UNTIL_STORED };
+  const call = onceSteps.defer({ do: "raise", key, claim, salt, counter, keepMs });
   return { key: layout.keyIn(layout.COUNTERS, key), value: layout.forgotten.encode(left), call };
 }

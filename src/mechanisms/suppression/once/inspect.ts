@@ -8,7 +8,7 @@ import { boundedKey } from "../../kit/bounded-key.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import { isReadable, type Listed, listItems, type ListOptions } from "../../kit/list.ts";
-import { prefixEnd } from "../../kit/name.ts";
+import { isPart, prefixEnd } from "../../kit/name.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
 import { withRefusals } from "../../kit/sql-transaction.ts";
 import { COUNTERS, deleteTimeOf, effectKeyOf, INDEX, type OnceState, onceState } from "./layout.ts";
@@ -137,7 +137,7 @@ export async function backendTime(on: PrimitiveObject, options: CallOptions = {}
 
 /** Returns the key of a record. Throws INVALID unless `name` is a non-empty string. */
 export function recordKey(on: PrimitiveObject, name: string): Bytes {
-  if (typeof name === "string" && name !== "") return on.key(boundedKey(name, on.layer.sha256));
-  const remedy = "Give a non-empty string.";
+  if (typeof name === "string" && isPart(name)) return on.key(boundedKey(name, on.layer.sha256));
+  const remedy = "Give a non-empty string of whole characters.";
   throw on.invalid(`was given ${formatValue(name).slice(0, 80)} as a key`, remedy);
 }

@@ -61,7 +61,7 @@ export const ONCE: Kind = {
 /**
  * With `tx`, the key commits together with the work's writes in `tx`, so those writes happen
  * exactly once. If the work throws, `tx` can only roll back. Calls with and without `tx`
- * share their keys.
+ * share their keys. While the work runs, another call with that key in the same `tx` gets "in-flight".
  */
 export interface OnceRunOptions extends BeginOptions, TxOptions {}
 

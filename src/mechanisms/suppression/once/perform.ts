@@ -197,17 +197,14 @@ async function finish(
 export function releaseClaim(on: PrimitiveObject, claimed: ClaimOf): void {
   const { clock, entropy, closing: signal } = on.layer;
   const attempt = (): Promise<boolean> => send(on, claimed, { do: "release" });
-  retry({ clock: idle(clock), entropy }, attempt, { canRetry: isTransient, signal }).catch(
-    () => {},
-  );
+  const ports = { clock: idle(clock), entropy };
+  const released = retry(ports, attempt, { canRetry: isTransient, signal }).catch(() => {});
+  // Closing the connection waits a little for it.
+  void waitBounded(ports.clock, released).finally(on.layer.trackCallback(on.object));
 }
 
 /** Sends a step until the backend answers. Closing the connection waits for that. */
-async function report(
-  on: PrimitiveObject,
-  claimed: ClaimOf,
-  step: Step,
-): Promise<boolean> {
+async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promise<boolean> {
   const { layer } = on;
   const ends = [layer.trackCallback(`an outcome of ${on.object}`), layer.keepProcessAlive()];
   const warnOf = waitWarner(on, "an outcome");

@@ -49,12 +49,17 @@ export type OnceStep = {
   | { readonly do: "decide"; readonly done: boolean; readonly result?: unknown }
   /** Stores what a committed SQL transaction has left: a finished record, or a raised counter. */
   | { readonly do: "store"; readonly state: OnceState }
-  | ({ readonly do: "raise"; readonly salt: string } & layout.Forgotten)
+  | ({ readonly do: "raise" } & Pick<OnceState, "salt" | "counter" | "keepMs">)
 );
 
 export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs" | "reserved">(
   "do",
-  { key: is.key, claim: is.text, marginMs: is.optional(is.durationMs), reserved: is.optional(is.shape({ until: is.number, isTaken: is.flag })) },
+  {
+    key: is.key,
+    claim: is.text,
+    marginMs: is.optional(is.durationMs),
+    reserved: is.optional(is.shape({ until: is.number, isTaken: is.flag })),
+  },
   {
     begin: {
       print: is.text,
@@ -70,7 +75,11 @@ export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs"
     release: {},
     decide: { done: is.flag, result: is.optional(is.json) },
     store: { state: layout.stateSchema },
-    raise: { salt: is.shortText, counter: is.count, keep: is.number },
+    raise: {
+      salt: is.shortText,
+      counter: is.optional(is.count),
+      keepMs: is.optional(is.durationMs),
+    },
   },
 );
 
@@ -106,7 +115,9 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const hasFailed = found.done !== true && found.error !== undefined && found.until <= tx.now;
     if (step.do === "finish" ? found.done === true : step.do === "fail" && hasFailed)
       return { is: "applied", until: found.until, duplicate: true };
-    if (found.done === true || (step.do === "decide" && found.until > tx.now)) return { is: "lost" };
+    if (found.done === true || (step.do === "decide" && found.until > tx.now))
+      return { is: "lost" };
+    if (hasFailed && (step.do === "extend" || step.do === "forget")) return { is: "lost" };
     const stopped = stopIfLate(tx, key, step, found);
     if (stopped !== undefined) return stopped;
     const change = (changed: Partial<OnceState>): void => {
@@ -121,7 +132,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     };
     switch (step.do) {
       case "extend":
-        change({ until: tx.now + step.claimMs, error: undefined });
+        change({ until: tx.now + step.claimMs });
         break;
       case "finish":
         change({ done: true, result: step.result, problem: step.problem, error: undefined });
@@ -202,10 +213,11 @@ function store(
   step: StepOf<"store" | "raise">,
   found: OnceState | undefined,
 ): OnceReply {
-  if (step.do === "raise") putCounter(tx, key, step);
+  if (step.do === "raise") putCounter(tx, key, layout.afterForget(step, tx.now));
   else {
-    sweepLater(tx, sweep, prefixOf(key), step.state.keep);
-    put(tx, key, found !== undefined && isHeld(found), step.state);
+    const keep = tx.now + (step.state.keepMs ?? 0);
+    sweepLater(tx, sweep, prefixOf(key), keep);
+    put(tx, key, found !== undefined && isHeld(found), { ...step.state, keep });
   }
   ensureSalt(tx, step.do === "raise" ? step.salt : step.state.salt);
   return { is: "applied", until: tx.now };

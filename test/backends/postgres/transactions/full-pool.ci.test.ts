@@ -126,12 +126,19 @@ describe("transactions that fill the pool", { skip: postgresMissing, timeout: 40
       await using lazy = connect.lazy(url);
       const pool = new pg.Pool({ connectionString: url });
       const starved = { code: "UNAVAILABLE", outcome: "definite", message: /a pool of its own/ };
-      const cases = [[open, "refuse"], [open, "retake"], [lazy, "refuse"]] as const;
+      const cases = [
+        [open, "refuse"],
+        [open, "retake"],
+        [lazy, "refuse"],
+      ] as const;
       try {
         // The caller ignores the error and commits.
         for (const [q, onExpired] of cases)
           await inTransaction(pool, (tx) =>
-            assert.rejects(q.inventory("starved").confirm(hold.id, { key: "a", onExpired, tx }), starved),
+            assert.rejects(
+              q.inventory("starved").confirm(hold.id, { key: "a", onExpired, tx }),
+              starved,
+            ),
           );
       } finally {
         await pool.end();

@@ -209,6 +209,49 @@ describe(
       assert.equal((await finishing).ok, false);
     });
 
+    test("[UTX-11] a refused transaction does not take the key from a late finish", async () => {
+      const once = fixture.q.once("refused", { ...ONCE, claimMs: 600_000 });
+      const begun = await once.begin("k");
+      assert.ok(begun.ok && !begun.duplicate);
+      await using tx = await fixture.begin();
+      for (const options of [{ waitMs: 0 }, { payload: "other" }])
+        assert.equal((await once.run("k", () => assert.fail(), { ...options, tx })).ok, false);
+      await fixture.q.once("refused", { ...ONCE, claimMs: 1 }).extend(begun.claimId);
+      await until(
+        async () => (await once.get("k"))?.state === "unknown",
+        () => "the deadline",
+      );
+      assert.equal((await once.finish(begun.claimId, "late")).ok, true);
+    });
+
+    test("[ONC-12] a begin that meets close returns its claim or leaves none", async () => {
+      for (const key of ["a", "b", "c"]) {
+        const q = await connect(fixture.url);
+        await q.once("closing", ONCE).run(`warm ${key}`, () => 1);
+        const beginning = q
+          .once("closing", ONCE)
+          .begin(key)
+          .catch(() => undefined);
+        await sleep(1);
+        await q.close();
+        const record = await fixture.q.once("closing", ONCE).get(key);
+        assert.equal(record === undefined, (await beginning) === undefined);
+      }
+    });
+
+    test("[UTX-6] housekeeping does not fail a transaction with many keys at repeatable read", async () => {
+      await using q = await connect(`${fixture.url}?quorate_schema=many`);
+      const once = q.once("many", ONCE);
+      await once.run("first", () => 1);
+      await committed(async (tx) => {
+        for (let key = 0; key < 150; key++) await once.run(`${key}`, () => 1, { tx });
+        await fixture.admin.query(
+          `set local search_path = many; select ${lockSql("many")}; select rewrite_keys()`,
+        );
+        await once.run("last", () => 1, { tx });
+      }, "isolation level repeatable read");
+    });
+
     test("[UTX-11] a key runs once if both kinds of call race, at every isolation level", async () => {
       const once = fixture.q.once("raced", ONCE);
       await using db = withPg(fixture.url, 6);
@@ -239,7 +282,7 @@ describe(
       await once.run("c", () => 3, { waitMs: 0 });
       assert.equal(
         await fixture.count(
-          "pg_locks where relation = 'quorate.keys'::regclass and pid in (select pid from pg_stat_activity where state = 'idle in transaction' and query like '%finish_key%')",
+          "pg_locks where relation = 'quorate.keys'::regclass and mode <> 'AccessShareLock' and pid in (select pid from pg_stat_activity where state = 'idle in transaction' and query like '%finish_key%')",
         ),
         0,
       );

@@ -16,6 +16,26 @@ const options: OnceOptions = { keepMs: DAY_MS, onUnknown: "rerun", claimMs: 10_0
 const never = new Promise<never>(() => {});
 
 describe("once in virtual time", () => {
+  test("[ONC-17] a claim that has failed cannot be extended or forgotten", async () => {
+    await using world = await virtual();
+    const pay = world.q.once("pay", { ...options, onUnknown: "hold" });
+    const begun = await pay.begin("k");
+    assert.ok(begun.ok && !begun.duplicate);
+    await pay.fail(begun.claimId, "timeout");
+    assert.equal((await pay.extend(begun.claimId)).ok, false);
+    assert.equal((await pay.forget(begun.claimId)).ok, false);
+    assert.equal((await pay.get("k"))?.state, "unknown");
+  });
+
+  test("[ONC-1] a key with half a character is refused, because it would equal other keys", async () => {
+    await using world = await virtual();
+    await assert.rejects(world.q.once("pay", options).begin("a\ud83d"), { code: "INVALID" });
+    const receiving = world.transaction((tx) =>
+      world.q.inbox("in").receive("a\ud83d", () => {}, { tx }),
+    );
+    await assert.rejects(receiving, { code: "INVALID" });
+  });
+
   test("[ONC-7] the key of a killed process is free when its claim expires, without waiting for keepMs", async () => {
     await using world = await virtual({ strict: true });
     const { q, clock } = world;

@@ -45,6 +45,8 @@ export class KeyHistory {
   readonly decided = new Set<string>();
   /** Set by `resolve`, and cleared by the next attempt. */
   isResolved = false;
+  /** When the last `resolve` ended. Like any call, it has the key while it runs. */
+  resolvedAt = -Infinity;
   /** After a fault, a process may have claimed the key without beginning the work. */
   hasFaults = false;
   readonly #world: World;
@@ -147,7 +149,8 @@ export class KeyHistory {
       const overlaps = ({ endedAt = Infinity, attempt: theirs }: Call): boolean =>
         endedAt >= call.beganAt ||
         (theirs !== undefined && theirs.isConfirmed !== true && theirs.outcome !== "undone");
-      check("in-flight-has-a-cause", !call.mayWait && (this.hasFaults || others.some(overlaps)));
+      const isBusy = others.some(overlaps) || this.resolvedAt > call.beganAt;
+      check("in-flight-has-a-cause", !call.mayWait && (this.hasFaults || isBusy));
     } else {
       const isUnknown = this.attempts.some(
         (each) => each.outcome === "threw" || each.isConfirmed !== true,

@@ -123,10 +123,12 @@ class Run {
     history.isResolved = true;
     if (!isRerun) history.decided.add(result);
     const count = history.attempts.length;
+    history.resolvedAt = Infinity;
     const reply = await world.wait(
       "resolve",
       this.#operator.resolve(key, isRerun ? "rerun" : { result }),
     );
+    history.resolvedAt = world.now();
     world.note("resolve", reply);
     const isFinal = known !== undefined && history.result === known;
     world.check(
@@ -164,7 +166,9 @@ class Run {
   /** Rethrows an error that has no documented cause. */
   #allow(error: unknown, process?: Process): undefined {
     if (error === THROWN || error === ROLLBACK) return;
-    if (process !== undefined && (this.#closed.has(process) || process.isKilled)) return;
+    if (process?.isKilled === true) return;
+    const isClosing = QuorateError.is(error, "CLOSED") || QuorateError.is(error, "SHUTDOWN");
+    if (isClosing && process !== undefined && this.#closed.has(process)) return;
     // ONC-6: "If a result is not JSON data or too large, the call and its duplicates throw INVALID."
     if (QuorateError.is(error, "INVALID") && error.message.includes("result is of type Map"))
       return;

@@ -1,4 +1,4 @@
-/** A transaction takes over an expired claim at each point of a call that ends this claim. */
+/** Tests `once` with `tx` in virtual time, where a test can choose the order of events. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { once, type OnceHandle } from "../../../../src/mechanisms/suppression/once/once.ts";
@@ -42,3 +42,25 @@ for (const [name, end] of Object.entries(ENDS))
         assert.equal((await pay.get("k"))?.result, value);
       }
   });
+
+test("[UTX-7] keepMs counts from the commit", async () => {
+  await using world = await virtual();
+  const pay = world.q.once("pay", { ...OPTIONS, keepMs: 2_000 });
+  const slow = world.transaction(async (tx) => {
+    await pay.run("k", () => 1, { tx });
+    await world.clock.sleep(5_000);
+  });
+  await world.clock.runUntil(slow);
+  assert.deepEqual(await pay.run("k", () => 2), { ok: true, value: 1, duplicate: true });
+  await world.clock.advance(2_001);
+  assert.deepEqual(await pay.run("k", () => 3), { ok: true, value: 3, duplicate: false });
+});
+
+test("[UTX-7] two concurrent calls in one transaction run the work once", async () => {
+  await using world = await virtual();
+  const [pay, runs] = [world.q.once("pay", OPTIONS), [] as number[]];
+  await world.transaction((tx) =>
+    Promise.all([1, 2].map((n) => pay.run("k", () => runs.push(n), { tx }))),
+  );
+  assert.deepEqual(runs, [1]);
+});
