@@ -35,6 +35,8 @@ class Run {
   /** The calls that have not ended, with their processes. */
   readonly #open = new Map<Promise<void>, Process>();
   readonly #closed = new Set<Process>();
+  /** "A crash rolls the work back." */
+  readonly #rollbacks: { readonly process: Process; readonly run: () => void }[] = [];
   #values = 0;
 
   constructor(world: World, { options }: Program) {
@@ -113,6 +115,7 @@ class Run {
       process.close().catch(() => {});
     } else if (!(step.do === "pause" ? process.pause(step.ms) : process.kill())) return;
     for (const history of this.#keys.values()) history.hasFaults = true;
+    for (const each of this.#rollbacks) if (each.process.isKilled) each.run();
     if (step.do !== "pause") this.#processes[step.by] = undefined;
     await this.#world.advance(0);
   }
@@ -225,9 +228,12 @@ class Run {
     };
     const sent =
       transaction?.(async (tx) => {
+        const crash = new Promise<never>((_, reject) => {
+          this.#rollbacks.push({ process, run: () => reject(ROLLBACK) });
+        });
         try {
-          const reply = await send({ tx });
-          await process.sleep(options.openMs ?? 0);
+          const reply = await Promise.race([send({ tx }), crash]);
+          await Promise.race([process.sleep(options.openMs ?? 0), crash]);
           if (options.tx === "rollback") throw ROLLBACK;
           return reply;
         } catch (error) {
