@@ -69,24 +69,32 @@ export function claimMethods(on: PrimitiveObject, policy: OnceOptions): OnceClai
     begin: async (name, options = {}) => {
       requireCallOptions(on.object, options, { payload: true, waitMs: true });
       const wanted = newClaim(on, policy, name, options);
-      const claimed = await claimKey(on, wanted);
+      // Closing waits for this call. Otherwise it could leave a claim that nobody has.
+      const claimed = await claimKey(on, wanted).finally(on.layer.trackCallback(on.object));
       if ("ok" in claimed) return claimed;
       const { effectKey, attempt, until } = claimed;
       const claimId = `${wanted.step.claim}:${boundedKey(name, on.layer.sha256)}`;
       return { ok: true, duplicate: false, claimId, effectKey, attempt, expiresAt: dateOf(until) };
     },
     extend: (claimId, options) =>
-      send(on, claimId, { do: "extend", claimMs }, options, ({ until }) => ({
+      send(on, claimMs, claimId, { do: "extend", claimMs }, options, ({ until }) => ({
         expiresAt: dateOf(until),
       })),
     finish: async (claimId, result, options) => {
       const copy = toJsonData(result, "result");
       if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
-      return await send(on, claimId, { do: "finish", result: copy.value }, options, duplicateOf);
+      return await send(
+        on,
+        claimMs,
+        claimId,
+        { do: "finish", result: copy.value },
+        options,
+        duplicateOf,
+      );
     },
     fail: (claimId, error, options) =>
-      send(on, claimId, { do: "fail", error: errorText(error) }, options, duplicateOf),
-    forget: (claimId, options) => send(on, claimId, { do: "forget" }, options, () => ({})),
+      send(on, claimMs, claimId, { do: "fail", error: errorText(error) }, options, duplicateOf),
+    forget: (claimId, options) => send(on, claimMs, claimId, { do: "forget" }, options, () => ({})),
   };
 }
 
@@ -98,6 +106,7 @@ function duplicateOf({ duplicate }: Applied): Pick<Accepted, "duplicate"> {
 
 async function send<Fields>(
   on: PrimitiveObject,
+  claimMs: number,
   claimId: string,
   step: Step,
   options: CallOptions | undefined,
@@ -108,7 +117,7 @@ async function send<Fields>(
     const remedy = "Give the claimId that begin has returned.";
     throw on.invalid(`claimId is ${formatValue(claimId).slice(0, 80)}`, remedy);
   }
-  const reply = await sendStep(on, { key: recordKey(on, name), claim, ...step }, options);
+  const reply = await sendStep(on, { key: recordKey(on, name), claim, ...step }, claimMs, options);
   if (reply.is === "applied") return { ok: true, ...fieldsOf(reply) };
   return { ok: false, reason: "lost", why: `${name} is no longer held by this claim` };
 }

@@ -61,7 +61,7 @@ export const ONCE: Kind = {
 /**
  * With `tx`, the key commits together with the work's writes in `tx`, so those writes happen
  * exactly once. If the work throws, `tx` can only roll back. Calls with and without `tx`
- * share their keys.
+ * share their keys. While the work runs, another call with that key in the same `tx` gets "in-flight".
  */
 export interface OnceRunOptions extends BeginOptions, TxOptions {}
 
@@ -257,7 +257,7 @@ async function resolve(
   if (isSame) return { ok: true, duplicate: true };
   const decided = decision === "rerun" ? { done: false } : { done: true, result: decision.result };
   const step = { do: "decide", key, claim, ...decided } as const;
-  const { is } = await sendStep(on, step, options);
+  const { is } = await sendStep(on, step, 0, options);
   if (is === "applied") return { ok: true, duplicate: false };
   return { ok: false, reason: "conflict", why: `${name} is running or already has a result` };
 }

@@ -55,6 +55,8 @@ export interface Claimed {
   readonly until: number;
 }
 
+type ClaimOf = Pick<Claimed, "key" | "claim" | "claimMs">;
+
 /** The result of the work, or why it cannot be stored. */
 export interface Finished {
   readonly result?: unknown;
@@ -192,20 +194,17 @@ async function finish(
 }
 
 /** Releases a claim whose work never began. Retries in the background. */
-export function releaseClaim(on: PrimitiveObject, claimed: Pick<Claimed, "key" | "claim">): void {
+export function releaseClaim(on: PrimitiveObject, claimed: ClaimOf): void {
   const { clock, entropy, closing: signal } = on.layer;
   const attempt = (): Promise<boolean> => send(on, claimed, { do: "release" });
-  retry({ clock: idle(clock), entropy }, attempt, { canRetry: isTransient, signal }).catch(
-    () => {},
-  );
+  const ports = { clock: idle(clock), entropy };
+  const released = retry(ports, attempt, { canRetry: isTransient, signal }).catch(() => {});
+  // Closing the connection waits a little for it.
+  void waitBounded(ports.clock, released).finally(on.layer.trackCallback(on.object));
 }
 
 /** Sends a step until the backend answers. Closing the connection waits for that. */
-async function report(
-  on: PrimitiveObject,
-  claimed: Pick<Claimed, "key" | "claim">,
-  step: Step,
-): Promise<boolean> {
+async function report(on: PrimitiveObject, claimed: ClaimOf, step: Step): Promise<boolean> {
   const { layer } = on;
   const ends = [layer.trackCallback(`an outcome of ${on.object}`), layer.keepProcessAlive()];
   const warnOf = waitWarner(on, "an outcome");
@@ -228,12 +227,12 @@ async function report(
 /** Returns false if another call has taken over the key. */
 async function send(
   on: PrimitiveObject,
-  { key, claim }: Pick<Claimed, "key" | "claim">,
+  { key, claim, claimMs }: ClaimOf,
   step: Step,
   timeoutMs?: number,
 ): Promise<boolean> {
   const options = timeoutMs === undefined ? undefined : { timeoutMs };
-  return (await sendStep(on, { key, claim, ...step }, options)).is === "applied";
+  return (await sendStep(on, { key, claim, ...step }, claimMs, options)).is === "applied";
 }
 
 /** Returns the error for work that is done, but whose result is not JSON data or too large. */

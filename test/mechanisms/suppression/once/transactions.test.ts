@@ -1,0 +1,66 @@
+/** Tests `once` with `tx` in virtual time, where a test can choose the order of events. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { once, type OnceHandle } from "../../../../src/mechanisms/suppression/once/once.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { wrapped } from "../../../support/wrapped.ts";
+
+const OPTIONS = { keepMs: 600_000, onUnknown: "rerun", claimMs: 1_000 } as const;
+
+type End = (pay: OnceHandle, claimId: string) => Promise<{ readonly ok: boolean }>;
+const ENDS: Readonly<Record<string, End>> = {
+  finish: (pay, claimId) => pay.finish(claimId, "late"),
+  resolve: (pay) => pay.resolve("k", { result: "late" }),
+  extend: (pay, claimId) => pay.extend(claimId).then(() => pay.finish(claimId, "late")),
+};
+
+for (const [name, end] of Object.entries(ENDS))
+  test(`[UTX-11] a late ${name} and a transaction agree on one result`, async () => {
+    for (const before of [1, 2])
+      for (const delayMs of [100, 30_000]) {
+        await using world = await virtual();
+        const [{ clock }, pay] = [world, world.q.once("pay", OPTIONS)];
+        const begun = await pay.begin("k");
+        assert.ok(begun.ok && !begun.duplicate);
+        await clock.advance(2_000);
+        const work = (): Promise<string> => clock.sleep(60_000).then(() => "tx");
+        let [requests, taking] = [0, Promise.resolve<unknown>(undefined)];
+        const slow = wrapped(world.q, (inner) => ({
+          sql: async () => await inner.sql?.(),
+          run: async (...all) => {
+            if (++requests === before) {
+              taking = world.transaction((tx) => pay.run("k", work, { tx }));
+              await clock.sleep(delayMs);
+            }
+            return await inner.run(...all);
+          },
+        }));
+        const ending = end(once(slow, "pay", OPTIONS), begun.claimId);
+        const { ok } = await clock.runUntil(ending.catch(() => ({ ok: false })));
+        const value = ok ? "late" : "tx";
+        assert.deepEqual(await clock.runUntil(taking), { ok: true, value, duplicate: ok });
+        assert.equal((await pay.get("k"))?.result, value);
+      }
+  });
+
+test("[UTX-7] keepMs counts from the commit", async () => {
+  await using world = await virtual();
+  const pay = world.q.once("pay", { ...OPTIONS, keepMs: 2_000 });
+  const slow = world.transaction(async (tx) => {
+    await pay.run("k", () => 1, { tx });
+    await world.clock.sleep(5_000);
+  });
+  await world.clock.runUntil(slow);
+  assert.deepEqual(await pay.run("k", () => 2), { ok: true, value: 1, duplicate: true });
+  await world.clock.advance(2_001);
+  assert.deepEqual(await pay.run("k", () => 3), { ok: true, value: 3, duplicate: false });
+});
+
+test("[UTX-7] two concurrent calls in one transaction run the work once", async () => {
+  await using world = await virtual();
+  const [pay, runs] = [world.q.once("pay", OPTIONS), [] as number[]];
+  await world.transaction((tx) =>
+    Promise.all([1, 2].map((n) => pay.run("k", () => runs.push(n), { tx }))),
+  );
+  assert.deepEqual(runs, [1]);
+});
