@@ -7,6 +7,7 @@
  * - I3 A batch starts only at the end of a turn, so it obeys a pause that came while it filled.
  * - I4 A task whose claim counts as its start does not wait. The next batch fills in the backend.
  */
+import { errorText } from "./error-text.ts";
 import type { Attempt } from "./attempt.ts";
 import type { Claim } from "./claim.ts";
 import type { Task } from "./work-source.ts";
@@ -89,10 +90,7 @@ export class AttemptBatches<T extends Task, J, D> {
 function resultsOf(returned: unknown, count: number): readonly unknown[] {
   if (returned instanceof Error) throw returned;
   if (!Array.isArray(returned)) return [];
-  const results = Array.from(returned, (each: unknown) => {
-    const { status, reason } = (each ?? {}) as { status?: unknown; reason?: unknown };
-    return status === "rejected" && reason instanceof Error ? reason : each;
-  });
+  const results = Array.from(returned, unwrapRejection);
   if (results.length === count) return results;
   const cause = results.find((each) => each instanceof Error);
   if (cause === undefined) return [];
@@ -100,6 +98,14 @@ function resultsOf(returned: unknown, count: number): readonly unknown[] {
     `the handler returned ${results.length} of ${count} results, so its error fails the whole batch`,
     { cause },
   );
+}
+
+/** Turns a rejection that `Promise.allSettled` has wrapped into an Error. Returns other results as they are. */
+export function unwrapRejection(result: unknown): unknown {
+  const { status, reason } = (result ?? {}) as { status?: unknown; reason?: unknown };
+  if (status !== "rejected" || Object.keys(result as object).join() !== "status,reason")
+    return result;
+  return reason instanceof Error ? reason : new Error(errorText(reason), { cause: reason });
 }
 
 function cannotWait({ task }: { readonly task: Task }): boolean {

@@ -4,7 +4,7 @@ import type { RunningJob } from "./running-job.ts";
 
 /**
  * Handles a batch of jobs. It may return an array with one result per job, in the order of `jobs`,
- * which is frozen. If a result is an Error, also one inside a result of `Promise.allSettled`, only
+ * which is frozen. If a result is an Error, or a rejection from `Promise.allSettled`, only
  * that job's attempt fails. An array of another length gives no results, and an Error in it fails all.
  */
 export type BatchHandler<T, Result = unknown> = (

@@ -13,6 +13,7 @@ import {
   type Partitioning,
   workPartitions,
 } from "../../../assignment/group/partitions.ts";
+import { unwrapRejection } from "../../../kit/attempt-batches.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { readDrainMs, type Work, WORK_OPTIONS } from "../../../kit/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
@@ -70,12 +71,6 @@ export function workBatches<T>(
     throw results[index];
   };
   return startWorker(on, definition, options, { size, waitMs, handler: handleBatch, onError });
-}
-
-/** `Promise.allSettled` wraps each error. */
-function unwrapRejection(result: unknown): unknown {
-  const { status, reason } = (result ?? {}) as { status?: unknown; reason?: unknown };
-  return status === "rejected" ? reason : result;
 }
 
 function startWorker<T>(
