@@ -72,6 +72,13 @@ export interface Virtual extends AsyncDisposable {
   close(): Promise<void>;
 }
 
+const OPTIONS = {
+  service: true,
+  sessionTtlMs: true,
+  seed: true,
+  strict: true,
+  startAt: true,
+} as const;
 const LABEL = "virtual:";
 /** Without rests, the store wakes 864,000 times in each virtual day. */
 const IDLE_MS_MAX = 60_000;
@@ -85,14 +92,7 @@ const PING_AFTER_MS = 3_600_000;
  * The guarantees are the same as for `memory:`. Starting takes a few milliseconds.
  */
 export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
-  const names = {
-    service: true,
-    sessionTtlMs: true,
-    seed: true,
-    strict: true,
-    startAt: true,
-  } as const;
-  requireKnownOptions("virtual time", options, names);
+  requireKnownOptions("virtual time", options, OPTIONS);
   const { service = "test", sessionTtlMs = SESSION_TTL_MS, seed = 1, strict = false } = options;
   const { startAt } = options;
   const startMs = startAt === undefined ? undefined : instantMs("virtual time", "startAt", startAt);
@@ -118,8 +118,6 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
   });
   const identity = { service, host: "virtual", pid: 1 };
   const database = new VirtualDatabase(keyspace, machine.clock);
-  const withSql = (plain: Keyspace, sql: SqlSupport): Keyspace =>
-    Object.assign(plain, { sql: () => Promise.resolve(sql) });
   const q = new Quorate(withSql(keyspace, database), { identity, sessionTtlMs, ...time });
   const network = new SimNetwork(queue, trace, prng(seed), { minMs: 0, maxMs: 0 });
   const acceptor = new Acceptor({ driver, clock: machine.clock, meter: silentMeter }, LABEL);
@@ -170,4 +168,8 @@ export async function virtual(options: VirtualOptions = {}): Promise<Virtual> {
     close: () => (closed ??= close()),
     [Symbol.asyncDispose]: () => (closed ??= close()),
   };
+}
+
+function withSql(keyspace: Keyspace, sql: SqlSupport): Keyspace {
+  return Object.assign(keyspace, { sql: () => Promise.resolve(sql) });
 }
