@@ -221,6 +221,36 @@ onPostgres(
       assert.equal(await count(`select count(*) from ${schema}.staged`), 0);
     });
 
+    test("[UTX-5] a new release does not run a staged call that its procedure has refused", async ({
+      client,
+      url,
+      pool,
+      schema,
+      count,
+    }) => {
+      const saga = (await client()).saga("orders");
+      await saga.start(500, { id: "a" });
+      const tx = await pool.connect();
+      await tx.query("begin");
+      await saga.start(900, { id: "a", tx });
+      await tx.query("commit").finally(() => tx.release());
+      await saga.cancel("a");
+      assert.ok((await saga.delete("a")).ok);
+      const added = procedure(
+        "test/added@1",
+        () => {},
+        () => "",
+      );
+      const newer = await openPostgres({
+        ...{ connect: await fromUrl(url), schema, createsSchema: false, label: "db" },
+        ...{ clock: hostClock, entropy: hostEntropy, policy: NEVER, clientName: "newer" },
+        procedures: procedureSet([...allProcedures, added]),
+      });
+      await newer.setPolling?.(true).finally(() => newer.close());
+      assert.equal(await saga.get("a"), undefined);
+      assert.equal(await count(`select count(error) from ${schema}.staged`), 1);
+    });
+
     test("[PG-11] a command that only reads creates no schema and no data directory", async ({
       url,
       schema,

@@ -211,8 +211,12 @@ export class Mover {
         await this.#moveAll(rows.slice(0, rows.length >> 1));
         return await this.#moveAll(rows.slice(rows.length >> 1));
       }
+      // Another release may know the procedure or the layout. Any other refusal waits for an operator.
+      const isKnown = this.#options.procedures.has(rows[0]?.procedure ?? "");
+      const isFinal = isKnown && !error.message.includes("LAYOUT (");
+      const refusedBy = isFinal ? "null" : `refused_by || ${this.release}::bigint`;
       await this.#keyspace.query(`update ${this.#keyspace.schema}.staged
-        set error = ${jsonLiteral(asciiJson(error.message))}::json #>> '{}', refused_by = refused_by || ${this.release}::bigint
+        set error = ${jsonLiteral(asciiJson(error.message))}::json #>> '{}', refused_by = ${refusedBy}
         where id = ${rows[0]?.id}`);
       this.#warn(`staged row ${rows[0]?.id} is set aside`, error);
     }

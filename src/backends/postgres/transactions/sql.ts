@@ -23,7 +23,7 @@ export function moveLockKeySql(schema: string): string {
 export function transactionTablesSql(schema: string): string {
   return `
 -- Calls staged by user transactions, to be run in the keyspace. A row with an error is set aside.
--- "refused_by" lists the releases that have set it aside. Any other release tries it again.
+-- "refused_by" lists the releases that could not read it. If there are any, other releases try it again.
 -- If "pending" names a key, "call" selects the "onCommit" or "onRollback" call stored in that key.
 -- A row with "is_open" gets a new id when its transaction commits. Workers wait for urgent rows.
 create table ${schema}.staged (

@@ -519,6 +519,7 @@ begin
     raise 'Quorate is connected to another database' using errcode = 'QR002';
   end if;
   perform quorate.hold_serving();
+  -- The lock of the key already orders these calls, so the row keeps its id.
   if body is not null then
     insert into quorate.staged (object, procedure, call) values (owner, callee, body) returning id into row_id;
   end if;
@@ -649,22 +650,26 @@ CREATE FUNCTION quorate.last_staged(step jsonb) RETURNS text
 declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
 begin
   if not step ? 'object' then return (select id from staged where id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by id desc limit 1); end if;
-  -- The row comparisons make the planner use the index of the object, whatever the statistics say.
-  return (select id from staged where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
-    and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1);
+  if (step->>'onlyUrgent')::boolean then return (select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
+      and is_urgent and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1); end if;
+  return (select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
+      and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1);
 end $$;
 
 
 --
--- Name: lock_key(text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+-- Name: lock_key(text, text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
-CREATE FUNCTION quorate.lock_key(store text, owner text, names text, wait_ms text) RETURNS text
+CREATE FUNCTION quorate.lock_key(store text, owner text, names text, wait_ms text, expected text) RETURNS text
     LANGUAGE plpgsql
     AS $$
 declare
   usual text := current_setting('lock_timeout');
   held quorate.once;
+  reply text := 'locked';
 begin
   if store is distinct from (select id || current_database() from quorate.meta) then
     raise 'Quorate is connected to another database' using errcode = 'QR002';
@@ -676,11 +681,16 @@ begin
     insert into quorate.once as o values (sha256(convert_to(names::json->>0, 'UTF8')), 0, true) on conflict (key)
       do update set is_running = true where not o.is_running returning * into held;
     perform set_config('lock_timeout', usual, true);
-  exception when lock_not_available then
-    if wait_ms is null then raise; end if;
+    if held.key is null then return reply; end if;
+    reply := quorate.values_of(names, false, held);
+    if quorate.bytes(substr(reply, strpos(reply, ' '))::json->>0) is distinct from quorate.bytes(expected) then
+      raise sqlstate 'QR003';
+    end if;
+  exception
+    when sqlstate 'QR003' then null;
+    when lock_not_available then if wait_ms is null or held.key is not null then raise; end if;
   end;
-  if held.key is null then return 'locked'; end if;
-  return quorate.values_of(names, false, held);
+  return reply;
 end $$;
 
 
@@ -776,6 +786,23 @@ CREATE FUNCTION quorate.now_ms() RETURNS bigint
     AS $$
 begin
   return (select wall + lead from clock);
+end $$;
+
+
+--
+-- Name: number_staged(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.number_staged() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER
+    SET search_path TO 'pg_catalog', 'pg_temp'
+    SET enable_seqscan TO 'off'
+    SET enable_tidscan TO 'on'
+    AS $$ begin
+  if current_setting('transaction_read_only') = 'off' then
+    update quorate.staged set id = default, is_open = false where ctid = new.ctid and is_open;
+  end if;
+  return null;
 end $$;
 
 
@@ -1280,17 +1307,19 @@ end $$;
 
 
 --
--- Name: stage(text, text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
+-- Name: stage(text, text, text, text, text, text); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
-CREATE FUNCTION quorate.stage(store text, owner text, name text, body text, key text) RETURNS text
+CREATE FUNCTION quorate.stage(store text, owner text, name text, body text, key text, urgent text) RETURNS text
     LANGUAGE plpgsql
     AS $$ begin
   if store is distinct from (select id || current_database() from quorate.meta) then
     raise 'Quorate is connected to another database' using errcode = 'QR002';
   end if;
   perform quorate.hold_serving();
-  insert into quorate.staged (object, procedure, call, pending) values (owner, name, body, key);
+  set constraints quorate.staged_order deferred;
+  insert into quorate.staged (object, procedure, call, pending, is_open, is_urgent)
+    values (owner, name, body, key, true, urgent::boolean);
   return pg_current_xact_id();
 end $$;
 
@@ -1420,6 +1449,7 @@ declare
   has_old_snapshot boolean := current_setting('transaction_isolation') in ('repeatable read', 'serializable');
   name text; shown text; every text[] := '{}'; now_ms bigint;
 begin
+  if has_old_snapshot and not may_be_stale then lock table keys in access share mode; end if;
   if held.staged is not null then
     if not exists (select from staged where id = held.staged) then held := null; end if;
   end if;
@@ -1686,7 +1716,9 @@ CREATE TABLE quorate.staged (
     pending text,
     error text,
     refused_by bigint[],
-    object text
+    object text DEFAULT ''::text NOT NULL,
+    is_open boolean DEFAULT false NOT NULL,
+    is_urgent boolean DEFAULT false NOT NULL
 );
 
 
@@ -1727,12 +1759,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798380695404	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798380695603	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798380695603	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383338303639353536327d",3,3,1,0)
-3	3	1798380695603	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798380695603	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798380695603	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798438413866	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798438413887	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798438413887	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383433383431333837387d",3,3,1,0)
+3	3	1798438413887	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798438413887	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798438413887	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1744,7 +1776,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383338303639353536327d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383433383431333837387d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1764,7 +1796,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	51b902a5-abb9-4dda-b89a-d319df63417e	1798380694930471	1	2026-12-27 14:11:34.093976+00	16405/00000001/7723960687715604302	0	0	0	none		
+1	1	36aa471b-02b3-49bd-b040-72cd911593d8	1798438413787436	1	2026-12-28 06:13:31.615987+00	16771/00000001/7724207576604584927	0	0	0	none		
 \.
 
 
@@ -1773,7 +1805,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"19grb8lqwjyyd185nqw6k60k69","salt":"ba12796f7fb13dc66fba083930ee0e6a","attempt":1,"until":1798380695857,"keep":4951980695857,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"q145sv1a4i0lq1us0mag9kof","salt":"cde064c062c807b9f06c8f16217aa063","attempt":1,"until":1798438413919,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1790,9 +1822,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-8338606660821892544	1	1798380695209	[]
-8338606660821892544	2	1798380695404	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-2584067055681748864	1	1798380695603	"2"
+3419190312874915246	1	1798438413843	[]
+3419190312874915246	2	1798438413866	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+930176813044769052	1	1798438413887	"2"
 \.
 
 
@@ -1800,9 +1832,9 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 -- Data for Name: staged; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
-COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object) FROM stdin;
-1	1798380695930	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"19grb8lqwjyyd185nqw6k60k69","state":{"print":"","claim":"19grb8lqwjyyd185nqw6k60k69","salt":"ba12796f7fb13dc66fba083930ee0e6a","attempt":1,"until":1798380695857,"keep":4951980695857,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments
-2	1798380695987	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1f4nkvs33puwxg8ghzusvla9g","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails
+COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
+1	1798438413921	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"q145sv1a4i0lq1us0mag9kof","state":{"print":"","claim":"q145sv1a4i0lq1us0mag9kof","salt":"cde064c062c807b9f06c8f16217aa063","attempt":1,"until":1798438413919,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798438413928	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"msqqg29ea1cw1rth4u3rwwfl5","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
@@ -1810,7 +1842,7 @@ COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object
 -- Name: staged_id_seq; Type: SEQUENCE SET; Schema: quorate; Owner: -
 --
 
-SELECT pg_catalog.setval('quorate.staged_id_seq', 2, true);
+SELECT pg_catalog.setval('quorate.staged_id_seq', 3, true);
 
 
 --
@@ -1940,6 +1972,20 @@ CREATE INDEX staged_object ON quorate.staged USING btree (object, id);
 --
 
 CREATE INDEX staged_refused ON quorate.staged USING btree (object, id) WHERE (error IS NOT NULL);
+
+
+--
+-- Name: staged_urgent; Type: INDEX; Schema: quorate; Owner: -
+--
+
+CREATE INDEX staged_urgent ON quorate.staged USING btree (object, id) WHERE is_urgent;
+
+
+--
+-- Name: staged staged_order; Type: TRIGGER; Schema: quorate; Owner: -
+--
+
+CREATE CONSTRAINT TRIGGER staged_order AFTER INSERT ON quorate.staged DEFERRABLE INITIALLY DEFERRED FOR EACH ROW WHEN (new.is_open) EXECUTE FUNCTION quorate.number_staged();
 
 
 --

@@ -239,7 +239,10 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await q.queue("around").add(3, { tx });
     await tx.query("commit");
     assert.equal(await fixture.countJobs("around"), 2);
-    assert.equal(await fixture.count("quorate.staged where error like '%LAYOUT%'"), 1);
+    assert.equal(
+      await fixture.count("quorate.staged where error like '%LAYOUT%' and refused_by is not null"),
+      1,
+    );
     await keyspace.call({ kind: "put", key, value });
     await admin.query("update quorate.staged set error = null");
     await fixture.untilMoved();
