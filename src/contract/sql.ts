@@ -106,6 +106,8 @@ export interface StagedWrite {
  * only `prepare` needs another connection. Methods throw TX_ELSEWHERE (definite) if the transaction belongs to another database.
  */
 export interface JoinedTransaction {
+  /** Identifies the transaction now, so that a late statement cannot join the connection's next one. */
+  pin?(): Promise<void>;
   /** Runs `call` after the commit. */
   stage(call: DeferredCall): Promise<void>;
   /**

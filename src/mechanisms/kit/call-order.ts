@@ -11,15 +11,21 @@
 import { fail } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import type { JoinedTransaction } from "../../contract/sql.ts";
 import type { PrimitiveObject } from "./object.ts";
-import type { TxOptions } from "./sql-transaction.ts";
+import { joinAndWait, type TxOptions } from "./sql-transaction.ts";
 
 export interface OrderedCall<P, R> {
   readonly hasSchema: boolean;
   /** Runs at once. */
   readonly prepare: () => P | Promise<P>;
   /** The next call is sent once this calls `onSent`, or has ended. `left` has the remaining time. */
-  readonly send: (prepared: P, onSent: () => void, left: CallOptions) => Promise<R>;
+  readonly send: (
+    prepared: P,
+    onSent: () => void,
+    left: CallOptions,
+    joined?: JoinedTransaction,
+  ) => Promise<R>;
 }
 
 /** By transaction or connection, and then by object. Resolves when all its calls have been sent. */
@@ -27,9 +33,10 @@ const UNSENT = new WeakMap<object, Map<string, Promise<void>>>();
 
 export async function inCallOrder<P, R>(
   on: PrimitiveObject,
-  { tx, signal, timeoutMs }: TxOptions,
+  options: TxOptions,
   { hasSchema, prepare, send }: OrderedCall<P, R>,
 ): Promise<R> {
+  const { tx, signal, timeoutMs } = options;
   const [{ keyspace }, isInTx] = [on.layer, tx !== undefined];
   const owner: object = isInTx ? Object(tx) : keyspace;
   const name = isInTx ? "" : on.withNamespace(on.prefix);
@@ -44,10 +51,12 @@ export async function inCallOrder<P, R>(
   UNSENT.set(owner, unsent.set(name, own));
   try {
     const prepared = prepare();
-    const left = await (isInTx
+    const ready = isInTx
       ? withinLimits(on, [prepared], {}).finally(() => before)
-      : withinLimits(on, [prepared, before], { signal, timeoutMs }));
-    return await send(await prepared, onSent, left).finally(onSent);
+      : withinLimits(on, [prepared, before], { signal, timeoutMs });
+    const joined = isInTx ? await joinAndWait(on, options, ready) : undefined;
+    const left = await ready;
+    return await send(await prepared, onSent, left, joined).finally(onSent);
   } catch (error) {
     // Wait first, so that the later calls of this tick have joined.
     await Promise.resolve().then(onSent);

@@ -44,6 +44,26 @@ export async function joinTransaction(
   });
 }
 
+/**
+ * Joins `options.tx` now, and resolves after `ready`, which may outlast the transaction. Cost: one
+ * statement, if `ready` takes longer than this turn of the event loop.
+ */
+export async function joinAndWait(
+  on: PrimitiveObject,
+  options: TxOptions,
+  ready: Promise<unknown>,
+): Promise<JoinedTransaction> {
+  const joining = joinTransaction(on, options);
+  let [isReady, pinning]: [boolean, Promise<unknown>] = [false, joining];
+  joining.catch(() => {});
+  on.layer.clock.soon(() => {
+    if (!isReady) (pinning = joining.then((joined) => joined.pin?.())).catch(() => {});
+  });
+  await ready.finally(() => (isReady = true));
+  await pinning;
+  return await joining;
+}
+
 /** Adds the object's committed calls that were set aside to the trouble of `explanation`. */
 export async function withRefusals<E extends Explanation>(
   on: PrimitiveObject,

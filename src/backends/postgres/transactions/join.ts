@@ -150,6 +150,10 @@ class Transaction implements joined.JoinedTransaction {
     return parseAdmitted(reply);
   }
 
+  pin(): Promise<void> {
+    return this.#tx.pin();
+  }
+
   abort(): Promise<void> {
     return this.#tx.abort();
   }

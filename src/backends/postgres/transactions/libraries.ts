@@ -132,8 +132,11 @@ export interface OpenTransaction {
 export async function requireTransaction(object: string, given: unknown): Promise<OpenTransaction> {
   const [library, execute] = [libraryOf(object, given), executeOn(object, given)];
   const what = `tx comes from ${library.name}, but is not an open transaction`;
-  if (!(await library.isTransaction(given as Handle)))
-    throw fail("INVALID", { object, what, remedy: library.remedy });
+  const requireOpen = async (): Promise<void> => {
+    if (!(await library.isTransaction(given as Handle)))
+      throw fail("INVALID", { object, what, remedy: library.remedy });
+  };
+  await requireOpen();
   let began: string | undefined;
   const select: OpenTransaction["select"] = async (expression, values) => {
     const sql = `select ${expression} as reply, ${BEGAN} as began`;
@@ -148,7 +151,9 @@ export async function requireTransaction(object: string, given: unknown): Promis
   };
   const pin = async (): Promise<void> => void (await select("'open'::text", []));
   return {
-    pin,
+    pin: async () => {
+      if (began === undefined) await requireOpen().then(pin);
+    },
     select: async (expression, values) => {
       if (began === undefined && library.mayOutlive?.(given as Handle) === true) await pin();
       return await select(expression, values);

@@ -27,7 +27,7 @@ import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { type Accepted, notFound, withoutUndefined } from "../../kit/results.ts";
-import { joinTransaction, type TxOptions, withRefusals } from "../../kit/sql-transaction.ts";
+import { joinAndWait, type TxOptions, withRefusals } from "../../kit/sql-transaction.ts";
 import {
   type InputOf,
   type StandardSchema,
@@ -214,13 +214,15 @@ class Saga implements SagaHandle {
     requireCallOptions(on.object, options, { id: true, tx: true });
     const nonce = randomId(on.layer.entropy);
     const { id = nonce, tx, signal, timeoutMs } = options;
-    const input = await this.#storable("input", given, this.#definition.input);
+    const validating = this.#storable("input", given, this.#definition.input);
+    const joined = tx === undefined ? undefined : await joinAndWait(on, options, validating);
+    const input = await validating;
     const traceparent = currentTraceparent(on.layer);
     const request = { do: "start", input, nonce, keepMs, traceparent } as const;
     const result: StartedRun["result"] = (wait) => this.#result(id, wait, { input });
-    if (tx !== undefined) {
+    if (joined !== undefined) {
       const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
-      await (await joinTransaction(on, options)).stage(deferred);
+      await joined.stage(deferred);
       return { ok: true, duplicate: false, id, result };
     }
     const reply = await this.#send(id, request, { signal, timeoutMs });

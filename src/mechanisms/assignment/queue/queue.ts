@@ -17,7 +17,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
-import { withRefusals, joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
+import { withRefusals, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
 import {
   objectOf,
@@ -26,6 +26,7 @@ import {
   type Refused,
   waitForStaged,
 } from "../../kit/object.ts";
+import type { JoinedTransaction } from "../../../contract/sql.ts";
 import { inCallOrder } from "../../kit/call-order.ts";
 import { readPages } from "../../kit/pages.ts";
 import { traceSend } from "../../kit/diagnostics.ts";
@@ -273,7 +274,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     return await inCallOrder(on, own, {
       hasSchema: this.#definition.payload !== undefined,
       prepare: () => prepareJob(on, this.#definition, payload, own),
-      send: (job, onSent, left) => this.#send(job, own, onSent, left),
+      send: (job, ...rest) => this.#send(job, own, ...rest),
     });
   }
 
@@ -282,6 +283,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     options: AddOptions,
     onSent: () => void,
     left: CallOptions,
+    joined?: JoinedTransaction,
   ): Promise<Added> {
     const [on, { id, replace, children = [] }] = [this.#on, options];
     // The next call resumes after this one has reached its first `await`.
@@ -292,11 +294,11 @@ export class Queue<K extends string> extends Claims<unknown> {
         "children cannot be used with replace or tx",
         "Add a single job whose handler adds the flow.",
       );
-    if (options.tx !== undefined) {
+    if (joined !== undefined) {
       const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
       const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
       const deferred = { ...queueSteps.defer(step), isUrgent: replace === true };
-      const staging = (await joinTransaction(on, options)).stage(deferred);
+      const staging = joined.stage(deferred);
       onSent();
       await staging;
       return { ok: true, duplicate: false, id: id ?? named.id };

@@ -1,4 +1,5 @@
 /** The methods that publish. A topic's handle and a named producer share them. */
+import { must } from "../../../base/assert.ts";
 import { utf8 } from "../../../base/bytes.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import {
@@ -11,7 +12,7 @@ import { deferCall, type JoinedTransaction } from "../../../contract/sql.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { inCallOrder } from "../../kit/call-order.ts";
 import { type PrimitiveObject, withObjectName } from "../../kit/object.ts";
-import { joinTransaction, type TxOptions } from "../../kit/sql-transaction.ts";
+import type { TxOptions } from "../../kit/sql-transaction.ts";
 import { type TopicDefinition, topicRefOf } from "./definition.ts";
 import { joinEvents, prepareEvent, type EventRouting } from "./events.ts";
 import { type Settings, settingsKey, settingsRecord, type TopicRef } from "./layout.ts";
@@ -139,17 +140,17 @@ export class Producer {
     await inCallOrder(this.#on, options, {
       hasSchema: this.#definition.payload !== undefined,
       prepare,
-      send: (events, onSent) => this.#sendStaged(events, options, onSent),
+      send: (events, onSent, _left, joined) =>
+        this.#sendStaged(events, must(joined, "a call with tx has joined"), onSent),
     });
     return { ok: true };
   }
 
   async #sendStaged(
     events: readonly EventLines[],
-    options: TxOptions,
+    joined: JoinedTransaction,
     onSent: () => void,
   ): Promise<void> {
-    const joined = await joinTransaction(this.#on, options);
     await withObjectName(this.#on, this.#requireAppendable(events, joined));
     const spread = this.#on.layer.entropy.u32();
     for (let start = 0, end = 0; start < events.length; start = end) {

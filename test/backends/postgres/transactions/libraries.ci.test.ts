@@ -4,10 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import type { SqlTransaction } from "../../../../src/sdk/index.ts";
+import { define, type SqlTransaction } from "../../../../src/sdk/index.ts";
 import { guardColumnsSql, guardedRow } from "../../../../src/sdk/postgres.ts";
 import { freePort } from "../../../support/free-ports.ts";
 import { take } from "../../../support/shorthands.ts";
+import { slowSchema } from "../../../mechanisms/assignment/queue/slow-schema.ts";
 import { Recipe } from "../../../docs/guide/recipe.ts";
 import { postgresMissing } from "../postgres-process.ts";
 import { libraries } from "./libraries.ts";
@@ -71,6 +72,34 @@ describe("SQL libraries", { skip: postgresMissing, timeout: 300_000 }, () => {
         await adding;
       }
       assert.equal(await fixture.countJobs("overtaken", name), 0);
+    });
+
+    test(`[UTX-1] a call whose schema outlasts a rollback does not join the next transaction (${name})`, async () => {
+      await using db = await open(fixture.url);
+      let [calls, endSchema] = [Promise.resolve<unknown>(undefined), (): void => {}];
+      const ended = new Promise<void>((resolve) => (endSchema = resolve));
+      const [{ q }, payload] = [fixture, slowSchema(() => ended)];
+      const jobs = q.queue(define.queue(["slow", name], { payload }));
+      const topic = q.topic(define.topic(["slow", name], { payload }));
+      const saga = q.saga(define.saga(["slow", name], { input: payload }));
+      const failing = db.transaction(async (tx, run) => {
+        const options = { id: "a", tx };
+        calls = Promise.allSettled([
+          jobs.add(1, options),
+          topic.publish(1, { tx }),
+          saga.start(1, options),
+        ]);
+        await run("select 1");
+        throw new Error("too slow");
+      });
+      await assert.rejects(failing, /too slow/);
+      await db.transaction(async (_, run) => {
+        await run("select 1");
+        endSchema();
+        await calls;
+      });
+      const found = [await jobs.get("a"), await take(topic.events()), await saga.get("a")];
+      assert.deepEqual(found, [undefined, [], undefined]);
     });
 
     test(`[UTX-7] work that a rollback overtakes leaves the next transaction alone (${name})`, async () => {
