@@ -1,6 +1,7 @@
 /** Runs a Redis or Valkey server for a test, on a free port and with a temporary directory. */
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { RedisArgument, RedisReply } from "../../../src/base/ports/redis.ts";
@@ -75,7 +76,8 @@ export async function startRedis(options: RedisProcessOptions = {}): Promise<Red
     },
     stop: async () => {
       await running.kill();
-      rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+      // A child that rewrites the log can still add a file. Unlike `rmSync`, `rm` then lists again.
+      await rm(directory, { recursive: true, force: true, maxRetries: 5 });
     },
   };
 }

@@ -88,7 +88,10 @@ test("[CON-2] [CON-3] [CON-4] [CON-10] [CON-11] positions, failures and effects 
         const changes = { reads: [], writes: [{ key, value: "" }], appends: [] };
         const span = { at: position, from: Math.max(0, position + 1 - attempt), isLetter: false };
         store.run(procedures.transact, { ...fence, ...span, ...changes });
-        if (isValid && span.from >= row.position) effects.add(key);
+        // After a reset, a dead event commits only as the last of its span, and its letter then goes.
+        const passesLetter = span.from < position && letters.has(`${partition}/${span.from}`);
+        if (isValid && span.from >= row.position && !passesLetter) effects.add(key);
+        if (effects.has(key)) letters.delete(`${partition}/${position}`);
         if (effects.has(key)) advance(row, position + 1);
       } else {
         const event = { position, timeMs: 0, keyJson: "", payloadJson: "1" };
