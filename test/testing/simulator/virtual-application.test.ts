@@ -20,7 +20,7 @@ function rollBack(world: Virtual, work: (tx: SqlTransaction) => Promise<unknown>
   return assert.rejects(world.transaction(failing), /declined/);
 }
 
-test("[VIR-12] time stands still for real I/O in waitFor, which may call Quorate", async () => {
+test("[VIR-12] time stops for real I/O in waitFor, which may call Quorate", async () => {
   await using world = await virtual();
   const { q, clock } = world;
   const jobs = q.queue("jobs", OPTIONS);

@@ -28,7 +28,7 @@ class Run {
   readonly store = new ProcedureStore();
   /** The key of each job that has not succeeded, in the order of adding. */
   readonly open = new Map<string, string | undefined>();
-  readonly claims: (ClaimRef & { until: number; outcome?: string })[] = [];
+  readonly claims: (ClaimRef & { until: number; outcome?: string; isLate?: boolean })[] = [];
 
   step(step: object): QueueReply {
     const [outcome] = this.store.run(queueSteps, [{ prefix, ...step } as QueueStep]);
@@ -81,7 +81,7 @@ class Run {
     const reply = this.step({ do: "report", job, token, is: what });
     assert.equal(reply.is === "ok" && reply.duplicate === false, isOpen);
     if (!isOpen) return assert.ok(reply.is !== "ok" || outcome === what, "a false duplicate");
-    claim.outcome = what;
+    [claim.outcome, claim.isLate] = [what, until <= this.store.now];
     if (what === "done") this.open.delete(job);
   }
 }
@@ -92,7 +92,10 @@ test("[QUE-51] exactly the first outcome of a job's latest claim counts, and key
     for (const each of actions) run.do(each);
     for (let round = 0; run.open.size > 0; round++) {
       assert.ok(round < 100, "the queue did not drain");
-      run.store.tick(600);
+      // "From its fifth lost claim, a job … is delayed, by a minute up to about an hour."
+      const lost = (job: string) =>
+        run.claims.filter((c) => c.job === job && (c.isLate ?? true)).length;
+      run.store.tick([...run.open.keys()].some((job) => lost(job) >= 5) ? 64 * 60_000 : 600);
       run.claim(1);
       run.use("done", 0);
     }

@@ -259,7 +259,7 @@ class Run {
     world.check("views-agree", await world.until(agrees, withinMs), () => problem ?? "");
   }
 
-  /** Checks the reason of a call that was refused at once. Only virtual time stands still. */
+  /** Checks the reason of a call that was refused at once. This needs virtual time. */
   checkRefusal(call: Call | undefined, before: LockExplanation | undefined): void {
     const world = this.#world;
     if (call?.why === undefined || call.waitMs !== 0 || before === undefined) return;

@@ -140,7 +140,7 @@ class Run {
       signal: stop.signal,
       onError: (error, { id, payload }, { isFinal }) => {
         if (process.isKilled) return;
-        world.note(`${process.name} is told of ${id}`, [String(error).slice(0, 40), isFinal]);
+        world.note(`${process.name} gets onError for ${id}`, [String(error).slice(0, 40), isFinal]);
         if (isFinal) this.#promises.told(payload);
       },
     });
