@@ -24,7 +24,7 @@ export interface OrderedCall<P, R> {
     prepared: P,
     onSent: () => void,
     left: CallOptions,
-    joined?: JoinedTransaction,
+    joining?: Promise<JoinedTransaction>,
   ) => Promise<R>;
 }
 
@@ -54,9 +54,11 @@ export async function inCallOrder<P, R>(
     const ready = isInTx
       ? withinLimits(on, [prepared], {}).finally(() => before)
       : withinLimits(on, [prepared, before], { signal, timeoutMs });
-    const joined = isInTx ? await joinAndWait(on, options, ready) : undefined;
+    const joining = isInTx ? joinAndWait(on, options, ready) : undefined;
+    // An invalid argument is reported first, and nobody then awaits this.
+    joining?.catch(() => {});
     const left = await ready;
-    return await send(await prepared, onSent, left, joined).finally(onSent);
+    return await send(await prepared, onSent, left, joining).finally(onSent);
   } catch (error) {
     // Wait first, so that the later calls of this tick have joined.
     await Promise.resolve().then(onSent);

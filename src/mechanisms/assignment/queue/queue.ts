@@ -283,7 +283,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     options: AddOptions,
     onSent: () => void,
     left: CallOptions,
-    joined?: JoinedTransaction,
+    joining?: Promise<JoinedTransaction>,
   ): Promise<Added> {
     const [on, { id, replace, children = [] }] = [this.#on, options];
     // The next call resumes after this one has reached its first `await`.
@@ -294,11 +294,11 @@ export class Queue<K extends string> extends Claims<unknown> {
         "children cannot be used with replace or tx",
         "Add a single job whose handler adds the flow.",
       );
-    if (joined !== undefined) {
+    if (joining !== undefined) {
       const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
       const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
       const deferred = { ...queueSteps.defer(step), isUrgent: replace === true };
-      const staging = joined.stage(deferred);
+      const staging = (await joining).stage(deferred);
       onSent();
       await staging;
       return { ok: true, duplicate: false, id: id ?? named.id };

@@ -140,8 +140,8 @@ export class Producer {
     await inCallOrder(this.#on, options, {
       hasSchema: this.#definition.payload !== undefined,
       prepare,
-      send: (events, onSent, _left, joined) =>
-        this.#sendStaged(events, must(joined, "a call with tx has joined"), onSent),
+      send: async (events, onSent, _left, joining) =>
+        this.#sendStaged(events, await must(joining, "a call with tx has joined"), onSent),
     });
     return { ok: true };
   }
