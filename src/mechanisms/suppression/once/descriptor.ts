@@ -27,6 +27,7 @@ export const onceDescriptor: Descriptor = {
     "o/<name>/<key>",
     'value: JSON {"layout":1,"print","claim","salt","counter","attempt","until","keep","hold","done","result"}',
     'o/<name>/\\xfe<key>: JSON {"layout":1,"counter","keep"}, after forget',
+    'o/<name>/\\xfe<key>\\xff: JSON {"layout":1,"counter","keep","claim"}, after work with tx has read effectKey',
     'o/<name>/\\xff<key>: the deadline of the claim, while a key with onUnknown "hold" is unfinished',
     'o/: JSON {"layout":1,"salt"}, shared by all names',
   ],

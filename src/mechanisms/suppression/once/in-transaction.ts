@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 The record of a key and the writes of the work commit atomically.
  * - I2 If the work throws, the transaction cannot commit.
- * - I3 Every statement runs in the user's transaction, so the call needs no other connection.
+ * - I3 Every statement runs in the user's transaction, so the call waits for no other connection.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
@@ -18,13 +18,14 @@ import { keysOf, POLL_PAUSES, type Seen, seenIn } from "./beside-transactions.ts
 import * as layout from "./layout.ts";
 import type { OnceAttempt } from "./perform.ts";
 import { onceSteps } from "./procedures.ts";
+import { recordUse } from "./uses.ts";
 
 /** No record has this value. */
 const NO_MATCH = "" as Bytes;
 /** A staged write does not expire. `keepMs` counts from the time at which it is stored. */
 const UNTIL_STORED = Number.MAX_SAFE_INTEGER;
 
-/** Cost: three statements, or one for a duplicate. */
+/** Cost: three statements, or one for a duplicate. Reading `effectKey` adds a write in the background. */
 export async function runInTransaction(
   on: PrimitiveObject,
   joined: JoinedTransaction,
@@ -45,13 +46,32 @@ export async function runInTransaction(
   };
   const beganAt = clock.monotonicMs();
   let isForgotten = false;
-  const forget = (): void => void (isForgotten = true);
+  let isFirstUse: (() => Promise<boolean>) | undefined;
+  const given: OnceAttempt = {
+    get effectKey() {
+      isFirstUse ??= recordUse(on, joined, effectKey, {
+        do: "use",
+        key,
+        claim,
+        counter: counter ?? 0,
+        keepMs,
+      });
+      return effectKey;
+    },
+    attempt,
+    signal,
+    forget: () => void (isForgotten = true),
+  };
   try {
-    const copy = toJsonData(await work({ effectKey, attempt, signal, forget }), "result");
+    const copy = toJsonData(await work(given), "result");
     if ("problem" in copy) throw unstorable(copy.problem, JSON_REMEDY);
     const until = Math.ceil(seen.now + clock.monotonicMs() - beganAt);
     const ended = { print, claim, salt, counter, attempt, until, keep: UNTIL_STORED, keepMs };
-    const write = writeOf(key, { ...ended, done: true, result: copy.value }, isForgotten);
+    // An `effectKey` stays if this attempt has not used it, or if an earlier one may have.
+    const keepsKey = isForgotten && (attempt > 1 || (await isFirstUse?.()) !== true);
+    const write = keepsKey
+      ? undefined
+      : writeOf(key, { ...ended, done: true, result: copy.value }, isForgotten);
     await joined.finish(key, write).catch((error: unknown) => {
       if (!QuorateError.is(error, "TOO_LARGE")) throw error;
       throw unstorable("result is too large", "Return less data.");
@@ -99,19 +119,18 @@ function obstacleIn({ state, now }: Seen, step: Wanted["step"]): layout.Obstacle
   return layout.obstacleIn(held, step, now);
 }
 
-/** Returns the write that ends an attempt. If an earlier outcome is unknown, `forget` leaves it so. */
-function writeOf(
-  key: Bytes,
-  state: layout.OnceState,
-  isForgotten: boolean,
-): StagedWrite | undefined {
+/** Returns the write that ends an attempt. */
+function writeOf(key: Bytes, state: layout.OnceState, isForgotten: boolean): StagedWrite {
   const { claim, salt, counter, keepMs } = state;
   if (!isForgotten) {
     const call = onceSteps.defer({ do: "store", key, claim, state });
     return { key, value: layout.onceState.encode(state), call };
   }
-  if (state.attempt > 1) return undefined;
   const left = { ...layout.afterForget(state, 0), keep: UNTIL_STORED };
   const call = onceSteps.defer({ do: "raise", key, claim, salt, counter, keepMs });
-  return { key: layout.keyIn(layout.COUNTERS, key), value: layout.forgotten.encode(left), call };
+  return {
+    key: layout.keyIn(layout.COUNTERS, key),
+    value: layout.counterRecord.encode(left),
+    call,
+  };
 }

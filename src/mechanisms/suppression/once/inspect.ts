@@ -99,7 +99,7 @@ export function list(
   });
 }
 
-/** Throws LAYOUT for an unreadable record. Asks for the time only if a state depends on it. */
+/** Throws LAYOUT for an unreadable record. Leaves out those that have expired. */
 async function recordsOf(
   on: PrimitiveObject,
   kvs: readonly (KeyValue | undefined)[],
@@ -109,9 +109,10 @@ async function recordsOf(
   const found = kvs.map(
     (kv) => kv && { key: text(kv.key.slice(length) as Bytes), state: onceState.decode(kv) },
   );
-  const isUnfinished = found.some((each) => each !== undefined && each.state.done !== true);
-  const time = isUnfinished ? await backendTime(on, call) : 0;
-  return found.map((each) => each && toRecord(on, each.key, each.state, time));
+  const time = await backendTime(on, call);
+  return found.map((each) =>
+    each && deleteTimeOf(each.state) > time ? toRecord(on, each.key, each.state, time) : undefined,
+  );
 }
 
 function toRecord(on: PrimitiveObject, key: string, stored: OnceState, time: number): OnceRecord {

@@ -42,9 +42,15 @@ export const stateSchema = is.shape({
 export const onceState = record("once", stateSchema);
 export type OnceState = RecordOf<typeof onceState>;
 
-/** What `forget` leaves of a key: the counter of its next `effectKey`, until `keep`. */
-export const forgotten = record("once", is.shape({ counter: is.count, keep: is.number }));
-export type Forgotten = RecordOf<typeof forgotten>;
+/**
+ * What `forget` leaves of a key: the counter of its next `effectKey`, until `keep`. With `claim`, it
+ * names the attempt with `tx` that has used the counter, or is "" after several.
+ */
+export const counterRecord = record(
+  "once",
+  is.shape({ counter: is.count, keep: is.number, claim: is.optional(is.text) }),
+);
+export type Forgotten = RecordOf<typeof counterRecord>;
 
 /** The salt of every `effectKey` in the namespace. It is written once, and never deleted. */
 export const SALT_KEY = "o/" as Bytes;
@@ -75,8 +81,23 @@ export function stateAt(kv: Stored, now: number): OnceState | undefined {
 
 /** Returns the counter in `kv`, unless it has expired. */
 export function counterAt(kv: Stored, now: number): number | undefined {
-  const stored = kv && forgotten.decode(kv);
+  const stored = kv && counterRecord.decode(kv);
   return stored === undefined || stored.keep <= now ? undefined : stored.counter;
+}
+
+/** Returns where a use of the `effectKey` of the record at `key` is stored. */
+export function useKeyOf(key: string): Bytes {
+  return `${keyIn(COUNTERS, key as Bytes)}\xff` as Bytes;
+}
+
+/** Reports whether the use in `kv` is that of another attempt with the same `effectKey`. */
+export function isUsedByOther(
+  kv: Stored,
+  { counter = 0, claim }: Pick<OnceState, "counter" | "claim">,
+  now: number,
+): boolean {
+  const use = kv && counterRecord.decode(kv);
+  return use?.counter === counter && use.keep > now && use.claim !== claim;
 }
 
 /** Returns what is left of a key whose first attempt is forgotten at `now`. */

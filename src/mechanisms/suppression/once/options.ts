@@ -14,7 +14,7 @@ export interface OnceOptions {
   /**
    * The policy for a duplicate call that arrives while the work is running.
    * - `attach` (default): wait for the result.
-   * - `reject`: return "in-flight" immediately.
+   * - `reject`: return "in-flight" immediately. A key is also in flight during its `resolve`.
    */
   readonly inFlight?: "attach" | "reject" | undefined;
   /**

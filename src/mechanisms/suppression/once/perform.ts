@@ -38,7 +38,7 @@ export interface OnceAttempt {
   /**
    * Declares that this attempt definitely had no effect. The result is not stored, so the next call
    * runs the work again, with a new `effectKey`. If an earlier attempt had an unknown outcome, the
-   * next call reuses the same `effectKey`. So it does if `tx` rolls back.
+   * next call reuses the same `effectKey`. The outcome of an attempt whose `tx` rolls back is unknown.
    */
   readonly forget: () => void;
 }
@@ -195,12 +195,20 @@ async function finish(
 
 /** Releases a claim whose work never began. Retries in the background. */
 export function releaseClaim(on: PrimitiveObject, claimed: ClaimOf): void {
+  void sendInBackground(on, () => send(on, claimed, { do: "release" }));
+}
+
+/** Retries `attempt` through an outage. Never rejects. */
+export function sendInBackground(
+  on: PrimitiveObject,
+  attempt: () => Promise<unknown>,
+): Promise<unknown> {
   const { clock, entropy, closing: signal } = on.layer;
-  const attempt = (): Promise<boolean> => send(on, claimed, { do: "release" });
   const ports = { clock: idle(clock), entropy };
-  const released = retry(ports, attempt, { canRetry: isTransient, signal }).catch(() => {});
+  const sent = retry(ports, attempt, { canRetry: isTransient, signal }).catch(() => {});
   // Closing the connection waits a little for it.
-  void waitBounded(ports.clock, released).finally(on.layer.trackCallback(on.object));
+  void waitBounded(ports.clock, sent).finally(on.layer.trackCallback(on.object));
+  return sent;
 }
 
 /** Sends a step until the backend answers. Closing the connection waits for that. */

@@ -50,6 +50,8 @@ export type OnceStep = {
   /** Stores what a committed SQL transaction has left: a finished record, or a raised counter. */
   | { readonly do: "store"; readonly state: OnceState }
   | ({ readonly do: "raise" } & Pick<OnceState, "salt" | "counter" | "keepMs">)
+  /** An attempt with `tx` has used its `effectKey`. The reply is "lost" unless it is the first. */
+  | { readonly do: "use"; readonly counter: number; readonly keepMs: number }
 );
 
 export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs" | "reserved">(
@@ -75,6 +77,7 @@ export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs"
     release: {},
     decide: { done: is.flag, result: is.optional(is.json) },
     store: { state: layout.stateSchema },
+    use: { counter: is.count, keepMs: is.durationMs },
     raise: {
       salt: is.shortText,
       counter: is.optional(is.count),
@@ -98,7 +101,7 @@ export type OnceReply =
 /** How long a reservation lasts, and how much of that is left for its step to commit. */
 const RESERVATION = { ms: 10_000, marginMs: 5_000 };
 
-type StepOf<Do> = OnceStep & { readonly do: Do };
+export type StepOf<Do> = OnceStep & { readonly do: Do };
 
 /** Applies a batch of `once` operations from the callers in one process. */
 export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
@@ -109,6 +112,7 @@ export const onceSteps: BatchProcedure<OnceStep, OnceReply> = batchProcedure(
     const found = layout.stateAt(tx.get(key), tx.now);
     if (found !== undefined) tx.useReserve("work");
     if (step.do === "begin") return begin(tx, key, step, found);
+    if (step.do === "use") return found?.done === true ? { is: "lost" } : use(tx, key, step);
     if (step.do === "store" || step.do === "raise") return store(tx, key, step, found);
     if (found === undefined || found.claim !== step.claim) return { is: "lost" };
     // A repeated outcome succeeds again. `decide` clears the claim, so its result never counts here.
@@ -215,6 +219,7 @@ function store(
 ): OnceReply {
   if (step.do === "raise") putCounter(tx, key, layout.afterForget(step, tx.now));
   else {
+    tx.delete(layout.useKeyOf(key));
     const keep = tx.now + (step.state.keepMs ?? 0);
     sweepLater(tx, sweep, prefixOf(key), keep);
     put(tx, key, found !== undefined && isHeld(found), { ...step.state, keep });
@@ -223,10 +228,21 @@ function store(
   return { is: "applied", until: tx.now };
 }
 
+function use(tx: Tx, key: Bytes, step: StepOf<"use">): OnceReply {
+  const [useKey, keep] = [layout.useKeyOf(key), tx.now + step.keepMs];
+  const current = layout.counterAt(tx.get(layout.keyIn(layout.COUNTERS, key)), tx.now) ?? 0;
+  if (step.counter < current) return { is: "lost" };
+  const claim = layout.isUsedByOther(tx.get(useKey), step, tx.now) ? "" : step.claim;
+  tx.put(useKey, layout.counterRecord.encode({ counter: step.counter, keep, claim }));
+  sweepLater(tx, sweep, prefixOf(key), keep);
+  return claim === "" ? { is: "lost" } : { is: "applied", until: tx.now };
+}
+
 function remove(tx: Tx, key: Bytes, state: OnceState, how: "forget" | "release"): void {
   tx.delete(key);
   if (isHeld(state)) tx.delete(layout.keyIn(layout.INDEX, key));
-  if (how === "forget") putCounter(tx, key, layout.afterForget(state, tx.now));
+  if (how === "forget" && !layout.isUsedByOther(tx.get(layout.useKeyOf(key)), state, tx.now))
+    putCounter(tx, key, layout.afterForget(state, tx.now));
 }
 
 /** Writes a record, and keeps I3. */
@@ -237,7 +253,7 @@ function put(tx: Tx, key: Bytes, wasHeld: boolean, state: OnceState): void {
 }
 
 function putCounter(tx: Tx, key: Bytes, { counter, keep }: layout.Forgotten): void {
-  tx.put(layout.keyIn(layout.COUNTERS, key), layout.forgotten.encode({ counter, keep }));
+  tx.put(layout.keyIn(layout.COUNTERS, key), layout.counterRecord.encode({ counter, keep }));
   sweepLater(tx, sweep, prefixOf(key), keep);
 }
 
@@ -253,7 +269,7 @@ function ensureSalt(tx: Tx, salt: string | undefined): string | undefined {
 export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
   "suppression/once/sweep@1",
   (kv) => {
-    if (kv.key.includes(layout.COUNTERS)) return layout.forgotten.read(kv)?.keep;
+    if (kv.key.includes(layout.COUNTERS)) return layout.counterRecord.read(kv)?.keep;
     const state = onceState.read(kv);
     return state && layout.deleteTimeOf(state);
   },

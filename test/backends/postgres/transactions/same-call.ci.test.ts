@@ -140,13 +140,7 @@ describe(
         keys.push(effectKey),
         forget()
       );
-      {
-        await using tx = await fixture.begin();
-        await once.run("k", declined, { tx });
-        await tx.query("rollback");
-      }
       await once.run("k", declined);
-      assert.equal(keys.shift(), keys[0], "a rollback keeps the key");
       await committed(async (tx) => {
         await once.run("k", declined, { tx });
         await once.run("k", declined, { tx });
@@ -157,6 +151,26 @@ describe(
         fixture.q.namespace("n").once("keys", ONCE).run("k", declined, { tx }),
       );
       assert.equal(new Set(keys).size, 6);
+    });
+
+    test("[ONC-20] forget keeps the effectKey of an attempt that was rolled back", async () => {
+      await using other = await connect(fixture.url);
+      const once = fixture.q.once("undone", ONCE);
+      for (const mode of ["", "isolation level repeatable read", "without tx"]) {
+        const [key, keys] = [`k${mode}`, new Set<string>()];
+        const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
+        const giveUp = (attempt: OnceAttempt): void => (charge(attempt), attempt.forget());
+        {
+          await using tx = await fixture.begin();
+          await once.run(key, charge, { tx });
+          await tx.query("rollback");
+        }
+        for (const handle of [once, other.once("undone", ONCE)])
+          if (mode === "without tx") await handle.run(key, giveUp);
+          else await committed((tx) => handle.run(key, giveUp, { tx }), mode);
+        await once.run(key, charge);
+        assert.equal(keys.size, 1, mode);
+      }
     });
 
     test("[UTX-11] a key that was used with tx is a record like any other", async () => {

@@ -94,7 +94,17 @@ export class KeyHistory {
     if (last.outcome !== "forgot" || last.number > 1)
       world.check("effect-key-stays", isSame || (!isKept && next.effectKey === firstKey), what);
     if (!isKept || last.isConfirmed !== true || this.hasFaults) return;
-    if (last.outcome === "forgot" && last.number === 1)
+    // "The outcome of an attempt whose `tx` rolls back is unknown."
+    const undone = this.attempts.findLast(
+      (each) => each.outcome === "undone" && each.effectKey === last.effectKey,
+    );
+    if (undone !== undefined)
+      world.check(
+        "effect-key-stays",
+        isSame || world.now() + 1 >= (this.calls[0]?.beganAt ?? 0) + keepMs,
+        what,
+      );
+    else if (last.outcome === "forgot" && last.number === 1)
       world.check("forget-changes-effect-key", !isSame && next.number === 1, what);
     if (last.outcome !== "threw") return;
     world.check("attempts-are-counted", next.number === last.number + 1, what);
@@ -149,6 +159,7 @@ export class KeyHistory {
       const overlaps = ({ endedAt = Infinity, attempt: theirs }: Call): boolean =>
         endedAt >= call.beganAt ||
         (theirs !== undefined && theirs.isConfirmed !== true && theirs.outcome !== "undone");
+      // "A key is also in flight during its `resolve`."
       const isBusy = others.some(overlaps) || this.resolvedAt > call.beganAt;
       check("in-flight-has-a-cause", !call.mayWait && (this.hasFaults || isBusy));
     } else {

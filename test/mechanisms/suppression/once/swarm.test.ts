@@ -176,7 +176,7 @@ class Run {
     if (QuorateError.is(error, "INVALID") && error.message.includes("result is of type Map"))
       return;
     // On a busy machine, "the backend takes longer to reply than claimMs".
-    if (this.#world.slackMs > 1 && String(error).includes("Raise claimMs")) return;
+    if (!this.#world.isExact && String(error).includes("Raise claimMs")) return;
     // A paused process misses the time limit of its request.
     if (QuorateError.is(error, "TIMEOUT") && (process?.pausedUntil ?? 0) > 0) return;
     throw error;
