@@ -66,8 +66,9 @@ export interface Tx {
   put(key: Bytes, value: Bytes, options?: { readonly lease?: bigint | undefined }): void;
   delete(key: Bytes): void;
   /**
-   * The backend's current time, in ms since 1970. It never decreases and never jumps ahead of the
-   * cluster members' clocks.
+   * The backend's current time, in ms since 1970. On Quorate's own store it never decreases, and
+   * never jumps ahead of the members' clocks. On other backends, each process estimates it. It can
+   * then go back between two processes, by a round trip or, on etcd, by the skew of their clocks.
    */
   readonly now: number;
   readonly commitRevision: CommitRevision;

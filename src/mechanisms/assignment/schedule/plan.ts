@@ -1,5 +1,7 @@
 /** The options of a schedule and their validation. */
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
+import { dateOf } from "../../kit/date-of.ts";
+import { warn } from "../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import {
   parseRetry,
@@ -8,7 +10,7 @@ import {
 } from "../../../contract/retry-options.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { type Plan, RETRY } from "./state.ts";
-import { loadPlannedTimes } from "./times.ts";
+import { type FormerTimes, latestTime, loadPlannedTimes } from "./times.ts";
 
 /** When a schedule runs. */
 export type ScheduleTimes =
@@ -140,4 +142,19 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
     delayMs: delayMs && Math.ceil(delayMs),
   };
   return { times, overlap, misfire, ...parseRetry(on.object, RETRY, retry) };
+}
+
+/** Logs the overdue times that a change has dropped. Only a client has the parser to find them. */
+export async function warnOfDropped(on: PrimitiveObject, old: FormerTimes): Promise<void> {
+  const next = await loadPlannedTimes(old.times, old.since).catch(() => undefined);
+  const first = next?.(old.from) ?? Infinity;
+  if (next === undefined || first > old.to) return;
+  const range = [first, latestTime(next, first, old.to)].map((at) => dateOf(at).toISOString());
+  const why = "its times changed too often before it caught up. Use backfill to run that period.";
+  warn(
+    on,
+    `skipped the runs from ${range.join(" to ")}`,
+    why,
+    on.layer.logger ?? on.layer.standardError,
+  );
 }

@@ -44,6 +44,8 @@ import {
   markBusy,
   markStarted,
   togglePause,
+  endTimes,
+  type FormerTimes,
 } from "./times.ts";
 import * as is from "../../kit/schema.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -116,6 +118,8 @@ export interface ScheduleReply {
   readonly ok: boolean;
   /** True if the record was already in the requested state. */
   readonly duplicate?: boolean | undefined;
+  /** The former times that `define` had no room for. */
+  readonly dropped?: FormerTimes | undefined;
   /** The fencing token of a claim is `tokenBase + revision`. */
   readonly revision: number;
   readonly tokenBase: number;
@@ -149,10 +153,22 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     if (after !== undefined && after !== before) store(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
+    const dropped =
+      before && after && after.since !== before.since
+        ? endTimes(before, after.since).dropped
+        : undefined;
     // Only a claim needs the commit revision, so other operations do not ask for it. On third-party
     // backends, operations that ask for it cannot share a commit.
     if (step.do !== "claim")
-      return { now: tx.now, state, ok, duplicate: after === before, revision: 0, tokenBase: 0 };
+      return {
+        now: tx.now,
+        state,
+        ok,
+        duplicate: after === before,
+        dropped,
+        revision: 0,
+        tokenBase: 0,
+      };
     return { now: tx.now, state, ok, revision: tx.commitRevision, tokenBase: tokenBase(tx) };
   },
 );

@@ -20,7 +20,7 @@ import { instantMs } from "../../kit/when.ts";
 import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
 import { explainSchedule, type ScheduleExplanation } from "./explanation.ts";
-import { planOf, requireCron, type ScheduleOptions } from "./plan.ts";
+import { planOf, requireCron, type ScheduleOptions, warnOfDropped } from "./plan.ts";
 import { scheduleSteps } from "./procedures.ts";
 import { scheduleState, type Plan, type ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
@@ -174,6 +174,7 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
       const adding = { ...requirePlan(), overlap, target };
       await requireCron(object, adding.times);
       const stored = await object.step(scheduleSteps, { do: "define", key, plan: adding }, call);
+      if (stored.dropped !== undefined) await warnOfDropped(object, stored.dropped);
       return { ok: true, duplicate: stored.duplicate === true };
     },
     runNow: async (call) => {

@@ -95,14 +95,13 @@ function startOf(times: Plan["times"], since: number): number {
   return Math.min(since, (oneShotTime(times, since) ?? Infinity) - 1);
 }
 
-/** Returns the state with new times. The old times that are due stay, but a single run is replaced. */
-export function changeTimes(
-  state: ScheduleState | undefined,
-  plan: Plan,
+export type FormerTimes = NonNullable<ScheduleState["former"]>[number];
+
+/** Returns the former times once the current ones end at `since`, and those that no longer fit. */
+export function endTimes(
+  state: ScheduleState,
   since: number,
-): ScheduleState {
-  const start = startOf(plan.times, since);
-  if (state === undefined) return { plan, since, last: start };
+): { readonly former: readonly FormerTimes[]; readonly dropped: FormerTimes | undefined } {
   const ended = { times: state.plan.times, since: state.since, from: state.since, to: since };
   const former = [...(state.former ?? []), ended]
     .map((old) => ({ ...old, from: Math.max(old.from, state.last) }))
@@ -111,7 +110,22 @@ export function changeTimes(
     .filter((old) => (plainTimes(old.times, old.since)(old.from) ?? old.from + 1) <= old.to);
   // After a burst of changes, the shortest period is the least likely to contain one.
   const lengths = former.map(({ from, to }) => to - from);
-  if (former.length > FORMER_MAX) former.splice(lengths.indexOf(Math.min(...lengths)), 1);
+  const [dropped] = former.splice(
+    lengths.indexOf(Math.min(...lengths)),
+    former.length - FORMER_MAX,
+  );
+  return { former, dropped };
+}
+
+/** Returns the state with new times. The old times that are due stay, but a single run is replaced. */
+export function changeTimes(
+  state: ScheduleState | undefined,
+  plan: Plan,
+  since: number,
+): ScheduleState {
+  const start = startOf(plan.times, since);
+  if (state === undefined) return { plan, since, last: start };
+  const { former } = endTimes(state, since);
   const last = Math.min(former[0]?.from ?? start, start);
   return { ...state, plan, since, last, former, busy: start < since ? undefined : state.busy };
 }

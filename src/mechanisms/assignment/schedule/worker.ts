@@ -17,7 +17,7 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type * as kit from "../../kit/work-source.ts";
-import { requireCron, type ScheduleOptions } from "./plan.ts";
+import { requireCron, type ScheduleOptions, warnOfDropped } from "./plan.ts";
 import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
 import { type Plan, type ScheduleState, scheduleState } from "./state.ts";
 import { decide, type Decision, loadOwedTimes } from "./times.ts";
@@ -131,6 +131,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     const isFresh = this.#seen === undefined;
     const seen = this.#seen ?? (await this.#step(plan ? { do: "define", plan } : { do: "look" }));
     [this.#plan, this.#seen] = [undefined, undefined];
+    if (isFresh && seen.dropped !== undefined) await warnOfDropped(this.#on, seen.dropped);
     const reply = await this.#actOn(seen).catch((error: unknown) => {
       if (isTransient(error)) this.#seen = seen;
       throw error;

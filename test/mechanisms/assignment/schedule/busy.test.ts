@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ScheduleOptions } from "../../../../src/mechanisms/assignment/schedule/plan.ts";
+import { schedule as scheduleOf } from "../../../../src/mechanisms/assignment/schedule/schedule.ts";
 import { type Virtual, virtual } from "../../../../src/testing/index.ts";
+import { observed } from "../../handlers/observed.ts";
 import { ScheduleStore } from "./fixture.ts";
 
 type Policy = Pick<ScheduleOptions, "overlap" | "misfire"> & { readonly everyMs?: number };
@@ -217,4 +219,18 @@ test("[SCH-8] a run that is released at its planned time does not turn an outage
   store.step({ do: "end", claim: "a", how: "release" });
   await store.runsUntil(850);
   assert.deepEqual(store.ran, [250, 750]);
+});
+
+test("[SCH-7] a ninth change of times that have not caught up logs the runs that it skips", async () => {
+  await using world = await virtual();
+  const { on, state } = observed(world.q, "standardError");
+  const warnings = state.lines;
+  for (let change = 0; change <= 9; change++) {
+    assert.equal(warnings.length, 0);
+    const schedule = scheduleOf(on, "s", { everyMs: 1_000 + change, misfire: "all" });
+    await schedule.addTo("jobs", null);
+    await schedule.pause();
+    await world.clock.advance(2_500);
+  }
+  assert.match(warnings.join(), /skipped the runs from \S+01\.000Z to \S+02\.000Z/);
 });

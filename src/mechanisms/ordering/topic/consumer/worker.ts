@@ -61,13 +61,16 @@ export function workBatches<T>(
   if (!isDuration(waitMs)) throw on.invalidValue("waitMs", waitMs, "Give milliseconds, 0 or more.");
   const handleBatch: Handling<T>["handler"] = async (events, onPartly) => {
     // The handler may change its array.
-    const returned = await handler([...events]);
+    const given = [...events];
+    const returned = await handler(given);
     if (returned instanceof Error) throw returned;
     if (!Array.isArray(returned)) return;
     const results = returned.slice(0, events.length).map(unwrapRejection);
     const index = results.findIndex((each) => each instanceof Error);
     if (index < 0) return;
-    onPartly(index);
+    // After a sort, a position does not name an event.
+    const isInOrder = given.every((event, at) => event === events[at]);
+    if (isInOrder) onPartly(index);
     throw results[index];
   };
   return startWorker(on, definition, options, { size, waitMs, handler: handleBatch, onError });

@@ -113,3 +113,17 @@ test("[CON-9] [CON-13] the events before an Error are done, also if a stop has i
   const { stopped, lag } = await lagOf(orders);
   assert.deepEqual({ stopped, lag }, { stopped: 0, lag: 1 });
 });
+
+test("[CON-13] a handler that reorders its array does not pass the event that failed", async () => {
+  await using world = await virtual();
+  const orders = world.q.topic(Orders);
+  await publishNumbers(orders, 4);
+  const handle = (events: Batch): unknown[] =>
+    Object.assign(events, events.toReversed()).map(
+      ({ payload }) => payload === 0 && new Error("bad"),
+    );
+  orders.workBatches(handle, options);
+  await world.clock.advance(200);
+  const { stopped, lag } = await lagOf(orders);
+  assert.deepEqual({ stopped, lag }, { stopped: 1, lag: 4 });
+});
