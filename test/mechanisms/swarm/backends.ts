@@ -30,6 +30,7 @@ async function openVirtual(seed: number): Promise<Stage> {
   return {
     q,
     slackMs: 1,
+    stallMs: () => 0,
     transaction: (work) => world.transaction(work),
     connect: async (service) => {
       const process = await world.another(service);
@@ -87,6 +88,22 @@ export const REDIS: SwarmBackend = {
   },
 };
 
+const PROBE_MS = 100;
+
+/** Writes until the connection closes. Returns a function that gives the longest delay of a write. */
+function measureStalls({ kv }: Stage["q"]): () => number {
+  let [longestMs, dueAt] = [0, performance.now()];
+  const stallMs = (): number => Math.max(longestMs, performance.now() - dueAt);
+  const probe = async (): Promise<void> => {
+    for (; ; await sleep(PROBE_MS, undefined, { ref: false })) {
+      await kv.put("probe", "");
+      [longestMs, dueAt] = [stallMs(), performance.now() + PROBE_MS];
+    }
+  };
+  probe().catch(ignore);
+  return stallMs;
+}
+
 let programs = 0;
 
 async function openReal(url: string, transaction: Transaction | undefined): Promise<Stage> {
@@ -97,8 +114,10 @@ async function openReal(url: string, transaction: Transaction | undefined): Prom
     clients.push(client);
     return { q: client.namespace(namespace), close: () => client.close() };
   };
+  const { q } = await open("test");
   return {
-    q: (await open("test")).q,
+    q,
+    stallMs: measureStalls((clients[0] as Quorate).namespace(`${namespace}-stalls`)),
     slackMs: 5_000,
     transaction,
     connect: open,

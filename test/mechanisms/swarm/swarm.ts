@@ -75,7 +75,7 @@ export async function runSeeds<F extends string, P extends Program>(
       const drawn = swarm.generate(drawOf(seed, swarm.features, backend.longestMs));
       const program = JSON.parse(JSON.stringify(drawn)) as P;
       const broken = await attempt(program);
-      if (broken !== undefined) assert.fail(report(seed, await shrink(broken, attempt)));
+      if (broken !== undefined) assert.fail(report(seed, backend, await shrink(broken, attempt)));
       [count, steps] = [count + 1, steps + program.steps.length];
     }
   };
@@ -135,11 +135,15 @@ function withoutOneField(options: object): object[] {
   return fields.map((_, at) => Object.fromEntries(fields.toSpliced(at, 1)));
 }
 
-function report(seed: number, { program, violation, log }: Broken<Program>): string {
+function report(
+  seed: number,
+  { name }: SwarmBackend,
+  { program, violation, log }: Broken<Program>,
+): string {
   const { steps, ...setup } = program;
   return [
     violation.message,
-    `Repeat it with QUORATE_SEED=${seed}. The shortest program that was found:`,
+    `Repeat it with QUORATE_BACKEND=${name} QUORATE_SEED=${seed}. The shortest program that was found:`,
     ...[setup, ...steps].map((each) => JSON.stringify(each)),
     "The end of its log:",
     ...log.slice(-LOG_LINES),

@@ -34,6 +34,7 @@ export interface Stage {
   readonly transaction: Transaction | undefined;
   connect(service: string): Promise<Connection>;
   now(): number;
+  stallMs(): number;
   sleep(ms: number): Promise<void>;
   /** Lets time pass until `work` settles, for at most `withinMs`. */
   runUntil(work: Promise<unknown>, withinMs: number): Promise<void>;
@@ -65,6 +66,16 @@ export class World {
   /** The backend's wall clock, in ms since 1970. */
   now(): number {
     return this.#stage.now();
+  }
+
+  /** True in virtual time, where nothing happens between two calls. */
+  get isExact(): boolean {
+    return this.slackMs <= 1;
+  }
+
+  /** The longest time that the machine has held up a write so far. In virtual time, this is 0. */
+  get stallMs(): number {
+    return this.#stage.stallMs();
   }
 
   /** Adds a line to the log, which a failure prints. */

@@ -26,7 +26,15 @@ const MEMORY: SwarmBackend = {
         const q = await connect("memory:");
         const close = (): Promise<void> => q.close();
         return {
-          ...{ q, slackMs: 2_000, transaction: undefined, now: Date.now, sleep, close },
+          ...{
+            q,
+            stallMs: () => 0,
+            slackMs: 2_000,
+            transaction: undefined,
+            now: Date.now,
+            sleep,
+            close,
+          },
           connect: () => Promise.resolve({ q, close }),
           runUntil: async (work) => void (await work),
         };

@@ -89,7 +89,7 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
   const rules = rulesOf(options, calls);
   for (const rule of rules) checkRate(world, options, rule, calls);
   // On a real backend, the time of a decision is not known well enough for the other promises.
-  if (world.slackMs > 1) return;
+  if (!world.isExact) return;
   const blocks = new Map<string, number>();
   const [own] = rules as [Rule];
   for (const [i, call] of calls.entries()) {
@@ -143,7 +143,7 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
     const uses = scopes.get(rule.scopeOf(call)) ?? [];
     scopes.set(rule.scopeOf(call), uses);
     uses.push({
-      from: Math.max(askedAt, to - world.slackMs) - (world.slackMs > 1 ? 2 : 0),
+      from: Math.max(askedAt, to - world.slackMs) - (!world.isExact ? 2 : 0),
       to,
       cost,
     });

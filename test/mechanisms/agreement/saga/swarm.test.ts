@@ -64,7 +64,7 @@ class Operator {
       }
       return open.length === 0;
     };
-    const isDrained = await world.until(haveEnded, world.slackMs > 1 ? 60_000 : 3_000_000);
+    const isDrained = await world.until(haveEnded, !world.isExact ? 60_000 : 3_000_000);
     world.check("runs-end", isDrained, () => JSON.stringify(open.map(({ why }) => why)));
     const unreported = (): readonly Run[] =>
       workers.runs.filter((run) => [...run.mustReport].some((step) => !run.reported.has(step)));

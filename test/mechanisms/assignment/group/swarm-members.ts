@@ -92,8 +92,10 @@ export class Members<O extends Owned, Options extends MemberOptions> {
     const { signal } = member.stop;
     member.done = work(member, { weight, zone, drainMs, signal, onError }).done;
     const { name } = member.process;
+    const isIn = (): Promise<boolean> => isListed(`${name}@`);
     // A join takes several commits, and a busy machine can need seconds for each.
-    const hasJoined = await world.until(() => isListed(`${name}@`), 10 * world.slackMs);
+    const hasJoined =
+      (await world.until(isIn, 10)) || (await world.until(isIn, 10 * world.stallMs));
     world.check("member-joins", hasJoined, () => name);
   }
 

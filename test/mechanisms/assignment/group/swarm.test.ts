@@ -109,7 +109,7 @@ class Run {
         const ended = this.#call(member, { ...each, partitions, signal: own.signal, assertHeld });
         calls.set(nameOf(each), { stop: own, ended });
       }
-      await process.sleep(world.slackMs > 1 ? 200 : 3_000, stop.signal).catch(() => {});
+      await process.sleep(!world.isExact ? 200 : 3_000, stop.signal).catch(() => {});
     }
     await endCalls("SHUTDOWN");
     if (lease !== undefined) await group.releaseLease(lease.id);

@@ -181,8 +181,8 @@ export class History {
   /** SCH-8: "A planned time is missed if no process could run it." */
   #isMissed(at: number): boolean {
     const edgeMs = this.#edgeMs;
-    // On a real backend, a busy machine can hold up every process for a whole interval.
-    if (this.#world.slackMs >= this.#everyMs) return true;
+    // A run takes up to four calls. A busy machine can hold them up for a whole interval.
+    if (4 * this.#world.stallMs >= this.#everyMs) return true;
     // "`wait` waits for the run to end. `misfire` then decides which overdue times run."
     if (this.#overlap === "wait" && this.#overlaps(at)) return true;
     const isUp = (worker: Worker): boolean =>

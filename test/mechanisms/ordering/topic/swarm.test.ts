@@ -111,7 +111,7 @@ class Run {
     else if (verb === "discard") {
       const result = await this.#topic.discard(group.name, filter);
       // Further events may have failed since the letters were listed.
-      const isExact = !result.ok || (result.count === chosen.length && this.#world.slackMs === 1);
+      const isExact = !result.ok || (result.count === chosen.length && this.#world.isExact);
       const failed = this.#published.filter((each) => !isExact && group.mayHaveFailed(each));
       for (const each of [...chosen.map(({ payload }) => payload), ...failed])
         group.historyOf(each).isDropped = true;

@@ -255,7 +255,7 @@ class Run {
       return true;
     };
     // On a real backend, a crowd of short holds changes the state during each read.
-    const withinMs = world.slackMs > 1 ? DRAIN_MS / 4 : 200;
+    const withinMs = !world.isExact ? DRAIN_MS / 4 : 200;
     world.check("views-agree", await world.until(agrees, withinMs), () => problem ?? "");
   }
 
@@ -264,7 +264,7 @@ class Run {
     const world = this.#world;
     if (call?.why === undefined || call.waitMs !== 0 || before === undefined) return;
     const { waiting, permits } = this.#views.get(call.objects[0] ?? "a") ?? before;
-    if (world.slackMs > 1 || call.objects.length > 1) return;
+    if (!world.isExact || call.objects.length > 1) return;
     if (waiting !== before.waiting || permits !== before.permits) return;
     const told = Number(/(\d+) waiting$/.exec(call.why)?.[1] ?? 0);
     world.check("refusals-are-true", told === waiting, () => `${call.why}, but ${waiting} wait`);

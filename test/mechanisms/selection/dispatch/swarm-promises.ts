@@ -54,7 +54,7 @@ export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
   const all = [...jobs.values()].flatMap(({ phases }) => phases);
   // On a real backend, a step takes its time before it reads, so close times can be out of order.
   // `checkTakers` needs no times.
-  const skewMs = world.slackMs - 1;
+  const skewMs = 4 * world.stallMs;
   const isBefore = (a: number, b: number): boolean => a + skewMs < b;
   const waitEndOf = ({ job, from }: Phase): number => from + 2 * (jobs.get(job)?.respondMs ?? 0);
   const waitersOf = (taker: string): Phase[] =>

@@ -171,7 +171,7 @@ async function run(world: World, { steps }: Program): Promise<void> {
   };
 
   for (const step of steps) {
-    if (world.slackMs > 1) await checkTakers(world);
+    if (!world.isExact) await checkTakers(world);
     if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "pause") phone.pause(step.ms);
     else if (step.do === "look")
@@ -214,7 +214,7 @@ async function run(world: World, { steps }: Program): Promise<void> {
   }
 
   // In virtual time, every search and hold ends by itself. Cancelling ends each `follow`.
-  const isVirtual = world.slackMs === 1;
+  const isVirtual = world.isExact;
   await world.advance(isVirtual ? 4 * HOUR_MS : 1_000);
   stop.abort();
   await world.wait("the loops", Promise.all(loops.values()));

@@ -20,8 +20,6 @@ interface Relay {
 }
 
 const CONCURRENCY = 16;
-/** On a real backend, the clients of all programs share one thread. */
-const REAL_RELAYS_MAX = 2;
 /** A delay ends up to this much later than planned. */
 const DELAY_STEP_MS = 100;
 
@@ -184,9 +182,7 @@ class Run {
       this.#promises,
       this.#program,
     ];
-    let relays = 0;
     for (const step of steps) {
-      if (step.do === "relay" && world.slackMs > 1 && ++relays > REAL_RELAYS_MAX) continue;
       await this.step(step);
       if (step.do !== "publish" && step.do !== "relay") await promises.look();
     }

@@ -65,7 +65,7 @@ export class Ledger {
 
   /** False on a real backend, where jobs move between two calls, and claims can expire under load. */
   get isExact(): boolean {
-    return this.world.slackMs <= 1;
+    return this.world.isExact;
   }
 
   create(spec: JobSpec, parent?: Entry): Entry {
@@ -145,7 +145,8 @@ export class Ledger {
     check("token-grows", token > (last?.token ?? 0), "with an old token");
     // Guide: a worker that is silent "for longer than `claimMs` can still lose its job". On a busy
     // machine, that can happen before the outcome is stored.
-    const mayHaveExpired = !this.isExact && now - job.addedAt >= (this.options.claimMs ?? 10_000);
+    const mayHaveExpired =
+      Math.min(4 * this.world.stallMs, now - job.addedAt) >= (this.options.claimMs ?? 10_000);
     if (last !== undefined && mayHaveExpired && attempt > last.attempt) last.isDisturbed = true;
     const hasCause = last === undefined || last.outcome === "threw" || this.isDisturbed(last);
     check("runs-once", hasCause, "again, without a cause");
