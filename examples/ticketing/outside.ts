@@ -9,7 +9,7 @@ import { json } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import express from "express";
-import { SEATS } from "./venue.ts";
+import { BOX_OFFICE_HOLD_MS, SEATS } from "./venue.ts";
 
 /** A reply from the shop: a hold, a refusal, or a place in line. */
 export interface Reply {
@@ -104,7 +104,7 @@ export class Outside {
   async audit(): Promise<void> {
     for (const [payment, outcome] of this.payments)
       if (outcome === "open") this.violations.add(`${payment} has neither tickets nor a refund`);
-    const left = [...SEATS];
+    const [left, heldUntil] = [[...SEATS], Date.now() + BOX_OFFICE_HOLD_MS + 1_000];
     const inspect = async (): Promise<void> => {
       while (left.length > 0) {
         const seats = left.splice(0, SEATS_PER_INSPECTOR);
@@ -114,13 +114,27 @@ export class Outside {
           pass: this.pass,
         });
         for (const seat of seats)
-          if (taken.includes(seat) !== this.tickets.has(seat) && !this.#atBoxOffice.has(seat))
+          if (
+            taken.includes(seat) !== this.tickets.has(seat) &&
+            !this.#atBoxOffice.has(seat) &&
+            !(taken.includes(seat) && (await this.#becomesFree(seat, heldUntil)))
+          )
             this.violations.add(
               `${seat} ${taken.includes(seat) ? "is lost" : "has a ticket but is on sale"}`,
             );
       }
     };
     await Promise.all(Array.from({ length: 16 }, inspect));
+  }
+
+  /** A request without a reply can leave a hold that nobody knows of. That hold must expire. */
+  async #becomesFree(seat: string, heldUntil: number): Promise<boolean> {
+    while (this.violations.size === 0 && Date.now() < heldUntil) {
+      await sleep(1_000);
+      if ((await this.hold(`inspector of only ${seat}`, [seat], this.pass)).ok === true)
+        return true;
+    }
+    return false;
   }
 
   /** Returns the HTTP routes that the shop and the browser call. */

@@ -3,7 +3,7 @@ import express from "express";
 import { connect, define, QuorateError } from "quorate";
 import { waitInLine } from "quorate/express";
 import { readThenWrite } from "./unsafe.ts";
-import { SEATS } from "./venue.ts";
+import { BOX_OFFICE_HOLD_MS, SEATS } from "./venue.ts";
 
 const { PORT, OUTSIDE, PASS, UNSAFE } = process.env;
 const q = await connect();
@@ -13,7 +13,9 @@ const room = q.waitingRoom("concert", { admit: "60/s", inside: 500, stayMs: 20_0
 const seats = UNSAFE === undefined ? concert : readThenWrite(q, 2_000);
 // The box office sells the same stock, with longer holds and no limit per customer.
 const boxOffice =
-  UNSAFE === undefined ? q.inventory(define.inventory("concert", { holdMs: 60_000 })) : seats;
+  UNSAFE === undefined
+    ? q.inventory(define.inventory("concert", { holdMs: BOX_OFFICE_HOLD_MS }))
+    : seats;
 // `stock` is idempotent. The check before it only makes restarts faster.
 const longTimeout = { timeoutMs: 60_000 };
 if ((await concert.explain(longTimeout)).total < SEATS.length)

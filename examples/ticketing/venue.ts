@@ -1,6 +1,7 @@
 /** The seating plan, shared by the shop and its customers. */
 const ROWS = "ABCDEFGHJKLMNOPQRSTUVWXYZ".split("");
 const SEATS_PER_ROW = 80;
+export const BOX_OFFICE_HOLD_MS = 60_000;
 
 /** All 2,000 seats, row by row. */
 export const SEATS = ROWS.flatMap((row) =>
