@@ -110,6 +110,8 @@ export async function startGateway(
   });
   // A server that does not listen itself arms its timeouts only on this event.
   server.emit("listening");
+  // Deno destroys each connection after one response, unless its server seems to listen.
+  Object.defineProperty(server, "listening", { value: true });
   return {
     url: `${tls === undefined ? "http" : "https"}://${authority}`,
     async close() {

@@ -78,6 +78,8 @@ export class HttpRouter {
       if (this.#draining) response.setHeader("Connection", "close");
       this.serve(request, response, request.socket);
     });
+    // Deno destroys each connection after one response, unless its server seems to listen.
+    Object.defineProperty(this.#server, "listening", { value: true });
   }
 
   /** Takes over `socket`. `first` holds the bytes already read from it. */
