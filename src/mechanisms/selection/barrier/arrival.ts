@@ -6,6 +6,7 @@
  *   party passes the barrier instead.
  * - I2 All waiters watch the same key, so the last arrival wakes them with one write.
  * - I3 An error is definite only if the party is known not to have been counted.
+ * - I4 An arrival replaces those of the connection's failed calls, so a retry does not meet itself.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
@@ -24,7 +25,12 @@ import {
 } from "../../kit/object.ts";
 import { toSessionError } from "../../membership/session/session-error.ts";
 import type { CallTime } from "../../kit/call-time.ts";
-import type { CallOptions, ProcedureResult, WatchEvent } from "../../../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  ProcedureResult,
+  WatchEvent,
+} from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { contenderKey, decodeRecord, describe } from "../contention/layout.ts";
 import { retryAcrossSessions, type QueueingOptions } from "../../kit/sessions.ts";
@@ -122,6 +128,22 @@ export interface Arrival {
   readonly session: Session;
 }
 
+/** The latest arrivals that each connection has given up without a confirmed withdrawal (I4). */
+const ABANDONED = new WeakMap<Keyspace, readonly { barrier: string; id: string }[]>();
+const ABANDONED_MAX = 1_000;
+
+function abandon({ layer, prefix }: BarrierObject, id: string): void {
+  const all = [...(ABANDONED.get(layer.keyspace) ?? []), { barrier: layer.prefix + prefix, id }];
+  ABANDONED.set(layer.keyspace, all.slice(-ABANDONED_MAX));
+}
+
+function abandonedAt({ layer, prefix }: BarrierObject): string[] | undefined {
+  const own = ABANDONED.get(layer.keyspace)?.filter(
+    (each) => each.barrier === layer.prefix + prefix,
+  );
+  return own?.slice(-PARTIES_MAX).map(({ id }) => id);
+}
+
 export function barrierObject(
   on: OnCommitment,
   kind: Kind,
@@ -191,6 +213,7 @@ async function settleLast(on: BarrierObject, last: Arrival, error: unknown): Pro
     ? await stopWaiting(on, last, GRACE_MS).catch(() => undefined)
     : undefined;
   if (reply?.passed === true) return last;
+  if (reply === undefined) abandon(on, last.id);
   throw reply?.passed === false ? error : asIndefinite(error);
 }
 
@@ -208,7 +231,8 @@ async function sendArrival(
   const { layer, prefix, parties, stays } = on;
   const id = contenderKey("" as Bytes, session.lease, session.nextHold());
   const record = { layout: 1 as const, ...layer.identity, label: on.label };
-  const args = { prefix, id, lease: session.lease.toString(), record, parties, stays };
+  const replaces = abandonedAt(on);
+  const args = { prefix, id, lease: session.lease.toString(), record, parties, stays, replaces };
   try {
     return {
       ...(await runProcedure(on, arrive, args, { signal, timeoutMs: time.requestTimeoutMs })),
@@ -217,6 +241,7 @@ async function sendArrival(
   } catch (error) {
     const known = attachObjectName(on, toSessionError(session, error));
     if (!QuorateError.is(error) || error.outcome === "definite") throw known;
+    abandon(on, id);
     undoLateJoin(layer, session, () => undoArrival(on, id, session.ttlMs));
     return known as Error;
   }

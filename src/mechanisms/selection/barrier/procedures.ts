@@ -6,6 +6,7 @@
  * - I1 The last arrival and the completion of its generation are one atomic step.
  * - I2 An arrival counts for only one generation, because each generation has its own key prefix.
  * - I3 An arrival is attached to its session's lease, so it stops counting when the lease expires.
+ * - I4 An arrival never counts together with one that it replaces, whichever comes first.
  *
  * Cost: `arrive` reads the state and the arrivals of one generation, and writes one key. At a plain
  * barrier, the last party also deletes the keys of all other parties. These deletes must fit in one
@@ -14,6 +15,7 @@
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
+import { fieldsOf } from "../../kit/fields.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import { decodeRecord, encodeRecord, type SeenRecord } from "../contention/layout.ts";
 import { prefixEnd } from "../../kit/name.ts";
@@ -72,6 +74,15 @@ function readArrivals(tx: Tx, prefix: string, generation: number): readonly KeyV
   return tx.byAge(from, prefixEnd(from));
 }
 
+function idOf({ key }: KeyValue): Bytes {
+  return key.slice(key.lastIndexOf("/") + 1) as Bytes;
+}
+
+function hasReplaced({ value }: KeyValue, id: string): boolean {
+  const ids = fieldsOf(value).get("replaces");
+  return Array.isArray(ids) && ids.includes(id);
+}
+
 export interface ArriveReply {
   /** The number of the barrier round that the party joined. */
   readonly generation: number;
@@ -93,28 +104,34 @@ export const arrive = procedure(
     parties: is.integerBetween(1, PARTIES_MAX),
     /** True for a double barrier, where a party's key remains until the party leaves. */
     stays: is.flag,
+    /** The arrivals of the caller's failed calls, which may be stored or still in flight. */
+    replaces: is.optional(is.list(is.key, PARTIES_MAX)),
   }),
   (tx, args): ArriveReply => {
-    const { prefix } = args;
+    const { prefix, replaces } = args;
     const before = readState(tx, prefix);
     // A barrier's state has no expiry, so a new barrier is new data.
     if (before !== undefined) tx.useReserve("locks");
     const { parties, generation: last } = before ?? { parties: args.parties, generation: 0 };
     const generation = last + 1;
     const key = (generationPrefix(prefix, generation) + args.id) as Bytes;
-    const others = readArrivals(tx, prefix, generation).filter((kv) => kv.key !== key);
+    const found = readArrivals(tx, prefix, generation).filter((kv) => kv.key !== key);
+    if (found.some((kv) => hasReplaced(kv, args.id)))
+      return { generation, complete: false, arrived: found.length, parties };
+    const isReplaced = (kv: KeyValue): boolean => replaces?.includes(idOf(kv)) === true;
+    for (const kv of found.filter(isReplaced)) tx.delete(kv.key);
+    const others = found.filter((kv) => !isReplaced(kv));
     const arrived = others.length + 1;
     const complete = arrived >= parties;
     if (complete || before === undefined) {
-      const suffixes = others.map((kv) => kv.key.slice(kv.key.lastIndexOf("/") + 1));
-      const met = complete ? [...suffixes, args.id] : [];
+      const met = complete ? [...others.map(idOf), args.id] : [];
       const reached = complete ? generation : last;
       const state = { ...before, parties, generation: reached, met };
       tx.put(stateKey(prefix), barrierState.encode(state));
     }
     if (!complete || args.stays) {
-      const value = encodeRecord({ ...args.record, layout: 1, since: tx.now });
-      tx.put(key, value, { lease: BigInt(args.lease) });
+      const value = { ...args.record, layout: 1 as const, since: tx.now, replaces };
+      tx.put(key, encodeRecord(value), { lease: BigInt(args.lease) });
     }
     if (complete && !args.stays) for (const kv of others) tx.delete(kv.key);
     return { generation, complete, arrived, parties };

@@ -83,3 +83,27 @@ test("[DBL-4] explain lists the parties that are inside, of every generation", a
   for (const _ of [1, 2, 3]) await phases.enter();
   assert.equal((await phases.explain()).summary, "0 of 1 have arrived; 3 inside");
 });
+
+for (const fault of ["lost reply", "late request", "failed withdrawal"])
+  test(`[BAR-1] a party that arrives again does not meet itself after a ${fault}`, async () => {
+    await using world = await virtual();
+    const { clock } = world;
+    let arrivals = 0;
+    const faulty = wrapped(world.q, (inner) => ({
+      run: async (...all) => {
+        // No withdrawal gets through.
+        if (!all[0].name.includes("arrive")) throw lostReply();
+        if (arrivals++ > 0 || fault === "failed withdrawal") return await inner.run(...all);
+        if (fault === "lost reply") await inner.run(...all);
+        else void clock.sleep(50).then(() => inner.run(...all));
+        throw lostReply();
+      },
+    }));
+    const arrive = (waitMs?: number) => barrier(faulty, "b", TWO).arrive({ waitMs });
+    await assert.rejects(clock.runUntil(arrive(10)), { outcome: "indefinite" });
+    const again = arrive();
+    await clock.advance(100);
+    assert.equal((await world.q.barrier("b", TWO).explain()).summary, "1 of 2 have arrived");
+    for (const result of await clock.runUntil(Promise.all([again, arrive()])))
+      assert.deepEqual(result, { ok: true, generation: 1 });
+  });
