@@ -30,6 +30,9 @@ export interface HoldInit {
   readonly release: () => Promise<unknown>;
 }
 
+/** The abort reasons of holds that their holder has ended. */
+const RELEASES = new WeakSet<Error>();
+
 export class Held implements AsyncDisposable {
   readonly ok = true;
   /** The fencing token. It is higher than that of every earlier holder. */
@@ -211,7 +214,9 @@ export class Held implements AsyncDisposable {
 
   #endedError(what: string): QuorateError {
     const remedy = "Acquire it again to continue.";
-    return fail("CANCELLED", { object: this.#init.object, what, remedy });
+    const error = fail("CANCELLED", { object: this.#init.object, what, remedy });
+    RELEASES.add(error);
+    return error;
   }
 
   #publishRelease(acquiredAt: number): void {
@@ -238,12 +243,14 @@ export class Held implements AsyncDisposable {
 
 /**
  * Reports whether aborting `signal` caused `error`. Searches the error and its causes for the abort
- * reason or an AbortError.
+ * reason or an AbortError. After a release, only the reason counts: work often releases in a
+ * `finally`, when it has already failed with the AbortError of another signal.
  */
 export function isCausedByAbort(error: unknown, signal: AbortSignal): boolean {
   if (!signal.aborted) return false;
+  const isReleased = RELEASES.has(signal.reason as Error);
   for (let each = error, left = 8; each instanceof Error && left > 0; each = each.cause, left--)
-    if (each === signal.reason || each.name === "AbortError") return true;
+    if (each === signal.reason || (each.name === "AbortError" && !isReleased)) return true;
   return false;
 }
 

@@ -111,3 +111,33 @@ for (const how of ["resign", "handover"] as const)
       assert.deepEqual([await world.clock.runUntil(ended), runs], [error, 1]);
     }
   });
+
+test("[ELE-3] [SEL-36] work that ends its own hold still throws an unrelated AbortError", async () => {
+  await using world = await virtual();
+  const error = new DOMException("the work's own timeout", "AbortError");
+  const work = async (hold: AsyncDisposable): Promise<void> => {
+    await using _ = hold;
+    throw error;
+  };
+  const { signal } = new AbortController();
+  await assert.rejects(world.q.election("e").lead(work, { signal }), error);
+  await assert.rejects(world.q.lock("l").run(work), error);
+  await assert.rejects(world.q.lock("l").tryRun(work), error);
+});
+
+for (const how of ["resign", "abort", "close"])
+  test(`[ELE-3] lead returns if work that resigns at its end is stopped by ${how}`, async () => {
+    await using world = await virtual();
+    const { q } = await world.another("leader");
+    const stop = new AbortController();
+    const work = async (given: Leadership): Promise<void> => {
+      await using leadership = given;
+      const { signal } = leadership;
+      if (how === "resign") await leadership.resign();
+      else if (how === "abort") stop.abort();
+      else void q.close();
+      const cause: unknown = how === "resign" ? signal.reason : undefined;
+      throw Object.assign(new Error("stopped", { cause }), { name: "AbortError" });
+    };
+    await world.clock.runUntil(q.election("e").lead(work, { signal: stop.signal }));
+  });
