@@ -18,10 +18,18 @@ const TIMEOUT_MS = 1_000;
 /** A program may have a limit for each customer. The log names at most this many per outage. */
 const LOGGED_MAX = 100;
 
-/** During an outage, a `wait` asks again this often. It books no local slot beyond that time. */
+/** During an outage, a `wait` asks again this often. It keeps its local slot meanwhile. */
 export const ASK_AGAIN_MS = 1_000;
 
 export type Decision = readonly [reply: Reply, isOutage: boolean];
+
+/** A caller that asks again during an outage. */
+interface Waiter {
+  /** True if it has a local slot already, so that only the backend can give it another. */
+  readonly hasSlot: boolean;
+  /** Gets the late reply to a request that the caller will repeat. */
+  refund(late: Reply): void;
+}
 
 /** Handles may be created per request, so this state belongs to the connection. */
 interface Shared {
@@ -46,23 +54,20 @@ function sharedBy({ keyspace, clock }: CommitmentLayer): Shared {
   return shared;
 }
 
-/**
- * Admits or refuses `step`. Throws only errors that are not an outage. A caller that asks again
- * during an outage passes `refund`, which gets the late reply to a request that was refused here.
- */
+/** Admits or refuses `step`. Throws only errors that are not an outage. */
 export async function decideCall(
   on: PrimitiveObject,
   onOutage: LimitOptions["onOutage"],
   step: TakeStep,
   { signal, timeoutMs = TIMEOUT_MS }: CallOptions = {},
-  refund?: (late: Reply) => void,
+  waiter?: Waiter,
 ): Promise<Decision> {
   const { keyspace, clock } = on.layer;
   const { detector: shared, refusals, logged } = sharedBy(on.layer);
   // A detector has a timer and a probe, which would end with the request that started them.
   const detector = keyspace.spansRequests === true ? new OutageDetector(keyspace, clock) : shared;
-  let own: Reply | undefined = undefined;
-  const onLate = refund && ((late: Reply): void => (own?.ok === true ? undefined : refund(late)));
+  let isFinal = false;
+  const onLate = waiter && ((late: Reply): void => (isFinal ? undefined : waiter.refund(late)));
   const outcome = await detector.send(on, step, timeoutMs, signal, onLate);
   if (outcome.is === "reply") {
     refusals.record(on.layer, step, outcome.reply);
@@ -83,10 +88,11 @@ export async function decideCall(
   }
   const refusal = refusals.find(on.layer, step);
   if (refusal !== undefined && refusal.delayMs > step.waitMs) return [refusal, false];
-  const waitMs = refund === undefined ? step.waitMs : Math.min(step.waitMs, ASK_AGAIN_MS);
   // A refund in the step belongs to the backend's count, and not to the local one.
-  const local = { ...step, waitMs, back: undefined, afterMs: refusal?.delayMs };
-  own = decideLocally(on.layer, outcome.is === "outage" ? onOutage : "closed", local);
+  const local = { ...step, back: undefined, afterMs: refusal?.delayMs };
+  const mayAdmit = outcome.is === "outage" && waiter?.hasSlot !== true;
+  const own = decideLocally(on.layer, mayAdmit ? onOutage : "closed", local);
+  isFinal = own.ok && own.delayMs <= ASK_AGAIN_MS;
   return [own, true];
 }
 

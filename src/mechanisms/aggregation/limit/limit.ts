@@ -135,7 +135,7 @@ class Limit implements LimitHandle {
     if (this.#options.share !== true) return this.#result(key, await this.#decide(step, call));
     const decision = await shareOf(this.#object.layer, step).decide(step, {
       take: (sent) =>
-        (sent.ahead ?? 0) > 0 ? this.#book(sent, false, call) : this.#decide(sent, call),
+        (sent.ahead ?? 0) > 0 ? this.#book(sent, undefined, call) : this.#decide(sent, call),
       refund: (back) => void this.#refund(step, [back, false]),
     });
     return this.#result(key, decision);
@@ -143,16 +143,16 @@ class Limit implements LimitHandle {
 
   async reserve(key: Name, call?: WaitOptions & CostOptions): Promise<Reservation | NotAdmitted> {
     requireCallOptions(this.#object.object, call, { cost: true, waitMs: true });
-    return await this.#reserve(key, call, false);
+    return await this.#reserve(key, call, undefined);
   }
 
   async #reserve(
     key: Name,
     call: (WaitOptions & CostOptions) | undefined,
-    asksAgain: boolean,
+    waiting: { readonly hasSlot: boolean } | undefined,
   ): Promise<Reservation | NotAdmitted> {
     const step = { ...this.#step(key, call), mayRefund: true };
-    const decision = await this.#book(step, asksAgain, call);
+    const decision = await this.#book(step, waiting, call);
     const result = this.#result(key, decision);
     if (!result.ok) return result;
     let cancelling: ReturnType<Reservation["cancel"]> | undefined;
@@ -172,23 +172,30 @@ class Limit implements LimitHandle {
     const following = layer.anySignal([signal, layer.closing]);
     // A connection that closes waits for this call, and so for its refund.
     const untrack = layer.trackCallback(this.#object.object);
+    let slot: Reservation | undefined;
+    let [turnAt, isUsed] = [Infinity, false];
     try {
       for (;;) {
         const leftMs = Math.max(0, endsAt - layer.clock.monotonicMs());
-        const reservation = await this.#reserve(key, { ...call, waitMs: leftMs }, true);
-        if (!reservation.ok && (reservation.reason === "limited" || leftMs === 0))
-          return reservation;
-        const pauseMs = reservation.ok
-          ? reservation.delayMs
-          : Math.min(leftMs, reservation.retryAfterMs, ASK_AGAIN_MS);
+        const hasSlot = slot !== undefined;
+        const result = await this.#reserve(key, { ...call, waitMs: leftMs }, { hasSlot });
+        const now = layer.clock.monotonicMs();
+        if (result.ok) {
+          // The backend's slot replaces a local one.
+          void slot?.cancel();
+          [slot, turnAt] = [result, now + result.delayMs];
+        } else if (result.reason === "limited" || (leftMs === 0 && !hasSlot)) return result;
+        const delayMs = result.ok ? result.delayMs : turnAt - now;
+        const isFinal = slot?.outage === false || delayMs <= ASK_AGAIN_MS;
+        const retryMs = result.ok || hasSlot ? Infinity : Math.min(leftMs, result.retryAfterMs);
+        const pauseMs = isFinal ? delayMs : Math.min(retryMs, ASK_AGAIN_MS);
         if (pauseMs > 0) await sleep(layer.clock, pauseMs, following.signal);
-        if (following.signal.aborted) {
-          if (reservation.ok) void reservation.cancel();
-          throw interruptionError(this.#object, signal);
-        }
-        if (reservation.ok) return reservation;
+        if (following.signal.aborted) throw interruptionError(this.#object, signal);
+        isUsed = isFinal;
+        if (isUsed && slot !== undefined) return slot;
       }
     } finally {
+      if (!isUsed) void slot?.cancel();
       following.stop();
       untrack();
     }
@@ -270,12 +277,13 @@ class Limit implements LimitHandle {
    */
   #book(
     step: TakeStep,
-    asksAgain: boolean,
+    waiting: { readonly hasSlot: boolean } | undefined,
     { signal, timeoutMs }: CallOptions = {},
   ): Promise<Decision> {
     if (signal?.aborted === true) return this.#decide(step, { signal, timeoutMs });
-    const refund = asksAgain ? (late: Reply) => void this.#refund(step, [late, false]) : undefined;
-    const deciding = decideCall(this.#object, this.#options.onOutage, step, { timeoutMs }, refund);
+    const refund = (late: Reply): void => void this.#refund(step, [late, false]);
+    const waiter = waiting && { ...waiting, refund };
+    const deciding = decideCall(this.#object, this.#options.onOutage, step, { timeoutMs }, waiter);
     if (signal === undefined) return deciding;
     return new Promise((resolve, reject) => {
       const stopListening = onAbort(signal, () => {

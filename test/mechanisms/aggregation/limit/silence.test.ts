@@ -192,3 +192,43 @@ test("[LIM-14] with local-share, waiters regain the full rate after an outage", 
   backend.isHung = false;
   await clock.runUntil(Promise.all(waits), { withinMs: 8_000 });
 });
+
+for (const cost of [20, 50])
+  test(`[LIM-14] with local-share, later calls do not delay a wait that costs ${cost}`, async (t) => {
+    const { clock, layer, backend } = await setUp(t);
+    const options = { rate: "100/s", burst: 300, onOutage: "local-share" } as const;
+    const calls = limit({ commitment: layer }, "calls", options);
+    backend.isHung = true;
+    const stop = new AbortController();
+    const loops = Promise.allSettled(
+      [1, 2].map(async () => {
+        for (;;) await calls.wait("k", { signal: stop.signal });
+      }),
+    );
+    await clock.advance(2_500);
+    const from = clock.elapsedMs;
+    const { ok } = await clock.runUntil(calls.wait("k", { cost, waitMs: 8_000 }));
+    const tookMs = clock.elapsedMs - from;
+    stop.abort();
+    backend.isHung = false;
+    await clock.runUntil(loops);
+    assert.ok(ok && tookMs >= 1_900 && tookMs <= cost * 100 + 300, `${ok} after ${tookMs} ms`);
+  });
+
+for (const ending of ["recovery", "abort"])
+  test(`[LIM-14] a wait gives its local slot back, and pays at most once: ${ending}`, async (t) => {
+    const { clock, layer, backend } = await setUp(t);
+    const calls = limit({ commitment: layer }, "calls", { rate: "10/h", onOutage: "local-share" });
+    backend.isHung = true;
+    const stop = new AbortController();
+    const waits = Promise.allSettled([1, 2].map(() => calls.wait("k", { signal: stop.signal })));
+    await clock.advance(3_500);
+    if (ending === "abort") stop.abort();
+    backend.isHung = false;
+    await clock.runUntil(Promise.all([waits, clock.sleep(1_000)]), { withinMs: 3_000 });
+    assert.equal((await clock.runUntil(calls.get("k"))).remaining, ending === "abort" ? 9 : 8);
+    backend.isHung = true;
+    const next = await clock.runUntil(calls.allow("k"));
+    backend.isHung = false;
+    assert.ok(!next.ok && next.retryAfterMs <= 3_600_000);
+  });
