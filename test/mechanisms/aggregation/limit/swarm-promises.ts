@@ -40,7 +40,8 @@ const ROUNDING_MS = 2;
 
 function rulesOf(options: Options, calls: readonly Call[]): Rule[] {
   const { algorithm = "token-bucket", within } = options;
-  // "`reset` clears the usage and the block of `key`. The `within` limit is unchanged."
+  // `reset`: "Clears the usage and the block of `key`. The `within` limit and rates of other periods
+  // are unchanged."
   const resets = calls.filter(({ method }) => method === "reset");
   const own = ({ group, user, step }: Call): string =>
     `${group}/${user}/${resets.filter((r) => r.group === group && r.user === user && r.step < step).length}`;
@@ -88,7 +89,7 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
   for (const { error } of calls) world.check("no-error", error === undefined, () => `${error}`);
   const rules = rulesOf(options, calls);
   for (const rule of rules) checkRate(world, options, rule, calls);
-  // On a real backend, the time of a decision is not known well enough for the other promises.
+  // The other promises need the time of each decision, which the test cannot see on a real backend.
   if (!world.isExact) return;
   const blocks = new Map<string, number>();
   const [own] = rules as [Rule];
@@ -101,18 +102,27 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
     const blockedUntil = blocks.get(own.scopeOf(call)) ?? 0;
     if (runsAt !== undefined) {
       world.check("waits-at-most-waitMs", runsAt <= askedAt + waitMs + ROUNDING_MS, what);
-      // "A busy pod ... admits most requests without a round trip."
+      // A busy pod "admits most requests without a round trip."
       const isUnaware = options.share === true && call.method === "allow";
       world.check("block-holds", isUnaware || blockedUntil < askedAt + ROUNDING_MS, what);
     }
-    // "Pods get their turns in the order in which they asked. A call passes a waiter only if ..."
+    // "Pods get their turns in the order in which they asked." A cheaper call may fit into a gap:
+    // "A call passes a waiter only if it does not delay that waiter".
     const passes = (other: Call): boolean =>
       own.scopeOf(other) === own.scopeOf(call) &&
       other.cost <= cost &&
       (other.runsAt ?? 0) > (runsAt ?? Infinity) + ROUNDING_MS;
-    const hasRefunds = options.share === true || before.some(({ cancelled }) => cancelled);
+    // A refund leaves a gap too. A wait that is aborted "gives its turn back", and with `share`,
+    // "A pod returns what it has not used".
+    const hasRefunds = before.some(
+      (other) =>
+        rules.some((rule) => rule.scopeOf(other) === rule.scopeOf(call)) &&
+        ((other.cancelled?.step ?? Infinity) <= call.step ||
+          (options.share === true && other.method === "allow")),
+    );
     world.check("turns-in-order", hasRefunds || !before.some(passes), what);
-    // "The first refusal blocks the key", unless only its group has no room.
+    // With `blockMs`, "the first refusal blocks the key". "A refusal by `within` alone blocks
+    // nothing", and the test cannot see which of two rates has refused.
     const mayBlock = retryAfterMs !== undefined && options.blockMs !== undefined;
     // The caller of a call that is aborted in flight does not see whether it was refused.
     const mayBeBlocked = (other: Call): boolean =>
@@ -121,6 +131,7 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
       other.askedAt + (options.blockMs ?? -Infinity) > askedAt - ROUNDING_MS;
     if (mayBlock && !before.some(mayBeBlocked) && rules.length === 1)
       blocks.set(own.scopeOf(call), askedAt + (options.blockMs ?? 0));
+    // A blocked key is refused although it has room.
     if (before.some(mayBeBlocked)) continue;
     if (remaining !== undefined)
       world.check("remaining-is-true", !(roomAt(askedAt) >= remaining + 1.01), what);
@@ -139,6 +150,7 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
   const scopes = new Map<string, Use[]>();
   for (const call of calls) {
     const { runsAt: to, cost, cancelled, askedAt } = call;
+    // `cancel`: "Cancels an unused reservation and refunds its capacity."
     if (to === undefined || cancelled !== undefined) continue;
     const uses = scopes.get(rule.scopeOf(call)) ?? [];
     scopes.set(rule.scopeOf(call), uses);
@@ -174,14 +186,14 @@ function roomFor(
     const isGone = cancelled !== undefined && cancelled.step < call.step;
     hasCancelled ||= isGone;
     if (isGone && !isLate) continue;
-    // An aborted wait does not tell when its turn was.
+    // The test cannot see the turn of a wait that is aborted later.
     if (runsAt === undefined) return NaN;
     hasLongQueue ||= ((runsAt - other.askedAt) * rule.count) / rule.periodMs > 32;
-    // "A busy pod reserves part of the limit in advance", which is at most 1/20 of the rate.
+    // A busy pod "reserves part of the limit in advance", which is at most 1/20 of the rate.
     const ahead = options.share === true && method === "allow" ? Math.floor(rule.count / 20) : 0;
     uses.push({ from: runsAt, to: runsAt, cost: other.cost + ahead });
   }
-  // "Far back in a token bucket's queue, neighbours give their room back together."
+  // "Far back in a token bucket's queue, neighbours give their room back together: beyond 32 turns"
   if (rule.algorithm === "token-bucket" && hasCancelled && hasLongQueue) return NaN;
   return leastRoom(rule, uses, at);
 }

@@ -102,6 +102,7 @@ async function run(world: World, program: Program): Promise<void> {
   );
   const calls: Call[] = [];
   const open = new Set<Open>();
+  const closed = new Set<unknown>();
   let step = 0;
   // A read follows the earlier calls of its process, so they have been decided when it returns.
   const settle = async (): Promise<void> => {
@@ -120,7 +121,7 @@ async function run(world: World, program: Program): Promise<void> {
     const stop = new AbortController();
     const sent = { cost: call.cost, signal: stop.signal, timeoutMs: 30_000 };
     const key = [call.group, call.user];
-    const limit = limitOf(process);
+    const [limit, owner] = [limitOf(process), processes[process]];
     const reply =
       method === "allow" ? limit.allow(key, sent) : limit[method](key, { ...sent, waitMs });
     const ended = Promise.allSettled([reply]);
@@ -135,8 +136,12 @@ async function run(world: World, program: Program): Promise<void> {
       else call.runsAt = world.now() + (method === "reserve" ? delayMs : 0);
       if (method === "reserve" && cancel !== undefined) open.add({ call, process, cancel });
     } catch (error) {
-      const expected = stop.signal.aborted ? "ABORTED" : "CLOSED";
-      if ((error as { code?: string }).code !== expected) call.error = String(error);
+      // "A wait that is aborted, or whose connection closes, gives its turn back."
+      const { code } = error as { code?: string };
+      const hasCause = stop.signal.aborted
+        ? code === "ABORTED"
+        : code === "CLOSED" && closed.has(owner);
+      if (!hasCause) call.error = String(error);
       call.cancelled = { step, at: world.now() };
     } finally {
       open.delete(waiting);
@@ -167,6 +172,7 @@ async function run(world: World, program: Program): Promise<void> {
       );
     else if (each.do === "restart") {
       const { process = 0 } = each.options;
+      closed.add(processes[process]);
       await world.wait("close", processes[process]?.close() ?? Promise.resolve());
       for (const one of open) if (one.process === process) open.delete(one);
       processes[process] = await world.wait("start", world.start());

@@ -29,24 +29,34 @@ export interface Call extends Omit<Ask, "process"> {
   isDeleted?: boolean | undefined;
   /** Set once the call has handed over. */
   hasHandedOver?: boolean | undefined;
+  /** When its process was killed or closed, plus the time that its session may outlast that. */
+  goneAt?: number | undefined;
   why?: string | undefined;
 }
 
-/** A call makes progress at least this soon after its process has resumed. */
-const RECOVERY_MS = 15_000;
+/** "If the holder is killed, its lock is free within about 10 seconds." A lost session ends as late. */
+export const RECOVERY_MS = 15_000;
+export const LEASE_MS = 60_000;
 
-function isDisturbed(world: World, { isKilled, pausedUntil }: Process): boolean {
-  return isKilled || world.now() < pausedUntil + RECOVERY_MS;
+/** Reports whether the backend may still have a key that the call's process has left behind. */
+function mayLinger(world: World, call: Call): boolean {
+  const { process, goneAt = 0, expiresAt = 0, method, holdMs = LEASE_MS } = call;
+  // "A holder that dies keeps the lease until it expires." Its grant may have been in flight.
+  const endsAt = goneAt > 0 && method === "lease" ? Math.max(expiresAt, goneAt + holdMs) : goneAt;
+  return world.now() < Math.max(endsAt, process.pausedUntil + RECOVERY_MS);
 }
 
 /** Reports whether the call has every reason to believe that it holds. */
 export function holds(world: World, call: Call, marginMs: number = world.slackMs): boolean {
+  // "If you delete a holder's key, it loses the lock, and its `signal` does not tell it."
   if (call.state !== "holds" || call.isDeleted === true) return false;
   if (call.expiresAt !== undefined) return world.now() + marginMs < call.expiresAt;
-  // "If the holder is paused or cut off for that long, it loses the lock."
+  // "If the holder is paused or cut off for that long, it loses the lock"
   if (call.process.isKilled || world.now() < call.process.pausedUntil) return false;
   return (call.hold?.remainingMs() ?? 0) > 0;
 }
+
+export const usesPermits = ({ objects }: Call): boolean => objects[0] === "s";
 
 type Party = Pick<Call, "weight"> & { readonly mode?: string | undefined };
 
@@ -79,19 +89,26 @@ export function checkGrant(
 export function checkError(world: World, calls: readonly Call[], call: Call, error: unknown): void {
   const { process, parent, stop, timeoutMs = Infinity } = call;
   const isOver = world.now() + 1 >= call.askedAt + Math.min(call.waitMs ?? Infinity, timeoutMs);
-  // SEL-35: while it has time left, a waiter "opens a new session and joins the queue again".
+  // A paused waiter: "If its time has run out by then, or it has lost a lock that it names in
+  // `within`, it can throw `LOST`, `EXPIRED` or `TIMEOUT`."
   const canFail = isOver || (parent ?? call).hold !== undefined;
   const wasPaused = canFail && process.pausedUntil >= (parent ?? call).askedAt;
-  // "`lead` … campaigns again if leadership is lost."
+  // `lead` "campaigns again if leadership is lost."
   const isLost = call.method !== "lead" && (call.isDeleted === true || wasPaused);
+  // "If the connection closes, its waiting calls throw `ABORTED`, `CLOSED` or `SHUTDOWN`."
+  const isClosed = call.goneAt !== undefined;
   const causes: Record<string, () => boolean> = {
-    ABORTED: () => stop.signal.aborted,
+    ABORTED: () => stop.signal.aborted || isClosed,
+    CLOSED: () => isClosed,
+    SHUTDOWN: () => isClosed,
     TIMEOUT: () => wasPaused || world.now() + 1 >= call.askedAt + timeoutMs,
     LOST: () => isLost,
     EXPIRED: () => isLost,
-    CANCELLED: () => parent !== undefined && parent.hold?.signal.aborted === true,
-    // SEM-4: "A waiter whose weight exceeds the new number gets `INVALID`."
-    INVALID: () => call.objects[0] === "s" && calls.some(({ permits }) => permits < call.weight),
+    // "The call throws `CANCELLED` if one of them is released before it joins the queue."
+    CANCELLED: () => parent?.hold?.remainingMs() === 0,
+    // "If you lower `permits`, a waiter whose weight exceeds the new number gets `INVALID`."
+    INVALID: () =>
+      usesPermits(call) && calls.some((each) => usesPermits(each) && each.permits < call.weight),
     DEADLOCK: () => waitsForItself(calls, call),
   };
   const hasCause = causes[String((error as { code?: string }).code)]?.() === true;
@@ -113,8 +130,12 @@ export function disagreement(
   world: World,
   all: readonly Call[],
   object: ObjectName,
-  { holders, waiters, holding, waiting, permits = 1 }: LockExplanation,
+  views: ReadonlyMap<ObjectName, LockExplanation>,
 ): string | undefined {
+  const { holders, waiters, holding, waiting, permits = 1 } = views.get(object) as LockExplanation;
+  // "`explain` lists the first 100 holders and the first 100 waiters."
+  if (holders.length !== Math.min(holding, 100) || waiters.length !== Math.min(waiting, 100))
+    return "a list is incomplete";
   const calls = all.filter(({ objects }) => objects.includes(object));
   const listed = [...holders, ...waiters];
   const front = listed.slice(0, holders.length + 1);
@@ -136,10 +157,14 @@ export function disagreement(
     const isHolder = at >= 0 && at < holders.length;
     if (holds(world, call) && !isHolder && holding === holders.length)
       return `${call.label} holds, but is no holder`;
-    if (isDisturbed(world, call.process) || call.isDeleted === true) continue;
-    if (call.state === "ended" && at >= 0) return `${call.label} has ended, but is listed`;
-    if (call.state !== "waits") continue;
-    if (isHolder && call.objects.length === 1) return `${call.label} is a holder, but waits`;
+    if (mayLinger(world, call)) continue;
+    const hasEnded = call.state === "ended" || call.goneAt !== undefined;
+    if (hasEnded && at >= 0) return `${call.label} has ended, but is listed`;
+    if (hasEnded || call.state !== "waits") continue;
+    // A call gets "several locks, all or none".
+    const has = (each: ObjectName): boolean =>
+      each === object ? isHolder : views.get(each)?.holders[0]?.label === call.label;
+    if (call.objects.every(has)) return `${call.label} is a holder, but waits`;
     if (at < 0 && listed.length === holding + waiting) return `${call.label} waits, unlisted`;
     const limitMs = Math.min(call.waitMs ?? Infinity, call.timeoutMs ?? Infinity);
     if (world.now() > call.askedAt + limitMs + 100 + world.slackMs) return `${call.label} is late`;

@@ -10,11 +10,19 @@ import {
   type ObjectName,
   type Program,
 } from "./swarm-program.ts";
-import { type Call, checkError, checkGrant, disagreement, holds } from "./swarm-promises.ts";
+import {
+  type Call,
+  checkError,
+  checkGrant,
+  disagreement,
+  holds,
+  LEASE_MS,
+  RECOVERY_MS,
+  usesPermits,
+} from "./swarm-promises.ts";
 
-/** DLK-4: the check for deadlocks reads "the first 256 contenders" of an object. */
+/** `within` finds a deadlock among objects "with at most 256 holders and waiters". */
 const CALLS_MAX = 250;
-const LEASE_MS = 60_000;
 const DRAIN_MS = 400_000;
 
 class Run {
@@ -25,6 +33,9 @@ class Run {
   readonly #tokens = new Map<ObjectName, number>();
   readonly #views = new Map<ObjectName, LockExplanation>();
   readonly #closed = new Set<Process>();
+  /** The holds whose work has returned. */
+  readonly #finished = new Set<Held | Leadership>();
+  readonly #killed = new Set<Process>();
 
   constructor(world: World, options: Program["options"]) {
     [this.#world, this.#options] = [world, options];
@@ -69,6 +80,10 @@ class Run {
     if (!this.#isAwake(process) || this.calls.length >= CALLS_MAX) return;
     const permits = given.permits ?? this.#options.permits ?? 2;
     const open = this.calls.filter(({ state }) => state !== "ended");
+    // "The number from the latest call applies to all processes". The test cannot see which call
+    // reaches the backend last. On a real backend, that may be one that has just timed out.
+    const recent = this.calls.filter(({ askedAt }) => world.now() < askedAt + world.slackMs - 1);
+    const rivals = [...open, ...recent].filter(usesPermits);
     const inForce = this.#views.get("s")?.permits ?? 0;
     const label = `${objects.join("")}${this.calls.length}`;
     const call: Call = {
@@ -77,11 +92,12 @@ class Run {
       ...(method === "lead" && { timeoutMs: undefined }),
       ...{ method, objects, label, value: label, process, parent, permits, state: "waits" },
       weight: Math.min(given.weight ?? 1, permits),
-      permitsMax: Math.max(permits, inForce, ...open.map((each) => each.permits)),
+      permitsMax: Math.max(permits, inForce, ...rivals.map((each) => each.permits)),
       askedAt: world.now(),
       stop: new AbortController(),
     };
-    for (const each of open) each.permitsMax = Math.max(each.permitsMax, permits);
+    if (usesPermits(call))
+      for (const each of open) each.permitsMax = Math.max(each.permitsMax, permits);
     this.calls.push(call);
     if (given.abortsEarly === true) queueMicrotask(() => call.stop.abort());
     try {
@@ -92,7 +108,8 @@ class Run {
       world.check("refusals-wait", isDue, () => label);
     } catch (error) {
       world.note(`${label} throws ${String(error)}`);
-      if (!this.#closed.has(process)) checkError(world, this.calls, call, error);
+      // Nobody sees the errors of a killed process.
+      if (!this.#killed.has(process)) checkError(world, this.calls, call, error);
     } finally {
       call.state = "ended";
     }
@@ -171,6 +188,7 @@ class Run {
       if (call.method === "lead" && !hold.signal.aborted)
         await (hold as Leadership).proclaim(label);
     } finally {
+      this.#finished.add(hold);
       call.state = call.method === "lead" ? "waits" : "ended";
     }
   }
@@ -190,21 +208,25 @@ class Run {
     if (call === undefined) return;
     world.note(`${action} ${call.label}`);
     const [hold, id] = [call.hold as Leadership, call.lease?.id ?? ""];
+    // "Throws like `assertHeld` if the hold has ended." Its work or a pause can end it.
+    const checkEnded = (error: unknown): void => {
+      const { code = "" } = error as { code?: string };
+      const isReleased = this.#finished.has(hold) && ["CANCELLED", "LOST"].includes(code);
+      const isLost = call.process.pausedUntil >= call.askedAt && ["LOST", "EXPIRED"].includes(code);
+      const hasCause = hold.remainingMs() === 0 && (isReleased || isLost);
+      world.check("errors-have-causes", hasCause, () => String(error));
+    };
     if (action === "abort") call.stop.abort();
     else if (action === "release") call.finish?.();
     else if (action === "delete") {
       call.isDeleted = true;
       await world.wait("delete", world.q.kv.delete(hold.key));
     } else if (action === "handover") {
-      const handed = hold.handover({ waitMs: ms % 1_000 }).catch((error: unknown) => {
-        world.check("errors-have-causes", hold.signal.aborted, () => String(error));
-      });
+      const handed = hold.handover({ waitMs: ms % 1_000 }).catch(checkEnded);
       call.hasHandedOver = (await world.wait("handover", handed))?.ok;
     } else if (action === "proclaim") {
       const proclaimed = hold.proclaim((call.value = `${call.label} ${ms}`));
-      await world.wait("proclaim", proclaimed).catch((error: unknown) => {
-        world.check("errors-have-causes", hold.signal.aborted, () => String(error));
-      });
+      await world.wait("proclaim", proclaimed).catch(checkEnded);
     } else if (action === "extend") {
       call.expiresAt = Math.min(call.expiresAt ?? 0, world.now() + ms);
       const result = await world.wait("extend", this.#leases(call.objects).extendLease(id, ms));
@@ -223,6 +245,7 @@ class Run {
     const call = this.calls.find((each) => each.objects.includes(object) && holds(world, each));
     const { hold } = call ?? {};
     const { ok } = await world.wait("revoke", world.q.lock(object).revoke({ reason: "swarm" }));
+    // "Works only if the holder acquired with `revocable`." Leases and `q.locks` lack that option.
     if (call?.revocable !== true || call.objects.length > 1 || hold === undefined) return;
     const hasAborted = await world.until(() => hold.signal.aborted, 50);
     world.check("revoke-aborts", hasAborted, () => `${call.label}, with ok: ${ok}`);
@@ -234,8 +257,10 @@ class Run {
     if (kind === "pause") return void process.pause(ms);
     if (kind === "kill" && !process.kill()) return;
     this.#closed.add(process);
-    if (kind === "close") await world.wait("close", process.close());
-    // LEA-4: "If the process dies at that moment, the lease lasts until its deadline."
+    const goneAt = world.now() + (kind === "kill" ? RECOVERY_MS : 0);
+    for (const call of this.calls) if (call.process === process) call.goneAt = goneAt;
+    if (kind === "kill") this.#killed.add(process);
+    else await world.wait("close", process.close());
     process.isKilled = true;
     this.processes[at] = await world.wait("start", world.start());
   }
@@ -245,18 +270,23 @@ class Run {
     const world = this.#world;
     let problem: string | undefined;
     const agrees = async (): Promise<boolean> => {
-      for (const object of new Set(this.calls.flatMap(({ objects }) => objects))) {
+      const objects = [...new Set(this.calls.flatMap((call) => call.objects))];
+      for (const object of objects) {
         const handle = this.#leases([object]) as { explain(): Promise<LockExplanation> };
-        const view = await world.wait("explain", handle.explain());
-        this.#views.set(object, view);
-        problem = disagreement(world, this.calls, object, view);
-        if (problem !== undefined) return false;
+        this.#views.set(object, await world.wait("explain", handle.explain()));
       }
-      return true;
+      problem = objects
+        .map((each) => disagreement(world, this.calls, each, this.#views))
+        .find(Boolean);
+      return problem === undefined;
     };
-    // On a real backend, a crowd of short holds changes the state during each read.
-    const withinMs = !world.isExact ? DRAIN_MS / 4 : 200;
-    world.check("views-agree", await world.until(agrees, withinMs), () => problem ?? "");
+    for (;;) {
+      const [events, { stallMs }] = [world.log.length, world];
+      if (await world.until(agrees, 200 + 4 * stallMs)) return;
+      // On a real backend, a read takes time. It proves nothing while holds begin and end.
+      const isBusy = !world.isExact && (world.log.length > events || world.stallMs > stallMs);
+      if (!isBusy) return world.check("views-agree", false, () => problem ?? "");
+    }
   }
 
   /** Checks the reason of a call that was refused at once. This needs virtual time. */
@@ -264,6 +294,7 @@ class Run {
     const world = this.#world;
     if (call?.why === undefined || call.waitMs !== 0 || before === undefined) return;
     const { waiting, permits } = this.#views.get(call.objects[0] ?? "a") ?? before;
+    // The test knows the queue that the call saw only if there is one, and it has not changed.
     if (!world.isExact || call.objects.length > 1) return;
     if (waiting !== before.waiting || permits !== before.permits) return;
     const told = Number(/(\d+) waiting$/.exec(call.why)?.[1] ?? 0);

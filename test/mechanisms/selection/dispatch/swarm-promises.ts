@@ -52,8 +52,8 @@ export async function checkTakers(world: World): Promise<void> {
 
 export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
   const all = [...jobs.values()].flatMap(({ phases }) => phases);
-  // On a real backend, a step takes its time before it reads, so close times can be out of order.
-  // `checkTakers` needs no times.
+  // The test sees the times of steps, and not their order. A step takes its time before it reads, so
+  // the two can differ by the delay of a few requests. `checkTakers` needs no times.
   const skewMs = 4 * world.stallMs;
   const isBefore = (a: number, b: number): boolean => a + skewMs < b;
   const waitEndOf = ({ job, from }: Phase): number => from + 2 * (jobs.get(job)?.respondMs ?? 0);
@@ -85,7 +85,7 @@ export function checkJobs(world: World, jobs: ReadonlyMap<string, Job>): void {
         );
         world.check("one-job-per-taker", other === undefined, show([phase, other]));
       }
-      // `follow` yields commits, so it omits an offer that is accepted in the same commit.
+      // "If a job changes twice in one commit, `follow` yields only the later state."
       if (state === "taken" && before?.state !== "nobody" && before?.asked.includes(taker)) {
         const wasOpen = before.state === "offered" && before.taker === taker;
         world.check("open-offer-only", wasOpen && from < before.until, show([before, phase]));
@@ -131,16 +131,22 @@ export function checkCalls(world: World, jobs: ReadonlyMap<string, Job>, calls: 
     const { ok, reason = "" } = result;
     if (["taken", "completed", "cancelled", "nobody"].includes(reason))
       isTrue(saw(reason, result.taker));
-    if (verb === "offer") isTrue(!ok || saw("taken", result.taker) || saw("completed"));
+    // "If a job changes twice in one commit, `follow` yields only the later state."
+    if (verb === "offer")
+      isTrue(!ok || saw("taken", result.taker) || saw("completed", result.taker));
     else if (verb === "cancel") isTrue(!ok || later.at(-1)?.taker === result.taker);
     else if (ok) {
       const state = { decline: "offered", complete: "completed" }[verb as string] ?? "taken";
-      // An offer that is declined in the same commit shows only in `asked`.
+      // So an offer that is declined in the same commit shows only in `asked`.
       const wasAsked =
         later.some(({ asked }) => asked.includes(taker ?? "")) &&
         !known?.asked.includes(taker ?? "");
       isTrue(saw(state, taker) || (verb === "decline" && wasAsked));
-    } else if (known !== undefined && known.taker === taker && offerId === undefined) {
+    } else if (known !== undefined && known.taker === taker) {
+      // "With `offerId`, a late tap cannot accept a newer offer of the same job"
+      const earlier = phases.slice(0, phases.indexOf(known) + 1);
+      const searches = earlier.filter(({ state }) => state === "offered" || state === "nobody");
+      if (offerId !== undefined && (known.asked.length > 1 || searches.length > 1)) continue;
       const needed = verb === "accept" || verb === "decline" ? "offered" : "taken";
       const wasOpen = endedAt + Math.min(world.slackMs, 200) < Math.min(known.to, known.until);
       world.check("refusal-has-cause", !(known.state === needed && wasOpen), show(call));

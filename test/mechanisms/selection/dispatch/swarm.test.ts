@@ -226,6 +226,7 @@ async function run(world: World, { steps }: Program): Promise<void> {
   await world.wait("follow and offer", Promise.all(tasks));
   checkJobs(world, jobs);
   checkCalls(world, jobs, calls);
+  // "An ended job stays in the backend for `keepMs`". Only virtual time can wait that long.
   const isLeft = (key: string): boolean => isVirtual || !key.startsWith("dispatch/d/j/");
   const isClean = async (): Promise<boolean> =>
     !(await world.q.kv.range({ prefix: "dispatch/" })).entries.some(({ key }) => isLeft(key));

@@ -37,6 +37,17 @@ export interface Payment {
   readonly isRetake: boolean;
 }
 
+/** A call of `hold`, and what was known when it began. */
+interface Call extends Request {
+  readonly askedAt: number;
+  readonly earlier: readonly Told[];
+  readonly token: number;
+  /** For a waiter: the holds that may have had stock during its wait, and what it may have lacked. */
+  readonly rivals: Set<Told>;
+  readonly reasons: Set<string>;
+}
+
+export type Use = { readonly now: Pick<Hold, "units" | "quantity" | "for"> };
 type Stock = Pick<Hold, "units" | "quantity">;
 
 const sizeOf = (units: Units): number => (typeof units === "number" ? units : units.length);
@@ -51,9 +62,13 @@ export class Shop {
   /** The total of a counted inventory. */
   count = 0;
   /** The calls that wait for stock. They may have a hold whose result has not arrived. */
-  readonly waiters = new Set<Request>();
-  /** When the current step began, and whether a call was waiting then. */
-  #began = { at: 0, hadWaiters: false };
+  readonly waiters = new Set<Call>();
+  /** True while a change is in flight. A waiter's result may then show it before its own result. */
+  isChanging = false;
+  /** The refusals of waiters that `settle` has yet to check. */
+  readonly #refusals = new Map<Call, string>();
+  /** When the current step began. */
+  #beganAt = 0;
   /** The hold that each key has bought. */
   #sales = new Map<string, Told>();
   /** The keys for which each hold was reported as sold. */
@@ -70,7 +85,60 @@ export class Shop {
   }
 
   begin(): void {
-    this.#began = { at: this.#world.now(), hadWaiters: this.waiters.size > 0 };
+    this.#beganAt = this.#world.now();
+  }
+
+  ask(request: Request, mayWait: boolean): Call {
+    const [askedAt, earlier] = [this.#world.now(), [...this.holds]];
+    const token = Math.max(0, ...earlier.map(({ now }) => now.token));
+    const call: Call = {
+      ...request,
+      askedAt,
+      earlier,
+      token,
+      rivals: new Set(),
+      reasons: new Set(),
+    };
+    if (mayWait) this.waiters.add(call);
+    this.settle();
+    return call;
+  }
+
+  /** Checks all results together. Call it when only waiters are in flight. */
+  settle(): void {
+    this.isChanging = false;
+    this.#checkStock();
+    // The test cannot see at which moment of its wait a call was refused.
+    for (const call of [...this.waiters, ...this.#refusals.keys()]) {
+      for (const told of this.possible) call.rivals.add(told);
+      const uses = [...call.rivals].map(({ whole }) => ({ now: whole }));
+      for (const reason of this.shortages(call, [...uses, ...this.unreported(call)]))
+        call.reasons.add(reason);
+    }
+    for (const [call, reason] of this.#refusals)
+      this.check("refusal-has-cause", call.reasons.has(reason), call.units, reason);
+    this.#refusals.clear();
+  }
+
+  #checkStock(): void {
+    const { sure } = this;
+    for (const [at, { now }] of sure.entries()) this.#checkFits(now, sure.slice(0, at));
+  }
+
+  #checkFits(hold: Use["now"], others: readonly Told[]): void {
+    const units = hold.units.length > 0 ? hold.units : hold.quantity;
+    const lacks = this.shortages({ for: hold.for, units }, others);
+    this.check("never-oversold", lacks.length === 0, lacks, hold);
+  }
+
+  /** Returns the most that waiters may hold while their results are on the way. */
+  unreported(except?: Call): Use[] {
+    return [...this.waiters]
+      .filter((call) => call !== except)
+      .map(({ units, for: customer }) => {
+        const names = typeof units === "number" ? [...this.seats.keys()] : units;
+        return { now: { for: customer, quantity: sizeOf(units), units: names } };
+      });
   }
 
   /** Returns a function that forgets the sales that are made from now on. */
@@ -96,18 +164,21 @@ export class Shop {
   }
 
   mayHaveStock({ now, pinnedUntil = 0 }: Told): boolean {
-    const until = Math.max(now.expiresAt.getTime(), pinnedUntil) + this.#world.slackMs;
-    return now.state === "sold" || (now.state === "held" && this.#began.at < until);
+    const { slackMs, stallMs } = this.#world;
+    // "If a hold's deadline passes in a transaction that rolls back, its stock is free shortly
+    // afterwards."
+    const until = Math.max(now.expiresAt.getTime() + this.#skewMs + stallMs, pinnedUntil + slackMs);
+    return now.state === "sold" || (now.state === "held" && this.#beganAt < until);
   }
 
-  /** "An ended hold is kept for at least `keepMs`." */
+  /** `keepMs`: "The minimum time to keep an expired or voided hold. Sales are always kept." */
   mayBeDeleted({ now, endedAt = now.expiresAt.getTime() }: Told): boolean {
     const keptUntil = endedAt + this.#options.keepMs;
     return now.state !== "sold" && this.#world.now() + this.#skewMs >= keptUntil;
   }
 
   /** Returns the reasons for which a request may be refused, if `holds` have their stock. */
-  shortages({ units, for: customer }: Request, holds: readonly Told[]): string[] {
+  shortages({ units, for: customer }: Request, holds: readonly Use[]): string[] {
     const used = holds.map(({ now }) => now);
     const has = sum(used.filter((each) => each.for === customer));
     const names = namesOf(units);
@@ -127,48 +198,66 @@ export class Shop {
     return this.holds.filter((told) => this.mayHaveStock(told));
   }
 
-  held(request: Request, result: HoldResult, holdMs: number, hasWaited: boolean): void {
+  held(request: Call, result: HoldResult, holdMs: number): void {
+    const hasWaited = this.waiters.delete(request);
     const { units } = request;
     const matches = (hold: Hold): boolean =>
       hold.for === request.for &&
       hold.line === request.line &&
       hold.quantity === sizeOf(units) &&
       namesOf(units).every((name) => hold.units.includes(name));
-    // The results of waiters arrive late, and in any order.
-    const isAlone = !hasWaited && !this.#began.hadWaiters;
-    const same = this.holds.find(
-      (told) => this.isSurelyOpen(told) && told.pinnedUntil === undefined && matches(told.now),
+    // The holds that were surely open at the decision. A waiter's result may overtake their end.
+    const older = (hasWaited && this.isChanging ? [] : this.sure).filter((told) =>
+      result.ok ? told.now.token < result.token : request.earlier.includes(told),
     );
-    const isDuplicate = result.ok && result.duplicate;
-    if (isAlone) this.check("no-second-hold", same === undefined || isDuplicate, same, result);
+    const same = older.find(
+      ({ now, pinnedUntil }) => now.state === "held" && pinnedUntil === undefined && matches(now),
+    );
+    this.check(
+      "no-second-hold",
+      same === undefined || (result.ok && result.duplicate),
+      same,
+      result,
+    );
+    const uses = [...this.possible, ...this.unreported()];
     if (!result.ok) {
-      const reasons = this.shortages(request, this.possible);
-      return this.check("refusal-has-cause", !isAlone || reasons.includes(result.reason), result);
+      if (hasWaited) return void this.#refusals.set(request, result.reason);
+      return this.check(
+        "refusal-has-cause",
+        this.shortages(request, uses).includes(result.reason),
+        result,
+      );
     }
     this.check("results-are-true", matches(result), request, result);
+    // Two concurrent calls may get one hold, and the duplicate may arrive first.
     const known = this.holds.find(({ now }) => now.id === result.id);
-    if (isAlone) this.check("results-are-true", isDuplicate === (known !== undefined), result);
+    const hasTwin = hasWaited || [...this.waiters].some((call) => call.for === request.for);
+    const isFirst = known === undefined || Number.isNaN(known.heldAt);
+    this.check(
+      "results-are-true",
+      result.duplicate ? known !== undefined || hasTwin : isFirst,
+      result,
+    );
     if (known !== undefined) return;
-    const heldAt = result.expiresAt.getTime() - holdMs;
-    if (isAlone) {
-      const got = { ...request, units: result.units.length > 0 ? result.units : units };
-      this.check("never-oversold", this.shortages(got, this.sure).length === 0, result);
-      this.check("hold-lasts", this.isNow(heldAt), result);
-      const isNewest = this.holds.every(({ now }) => now.token < result.token);
-      this.check("tokens-grow", isNewest, result);
-      const used = new Set(this.possible.flatMap(({ now }) => now.units));
-      const first = [...this.seats].find(([name, isOnSale]) => isOnSale && !used.has(name))?.[0];
-      const order = [...this.seats.keys()];
-      const isBest = order.indexOf(result.units[0] ?? "") <= order.indexOf(first ?? "");
-      if (typeof units === "number" && first !== undefined)
-        this.check("best-seats-first", isBest, first, result);
-    }
-    this.holds.push({ whole: result, now: result, heldAt: isDuplicate ? NaN : heldAt });
+    const heldAt = result.duplicate ? NaN : result.expiresAt.getTime() - holdMs;
+    this.holds.push({ whole: result, now: result, heldAt });
+    if (!hasWaited) this.#checkFits(result, older);
+    if (!this.isChanging) this.#checkStock();
+    if (result.duplicate) return;
+    this.check("hold-lasts", this.isNow(heldAt, request.askedAt), result);
+    this.check("tokens-grow", request.token < result.token, result);
+    const used = new Set(uses.flatMap(({ now }) => now.units));
+    const first = [...this.seats].find(([name, isOnSale]) => isOnSale && !used.has(name))?.[0];
+    const order = [...this.seats.keys()];
+    const isBest = order.indexOf(result.units[0] ?? "") <= order.indexOf(first ?? "");
+    // The test cannot see which seats were free when a waiter was served.
+    if (!hasWaited && typeof units === "number" && first !== undefined)
+      this.check("best-seats-first", isBest, first, result);
   }
 
-  /** Reports whether a time of the backend lies within the current step. */
-  isNow(at: number): boolean {
-    return this.#began.at - this.#skewMs <= at && at <= this.#world.now() + this.#skewMs;
+  /** Reports whether a time of the backend lies between `since` and now. */
+  isNow(at: number, since: number = this.#beganAt): boolean {
+    return since - this.#skewMs <= at && at <= this.#world.now() + this.#skewMs;
   }
 
   /** Checks that a refusal names the state of the hold. */
@@ -183,11 +272,11 @@ export class Shop {
 
   /** Checks that a call has changed a hold that was open. */
   changed(told: Told): void {
-    const isInTime = this.#began.at < told.now.expiresAt.getTime() + this.#skewMs;
+    const isInTime = this.#beganAt < told.now.expiresAt.getTime() + this.#skewMs;
     this.check("open-holds-only", told.now.state === "held" && isInTime, told);
   }
 
-  /** "Throws INVALID if `key` has confirmed another hold." */
+  /** "Throws `INVALID` if `key` has confirmed another hold" */
   isKeyTaken({ told, key }: Payment): boolean {
     return (this.#sales.get(key) ?? told) !== told;
   }
@@ -202,23 +291,24 @@ export class Shop {
       const isSame = result.ok && result.duplicate && result.id === sale.now.id;
       this.check("same-key-same-sale", isSame, sale, result);
     } else if (!result.ok) {
+      // `restocked` means that "you have undone the sale" of this key, whichever hold the call names.
       if (sale === undefined || result.reason !== "restocked") this.refused(told, result.reason);
       const others = this.possible.filter((each) => each !== told);
-      const isFree = this.shortages(request, others).length === 0 && !this.#began.hadWaiters;
-      // "With `onExpired: "retake"` it sells the seats if they are still free."
+      const isFree = this.shortages(request, [...others, ...this.unreported()]).length === 0;
+      // A retake "sells the seats if they are still free", but "A refusal is final."
       if (isRetake && result.reason === "expired" && !this.mayBeDeleted(told))
         this.check("retake-sells", told.isRefused === true || !isFree, told, result);
       told.isRefused = true;
     } else {
       this.check("refusal-is-final", told.isRefused !== true, told, result);
       this.check("refund-is-final", !this.#paid.has(whole.id + key), told, result);
+      // "A payment's key is forgotten together with its restocked sale, after `keepMs`."
       this.check("one-sale-per-key", sale === undefined || this.mayBeDeleted(sale), sale, result);
       const isAsked = textOf(result) === textOf({ units, quantity: sizeOf(only) });
       this.check("sells-what-was-paid", isAsked && !result.duplicate, payment, result);
       if (!isRetake || told.now.state !== "held") this.changed(told);
       const others = this.sure.filter((each) => each !== told);
-      if (!this.#began.hadWaiters)
-        this.check("never-oversold", this.shortages(request, others).length === 0, result);
+      this.#checkFits(result, others);
       told.now = { ...result, state: "sold" };
       this.#sales.set(key, told);
     }

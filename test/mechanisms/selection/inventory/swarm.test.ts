@@ -7,7 +7,7 @@ import type { Draw } from "../../swarm/draw.ts";
 import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { audit, seats } from "./audit.ts";
-import { type Payment, Shop, type Told } from "./swarm-promises.ts";
+import { type Payment, Shop, type Told, type Use } from "./swarm-promises.ts";
 
 const FEATURES = [
   ...["named", "large", "perCustomer", "maxHoldMs", "keepMs", "holdMs", "lines", "waitMs"],
@@ -130,11 +130,10 @@ async function run(world: World, program: Program): Promise<void> {
   const hold = async (units: Units, ask: Ask): Promise<void> => {
     const { customer = "ann", line, waitMs = 0 } = ask;
     const [request, holdMs, askedAt] = [{ units, for: customer, line }, holdMsOf(ask), world.now()];
-    if (waitMs > 0) shop.waiters.add(request);
+    const asked = shop.ask(request, waitMs > 0);
     const call = on(ask).hold(units, { for: customer, line, holdMs, waitMs });
     const result = await noted(`hold ${String(units)}`, call);
-    shop.waiters.delete(request);
-    shop.held(request, result, holdMs, waitMs > 0);
+    shop.held(asked, result, holdMs);
     const isInTime = world.now() <= askedAt + waitMs + world.slackMs;
     shop.check("waits-end", isInTime, request, result);
   };
@@ -148,7 +147,7 @@ async function run(world: World, program: Program): Promise<void> {
     const { key = `for ${id}`, isRetake = false } = ask;
     const payment = { told, key, only, isRetake };
     // "Confirm a hold once in each transaction. A second call in the same transaction does not set
-    // `duplicate`, and throws `INVALID` if it names other units."
+    // `duplicate`, and throws `INVALID` if it names other units or another key."
     const isRepeat = done.some((each) => each.told === told || each.key === key);
     const given = {
       key,
@@ -156,7 +155,9 @@ async function run(world: World, program: Program): Promise<void> {
       onExpired: isRetake ? "retake" : "refuse",
       ...(tx && { tx }),
     } as const;
+    shop.settle();
     shop.begin();
+    shop.isChanging = true;
     try {
       const result = await noted(`confirm ${id} with ${key}`, on(ask).confirm(id, given));
       if (!isRepeat) shop.confirmed(payment, result);
@@ -180,7 +181,9 @@ async function run(world: World, program: Program): Promise<void> {
     const work = async (tx: SqlTransaction): Promise<void> => {
       const done: Payment[] = [];
       for (const ask of asks) await confirm(ask, tx, done);
+      shop.settle();
       await other.sleep(ms);
+      shop.isChanging = true;
       if (end === "rollback") throw rollback;
     };
     await world.transaction?.(work).catch((error: unknown) => {
@@ -194,6 +197,7 @@ async function run(world: World, program: Program): Promise<void> {
     const told = toldAt(ask);
     if (told === undefined) return;
     const [{ id, state, expiresAt }, holdMs] = [told.now, holdMsOf(ask)];
+    shop.isChanging = true;
     const call = method === "extend" ? on(ask).extend(id, { holdMs }) : on(ask)[method](id);
     const result = await noted<Awaited<typeof call>>(`${method} ${id}`, call);
     if (method === "void") told.isRefused = true;
@@ -213,25 +217,26 @@ async function run(world: World, program: Program): Promise<void> {
   };
 
   const restock = async (method: "stock" | "overwrite" | "withdraw", at: number): Promise<void> => {
-    const [name, overwrite, hadWaiters] = [`A${at}`, method !== "stock", shop.waiters.size > 0];
+    const [name, overwrite] = [`A${at}`, method !== "stock"];
+    shop.isChanging = true;
     const isWithdrawal = isNamed && method === "withdraw";
     const call = isWithdrawal
       ? concert.withdraw([name])
       : concert.stock(isNamed ? [name] : at, { overwrite });
     const result = await noted(`${method} ${at}`, call);
-    const isInUse = (holds: readonly Told[]): boolean =>
+    const isInUse = (holds: readonly Use[]): boolean =>
       isNamed
         ? isWithdrawal && holds.some(({ now }) => now.units.includes(name))
         : overwrite && holds.reduce((n, { now }) => n + now.quantity, 0) > at;
     if (!result.ok) {
       const causes = {
-        taken: hadWaiters || isInUse(shop.possible),
+        taken: isInUse([...shop.possible, ...shop.unreported()]),
         exists: at !== total && at !== shop.total,
         "not-found": shop.seats.get(name) !== true,
       };
       return shop.check("refusal-has-cause", causes[result.reason], result);
     }
-    shop.check("never-oversold", hadWaiters || !isInUse(shop.sure), result);
+    shop.check("never-oversold", !isInUse(shop.sure), result);
     if (!isNamed) shop.count = overwrite ? at : shop.count;
     else if (overwrite || !shop.seats.has(name)) shop.seats.set(name, !isWithdrawal);
     shop.check("results-are-true", result.total === shop.total, result);
@@ -247,6 +252,7 @@ async function run(world: World, program: Program): Promise<void> {
 
   /** Returns the first promise that the views break. A waiter or an expiry may soon repair it. */
   const problem = async (): Promise<[promise: string, what: unknown] | undefined> => {
+    shop.settle();
     shop.begin();
     const listed = (await take(concert.list())) as Hold[];
     const difference = shop.differenceTo(listed);
@@ -259,7 +265,8 @@ async function run(world: World, program: Program): Promise<void> {
     const sold = shop.holds.filter(({ now }) => now.state === "sold");
     for (const waiter of shop.waiters) {
       if (shop.shortages(waiter, shop.possible).length === 0) return ["no-idle-stock", waiter];
-      // "It stops waiting once too much is sold for the call to succeed."
+      // "A call with `waitMs` stops waiting once too much is sold for it to succeed. It checks
+      // `perCustomer` each time that it tries to take the stock."
       const lacks = shop.shortages(waiter, sold);
       if (lacks.some((reason) => reason !== "limit")) return ["no-hopeless-wait", waiter];
     }
@@ -268,7 +275,10 @@ async function run(world: World, program: Program): Promise<void> {
   };
   const look = async (): Promise<void> => {
     let last = await problem();
-    await world.until(async () => last === undefined || (last = await problem()) === undefined, 50);
+    await world.until(
+      async () => last === undefined || (last = await problem()) === undefined,
+      50 + 4 * world.stallMs,
+    );
     if (last !== undefined) shop.check(last[0], false, last[1]);
   };
 
@@ -277,6 +287,7 @@ async function run(world: World, program: Program): Promise<void> {
   await world.wait("stock", concert.stock(isNamed ? seats(total) : total));
   const waits: Promise<unknown>[] = [];
   for (const step of program.steps) {
+    shop.settle();
     shop.begin();
     if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "look") await look();
