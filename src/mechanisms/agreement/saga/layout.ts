@@ -68,7 +68,7 @@ export interface Step extends PlannedStep {
   state: StepState;
   /** Also set when a worker with a compensation claims the step. */
   hasCompensation?: true | undefined;
-  /** Set on a plain step when a worker claims it whose own list has it as the pivot. */
+  /** Set if one of `claims` went to a worker whose own list has the step as the pivot. */
   isFinal?: true | undefined;
   /** The job that is working on the step. */
   job?: string | undefined;
@@ -236,6 +236,11 @@ export function runPart(id: string): string {
 /** Names an action in messages, such as `step charge`. */
 export function actionText(action: string, step: string): string {
   return `${action === "compensate" ? "the compensation of" : "step"} ${step}`;
+}
+
+/** Returns the start of the error with which a worker refuses a stored value. */
+export function mismatchText(what: string): string {
+  return `${what} does not match the worker's schema`;
 }
 
 /** Returns the key of a run's index entry. */

@@ -66,9 +66,7 @@ export class Machine {
 
   /** A skipped pivot counts too, because the steps after it need not have compensations. */
   get isPastPivot(): boolean {
-    return this.run.steps.some(
-      (step) => isPivot(step) && (step.state === "skipped" || RULES.mayHaveRun(step)),
-    );
+    return this.run.steps.some(isPassedPivot);
   }
 
   advance(): void {
@@ -115,8 +113,7 @@ export class Machine {
       step.state = end.is === "done" ? "compensated" : "compensation-failed";
       if (end.is !== "done") step.error = error;
     } else if (end.is === "failed") {
-      // A refusal says that this attempt had no effect. An earlier one may still have had.
-      if (isPivot(step) && action === "run" && end.isRejected === true) this.countClaim(step, -1);
+      if (action === "run" && end.isRejected === true) this.#rejected(step, error);
       this.#fail(step, error);
     } else if (end.is === "cancelled") {
       if (action === "run") this.setResult(step, end.result);
@@ -211,7 +208,7 @@ export class Machine {
     if (run.steps.some(({ state }) => state === "running")) return "compensating";
     const last = run.steps.findLast(
       (step) =>
-        step.kind === undefined &&
+        (step.kind === undefined || (step.kind === "pivot" && step.hasCompensation)) &&
         RULES.mayHaveRun(step) &&
         step.state !== "compensated" &&
         step.state !== "compensation-skipped",
@@ -228,6 +225,16 @@ export class Machine {
 
   #fail(step: Step, error: string): void {
     [step.state, step.error] = ["failed", error];
+  }
+
+  /**
+   * Only the code of a pivot promises that a rejected attempt had no effect. If a worker has run the
+   * run's pivot as a plain step, its claim stays, so that the step is compensated.
+   */
+  #rejected(step: Step, error: string): void {
+    if (step.isFinal) return this.countClaim(step, -1);
+    const isBlocked = this.run.steps.some((each) => each !== step && isPassedPivot(each));
+    if (step.kind === "pivot" && step.claims === 1 && !isBlocked) this.turnBack(error, step);
   }
 
   #prepared(step: Step, given: unknown): void {
@@ -276,8 +283,9 @@ export class Machine {
   }
 }
 
-function isPivot({ kind, isFinal }: Step): boolean {
-  return kind === "pivot" || isFinal === true;
+function isPassedPivot(step: Step): boolean {
+  const isPivot = step.kind === "pivot" || step.isFinal === true;
+  return isPivot && (step.state === "skipped" || RULES.mayHaveRun(step));
 }
 
 /** Notes when a step or its compensation has begun or ended. The times decide nothing. */

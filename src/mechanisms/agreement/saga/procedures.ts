@@ -27,6 +27,7 @@ import {
   entryOf,
   failuresOf,
   jsonBytes,
+  mismatchText,
   type PlannedStep,
   planSchema,
   type Run,
@@ -292,15 +293,22 @@ function signal(
   if (earlier !== undefined && !isReplaced(earlier)) return { is: "exists", value: earlier };
   if (step?.result !== undefined && step.state !== "skipped") {
     // The workers' schema may refuse the value. No step has seen it then, so it can be corrected.
-    const isUnseen = steps.slice(steps.indexOf(step) + 1).every(isUntouched);
-    const isStuck =
-      (step.hasSchema === true && run.state === "needs-attention") ||
-      unrunnable(runs, run).length > 0;
+    const isUnseen =
+      steps.slice(steps.indexOf(step) + 1).every(isUntouched) &&
+      !steps.some((each) => mayReport(runs, each));
+    const mismatch = mismatchText(`the signal ${name}`);
+    const refused = steps.filter((each) => errorOf(runs, each)?.includes(mismatch));
     const goesOn = run.cause === undefined && run.endedAt === undefined;
-    if (!isUnseen || !goesOn || !(isStuck || isReplaced(step.result)))
+    if (!isUnseen || !goesOn || !(refused.length > 0 || isReplaced(step.result)))
       return { is: "exists", value: step.result };
     machine.clearResult(step);
     requireFits("saga", machine.setResult(step, value));
+    // These steps start again, so that their refusal does not count against the new value.
+    for (const each of refused) {
+      if (each.job !== undefined) cancel(runs.jobs, each.job, "");
+      each.job = undefined;
+      machine.retry(each);
+    }
     return { is: "ok" };
   }
   if (run.endedAt !== undefined || run.cause !== undefined)
@@ -316,6 +324,18 @@ function signal(
 
 function isUntouched({ claims = 0, isPrepared }: Step): boolean {
   return claims === 0 && isPrepared === undefined;
+}
+
+/** Returns true if a worker has the step's job, or has lost it and can still report an outcome. */
+function mayReport({ jobs }: Runs, { job }: Step): boolean {
+  const found = job === undefined ? undefined : jobs.find(job);
+  return found?.state === "running" || found?.tries.lostClaim !== undefined;
+}
+
+/** Returns the error that holds up a step now. */
+function errorOf({ jobs }: Runs, { job, state, error }: Step): string | undefined {
+  if (job !== undefined) return jobs.find(job)?.tries.error;
+  return state === "failed" ? error : undefined;
 }
 
 function cancelRun(machine: Machine, reason: string): RunReply {

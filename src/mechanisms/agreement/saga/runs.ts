@@ -22,6 +22,7 @@ import { cancel } from "../../assignment/queue/procedures.ts";
 import {
   actionOf,
   entryOf,
+  isWait,
   type PlannedStep,
   type Run,
   runId,
@@ -126,11 +127,12 @@ export class Runs implements JobOwner {
       }
       const step = run.steps.find(({ job }) => job === name);
       if (step === undefined) return undefined;
+      if (step.claims === 0) step.isFinal = undefined;
       machine.countClaim(step, 1);
       // This worker's code may have an effect that the code of the run's first worker had not.
       const planned = plan.find((each) => each.name === step.name);
       step.hasCompensation ??= planned?.hasCompensation;
-      if (step.kind === undefined && planned?.kind === "pivot" && actionOf(step) === "run")
+      if (!isWait(step) && planned?.kind === "pivot" && actionOf(step) === "run")
         step.isFinal = true;
       return assignmentOf(id, run, step);
     });

@@ -135,7 +135,7 @@ export interface SagaHandle<
   /**
    * Sends a signal. It is stored until the run reaches the step with its name. Throws INVALID or
    * TOO_LARGE (both definite) for a value that cannot be stored. A second value replaces one that no
-   * step has seen, if this handle's schema refuses that one, or if the run is stuck at it.
+   * step has seen, if the schema of this handle or of a worker refuses that one.
    */
   signal<N extends keyof S & string>(
     id: string,
@@ -293,7 +293,7 @@ class Saga implements SagaHandle {
     if (value === undefined)
       throw this.#on.invalid("the signal has no value", "Give one, such as true.");
     let reply = await this.#send(id, { do: "signal", name, value }, call);
-    if (reply.is === "exists" && "problem" in (await tryValidate(schema, reply.value)))
+    if (reply.is === "exists" && "problem" in (await validateWithSchema(schema, reply.value)))
       reply = await this.#send(id, { do: "signal", name, value, replaces: reply.value }, call);
     if (reply.is !== "exists") return toResult(id, reply);
     if (canonicalJson(reply.value) === canonicalJson(value)) return { ok: true, duplicate: true };

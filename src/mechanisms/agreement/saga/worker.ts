@@ -19,7 +19,14 @@ import { fencingToken } from "../../kit/token.ts";
 import type * as kit from "../../kit/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
 import { schemaOf, stepSchemaOf } from "./definition.ts";
-import { actionText, isWait, jsonBytes, type PlannedStep, sizeProblem } from "./layout.ts";
+import {
+  actionText,
+  isWait,
+  jsonBytes,
+  mismatchText,
+  type PlannedStep,
+  sizeProblem,
+} from "./layout.ts";
 import { sagaTurns } from "./procedures.ts";
 import type { Assignment } from "./runs.ts";
 import type { StepCode, StepContext, StepList } from "./steps.ts";
@@ -144,7 +151,7 @@ class SagaSource extends JobSource<Call> {
     earlier,
   }: Assignment): Promise<Pick<StepContext, "input" | "results"> | { readonly problem: string }> {
     const mismatch = (what: string, problem: string): { readonly problem: string } => ({
-      problem: `${what} does not match the worker's schema: ${problem}`,
+      problem: `${mismatchText(what)}: ${problem}`,
     });
     const input = await validateWithSchema(this.#definition.input, stored);
     if ("problem" in input) return mismatch("the input", input.problem);

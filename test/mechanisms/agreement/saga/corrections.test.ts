@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { define, steps } from "../../../../src/sdk/index.ts";
+import { define, JobError, steps } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
 const Order = define.saga("order", { retry: { attempts: 1 } });
@@ -32,7 +32,7 @@ for (const [isLast, hasFailed] of [
     }
     assert.equal((await unchecked.get(run.id))?.state, hasFailed ? "needs-attention" : "running");
     assert.deepEqual(await unchecked.signal(run.id, "go", 1), accepted);
-    if (hasFailed) await unchecked.retry(run.id);
+    assert.equal((await unchecked.signal(run.id, "go", 2)).ok, false);
     assert.deepEqual(await clock.runUntil(q.saga(Typed).result(run.id)), {
       ok: true,
       results: { go: 1 },
@@ -87,4 +87,77 @@ test("[SAG-8] an open run cannot turn back after a step that a newer worker has 
   await clock.advance(100);
   const cancelled = await orders.cancel(id);
   assert.equal(cancelled.ok || cancelled.reason, "pivot");
+});
+
+for (const [began, end] of [
+  ["the pivot", "rejects"],
+  ["the pivot", "throws"],
+  ["a plain step", "rejects"],
+])
+  test(`[SAG-2] a step that began as ${began} is compensated if it ${end} in a worker that has a compensation`, async () => {
+    await using world = await virtual();
+    const [{ q, clock }, orders, old] = [world, world.q.saga(Order), await world.another("old")];
+    let refunds = 0;
+    const run = (): void => {
+      throw end === "rejects" ? new JobError("half done", { retry: false }) : new Error("down");
+    };
+    const plain = steps(Order)
+      .signal("go")
+      .step("charge", { run, compensate: () => refunds++ });
+    old.q
+      .saga(Order)
+      .work(began === "the pivot" ? steps(Order).signal("go").pivot("charge", { run }) : plain);
+    const { id } = await orders.start(null);
+    await clock.advance(100);
+    await clock.runUntil(old.q.close());
+    // This worker claims the step as its pivot, and refuses it.
+    q.saga(Typed).work(steps(Typed).signal("go").pivot("charge", nothing), quiet);
+    await orders.signal(id, "go", "one");
+    await clock.advance(100);
+    orders.work(plain, quiet);
+    await clock.runUntil(orders.result(id));
+    assert.equal((await orders.compensate(id)).ok, end === "throws");
+    await clock.runUntil(orders.result(id));
+    assert.deepEqual([(await orders.get(id))?.state, refunds], ["compensated", 1]);
+  });
+
+test("[SAG-14] a schema that throws replaces no signal", async () => {
+  await using world = await virtual();
+  const validate = (value: unknown) => (value === 1 ? assert.fail("no lookup") : { value });
+  const go = { "~standard": { version: 1, vendor: "test", validate } } as const;
+  const { id } = await world.q.saga(Typed).start(null);
+  await world.q.saga(Typed).signal(id, "go", 1);
+  await assert.rejects(world.q.saga("order", { signals: { go } }).signal(id, "go", 2), /no lookup/);
+});
+
+for (const hasLostClaim of [false, true])
+  test(`[SAG-14] a signal stays while a condition reads it${hasLostClaim ? ", also after its claim" : ""}`, async () => {
+    await using world = await virtual();
+    const [{ q, clock }, process] = [world, await world.another("worker")];
+    const when = (): Promise<boolean> => clock.sleep(1_000).then(() => false);
+    process.q.saga(Order).work(
+      steps(Order)
+        .signal("go")
+        .step("review", { ...nothing, when }),
+    );
+    const run = await q.saga(Order).start(null);
+    await q.saga(Order).signal(run.id, "go", "one");
+    await clock.advance(100);
+    if (hasLostClaim) {
+      process.pause(20_000);
+      await clock.advance(15_000);
+    }
+    assert.equal((await q.saga(Typed).signal(run.id, "go", 2)).ok, false);
+    assert.deepEqual(await clock.runUntil(run.result()), { ok: true, results: { go: "one" } });
+  });
+
+test("[SAG-14] a valid signal stays if the run is stuck for another reason", async () => {
+  await using world = await virtual();
+  const [{ clock }, orders] = [world, world.q.saga(Typed)];
+  const use = { ...nothing, when: () => assert.fail("bug") };
+  orders.work(steps(Typed).pivot("pay", nothing).signal("go").step("use", use), quiet);
+  const run = await orders.start(null);
+  await orders.signal(run.id, "go", 1);
+  await clock.runUntil(run.result());
+  assert.equal((await orders.signal(run.id, "go", 2)).ok, false);
 });

@@ -131,13 +131,15 @@ function drawPlan(draw: Draw<Feature>): Plan {
 
 /** Returns the next release, which changes one step or adds some. */
 function changed(draw: Draw<Feature>, plan: Plan, name: string): Plan {
-  const at = draw.below(plan.length);
+  const pivotAt = plan.findIndex(({ kind }) => kind === "pivot");
+  const at = pivotAt >= 0 && draw.chance(1, 3) ? pivotAt : draw.below(plan.length);
   const step = plan[at] as StepPlan;
   const isAlone = step.isParallel !== true && plan[at + 1]?.isParallel !== true;
   const isPlain = step.kind === "step";
   const mayBePivot = isPlain && isAlone && plan.every(({ kind }) => kind !== "pivot");
   const changes = [
     draw.has("pivot") && mayBePivot && !step.hasCompensation && { kind: "pivot" as const },
+    step.kind === "pivot" && { kind: "step" as const, hasCompensation: true },
     draw.has("when") && { hasCondition: !step.hasCondition || undefined },
     draw.has("parallel") &&
       isPlain &&

@@ -45,13 +45,17 @@ function abortOf({ context }: Call): string | undefined {
   return (context.signal.reason as { readonly code?: string } | undefined)?.code;
 }
 
-/** "A step that threw or timed out may still have happened." Its outcome does not count. */
-function counts(view: View, call: Call): boolean {
-  const { world, workers } = view;
+/** The test cannot see when the worker starts its timer, which is shortly before the call. */
+function hasUsedItsTime({ world, workers }: View, call: Call): boolean {
   const { beganAt, endedAt = world.now() } = call;
   const { timeoutMs = 30_000 } = workers.program.options;
+  return endedAt - beganAt >= timeoutMs - (world.isExact ? 1 : 100 + world.stallMs);
+}
+
+/** "A step that threw or timed out may still have happened." Its outcome does not count. */
+function counts(view: View, call: Call): boolean {
   // The signal has only the first reason, so a cancelled call can time out without a sign.
-  const isLate = endedAt - beganAt >= timeoutMs - Math.min(world.slackMs, 100);
+  const isLate = call.context.signal.aborted && hasUsedItsTime(view, call);
   return isSound(view, call) && abortOf(call) !== "TIMEOUT" && !isLate;
 }
 
@@ -92,23 +96,32 @@ function checkCalls(view: View, step: StepInfo): void {
     check(view, "attempts-are-limited", failures <= rounds * attemptsOf(view), step);
   }
   for (const call of [...forward, ...back]) {
-    const [code, { timeoutMs = 30_000 }] = [abortOf(call), workers.program.options];
-    const isDue = (call.endedAt ?? world.now()) >= call.beganAt + timeoutMs - world.slackMs;
-    const isCancelled = call.context.action === "run" && run.last?.state !== "done";
-    const isCaused = code === undefined || (code === "TIMEOUT" ? isDue : isCancelled);
-    check(view, "aborts-have-a-cause", isCaused || call.worker.disturbedAt < Infinity, step);
+    const [code, isDisturbed] = [abortOf(call), call.worker.disturbedAt < Infinity];
+    // "It aborts when the run is cancelled, or when the attempt times out."
+    const causes: Record<string, boolean> = {
+      // The view may be older than the abort. A run that has turned back never ends as done.
+      CANCELLED: call.context.action === "run" && info.state !== "done",
+      TIMEOUT: hasUsedItsTime(view, call),
+      // "If the outage outlasts claimMs, the signals of running handlers abort with LOST."
+      LOST: isDisturbed || world.stallMs > (workers.program.options.claimMs ?? 10_000) / 2,
+      // Of `drainMs`: "Then their signals abort".
+      SHUTDOWN: call.worker.stop.signal.aborted,
+    };
+    // Nothing would run in a process that was really killed.
+    if (code !== undefined && !call.worker.process.isKilled)
+      check(view, "aborts-have-a-cause", causes[code] === true, step);
   }
   // "The run keeps the first 16 and the latest 16."
   if (info.endedAt === undefined || info.history.length >= 32) return;
   const recorded = info.history.filter((each) => each.step === step.name && each.error).length;
+  // "An attempt that is running when the run turns back is left out of history."
+  const mayBeLeftOut = (call: Call): boolean =>
+    info.cause !== undefined &&
+    call.context.action === "run" &&
+    Number(call.endedAt) + world.slackMs >= Number(step.endedAt) &&
+    hasTurnedBackAt(info) !== step.name;
   const thrown = [...forward, ...back].filter(
-    (call) =>
-      call.end === "threw" &&
-      isSound(view, call) &&
-      // The failure of an attempt that was cancelled is no failure.
-      (call.context.action === "compensate" ||
-        call.beganAt + world.slackMs < Number(step.endedAt)) &&
-      abortOf(call) === undefined,
+    (call) => call.end === "threw" && isSound(view, call) && !mayBeLeftOut(call),
   );
   check(view, "attempts-are-recorded", recorded >= thrown.length, step);
 }
@@ -141,6 +154,7 @@ function checkOutcome(view: View, step: StepInfo): void {
   const hasFailed = state === "failed" || action === "compensate" || hasTurnedBackAt(info) === name;
   if (!hasFailed) return;
   const calls = run.calls.filter((c) => c.context.step === name && c.context.action === action);
+  const isByOperator = run.decisions.includes("compensate");
   const causes = [
     calls.length >= attemptsOf(view) && calls.some((c) => c.end === "threw" || abortOf(c)),
     calls.some(({ end }) => end === "rejected" || end === "refused"),
@@ -151,15 +165,17 @@ function checkOutcome(view: View, step: StepInfo): void {
     // "A job fails after max(attempts, 3) lost claims."
     workers.all.some((each) => each.disturbedAt < Infinity) &&
       /stopped reporting/.test(step.error ?? ""),
-  ];
-  const isWithoutHandler =
-    // "A result that its schema refuses fails the step. So does the result of skip."
-    given.some((value) => typeof value !== "string") ||
+    // "A result that its schema refuses fails the step without a retry. So does the result of skip".
+    given.some((value) => typeof value !== "string") &&
+      /that skip has given/.test(step.error ?? ""),
     // "After an hour the step fails. You can skip it, or compensate the run, before that."
-    view.world.now() - Number(step.startedAt) >= HOUR_MS ||
-    run.decisions.includes("compensate");
-  check(view, "failures-have-a-cause", isWithoutHandler || causes.includes(true), step);
-  if (!isWithoutHandler && workers.healthy.length > 0) run.mustReport.add(name);
+    /the worker has no|the worker's schema/.test(step.error ?? "") &&
+      (isByOperator || view.world.now() - Number(step.startedAt) >= HOUR_MS),
+  ];
+  check(view, "failures-have-a-cause", causes.includes(true), step);
+  // "onError is not called for a step that you end in this way, or whose input or signal the schema refuses."
+  const unreported = isByOperator ? /the worker/ : /the worker's schema/;
+  if (!unreported.test(step.error ?? "")) run.mustReport.add(name);
 }
 
 /** Returns the step whose failure has turned the run back. */
@@ -189,17 +205,18 @@ function checkTurningBack(view: View): void {
   const isByOperator = run.decisions.includes("compensate");
   if (hasTurnedBackAt(info) === undefined)
     check(view, "turning-back-has-a-cause", isByOperator || run.decisions.includes("cancel"));
-  const pivot = info.steps.find(
+  const pivots = info.steps.filter(
     (step) =>
       step.kind === "pivot" ||
       callsOf(view, step, "run").some(
         ({ worker }) => workers.pivotOf(worker.version) === step.name,
       ),
   );
-  if (pivot !== undefined) {
+  for (const pivot of pivots) {
     // "If its first attempt throws a JobError with retry: false", the run is compensated.
     const [first, ...later] = callsOf(view, pivot, "run");
     const isBefore = first === undefined || (first.end === "rejected" && later.length === 0);
+    // "Compensates a run that needs attention, even after its pivot."
     check(view, "the-pivot-is-final", isByOperator || isBefore, pivot);
   }
   const position = ({ context }: Call): number =>
@@ -219,12 +236,14 @@ function checkTurningBack(view: View): void {
     );
   }
   if (info.state !== "compensated") return;
-  for (const step of info.steps.filter(({ kind }) => kind === "step")) {
+  for (const step of info.steps) {
     const needsUndo = callsOf(view, step, "run").some(({ worker }) =>
       workers.program.plans[worker.version]?.some((s) => s.name === step.name && s.hasCompensation),
     );
     const isUndone = callsOf(view, step, "compensate").some(({ end }) => end === "returned");
-    const isSkipped = run.decisions.includes(`skip ${step.name}`);
+    // "Continues without the failed step or compensation named step."
+    const isSkipped =
+      step.state === "compensation-skipped" && run.decisions.includes(`skip ${step.name}`);
     check(view, "begun-steps-are-undone", !needsUndo || isUndone || isSkipped, step);
   }
 }
@@ -243,7 +262,8 @@ function checkVersion(view: View): void {
   );
   const age = (version: number): number =>
     workers.all.findIndex((each) => texts[each.version] === texts[version]);
-  // The history shows whether a step that is done had a condition, unless it has lost its middle.
+  // No view names the release of a run. Only the history of a step that is done shows whether it had
+  // a condition, unless the history has lost its middle. A wait is prepared in either case.
   const fits = ({ name, kind, hasCondition = false }: Plan[number], at: number): boolean =>
     isWait(kind) ||
     info.steps[at]?.state !== "done" ||
@@ -252,6 +272,7 @@ function checkVersion(view: View): void {
   const own = plans.flatMap((plan, at) =>
     shapeOf(plan) === shapeOf(info.steps) && plan.every(fits) ? age(at) : [],
   );
+  // "After a rollback, the old workers begin runs again as soon as the new ones have stopped."
   for (const { version, readyAt, disturbedAt } of workers.all)
     if (readyAt < beganAt && beganAt + world.slackMs < disturbedAt)
       check(view, "the-newest-workers-begin-runs", age(version) <= Math.max(...own));

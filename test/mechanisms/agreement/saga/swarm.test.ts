@@ -19,6 +19,8 @@ class Operator {
   readonly #keepMs: number;
   /** The latest run with each id, unless it was deleted. */
   readonly #runs = new Map<string, Run>();
+  /** The signals that have a valid value, by the number of the run and the name. */
+  readonly #signalled = new Set<string>();
   #values = 0;
   /** The states of the runs when all views were last compared. */
   #states = "";
@@ -79,7 +81,9 @@ class Operator {
       const stuck = (await this.#list()).filter(({ state }) => state === "needs-attention");
       for (const run of this.#runs.values()) run.decisions.push("retry");
       const count = await saga.retryAll();
-      return world.check("replies-are-true", count >= stuck.length, () => `retried ${count}`);
+      // "It is not atomic", and further runs may have failed since the list was read.
+      const isPossible = count >= stuck.length && count <= this.#runs.size;
+      return world.check("replies-are-true", isPossible, () => `retried ${count}`);
     }
     if (!("id" in action)) return;
     const [{ id }, run] = [action, this.#runs.get(action.id)];
@@ -96,7 +100,7 @@ class Operator {
     run.decisions.push(decision);
     if (action.do === "skip" || action.do === "signal")
       run.given.set(name, [...(run.given.get(name) ?? []), value]);
-    if (action.do === "repeat" && before.endedAt !== undefined) return;
+    if (action.do === "repeat" && this.#expires(before, world.slackMs)) return;
     const reply = await {
       repeat: () => this.#typed.start(run.number, { id }),
       cancel: () => saga.cancel(id),
@@ -115,6 +119,7 @@ class Operator {
     if (!reply.ok) run.decisions.pop();
     else if (action.do === "delete") this.#runs.delete(id);
     else if (action.do === "cancel" || action.do === "compensate") run.mustTurnBack = true;
+    if (reply.ok) this.#checkSignal(action.do, `${run.number} ${name}`, value);
     const after = await saga.get(id);
     const isStuck = before.state === "needs-attention";
     const pivots = this.#workers.all.flatMap(({ version }) => this.#workers.pivotOf(version) ?? []);
@@ -124,20 +129,40 @@ class Operator {
     const isTrue = reply.ok
       ? (action.do !== "repeat" || reply.duplicate) && (action.do !== "delete" || !after)
       : {
-          "not-found": before.endedAt !== undefined,
+          "not-found": this.#expires(before),
           "not-stuck": !isStuck,
+          // "Deletes a run that has finished, needs attention or is unreadable."
           open: !isStuck && before.endedAt === undefined,
           done: (after ?? before).state === "done",
+          // "It is refused once the pivot has begun".
           pivot: isPastPivot(after),
+          // "The signal has arrived before, with another value."
           conflict: (run.given.get(name)?.length ?? 0) > 1,
+          // "The run no longer waits for it."
           late:
             after === undefined ||
             !/^(waiting|pending)$/.test(stateOf(after, name)) ||
             !!after.cause,
+          // "None of the run's steps takes it."
           "no-step": planned === undefined,
+          // "Throws INVALID (definite) if another step needs attention".
           invalid: action.do === "skip" && !isStuck,
         }[reply.reason];
     world.check("replies-are-true", isTrue, () => `${decision}: ${JSON.stringify(reply)}`);
+  }
+
+  /** "If the schema refuses a signal, send it again with a valid value." No other is replaced. */
+  #checkSignal(action: string, signal: string, value: unknown): void {
+    if (action === "skip") this.#signalled.delete(signal);
+    if (action !== "signal") return;
+    this.#world.check("valid-signals-stay", !this.#signalled.has(signal), () => signal);
+    if (typeof value === "string" || !this.#workers.program.options.hasSchemas)
+      this.#signalled.add(signal);
+  }
+
+  /** "A finished run is kept for keepMs". */
+  #expires(info: RunInfo | undefined, withinMs = 1): boolean {
+    return Number(info?.endedAt) + this.#keepMs <= this.#world.now() + withinMs;
   }
 
   /** Returns the step that an operator would name. */
@@ -155,7 +180,7 @@ class Operator {
     const [world, { runs }, { id }] = [this.#world, this.#workers, start];
     const before = await this.#saga.get(id);
     if (before?.state === "done" || before?.state === "compensated") this.#look(before);
-    // "A finished run is kept for keepMs. After that its id can start a new run."
+    // "A finished run is kept for keepMs, 24 hours by default. After that its id can start a new run."
     const freeAt = before === undefined ? 0 : Number(before.endedAt ?? Infinity) + this.#keepMs;
     const isFree = freeAt + 1 < world.now();
     const records = { calls: [], given: new Map(), decisions: [], turnedBackAt: Infinity };
@@ -173,7 +198,10 @@ class Operator {
     });
     if (reply === undefined) return;
     const isStarted = (await this.#saga.get(id))?.input === run.number;
-    const isTold = isStarted || (await this.#saga.explain()).trouble?.includes(id) === true;
+    // "If the id has another input by then, the call is set aside, explain reports it".
+    const isTold =
+      isStarted ||
+      (usesTx && !isFree && (await this.#saga.explain()).trouble?.includes(id) === true);
     world.check("accepted-runs-start", isTold && !reply.duplicate, () => `run ${run.number}`);
     if (!isStarted) return;
     world.check("runs-are-kept", freeAt <= world.now() + 1, () => `run ${id} was replaced`);
@@ -191,6 +219,7 @@ class Operator {
     const [world, workers] = [this.#world, this.#workers];
     const run = workers.runs[info.input as number] as Run;
     const ended = run.last?.endedAt && run.last.state;
+    // `follow` can deliver the end before a list that was read earlier.
     if (ended !== undefined && info.endedAt === undefined && calls !== undefined) return;
     world.check("ends-are-final", (ended ?? info.state) === info.state, () => info.why);
     if (info.cause !== undefined) run.turnedBackAt = Math.min(run.turnedBackAt, world.now());
@@ -218,9 +247,8 @@ class Operator {
     const infos = await this.#list();
     for (const info of infos) this.#look(info, calls[info.input as number]);
     for (const [id, { number, last }] of this.#runs) {
-      const hasExpired = Number(last?.endedAt) + this.#keepMs <= world.now() + 1;
       const isListed = infos.some(({ input }) => input === number);
-      world.check("runs-are-kept", isListed || hasExpired, () => `run ${id} is gone`);
+      world.check("runs-are-kept", isListed || this.#expires(last), () => `run ${id} is gone`);
     }
     const states = statesOf(infos);
     if (states !== this.#states) await this.#checkOtherViews(infos);
@@ -231,15 +259,17 @@ class Operator {
   async #checkOtherViews(infos: readonly RunInfo[]): Promise<void> {
     const [world, { runs }] = [this.#world, this.#workers];
     const explanation = await this.#saga.explain();
-    for (const { id, state, steps } of infos.filter((info) => info.state === "done")) {
+    for (const info of infos.filter(({ state }) => state === "done")) {
+      const { id, state, steps } = info;
       const end = await this.#typed.result(id).catch((error: unknown) => String(error));
       const isRight =
         typeof end !== "string" &&
         (end.ok
           ? steps.every((s) => end.results[s.name] === s.result)
-          : end.reason === "not-found");
+          : end.reason === "not-found" && this.#expires(info));
       world.check("result-agrees", isRight, () => `run ${id} is ${state}: ${JSON.stringify(end)}`);
     }
+    // The test cannot read two views at one moment, so it compares them only if nothing has changed.
     if (statesOf(infos) !== statesOf(await this.#list())) return;
     checkLocks(
       world,
@@ -270,10 +300,11 @@ class Operator {
     const isReady = ({ id, why }: RunInfo): boolean =>
       why.includes("waits for a worker") || why.includes(`held by run ${id} `);
     const [ready, before] = [infos.find(isReady), calls().length];
+    // The test cannot see which worker a step waits for, so all must have room.
     if (ready === undefined || !isIdle || healthy.length === 0) return;
     const hasMoved = async (): Promise<boolean> =>
       calls().length > before || (await this.#saga.get(ready.id))?.why !== ready.why;
-    // A paused worker can return, and hold the others back once more before it leaves.
+    // "A new worker that returns from a pause can hold them back for that time once more."
     const rounds = all.some(({ process }) => process.pausedUntil > world.now()) ? 2 : 1;
     const hasRun = await world.until(hasMoved, rounds * (this.#claimMs + 2 * WAKE_MS));
     world.check("ready-work-runs", hasRun, () => `run ${ready.id} ${ready.why}`);
@@ -288,7 +319,7 @@ function stateOf({ steps }: RunInfo, name: string): string {
   return steps.find((step) => step.name === name)?.state ?? "";
 }
 
-/** On a slow machine, no healthy worker may lose a claim, and no run may expire within one action. */
+/** Limits the programs, not the checks. On a slow machine, no healthy worker may lose a claim, and no run may expire within one action. */
 function withSlack(program: SagaProgram, { slackMs }: World): SagaProgram {
   const options = { ...program.options };
   for (const name of ["claimMs", "keepMs"] as const)

@@ -86,6 +86,7 @@ test("[SAG-14] a signal that the workers' schema refuses can be replaced, and a 
   await clock.advance(100);
   // The value that is replaced no longer counts against the run's size.
   await unchecked.signal(run.id, "go", "two".padEnd(200_000));
+  await clock.advance(100);
   assert.deepEqual(await unchecked.signal(run.id, "go", 1), { ok: true, duplicate: false });
   assert.deepEqual(await clock.runUntil(run.result()), { ok: true, results: { go: 1, use: 2 } });
   assert.equal((await unchecked.signal(run.id, "go", 5)).ok, false);
