@@ -86,7 +86,7 @@ class Run {
   readonly #workers: { readonly process: Process; readonly stop: AbortController }[] = [];
   #published = 0;
   #watermarkMs = 0;
-  #hasFlushed = false;
+  #publishedBeforeFlush = Infinity;
 
   constructor(world: World, program: WindowsProgram) {
     [this.#world, this.#program] = [world, program];
@@ -125,9 +125,8 @@ class Run {
       Math.max(0, ...this.#workers.map((w) => w.process.pausedUntil - world.now())),
     );
     await this.#checkProgress();
-    const hasFlushed = this.#hasFlushed;
     world.check("work-ends", await this.#flush(5 * LONGEST_MS), () => "flush has timed out");
-    await world.wait("the checks", this.#checkOutputs(hasFlushed));
+    await world.wait("the checks", this.#checkOutputs());
   }
 
   async #publish({ partition, key, options }: Publish): Promise<void> {
@@ -145,12 +144,18 @@ class Run {
   async #work(): Promise<void> {
     const [process, stop] = [await this.#world.start(), new AbortController()];
     this.#workers.push({ process, stop });
-    const { done } = process.q.windows(this.#job.job).work({ signal: stop.signal, onError() {} });
-    done.catch((error: unknown) => this.#world.note(`${process.name} ends`, String(error)));
+    const check = (promise: string, holds: boolean, error: unknown): void =>
+      this.#world.check(promise, holds || process.isKilled, () => String(error));
+    // "The job continues after a failure. It calls onError or logs a warning".
+    const onError = (error: unknown): void =>
+      check("only-own-errors", String(error).includes("more than maxAheadMs"), error);
+    const { done } = process.q.windows(this.#job.job).work({ signal: stop.signal, onError });
+    // The world keeps a broken promise.
+    done.catch((error: unknown) => check("workers-go-on", false, error)).catch(() => {});
   }
 
   async #flush(waitMs: number): Promise<boolean> {
-    this.#hasFlushed = true;
+    this.#publishedBeforeFlush = Math.min(this.#publishedBeforeFlush, this.#published);
     const flushing = this.#world.q.windows(this.#job.job).flush({ waitMs });
     return (await this.#world.wait("flush", flushing, waitMs + LONGEST_MS)).ok;
   }
@@ -166,25 +171,28 @@ class Run {
   /** "The job continues after a failure": one good device closes windows, whatever the wrong ones send. */
   async #checkProgress(): Promise<void> {
     const [world, { options, steps }] = [this.#world, this.#program];
-    const { idleMs, delayMs = 0, hasNoTime } = options;
-    if (idleMs === undefined || hasNoTime) return;
+    const { idleMs = 0, delayMs = 0, partitions = 1 } = options;
+    // A partition without events "holds all windows open until it is idle".
+    const busy = upTo(options.idleMs === undefined ? partitions : 1);
     const wrong = steps.findLast(
       (s) => s.do === "publish" && (s.options.aheadMs ?? 0) > MAX_AHEAD_MS,
     );
     const beganAt = world.now();
-    // A paused worker may have lost its session, so that another one takes over.
+    // After a pause, the open windows may move: "a successor loads them before it continues".
     const takeoverMs = steps.some((s) => s.do === "pause") ? 1_000 : 0;
     while (this.#watermarkMs < Math.floor(beganAt) - delayMs) {
-      const isInTime = world.now() - beganAt < 3 * idleMs + 100 + takeoverMs + world.slackMs;
+      // This loop sees the watermark up to two rounds late, which is another `idleMs`.
+      const isInTime = world.now() - beganAt < 2 * idleMs + 100 + takeoverMs + world.slackMs;
       world.check("windows-close", isInTime, () => "the watermark is stuck");
       if (!isInTime) return;
-      await this.step({ do: "publish", partition: 0, key: "a", options: {} });
+      for (const partition of busy)
+        await this.step({ do: "publish", partition, key: "a", options: {} });
       if (wrong !== undefined) await this.step(wrong);
       await world.advance(Math.max(20, idleMs / 2));
     }
   }
 
-  async #checkOutputs(hasFlushed: boolean): Promise<void> {
+  async #checkOutputs(): Promise<void> {
     const [world, { job, source }, { window, options }] = [this.#world, this.#job, this.#program];
     const [late, failed] = [
       await payloadsOf(world.q, job.late),
@@ -210,8 +218,9 @@ class Run {
       );
       world.check("late-once", reports.length <= 1 - failures, () => `${name} is reported twice`);
       const lateAtMs = reports[0] && Number(reports[0].watermarkAt);
-      // "delayMs: how far clicks may be out of order." After a flush, "later events are late".
-      const mayBeLate = hasFlushed || ageMs + world.slackMs > (options.delayMs ?? 0);
+      // `delayMs` is "how far clicks may be out of order". After a flush, "later events for those windows are late".
+      const isOld = ageMs + (world.isExact ? 1 : 100 + world.stallMs) > (options.delayMs ?? 0);
+      const mayBeLate = isOld || payload.amount > this.#publishedBeforeFlush;
       const hasCause = lateAtMs === undefined || (mayBeLate && timeMs < lateAtMs);
       world.check("late-has-cause", hasCause, () => `${name} is late, at an age of ${ageMs} ms`);
       if (failures === 0) counted.push({ ...payload, timeMs, lateAtMs });

@@ -93,7 +93,7 @@ export class Members<O extends Owned, Options extends MemberOptions> {
     member.done = work(member, { weight, zone, drainMs, signal, onError }).done;
     const { name } = member.process;
     const isIn = (): Promise<boolean> => isListed(`${name}@`);
-    // A join takes several commits, and a busy machine can need seconds for each.
+    // A join takes several commits, and the measured delay of the machine can hold up each.
     const hasJoined =
       (await world.until(isIn, 10)) || (await world.until(isIn, 10 * world.stallMs));
     world.check("member-joins", hasJoined, () => name);
@@ -126,11 +126,13 @@ export class Members<O extends Owned, Options extends MemberOptions> {
         `${earlier.member.process.name} had ${JSON.stringify(earlier.owned)}`;
       world.check("tokens-grow", owned.token > earlier.owned.token, what);
       if (!isRunning(earlier)) continue;
+      // "A paused process can wake up and write after its partition has moved."
       const hasLost = !isHeld(earlier.owned) && world.now() >= earlier.member.mayLoseAt;
       world.check("one-owner", hasLost, what);
-      // "Only after the earlier call has ended, or `drainMs` has passed" (GRP-9).
+      // "It calls the callback when the earlier call has ended, or after `drainMs`" (groups.md).
       const drainedAt = (earlier.abortedAt ?? Infinity) + (member.options.drainMs ?? DRAIN_MS);
-      const mayBegin = earlier.member !== member || world.now() + world.slackMs >= drainedAt;
+      const earlyMs = world.isExact ? 1 : 100 + world.stallMs;
+      const mayBegin = earlier.member !== member || world.now() + earlyMs >= drainedAt;
       world.check("one-call-in-a-process", mayBegin, what);
     }
     const tenure: Tenure<O, Options> = { member, owned, requests: 0 };
@@ -147,10 +149,15 @@ export class Members<O extends Owned, Options extends MemberOptions> {
     world.note(`${member.process.name} sees ${code}`, owned);
     if (code === "REVOKED") member.revoked++;
     const causes: Record<string, boolean> = {
+      // "When the members change, only the necessary partitions move". `settle` checks how many.
       REVOKED: this.changes > 0,
+      // "The `signal` of `work` aborted, or the connection is closing".
       SHUTDOWN: member.stoppedAt !== undefined,
     };
-    const hasCause = causes[code] ?? world.now() >= member.mayLoseAt;
+    // "The session ended: the process was paused or cut off".
+    const hasCause =
+      causes[code] ?? (/^(LOST|EXPIRED)$/.test(code) && world.now() >= member.mayLoseAt);
+    // Nothing would run in a process that was really killed.
     world.check("abort-has-cause", hasCause || member.process.isKilled, () => code);
   }
 
@@ -161,20 +168,22 @@ export class Members<O extends Owned, Options extends MemberOptions> {
     const member = among[step.which % among.length];
     if (member === undefined) return;
     const { process, options } = member;
+    // A pause can be a leave and a join: "The member joins again by itself". Healing can end many moves.
     this.changes += step.do === "pause" || step.do === "heal" ? 2 : 1;
     if (step.do === "heal") return member.healed.abort();
     if (step.do === "pause") {
-      // Pauses add up until the session has had time to renew.
+      // The test cannot see a renewal, so it adds pauses up until the session has had time for one.
       if (world.now() > process.pausedUntil + TTL_MS) member.pausedMs = 0;
       if (process.pause(step.ms)) member.pausedMs += step.ms;
       // "An outage of up to half the TTL interrupts nothing" (shards.md).
       if (member.pausedMs > TTL_MS / 2) member.mayLoseAt = Math.min(member.mayLoseAt, world.now());
       return;
     }
+    // A paused process cannot call anything.
     if ((step.do === "kill" && process.kill()) || process.pausedUntil > world.now()) return;
     member.stoppedAt ??= world.now();
     if (step.do === "close") {
-      // "`q.close()` waits up to 25 seconds" (shutdown.md), and no longer than `done`.
+      // `q.close()` "waits up to 25 seconds" (shutdown.md), and no longer than `done`.
       const waitMs = Math.min(options.drainMs ?? DRAIN_MS, DRAIN_MS);
       member.mayLoseAt = Math.min(member.mayLoseAt, member.stoppedAt + waitMs);
       void process.close();
@@ -195,10 +204,12 @@ export class Members<O extends Owned, Options extends MemberOptions> {
     let found: string | undefined;
     await world.until(async () => (found = await problem()) === undefined, SETTLE_MS);
     world.check("settles", found === undefined, () => String(found));
+    // "A callback that ignores its signal keeps its partition", so its move is still to come.
     const isStuck = this.held.some(({ owned }) => owned.signal.aborted);
     for (const member of this.active) {
       const isNeeded = member.revoked <= Math.max(0, member.owned - owned(member));
       const what = (): string => `${member.process.name} had ${member.revoked} revoked`;
+      // The test does not see the shares between two changes, which may each need their moves.
       world.check("only-needed-moves", isNeeded || this.changes > 1, what);
       [member.owned, member.revoked] = [owned(member), 0];
     }

@@ -68,7 +68,15 @@ class Run {
 
   #work(member: Member<Options>, options: GroupMemberOptions): { done: Promise<void> } {
     const { ttlMs } = member.options;
-    if (ttlMs !== undefined) return { done: this.#poll(member, ttlMs).catch(() => {}) };
+    const onError = (error: unknown): void =>
+      this.#world.check("no-error", false, () => String(error));
+    // The world keeps a broken promise.
+    if (ttlMs !== undefined)
+      return {
+        done: this.#poll(member, ttlMs)
+          .catch(onError)
+          .catch(() => {}),
+      };
     const group = member.process.q.group("g", { partitions: this.#countOf(member) });
     return group.work((owned) => this.#call(member, owned), options);
   }

@@ -188,8 +188,13 @@ class Run {
       tenure.requests++;
       await process.sleep(ms).finally(() => tenure.requests--);
     };
+    const onError = (error: unknown): void => world.check("no-error", false, () => String(error));
+    // The world keeps a broken promise.
     for (const [member, owner] of this.#receivers(route))
-      owner.tryRun({ key, epoch }, (owned) => work(member, owned)).catch(() => {});
+      owner
+        .tryRun({ key, epoch }, (owned) => work(member, owned))
+        .catch(onError)
+        .catch(() => {});
   }
 
   async #list(): Promise<readonly ShardInfo[]> {
@@ -241,37 +246,44 @@ class Run {
     );
     if ((stuck.length + failing.length > 0 || listed.size === 0) !== (trouble !== undefined))
       return `trouble is ${trouble}`;
-    // "What one of its callbacks threw, while they keep failing."
+    // "While its callbacks keep failing, a member keeps its shards, and `explain` shows its error."
     if (active.some((member) => !keepsFailing(member) && holderOf(member)?.error !== undefined))
       return "a healthy member has an error";
     const willing = active.filter((member) => !this.#drained.has(addressOf(member)));
+    // "A drained member gets shards only if all members are drained."
     const takers = willing.length > 0 ? willing : active;
     const balanced: (Member | undefined)[] = [];
     for (const shard of shards) {
       const { id, state, address, token, epoch = 0, pinnedTo } = shard;
+      // "A callback that never returns keeps its range, and nobody serves it."
       if (takers.length === 0 || stuck.some(({ owned }) => overlap(owned, shard))) continue;
+      // "While that member is gone, another one serves the shard."
       const isPinned = takers.some((member) => addressOf(member) === pinnedTo);
       if (isPinned && address !== pinnedTo) return `shard ${id} is not where it is pinned`;
       const member = held.find(({ owned }) => owned.shard === id && owned.token === token)?.member;
       if (shard.movingTo !== undefined) return `shard ${id} moves`;
-      if (failing.some((each) => addressOf(each) === address)) continue;
+      // "Pinned shards count in nobody's share".
+      const there = takers.filter((each) => addressOf(each) === address);
+      if (!isPinned) balanced.push(there.length === 1 ? there[0] : member);
+      // "A callback that throws or returns early is called again after a pause".
+      if (there.some((each) => failing.includes(each) && (member ?? each) === each)) continue;
       if (member === undefined || !takers.includes(member)) return `shard ${id} is at ${address}`;
       const [route] = router.routeRange({ start: shard.start });
       const isRouted = route?.ok === true && route.address === address && route.epoch === epoch;
       const isServed = this.#owners.get(member)?.check({ shard: id, epoch }).ok === true;
       if (state !== "serving" || !isRouted || !isServed) return `shard ${id} is not served`;
-      if (!isPinned) balanced.push(member);
     }
-    // Only the shards of running callbacks were counted.
+    // `#settle` counts only the shards of running callbacks, so it cannot tell which moves were needed.
     if (stuck.length + failing.length > 0) this.#members.changes += 2;
-    return stuck.length + failing.length > 0
+    // `list` does not say whose share a blocked shard is in, or a failing one at a shared address.
+    return stuck.length > 0 || balanced.includes(undefined)
       ? undefined
       : this.#members.imbalance(takers, balanced);
   }
 
   #settle(router: ShardRouter): Promise<void> {
     const members = this.#members;
-    // A shard that returns to its pin changes the shares of the others.
+    // "Pinned shards count in nobody's share", so one that returns to its pin is a second change.
     if (this.#listed.some(({ pinnedTo }) => pinnedTo !== undefined)) members.changes *= 2;
     const owned = (member: Member): number =>
       members.held.filter((t) => t.member === member).length;

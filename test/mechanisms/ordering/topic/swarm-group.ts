@@ -52,14 +52,16 @@ export class Group {
   readonly name: string;
   readonly workers: Worker[] = [];
   resets = 0;
+  redrives = 0;
   /** The number of calls of handlers. */
   starts = 0;
   /** True while `redrive` runs without a filter. It can include an event that fails meanwhile. */
   isRedriving = false;
   /** Until then, a crash, a pause or a reset may repeat events. */
   disturbedUntil = -Infinity;
-  /** When an operator has last asked for more attempts. */
-  retriedAt = -Infinity;
+  /** When an operator has last asked for more attempts, by partition. */
+  readonly retriedAt = new Map<number, number>();
+  readonly #createdAt: number;
   readonly #world: World;
   readonly #options: TopicProgram["options"];
   readonly #published: readonly Payload[];
@@ -75,6 +77,7 @@ export class Group {
   ) {
     [this.name, this.#world, this.#options] = [name, world, shared.options];
     [this.#published, this.#healed] = [shared.published, shared.healed];
+    this.#createdAt = world.now();
   }
 
   get isIdle(): boolean {
@@ -94,6 +97,10 @@ export class Group {
     return history;
   }
 
+  /**
+   * "A crash repeats the events of its last 50 ms plus one round trip." After a reset, workers
+   * "finish their current event, and continue at the new position". The test cannot see when they learn of it.
+   */
   disturb(forMs: number, isFault: boolean): void {
     const until = this.#world.now() + forMs + (isFault ? TAKEOVER_MS : this.#world.slackMs);
     this.disturbedUntil = Math.max(this.disturbedUntil, until);
@@ -115,7 +122,12 @@ export class Group {
       size === undefined
         ? topic.work((event) => this.#handle(worker, [event]), common)
         : topic.workBatches((all) => this.#handle(worker, all), { ...common, size, waitMs });
-    done.catch((error: unknown) => this.#world.note(`${worker.process.name} ends`, String(error)));
+    // The world keeps a broken promise.
+    done
+      .catch((error: unknown) =>
+        this.#world.check("workers-go-on", worker.process.isKilled, () => String(error)),
+      )
+      .catch(() => {});
   }
 
   async #handle(worker: Worker, given: readonly Event[]): Promise<unknown> {
@@ -161,7 +173,8 @@ export class Group {
     if (++history.runs <= failures && !this.#healed.aborted) {
       if (payload.isFinal) throw new JobError("final", { retry: false });
       if (delayMs === undefined) throw new Error("failed");
-      // A transaction of an earlier event that is still running may move the position meanwhile.
+      // "Once it has committed, the event is done", and the test cannot see when an unawaited one does.
+      // "A handler whose signal has aborted cannot rely on the pause that it chooses."
       const isCertain = batch.every((each) => each.payload.transact !== "unawaited");
       if (!signal.aborted && isCertain)
         history.pause = { since: call.beganAt, until: world.now() + delayMs };
@@ -183,8 +196,9 @@ export class Group {
     const world = this.#world;
     const { size = 1, concurrency = 1 } = worker.options;
     const isCalmSince = (at: number): boolean => at > this.disturbedUntil;
+    // An operator's retry gives "all attempts again".
     const isLeftAlone = (at: number): boolean =>
-      isCalmSince(at) && at > this.retriedAt + world.slackMs;
+      isCalmSince(at) && at > (this.retriedAt.get(first.partition) ?? -Infinity) + world.slackMs;
     const calls = [...this.#calls];
     const own = calls.filter((each) => each.worker === worker).length;
     world.check("concurrency", own < concurrency, () => `${own} handlers run already`);
@@ -206,12 +220,15 @@ export class Group {
       const isTwice = wasRedriven && this.resets > 0;
       const isRepeated = finishedIn !== undefined && isCalmSince(finishedIn) && !isTwice;
       world.check("no-repeat", !isRepeated, () => `event ${id} was done, and runs again`);
+      // A redrive gives "one more attempt for each". A handler cannot tell a letter from its event.
       const wasFinal = failedIn !== undefined && isLeftAlone(failedIn) && !wasRedriven;
       world.check("final-is-final", !wasFinal, () => `event ${id} runs after isFinal`);
       // "A handler can throw a JobError to choose the pause."
       const isEarly = pause && isLeftAlone(pause.since) && beganAt < pause.until - world.slackMs;
+      // "A redrive does not wait for the pause of a JobError."
       world.check("pause", !isEarly || wasRedriven, () => `event ${id} runs before its pause ends`);
-      const isAllowed = wasRedriven || event.attempt <= (this.#options.attempts ?? 5);
+      const isAllowed =
+        event.attempt <= (this.#options.attempts ?? 5) + (wasRedriven ? this.redrives : 0);
       world.check("attempts", isAllowed, () => `event ${id} has attempt ${event.attempt}`);
     }
     this.#checkOrder(first.payload);
@@ -222,6 +239,7 @@ export class Group {
     const earlier = this.#published.findLast((each) => each.id < id && each.key === key);
     if (earlier === undefined) return;
     const { hasRun, isDropped } = this.historyOf(earlier);
+    // "A redriven event runs after newer events of its key."
     const isLetter = this.#options.onFailure === "dead-letter" && this.mayHaveFailed(earlier);
     const what = (): string => `event ${id} runs before event ${earlier.id}`;
     this.#world.check("order", hasRun || isDropped || isLetter, what);
@@ -235,8 +253,10 @@ export class Group {
     const faults = this.workers.filter(
       ({ process }) => process.isKilled || process.pausedUntil > 0,
     );
-    const hasTimedOut = this.#options.timeoutMs !== undefined && faults.length > 0;
+    // A refused payload "holds its partition for up to schemaWaitMs". "Then it fails".
+    const hasWaited =
+      this.#world.now() - this.#createdAt >= (this.#options.schemaWaitMs ?? 3_600_000);
     const isRefused = payload.isNew === true && this.workers.some((each) => each.options.isOld);
-    return failures >= attempts || faults.length >= 3 || hasTimedOut || isRefused;
+    return failures >= attempts || faults.length >= 3 || (isRefused && hasWaited);
   }
 }

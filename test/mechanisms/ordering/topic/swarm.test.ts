@@ -110,7 +110,7 @@ class Run {
     else if (verb === "deleteGroup") await this.#deleteGroup(group);
     else if (verb === "discard") {
       const result = await this.#topic.discard(group.name, filter);
-      // Further events may have failed since the letters were listed.
+      // The reply names no letters, and further events may have failed since they were listed.
       const isExact = !result.ok || (result.count === chosen.length && this.#world.isExact);
       const failed = this.#published.filter((each) => !isExact && group.mayHaveFailed(each));
       for (const each of [...chosen.map(({ payload }) => payload), ...failed])
@@ -123,12 +123,13 @@ class Run {
   }
 
   async #retry(group: Group, event: Place): Promise<void> {
-    group.retriedAt = this.#world.now();
+    group.retriedAt.set(event.partition, this.#world.now());
     this.#world.note("retried", await this.#topic.retry(group.name, event));
   }
 
   async #redrive(group: Group, letters: readonly Letter[], filter: Partial<Place>) {
     for (const { payload } of letters) group.historyOf(payload).wasRedriven = true;
+    group.redrives++;
     group.isRedriving = !("position" in filter);
     this.#world.note("redriven", await this.#topic.redrive(group.name, filter));
     if (group.isRedriving) group.markRedriven();
@@ -173,7 +174,8 @@ class Run {
   /** An event that is not failing must not wait beside idle workers until an operator wakes them. */
   async #checkProgress(group: Group): Promise<void> {
     const [world, { starts }] = [this.#world, group];
-    // Waiting for each takeover would keep the next steps from meeting one.
+    // A handler "holds its partition, and counts against concurrency". After a crash, "others take over
+    // when its session has expired". Waiting for that would keep the next steps from meeting a takeover.
     if (!group.isIdle || liveWorkers(group).length === 0 || world.now() <= group.disturbedUntil)
       return;
     const goesOn = async (): Promise<boolean> => {
@@ -208,6 +210,7 @@ class Run {
         if (isLetter || event.position >= position) continue;
         const effect = payload.transact && ["effect", group.name, String(payload.id)];
         const effects = Number((effect && (await world.q.kv.get(effect))?.value) ?? 0);
+        // "An event that a reset or a deleted group repeats commits its transact again."
         world.check(
           "effect-once",
           effects <= 1 + group.resets,
