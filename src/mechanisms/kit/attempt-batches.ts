@@ -7,8 +7,8 @@
  * - I3 A batch starts only at the end of a turn, so it obeys a pause that came while it filled.
  * - I4 A task whose claim counts as its start does not wait. The next batch fills in the backend.
  */
-import { errorText } from "./error-text.ts";
 import type { Attempt } from "./attempt.ts";
+import { callBatch } from "./batch-results.ts";
 import type { Claim } from "./claim.ts";
 import type { Task } from "./work-source.ts";
 
@@ -59,24 +59,19 @@ export class AttemptBatches<T extends Task, J, D> {
     const { handler } = this.#batching;
     await Promise.all(all.map((attempt) => attempt.prepare(claim)));
     const batch = all.filter((attempt) => attempt.confirmStart());
-    // Results are matched by position, so the handler must not reorder its argument.
-    const given = Object.freeze(batch.map((attempt) => attempt.argument as J));
-    const call = async (): Promise<readonly unknown[]> => {
-      try {
-        return resultsOf(await handler(given), given.length);
-      } catch (thrown) {
-        // A batch that stops for one cancelled job costs the others no attempt.
-        if (batch.some((attempt) => attempt.isCancellation(thrown)))
-          for (const attempt of batch) attempt.end({ is: "release" });
-        throw thrown;
-      }
-    };
+    const given = batch.map((attempt) => attempt.argument as J);
     let results: Promise<readonly unknown[]> | undefined;
     for (const [at, attempt] of batch.entries())
       void attempt.call(async () => {
-        const result = (await (results ??= call()))[at];
-        if (result instanceof Error) throw result;
-        return result;
+        try {
+          const result = (await (results ??= callBatch(handler, given)))[at];
+          if (result instanceof Error) throw result;
+          return result;
+        } catch (thrown) {
+          // A batch that stops for one cancelled job costs the others no attempt.
+          if (batch.some((each) => each.isCancellation(thrown))) attempt.end({ is: "release" });
+          throw thrown;
+        }
       });
   }
 
@@ -84,28 +79,6 @@ export class AttemptBatches<T extends Task, J, D> {
     this.#running = this.#running.filter((all) => all.some((a) => a.outcome === undefined));
     return this.#running.length < this.#concurrency;
   }
-}
-
-/** Returns a result or an Error for each attempt, or nothing. Throws an error that has no position. */
-function resultsOf(returned: unknown, count: number): readonly unknown[] {
-  if (returned instanceof Error) throw returned;
-  if (!Array.isArray(returned)) return [];
-  const results = Array.from(returned, unwrapRejection);
-  if (results.length === count) return results;
-  const cause = results.find((each) => each instanceof Error);
-  if (cause === undefined) return [];
-  throw new Error(
-    `the handler returned ${results.length} of ${count} results, so its error fails the whole batch`,
-    { cause },
-  );
-}
-
-/** Turns a rejection that `Promise.allSettled` has wrapped into an Error. Returns other results as they are. */
-export function unwrapRejection(result: unknown): unknown {
-  const { status, reason } = (result ?? {}) as { status?: unknown; reason?: unknown };
-  if (status !== "rejected" || Object.keys(result as object).join() !== "status,reason")
-    return result;
-  return reason instanceof Error ? reason : new Error(errorText(reason), { cause: reason });
 }
 
 function cannotWait({ task }: { readonly task: Task }): boolean {

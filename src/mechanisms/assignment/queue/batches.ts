@@ -3,16 +3,19 @@ import type { WorkOptions } from "../../kit/worker.ts";
 import type { RunningJob } from "./running-job.ts";
 
 /**
- * Handles a batch of jobs. It may return an array with one result per job, in the order of `jobs`,
- * which is frozen. If a result is an Error, or a rejection from `Promise.allSettled`, only
- * that job's attempt fails. An array of another length gives no results, and an Error in it fails all.
+ * Handles a batch of jobs. It may return an array with one result per job, in the order of `jobs`.
+ * The results of `Promise.allSettled` are unwrapped. If a result is an Error or a rejection, only
+ * that job's attempt fails. If the array has another length, or the handler has changed `jobs`, no
+ * job gets a result, and an Error fails the attempts of all.
  */
 export type BatchHandler<T, Result = unknown> = (
   jobs: readonly RunningJob<T>[],
 ) => BatchResults<Result> | Promise<BatchResults<Result>>;
 
 /** A handler may return nothing only if that is a valid result. */
-export type BatchResults<Result> = readonly (Result | Error)[] | (Result & void);
+export type BatchResults<Result> =
+  | readonly (Result | Error | PromiseSettledResult<Result>)[]
+  | (Result & void);
 
 export interface BatchOptions<T = unknown> extends WorkOptions<RunningJob<T>> {
   /** The maximum number of batches that run at once in this worker. Default: 1. */

@@ -111,6 +111,7 @@ for (const [what, handler, failed] of [
     (all: Batch) => Promise.allSettled(all.map(async (job) => assert.ifError(send(job)))),
     [3],
   ],
+  ["sorts and succeeds", (all: Batch) => void all.sort((a, b) => a.payload - b.payload), []],
   ["returns no rows", () => [], []],
 ] as const)
   test(`[QUE-25] no failure counts as a success if a handler ${what}`, async () => {
@@ -125,20 +126,32 @@ for (const [what, handler, failed] of [
     );
   });
 
-test("[QUE-25] a batch that stops for a cancelled job costs the others no attempt", async () => {
+for (const method of ["all", "allSettled"] as const)
+  test(`[QUE-25] with Promise.${method}, a cancelled job costs the others no attempt and no result`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("j", { retry: { attempts: 1 }, keepResultMs: 60_000 });
+    for (const id of "abc") await jobs.add(1, { id });
+    jobs.workBatches(
+      (all) => {
+        const results = all.map(async ({ id }) => {
+          await world.clock.sleep(1_000);
+          for (const { signal } of all) signal.throwIfAborted();
+          return id;
+        });
+        return method === "all" ? Promise.all(results) : Promise.allSettled(results);
+      },
+      { size: 3 },
+    );
+    await world.clock.advance(100);
+    await jobs.cancel("b");
+    await world.clock.advance(3_000);
+    for (const id of "ac") assert.deepEqual(await jobs.result(id), { ok: true, value: id });
+  });
+
+test("[QUE-25] the result of a job is the value that Promise.allSettled has wrapped", async () => {
   await using world = await virtual();
-  const [jobs, done] = [world.q.queue("j", { retry: { attempts: 1 } }), [] as string[]];
-  for (const id of "abc") await jobs.add(1, { id });
-  jobs.workBatches(
-    async (all) => {
-      await world.clock.sleep(1_000);
-      for (const { signal } of all) signal.throwIfAborted();
-      done.push(...all.map(({ id }) => id));
-    },
-    { size: 3 },
-  );
-  await world.clock.advance(100);
-  await jobs.cancel("b");
-  await world.clock.advance(3_000);
-  assert.deepEqual(done, ["a", "c"]);
+  const jobs = world.q.queue<number, number>("j", { keepResultMs: 60_000 });
+  await jobs.add(1);
+  jobs.workBatches((all) => Promise.allSettled(all.map(() => Promise.resolve(42))), { size: 1 });
+  assert.deepEqual(await world.clock.runUntil(jobs.result("#1")), { ok: true, value: 42 });
 });

@@ -13,7 +13,7 @@ import {
   type Partitioning,
   workPartitions,
 } from "../../../assignment/group/partitions.ts";
-import { unwrapRejection } from "../../../kit/attempt-batches.ts";
+import { callBatch } from "../../../kit/batch-results.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { readDrainMs, type Work, WORK_OPTIONS } from "../../../kit/worker.ts";
 import type { TopicDefinition } from "../definition.ts";
@@ -60,17 +60,10 @@ export function workBatches<T>(
   on.requireCount("size", size);
   if (!isDuration(waitMs)) throw on.invalidValue("waitMs", waitMs, "Give milliseconds, 0 or more.");
   const handleBatch: Handling<T>["handler"] = async (events, onPartly) => {
-    // The handler may change its array.
-    const given = [...events];
-    const returned = await handler(given);
-    if (returned instanceof Error) throw returned;
-    if (!Array.isArray(returned)) return;
-    const results = returned.slice(0, events.length).map(unwrapRejection);
+    const results = await callBatch(handler, events);
     const index = results.findIndex((each) => each instanceof Error);
     if (index < 0) return;
-    // After a sort, a position does not name an event.
-    const isInOrder = given.every((event, at) => event === events[at]);
-    if (isInOrder) onPartly(index);
+    onPartly(index);
     throw results[index];
   };
   return startWorker(on, definition, options, { size, waitMs, handler: handleBatch, onError });

@@ -85,6 +85,10 @@ for (const [what, handle] of Object.entries({
     Promise.allSettled(
       events.map(async ({ payload }) => assert.notEqual(await Promise.resolve(payload), 2)),
     ),
+  "two results per event": (events: Batch) =>
+    events.flatMap(({ payload }) => [true, payload === 2 && new Error("bad")]),
+  "only its errors": (events: Batch) =>
+    events.flatMap(({ payload }) => (payload === 2 ? new Error("bad") : [])),
   "a single Error": (events: Batch) =>
     events.some(({ payload }) => payload === 2) && new Error("bad"),
 }))
