@@ -9,15 +9,15 @@
  * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads at most four keys and writes at most four.
+ * Cost: each step reads at most five keys and writes at most four.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { prefixOf } from "../../kit/name.ts";
+import { prefixEnd, prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
-import { jobRecord, keys, requireRoom } from "../queue/layout.ts";
+import { jobRecord, keys, ranges, requireRoom } from "../queue/layout.ts";
 import {
   type Failure,
   failureFields,
@@ -182,7 +182,7 @@ export const POLL_MS_MAX = 1_000;
 
 /**
  * A job that the caller may not read, or that is unreadable, counts as ended. So does an overdue job
- * in a queue that the schedule no longer uses, because that queue may have no workers left.
+ * in a queue that the schedule no longer uses, if that queue has no workers left.
  */
 export function hasEnded(tx: Tx, { queue, job, at, addedAt }: Added, { target }: Plan): boolean {
   const get = (part: string): KeyValue | undefined => {
@@ -193,6 +193,9 @@ export function hasEnded(tx: Tx, { queue, job, at, addedAt }: Added, { target }:
   const found = kv && jobRecord.read(kv);
   if (found?.plannedAt !== at || found.end !== undefined) return true;
   if (target?.queue === queue || tx.now - addedAt < LATE_MS) return false;
+  const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
+  if (tx.mayRead(workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
+    return false;
   const { tenant = "", priority, key = "" } = found;
   return (get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job))) !== undefined;
 }

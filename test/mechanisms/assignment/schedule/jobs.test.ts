@@ -179,3 +179,18 @@ for (const [overlap, expected] of [
       await clock.advance(7_000);
       assert.deepEqual(ran, expected);
     });
+
+test("[SCH-20] a job behind a backlog in the former queue is still the previous run", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const report = q.schedule("report", { everyMs: 30_000, overlap: "skip" });
+  await q.queue("jobs").add(150_000);
+  q.queue<number>("jobs").work(({ payload }) => clock.sleep(payload));
+  await report.addTo("jobs", 1_000);
+  await clock.advance(40_000);
+  await report.addTo("other", 1_000);
+  await clock.advance(100_000);
+  assert.equal((await q.queue("other").explain()).ready, 0);
+  await clock.advance(50_000);
+  assert.equal((await q.queue("other").explain()).ready, 1);
+});
