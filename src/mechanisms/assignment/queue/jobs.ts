@@ -17,6 +17,7 @@ import { readJson } from "../../kit/record.ts";
 import { count, type Schema } from "../../kit/schema.ts";
 import type { Start } from "../../kit/when.ts";
 import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
+import { countFailed } from "./failed-ids.ts";
 import { block, detachChildren, newFamily, notifyParent } from "./flows.ts";
 import { freeSlot, takeSlot } from "./key-slots.ts";
 import {
@@ -287,10 +288,11 @@ export class Jobs {
   }
 
   /** Changes the priority of a claimed job. It applies when the job becomes ready again. */
-  setPriority(name: string, priority: number): void {
+  setPriority(name: string, priority: number, demotedAt?: number): void {
     const job = this.job(name);
     if (job === undefined || job.isUnreadable === true) return;
-    this.put(keys.job(name), jobRecord.encode({ ...job, priority }));
+    if (job.demotedAt !== undefined) this.delete(keys.demoted(job.demotedAt, name));
+    this.put(keys.job(name), jobRecord.encode({ ...job, priority, demotedAt }));
   }
 
   /** Returns the name of the latest job with this id. It may have ended or been deleted. */
@@ -391,7 +393,9 @@ export class Jobs {
   }
 
   /** Marks a job as ready to be claimed, and wakes a worker if one is needed. See `addTenant`. */
-  ready(name: string, { tenant = "", weight, priority }: Job, tries: Tries, ticket = 0): void {
+  ready(name: string, job: Job, tries: Tries, ticket = 0): void {
+    const { tenant = "", weight, priority, demotedAt } = job;
+    if (demotedAt !== undefined) this.put(keys.demoted(demotedAt, name), "");
     this.put(keys.ready(tenant, priority, name), triesText(tries));
     const isFirst = addTenant(this, tenant, weight, ticket);
     if (this.isInTurn) return;
@@ -431,7 +435,9 @@ export class Jobs {
     // The replacement joins the jobs of its key before the slot is free, and so keeps its place.
     this.#handOverId(name, job);
     if (tries.refusedAt !== undefined) this.delete(keys.refused(name));
+    if (job.demotedAt !== undefined) this.delete(keys.demoted(job.demotedAt, name));
     if (is !== "cancelled" && keepMs > 0) {
+      if (is === "failed") countFailed(this, job, 1);
       const until = this.tx.now + keepMs;
       this.put(keys.job(name), jobRecord.encode({ ...job, end: { is, result, until } }));
       this.put(keys.timed(is, until, name), triesText(tries));
@@ -479,7 +485,10 @@ export class Jobs {
 
   /** Deletes a job's record and related keys. `how` says how it has ended, unless it is done. */
   forget(name: string, job: Job, how?: HowEnded, cancelsChildren = false): void {
-    if (job.end?.is === "failed") this.delete(keys.timed("notice", job.end.until, name));
+    if (job.end?.is === "failed") {
+      this.delete(keys.timed("notice", job.end.until, name));
+      countFailed(this, job, -1);
+    }
     if (job.isParent === true) detachChildren(this, name, cancelsChildren);
     if (job.hasNotes === true) this.delete(keys.notes(name));
     this.delete(keys.job(name));

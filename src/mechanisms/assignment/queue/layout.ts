@@ -17,6 +17,7 @@
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
  * - `ns`: the random part of the effect keys, from the id of the first worker that claimed a job.
  * - `u<id>`: the latest job with this id, and then the earlier one if that still runs.
+ * - `F<id>`: how many failed jobs have this id, and the number of the latest job that replaced them.
  * - `v<job>`: how a deleted job has ended. `s<instant><job>`: when that is forgotten.
  * - `k<key>`: the usage of an ordering key. See `KeyUsage`.
  * - `z<instant><key>`: when the rate-limit state of an idle key expires.
@@ -32,6 +33,8 @@
  * - `!<instant><job>`: a failure that no listener has had yet. See `notices.ts`.
  * - `q`: exists while the queue is paused.
  * - `a`: the rate-limit state of the whole queue.
+ * - `a/<instant><job>`: a ready message of an outbox, by its latest failure. It may have started since.
+ * - `ap`: when the next of those may pass new messages, and the number of the one that did so last.
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
@@ -72,6 +75,7 @@ export const ranges = {
   idle: "b",
   cancelled: "x",
   refused: "y",
+  demoted: "a/",
   ready: (tenant: string): string => `${STATE_LETTERS.ready}${tenant}/`,
   parked: (key: string): string => `${STATE_LETTERS.parked}${key}/`,
   claims: (worker: string): string => `${STATE_LETTERS.running}${worker}/`,
@@ -95,6 +99,7 @@ export const keys = {
   running: "nr",
   salt: "ns",
   id: (id: string): string => `u${id}`,
+  failedWithId: (id: string): string => `F${id}`,
   ending: (job: string): string => `v${job}`,
   keyUsage: (key: string): string => `k${key}`,
   tenant: (ticket: string, tenant: string): string => `${ranges.tenants}${ticket}/${tenant}`,
@@ -108,6 +113,8 @@ export const keys = {
   child: (job: string, index: number): string => ranges.children(job) + jobName(index),
   paused: "q",
   rate: "a",
+  demoted: (atMs: number, job: string): string => ranges.demoted + encodeInstant(atMs) + job,
+  promotion: "ap",
 } as const;
 
 export const CHILD_POLICIES = ["fail-parent", "start-parent", "ignore", "remove"] as const;
@@ -126,6 +133,8 @@ export interface Job {
   /** The id that the caller chose. */
   readonly id?: string | undefined;
   readonly priority?: number | undefined;
+  /** When a message of an outbox last failed. */
+  readonly demotedAt?: number | undefined;
   readonly tenant?: string | undefined;
   readonly weight?: number | undefined;
   /**
@@ -156,7 +165,10 @@ export interface Job {
 }
 
 /** The fields of a job that its producer chooses. Procedures write the others. */
-type JobRequest = Omit<Job, "addedAt" | "parent" | "hasNotes" | "isUnreadable" | "end">;
+type JobRequest = Omit<
+  Job,
+  "addedAt" | "demotedAt" | "parent" | "hasNotes" | "isUnreadable" | "end"
+>;
 
 export const PRIORITY_MAX = 500;
 /** The transaction that ends a job stores it again, with its progress, log and 128 KiB of history. */
@@ -205,6 +217,7 @@ export const addFields: is.FieldsOf<Start & { readonly job: JobRequest }> = {
 const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   ...requestFields,
   addedAt: is.instantMs,
+  demotedAt: is.optional(is.instantMs),
   parent: is.optional(is.shape({ ...refFields, index: is.count })),
   hasNotes: is.optional(is.flag),
   end: is.optional(

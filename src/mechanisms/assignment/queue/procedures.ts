@@ -17,6 +17,7 @@ import {
   type Taken,
 } from "./claim-steps.ts";
 import { deleteEnding, type Ending, endingOf, type HowEnded } from "./endings.ts";
+import { countFailed, replaceFailed, replacementOf } from "./failed-ids.ts";
 import {
   addParts,
   block,
@@ -91,7 +92,7 @@ export type QueueStep = QueueArgs &
         readonly parts: readonly FlowPart[];
       }
     | { readonly do: "cancel"; readonly name: string; readonly reason: string }
-    | { readonly do: "retry" | "look"; readonly name: string }
+    | { readonly do: "retry" | "look" | "delete-failed"; readonly name: string }
     | { readonly do: "pause" | "resume" }
   );
 
@@ -105,6 +106,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
     cancel: { name: is.bytes, reason: is.text },
     retry: { name: is.bytes },
+    "delete-failed": { name: is.bytes },
     look: { name: is.bytes },
     pause: {},
     resume: {},
@@ -252,6 +254,8 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         return claimsOf(jobs, step.worker, step.knows);
       case "cancel":
         return cancelNamed(jobs, step.name, step.reason);
+      case "delete-failed":
+        return deleteFailed(jobs, nameOf(jobs, step.name));
       case "retry":
         return retry(jobs, nameOf(jobs, step.name));
       case "look":
@@ -284,6 +288,7 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): Queue
   if (owner.action === "delete" && owner.found !== undefined)
     keepNotice(jobs, owner.name, owner.found.job, () => void cancel(jobs, owner.name, ""));
   const name = jobs.create(job, { atMs, delayMs }, owner.running);
+  if (replace === true && job.id !== undefined) replaceFailed(jobs, name, job.id);
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
 }
@@ -368,6 +373,11 @@ function cancelNamed(jobs: Jobs, given: string, reason: string): QueueReply {
   return { ...other, duplicate: other.duplicate === true && reply.is !== "ok" };
 }
 
+/** Spares a job that somebody has retried since the caller listed it. */
+function deleteFailed(jobs: Jobs, name: string): QueueReply {
+  return jobs.find(name)?.state === "failed" ? cancel(jobs, name, "it had failed") : { is: "none" };
+}
+
 export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {
   const found = jobs.find(name);
   const phase = phaseOf(jobs, found);
@@ -410,7 +420,7 @@ function retry(jobs: Jobs, name: string): QueueReply {
   const action = ACTIONS[phaseOf(jobs, found)].retry;
   if (found === undefined || action === "refuse")
     return { is: "none", exists: found !== undefined };
-  const { end: _, ...job } = found.job;
+  const { end, ...job } = found.job;
   if (action === "admit") {
     jobs.removeEntry(found);
     jobs.admit(name, job, found.tries);
@@ -418,6 +428,8 @@ function retry(jobs: Jobs, name: string): QueueReply {
   }
   const owner = ownerOf(jobs, job.id, "add");
   if (owner.action === "refuse" && owner.name !== name) return { is: "taken", name: owner.name };
+  const replacement = replacementOf(jobs, name, job);
+  if (replacement !== undefined) return { is: "taken", name: replacement };
   const family = job.isParent === true ? familyOf(jobs, name) : undefined;
   if (job.isParent === true && family === undefined)
     return { is: "children", why: "its flow was not added completely: add it again" };
@@ -430,6 +442,7 @@ function retry(jobs: Jobs, name: string): QueueReply {
   const tries = { count: 0, history, wasClaimed };
   jobs.removeEntry(found);
   jobs.put(keys.job(name), jobRecord.encode(job));
+  if (end !== undefined) countFailed(jobs, job, -1);
   jobs.giveId(name, job.id, owner.running);
   notifyParent(jobs, name, job, { state: "pending" });
   if (family === undefined) jobs.admit(name, job, tries);

@@ -145,7 +145,7 @@ export type JobResult<Result = unknown> =
 
 export type Retried =
   | { readonly ok: true }
-  /** "taken": another job now has the id. "children": the job's children would fail it again. */
+  /** "taken": another job has the id, or has replaced this one. "children": the job's children would fail it again. */
   | Refused<"not-found" | "not-failed" | "taken" | "children">;
 
 /**
@@ -403,7 +403,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     return {
       ok: false,
       reason: "taken",
-      why: `${this.#on.itemName} ${formatJobNumber(reply.name)} now has the same id`,
+      why: `${this.#on.itemName} ${formatJobNumber(reply.name)} has taken its id`,
     };
   }
 
@@ -432,7 +432,10 @@ export class Queue<K extends string> extends Claims<unknown> {
   }
 
   cancelAll(state: JobState, options: BulkOptions = {}): Promise<number> {
-    return this.#changeAll(state, options, async (id, call) => (await this.cancel(id, call)).ok);
+    return this.#changeAll(state, options, async (id, call) => {
+      if (state !== "failed") return (await this.cancel(id, call)).ok;
+      return (await this.#step({ do: "delete-failed", name: this.#nameOf(id) }, call)).is === "ok";
+    });
   }
 
   async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {

@@ -185,7 +185,7 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
   const delayMs = report.retryAfterMs ?? retryDelay(name, Math.max(1, failures), retry);
   const retryAt = Math.max(now, report.retryAtMs ?? now + delayMs);
   const isRejected = report.final === true && report.hasSucceeded !== true;
-  if (!isFinal) demoteMessage(jobs, name, failures);
+  if (!isFinal) demoteMessage(jobs, name, failures, tries.startedAt ?? now);
   endAttempt(jobs, name, job, ended, isFinal, retryAt, isRejected);
 }
 

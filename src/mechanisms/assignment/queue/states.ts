@@ -1,6 +1,6 @@
 /**
- * The state machine of a job: what each call does in each state. The specification has the same
- * table, with the replies.
+ * What `add`, `replace`, `cancel` and `retry` do in each state of a job. `reports.ts` decides what
+ * the outcome of an attempt does. The specification has one table of both, with the replies.
  *
  * Invariants:
  * - I1 At most two unfinished jobs have the same id: a running one that was cancelled or replaced,

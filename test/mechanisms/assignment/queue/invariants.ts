@@ -71,6 +71,12 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
         all.some((each) => each.key === `${prefix}w${after}`),
         `${key} has no worker`,
       );
+    if (letter === "F") {
+      const failed = [...jobs.values()].filter(
+        ({ id, end }) => id === rest && end?.is === "failed",
+      );
+      assert.equal(Number.parseInt(value, 10), failed.length, key);
+    }
     if (letter === "s") assert.ok(has(`v${name}`), `${key} has no ending`);
     if (letter === "u") {
       const [latest = "", earlier] = value.split(" ");

@@ -210,3 +210,28 @@ test("[QUE-73] the attempts of a job have one effect key, which no job of anothe
   }
   assert.notEqual(keys[0], keys[1]);
 });
+
+for (const between of ["fail", "complete"] as const)
+  test(`[QUE-24] no retry runs a payload from before a replacement, after another add and ${between}`, async () => {
+    await using world = await virtual();
+    const jobs = world.q.queue("jobs", { retry: { attempts: 1 } });
+    await jobs.add(1, X);
+    await jobs.fail(await claim(jobs), "error");
+    await jobs.add(2, X);
+    await jobs[between](await claim(jobs), { result: null });
+    await jobs.add(3, REPLACE);
+    await jobs.fail(await claim(jobs), "error");
+    assert.equal(reasonOf(await jobs.retry("#1")), "taken");
+    assert.equal((await jobs.retry("#3")).ok, true);
+    await jobs.complete(await claim(jobs));
+    assert.deepEqual([await jobs.retryAll(), await jobs.cancelAll("failed")], [0, 1]);
+    await checkQueue(world.q, "jobs");
+  });
+
+test("[QUE-12] cancelAll of the failed jobs spares one that is retried meanwhile", async () => {
+  await using world = await virtual();
+  const jobs = world.q.queue("jobs", KEEPS);
+  await jobs.add(1);
+  await jobs.fail(await claim(jobs), "error");
+  assert.deepEqual(await Promise.all([jobs.retryAll(), jobs.cancelAll("failed")]), [1, 0]);
+});

@@ -172,3 +172,27 @@ test("[WRK-5] a message that kills each relay lets the others pass", async () =>
   }
   assert.equal(claimed.indexOf("healthy"), 5);
 });
+
+for (const [what, failuresOf, failMs] of [
+  ["while later ones keep failing once", (n: number) => (n < 4 ? 2 : n % 2), 100],
+  ["soon after a slow failure", (n: number) => Number(n < 4), 3_000],
+  ["beside one that always fails", (n: number) => (n === 4 ? Infinity : Number(n < 4) * 3), 100],
+] as const)
+  test(`[BOX-8] under a lasting backlog, messages are sent again ${what}`, async () => {
+    await using world = await virtual();
+    const box = world.q.outbox<number>("o", { retry: { minMs: 0, maxMs: 0 } });
+    const unsent = new Set([0, 1, 2, 3]);
+    for (let n = 0; n < 12; n++) await box.publish(n);
+    box.relay(
+      async ({ payload, attempt }) => {
+        if (attempt === 1) await box.publish(payload + 12);
+        const fails = attempt <= failuresOf(payload);
+        await world.clock.sleep(fails ? failMs : 100);
+        if (fails) throw new Error("refused");
+        unsent.delete(payload);
+      },
+      { concurrency: 4, onError: () => {} },
+    );
+    await world.clock.advance(7_000);
+    assert.deepEqual([...unsent], []);
+  });
