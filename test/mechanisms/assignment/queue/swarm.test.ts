@@ -26,7 +26,7 @@ function needsView(step: Step, isExact: boolean): boolean {
 }
 
 async function run(world: World, { options, steps }: QueueProgram): Promise<void> {
-  const { perSecond, slots: _slots, keyPerSecond: _rate, listens: _listens, ...shared } = options;
+  const { perSecond, slots: _slots, keyPerSecond: _rate, ...shared } = options;
   const rate = perSecond === undefined ? undefined : (`${perSecond}/s` as const);
   const definition = define.queue("jobs", { ...shared, rate }) as Definition;
   const [queue, ledger] = [world.q.queue(definition), new Ledger(world, options)];

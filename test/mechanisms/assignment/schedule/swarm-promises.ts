@@ -49,7 +49,7 @@ export class History {
     [this.#world, this.#everyMs, this.#options] = [world, everyMs, options];
     [this.first, this.latest] = [first, first - everyMs];
     this.#overlap = options.overlap ?? (options.addTo ? "allow" : "skip");
-    // The store fires deadlines ten times a second.
+    // A server fires a schedule "up to 200 ms after the planned time".
     this.#edgeMs = world.slackMs + (options.addTo ? 200 : 0);
   }
 
@@ -67,11 +67,12 @@ export class History {
       world.check(promise, holds, () => `the run of ${at - this.first} has begun`);
     check("never-early", now >= at - world.slackMs);
     check("tokens-increase", token > (before?.token ?? 0));
+    // "`allow` adds the job anyway". After a timeout, "Later runs do not wait for the work to return"
+    // (reference). A frozen process "loses its run to another pod".
     const running = this.attempts.filter((each) => each.to === Infinity && this.#isHealthy(each));
     check("one-at-a-time", this.#overlap === "allow" || running.every((a) => a.signal.aborted));
     const isPaused = this.pauses.some((pause) => within(now, pause, -this.#edgeMs));
-    // A process that is frozen between its claim and its handler begins late.
-    check("paused-starts-nothing", !isPaused || given.worker.faults.length > 0);
+    check("paused-starts-nothing", !isPaused || wakesAt(given.worker, now));
     if (!isExtra && !isRetry) this.latest = at;
     const attempt = { ...given, isExtra, from: now, to: Infinity };
     this.attempts.push(attempt);
@@ -79,7 +80,7 @@ export class History {
   }
 
   hasRun({ at, askedAt }: Request): boolean {
-    // SCH-21: "A job that is still waiting or running is not added again."
+    // "A job that is still waiting or running is not added again."
     const time = this.#options.addTo ? "to" : "from";
     return this.attempts.some((each) => each.at === at && each[time] >= askedAt);
   }
@@ -111,21 +112,21 @@ export class History {
     const own = this.attempts.findIndex((each) => each.at === at);
     const overtakes = this.attempts.slice(0, Math.max(0, own)).some((each, index) => {
       const before = this.attempts[index - 1];
+      if (wakesAt(each.worker, each.from)) return false;
       return each.from > askedAt + this.#edgeMs && before !== undefined && before.at !== each.at;
     });
-    const isDisturbed = this.workers.some((worker) => worker.faults.length > 0);
     const what = (): string => `another run began before ${at - this.first}`;
-    this.#world.check("run-now-is-next", !overtakes || isDisturbed, what);
+    this.#world.check("run-now-is-next", !overtakes, what);
   }
 
   #maySkip(at: number): boolean {
-    // SCH-10: "`resume` continues with the next planned time, and skips the times that have passed."
+    // "`resume()` skips the times that have passed."
     const couldWait = this.#mayWait(at) || this.#isInRun(at, true);
-    // "With `misfire: "all"`, the times that were due before the pause still run."
+    // "With `misfire: "all"`, those that were due before the pause still run."
     const skips = ({ from, to }: Period): boolean =>
       within(at, { from: this.#options.misfire === "all" ? from : -Infinity, to }, this.#edgeMs);
     if (this.pauses.some(skips) && couldWait) return true;
-    // "The previous run has not finished: `skip` drops the new time."
+    // "The previous run has not finished": "`skip` drops the new time."
     if (this.#overlap === "skip" && this.#overlaps(at)) return true;
     const { misfire = "latest" } = this.#options;
     if (misfire === "all" || !this.#isMissed(at)) return false;
@@ -154,7 +155,7 @@ export class History {
   }
 
   /**
-   * SCH-21: "A regular run that an extra run has delayed skips no time either, if it takes less than
+   * "A regular run that an extra run has delayed skips no time either, if it takes less than
    * the interval." A positive `edgeMs` includes the doubtful cases, and a negative one excludes them.
    */
   #countsAsExtra(attempt: Attempt, edgeMs: number): boolean {
@@ -164,6 +165,7 @@ export class History {
       const { from } = this.attempts.find(({ at }) => at === each.at) ?? each;
       const last = this.attempts.findLast(({ at, isExtra }) => at === each.at && !isExtra) ?? each;
       const ms = edgeMs > 0 ? each.to - each.from : this.#occupied(last).to - from;
+      // The test does not see how long the run of a frozen or dead process has lasted in the store.
       const isShort = this.#isHealthy(each) ? ms < this.#everyMs + edgeMs : edgeMs > 0;
       const counts = each.isExtra || (isShort && each.at <= extraUntil + edgeMs);
       if (each === attempt) return counts;
@@ -178,7 +180,7 @@ export class History {
     return isPaused || this.#isMissed(at) || this.#isInRun(at, false);
   }
 
-  /** SCH-8: "A planned time is missed if no process could run it." */
+  /** "A planned time is missed if no process could run it." */
   #isMissed(at: number): boolean {
     const edgeMs = this.#edgeMs;
     // A run takes up to four calls. A busy machine can hold them up for a whole interval.
@@ -208,13 +210,14 @@ export class History {
     const { from, end, worker } = attempt;
     const { retry, addTo } = this.#options;
     let to = Math.min(attempt.to, worker.faults.find((f) => f.to === Infinity)?.from ?? Infinity);
-    // A frozen process reports the end when it wakes.
+    // The store learns of the end only when a frozen process wakes.
     for (const fault of worker.faults)
       if (fault.to < Infinity && within(to, fault, 1)) to = fault.to;
+    // "A run includes the pauses before its retries."
     if (end === "retry") to += retry?.maxMs ?? 2_000;
-    // SCH-9: "A gap of up to a second between two attempts or overdue runs counts as part of them."
+    // "A gap of up to a second between two attempts or overdue runs counts as part of them."
     const next = this.attempts[this.attempts.indexOf(attempt) + 1];
-    // SCH-19: "While a planned time waits, the previous job is checked at least once a second."
+    // "While a planned time waits, the previous job is checked at least once a second."
     const gapMs = 1_000 + (addTo ? this.#edgeMs : 1);
     const isBehind = addTo === true || next?.isExtra === true || Number(next?.at) <= to;
     const follows = next !== undefined && isBehind && next.from <= to + gapMs;
@@ -225,9 +228,15 @@ export class History {
     return !attempt.worker.faults.some((fault) => intersect(fault, attempt));
   }
 
+  /** "If the process dies, the work runs again" (reference). So it does after a lost claim. */
   #endsRun(attempt: Attempt): boolean {
     return (attempt.end === "done" || attempt.end === "failed") && this.#isHealthy(attempt);
   }
+}
+
+/** The test sees no claims. A process that is frozen after its claim begins when it wakes. */
+function wakesAt({ faults }: Worker, at: number): boolean {
+  return faults.some(({ to }) => Math.abs(at - to) <= 1);
 }
 
 function within(at: number, { from, to }: Period, edgeMs: number): boolean {

@@ -16,7 +16,7 @@ interface Run {
 }
 
 const PODS_MAX = 3;
-/** SCH-7: "The record keeps eight former sets of times". */
+/** "A schedule keeps the missed times of eight changes." */
 const CHANGES_MAX = 8;
 
 class Deployment {
@@ -54,6 +54,7 @@ class Deployment {
     await world.advance(0);
   }
 
+  /** Not for `addTo`: only a healthy worker shows the test when each job was added. */
   async #disturb(step: Step): Promise<void> {
     const world = this.#world;
     const stop = (pod: Pod): void => {
@@ -61,6 +62,7 @@ class Deployment {
       pod.to = world.now();
       const die = (): void => void pod.faults.push({ from: world.now(), to: Infinity });
       // A handler that outlives its connection cannot report, like that of a dead process.
+      // "If the process dies, the work runs again" (reference).
       if (step.do === "close") void pod.process.close().then(die);
       else if (step.do === "kill" && pod.process.kill()) die();
       else pod.stop.abort();
@@ -115,7 +117,7 @@ class Deployment {
     }
   }
 
-  /** `onError` tells a failure from an interruption. What follows a timeout does not count. */
+  /** `onError` tells a failure from an interruption. "On timeout, the attempt fails" (reference). */
   #end(run: Run, end: NonNullable<Attempt["end"]>): void {
     const attempt = this.#attempts.get(run);
     if (attempt === undefined || (attempt.end ?? "interrupted") !== "interrupted") return;
@@ -179,7 +181,8 @@ async function declare(world: World, program: Program, changes = 0): Promise<voi
 }
 
 async function run(world: World, drawn: Program): Promise<void> {
-  // Only a fault may cost a claim, and not a busy machine.
+  // `claimMs` is "How long an unresponsive process keeps its claim" (reference). Only a fault may
+  // cost a claim, and not a busy machine.
   const claimMs = drawn.options.claimMs && Math.max(drawn.options.claimMs, 3 * world.slackMs);
   const program = { ...drawn, options: { ...drawn.options, ...(claimMs && { claimMs }) } };
   const schedule = world.q.schedule("s");

@@ -46,12 +46,9 @@ export class Promises {
     const before = this.sent.slice(0, index).findLast((m) => m.key === key && m.tx !== "rollback");
     if (before === undefined) return;
     const state = (await this.#box.get(before.id))?.state ?? "failed";
-    const holds = state === "failed" || before.wasRetried === true || this.#isGone(index);
+    // "A failed job no longer holds back its key, so later jobs may start before its retry" (queue.md).
+    const holds = state === "failed" || mayBeRequeued(before);
     this.#world.check("key-order", holds, () => `${id} began while ${before.id} is ${state}`);
-  }
-
-  #isGone(index: number): boolean {
-    return this.sent[index]?.cancelledAt !== undefined;
   }
 
   /** Call this when `onError` says that a message has failed for good. */
@@ -74,6 +71,10 @@ export class Promises {
     for await (const info of this.#box.list()) found.set(info.id, info);
     for (const message of this.sent) {
       const [{ id, tx, isDelivered, cancelledAt }, info] = [message, found.get(message.id)];
+      world.check("rollback-sends-nothing", tx !== "rollback" || info === undefined, () => id);
+      // "A cancelled job is deleted when its handler ends" (workers.md).
+      const isLeaving = info === undefined || info.state === "running";
+      world.check("cancel-deletes", cancelledAt === undefined || isLeaving, () => id);
       if (cancelledAt !== undefined || tx === "rollback") continue;
       world.check("nothing-is-lost", info !== undefined || isDelivered === true, () => id);
       const isFailed = info?.state === "failed";
@@ -91,7 +92,6 @@ export class Promises {
 
   /** Returns the messages that a receiver would accept, and that have not ended. */
   async overdue(timeoutMs: number): Promise<readonly string[]> {
-    const blocked = new Set<string | undefined>();
     const open = (await this.look()).filter(({ state }) => state !== "failed");
     // "From its fifth lost claim, a job or message with attempts left is delayed" (workers.md).
     for (const { id, state, lostClaims, error } of open)
@@ -101,15 +101,24 @@ export class Promises {
       const { ms = 0, attempts } = this.sent[payload ?? 0] as Sent;
       return attempts === undefined && (ms === "for ever" || ms >= timeoutMs);
     };
-    // "A message is retried indefinitely, and later messages with its key wait" (outbox.md).
-    for (const info of open) if (neverEnds(info) && info.key !== undefined) blocked.add(info.key);
-    return open.filter((info) => !neverEnds(info) && !blocked.has(info.key)).map(({ id }) => id);
+    // "A message is retried indefinitely, about once a minute, and later messages with its key wait"
+    // (outbox.md).
+    const isBlocked = ({ key, payload = 0 }: JobInfo<number>, at: number): boolean => {
+      const ahead = mayBeRequeued(this.sent[payload] as Sent) ? open : open.slice(0, at);
+      return key !== undefined && ahead.some((info) => info.key === key && neverEnds(info));
+    };
+    return open.filter((info, at) => !neverEnds(info) && !isBlocked(info, at)).map(({ id }) => id);
   }
 
   untold(): readonly string[] {
-    // An operator who has retried or cancelled a failed message knows of it.
+    // "If you cancel a failed job first, its failure may not be reported" (workers.md).
     return this.sent
       .filter((m) => m.wasSeenFailed && m.wasTold !== true && m.cancelledAt === undefined)
       .map(({ id }) => id);
   }
+}
+
+/** Only a message with a limit on its attempts can fail for good. */
+function mayBeRequeued({ wasRetried, attempts }: Sent): boolean {
+  return wasRetried === true && attempts !== undefined;
 }

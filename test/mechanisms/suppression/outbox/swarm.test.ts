@@ -38,7 +38,8 @@ class Run {
 
   #open(q: Primitives): OutboxHandle<number> {
     const { timeoutMs, claimMs, options } = this.#program;
-    // A relay cannot work if a reply takes longer than its claim.
+    // "If the outage outlasts `claimMs`, the signals of running handlers abort" (workers.md). A slow
+    // reply on a busy machine must not count as one.
     const limits = { timeoutMs, claimMs: Math.max(claimMs, this.#world.slackMs) };
     return q.outbox<number>("o", { ...limits, retry: this.#retry(options.attempts) });
   }
@@ -192,10 +193,11 @@ class Run {
     const attemptMs = 2 * timeoutMs + retryMs + DELAY_STEP_MS;
     let overdue: readonly string[] = [];
     const hasDrained = async () => (overdue = await promises.overdue(timeoutMs)).length === 0;
+    // The guide sets no deadline. This one has room for all attempts of all messages in a row.
     await world.until(hasDrained, claimMs + 6 * (attemptMs + world.slackMs) * promises.sent.length);
     world.check("accepted-work-ends", overdue.length === 0, () => overdue.join());
-    // "The keys of a dead idle worker are deleted after 90 s" (WRK-12), and its failures are free.
-    await world.until(() => promises.untold().length === 0, Math.max(claimMs, 90_000) + 31_000);
+    // "That can take two minutes, or `claimMs` and 30 s if that is longer" (workers.md).
+    await world.until(() => promises.untold().length === 0, Math.max(claimMs, 90_000) + 30_000);
     const untold = promises.untold();
     world.check("failure-reaches-listener", untold.length === 0, () => untold.join());
     await this.#checkRate(attemptMs);
@@ -204,11 +206,14 @@ class Run {
   /** Only messages that never succeed are left. New ones must pass them. */
   async #checkRate(attemptMs: number): Promise<void> {
     const [world, { timeoutMs, claimMs }] = [this.#world, this.#program];
+    // The claims of dead relays expire first.
+    if ((await this.#box.explain()).running > 0) await world.advance(claimMs);
     const left = (await this.#promises.look()).filter(
       ({ state }) => state !== "failed" && state !== "parked",
     );
-    // "A job that has lost two claims runs alone" (workers.md). Stopped relays may lose one more.
-    const alone = left.filter(({ lostClaims }) => lostClaims > 0).length;
+    // "A job that has lost two claims runs alone" (workers.md).
+    const alone = left.filter(({ lostClaims }) => lostClaims >= 2).length;
+    // "Other messages go before it" (outbox.md) holds once a message has failed.
     const rounds = alone + 2 * Math.ceil(left.length / CONCURRENCY);
     if (rounds > 0) await world.advance(claimMs + rounds * attemptMs);
     const healthy = await this.#publish(3, {});
@@ -216,6 +221,7 @@ class Run {
     const hasDead = this.#program.steps.some((step) =>
       ["kill", "crash", "stall"].includes(step.do),
     );
+    // `concurrency` is "how many handlers run at once" (workers.md), so all may hang until a timeout.
     const withinMs = (left.length < CONCURRENCY ? 0 : timeoutMs) + (hasDead ? 1_000 : 0);
     const isFast = await world.until(() => healthy.every((m) => m.isDelivered), withinMs + 20);
     world.check("healthy-work-regains-its-rate", isFast, () => `${left.length} keep failing`);

@@ -19,6 +19,11 @@ export interface Run {
   outcome?: "done" | "threw";
   /** Set if a fault, a timeout or an expiry may have kept the outcome from counting. */
   isDisturbed?: boolean;
+  /** Set if the run has reported an error of its own. */
+  hasFailed?: boolean;
+  isById?: boolean;
+  /** The job that it has given to `onSuccess`. */
+  next?: Entry;
 }
 
 export interface Entry {
@@ -39,6 +44,9 @@ export interface Entry {
   stoppedToken?: number;
   /** The run of a later job of its key that began while this job waited. */
   overtakenBy?: Run | undefined;
+  /** The most lost claims that a view has shown. */
+  lostClaims?: number;
+  isRolledBack?: boolean;
   wasRetried?: boolean;
   wasReported?: boolean;
 }
@@ -55,7 +63,7 @@ export class Ledger {
   /** The number of faults and claims by id. Each can cost a job one claim. */
   risks = 0;
   kills = 0;
-  /** The longest `waitMs` of a worker. Specification: a job in a batch that fills is "listed as running". */
+  /** The longest `waitMs` of a worker. Guide: "While a batch fills, its jobs count as running". */
   fillMs = 0;
   readonly #runs: Run[] = [];
 
@@ -66,6 +74,16 @@ export class Ledger {
   /** False on a real backend, where jobs move between two calls, and claims can expire under load. */
   get isExact(): boolean {
     return this.world.isExact;
+  }
+
+  /** How long the machine may have held up a worker. The probe misses a stall below 100 ms. */
+  get lagMs(): number {
+    return this.isExact ? 1 : 100 + 4 * this.world.stallMs;
+  }
+
+  /** Guide: a worker that is silent "for longer than `claimMs` can still lose its job". */
+  get hasStalled(): boolean {
+    return this.lagMs >= (this.options.claimMs ?? 10_000);
   }
 
   create(spec: JobSpec, parent?: Entry): Entry {
@@ -99,10 +117,19 @@ export class Ledger {
   /** Reports whether the job, or a child that fails it, has had enough failures or lost claims. */
   mayHaveFailed(job: Entry): boolean {
     const { attempts = 5 } = this.options.retry ?? {};
-    const bad = job.runs.filter((run) => run.outcome === "threw" || this.isDisturbed(run));
-    if (bad.length >= (job.spec.rejects ? 1 : attempts)) return true;
-    // Guide: "A job fails after `max(attempts, 3)` lost claims." Its handler need not have begun in each.
-    if (this.kills >= Math.max(attempts, 3) && job.runs.at(-1)?.isDisturbed === true) return true;
+    if (job.spec.rejects && job.runs.some(({ hasFailed }) => hasFailed)) return true;
+    // Reference: "On timeout, the attempt fails". The test does not see when a disturbed run ends.
+    const failed = job.runs.filter(
+      (run) =>
+        run.hasFailed || this.mayHaveTimedOut(run, run.isDisturbed ? Infinity : run.heldUntil),
+    );
+    if (failed.length >= attempts) return true;
+    // Guide: "A job fails after `max(attempts, 3)` lost claims." Its handler need not have begun in
+    // each, but a lost claim "still raises `job.attempt`".
+    const disturbed = job.runs.filter(({ isDisturbed }) => isDisturbed);
+    const lost = Math.max(0, ...disturbed.map(({ attempt }) => Math.max(attempt, this.kills)));
+    if (Math.max(lost, job.lostClaims ?? 0) >= Math.max(attempts, 3)) return true;
+    // Guide: "when the child fails permanently or is cancelled", "The parent fails without running."
     if (job.spec.onFailure !== "fail-parent") return false;
     const descendants = this.treeOf(job).slice(1);
     return descendants.some((child) => child.namedBy.size > 0 || this.mayHaveFailed(child));
@@ -114,10 +141,9 @@ export class Ledger {
     return job.acceptedAt !== undefined && !mayHaveEnded;
   }
 
-  isDisturbed(run: Run): boolean {
-    const { timeoutMs = Infinity } = this.options;
-    const tookMs = Math.min(run.heldUntil, this.world.now()) - run.startedAt;
-    return run.isDisturbed === true || tookMs + this.world.slackMs >= timeoutMs;
+  mayHaveTimedOut({ startedAt }: Run, endedAt: number): boolean {
+    const tookMs = Math.min(endedAt, this.world.now()) - startedAt;
+    return tookMs + this.lagMs >= (this.options.timeoutMs ?? Infinity);
   }
 
   /**
@@ -133,6 +159,8 @@ export class Ledger {
     const check = (promise: string, holds: boolean, what: string): void =>
       world.check(promise, holds, () => `job ${job.n} starts ${what}`);
     world.note(`job ${job.n} starts`);
+    check("rollback-adds-nothing", job.isRolledBack !== true, "after a rollback");
+    // Guide: "`retry` also runs a delayed job now."
     check("never-early", job.wasRetried || now + 1 >= job.addedAt + delayMs, "before its time");
     const isAfter = (atMs = Infinity): boolean => !wasPaused && now > atMs + world.slackMs;
     check("stopped-never-starts", !isAfter(job.stoppedAt), "after its end");
@@ -143,23 +171,30 @@ export class Ledger {
     );
     check("paused", !isAfter(this.pausedAt), "in a paused queue");
     check("token-grows", token > (last?.token ?? 0), "with an old token");
-    // Guide: a worker that is silent "for longer than `claimMs` can still lose its job". On a busy
-    // machine, that can happen before the outcome is stored.
-    const mayHaveExpired =
-      Math.min(4 * this.world.stallMs, now - job.addedAt) >= (this.options.claimMs ?? 10_000);
-    if (last !== undefined && mayHaveExpired && attempt > last.attempt) last.isDisturbed = true;
-    const hasCause = last === undefined || last.outcome === "threw" || this.isDisturbed(last);
-    check("runs-once", hasCause, "again, without a cause");
+    if (last !== undefined) {
+      // On a busy machine, a claim can expire before the outcome is stored.
+      if (this.hasStalled && attempt > last.attempt) last.isDisturbed = true;
+      // Guide: "If the handler throws", or if a worker dies, "a job can run twice".
+      const hasCause =
+        last.outcome === "threw" || last.isDisturbed || this.mayHaveTimedOut(last, last.heldUntil);
+      check("runs-once", hasCause, "again, without a cause");
+      check("claim-holds", !last.isById || last.heldUntil <= now + this.lagMs, "during a claim");
+    }
     const isOwn = this.jobs.every((other) => other === job || other.effectKey !== effectKey);
     const isSame = typeof effectKey === "string" && effectKey === (job.effectKey ??= effectKey);
     check("effect-key", isOwn && isSame, `with the effect key ${effectKey}`);
-    // Guide: "A job with `children` starts when its children have ended", unless one starts it.
-    const children = job.spec.onFailure === "start-parent" ? [] : this.treeOf(job).slice(1);
-    const waits = children.some((c) => c.parent === job && this.isOpen(c) && !c.wasRetried);
+    // Guide: "A job with `children` starts when its children have ended". With `start-parent`,
+    // "The parent starts now." A child that was retried may have ended before.
+    const children = this.treeOf(job).filter(({ parent }) => parent === job);
+    const isStarted =
+      job.spec.onFailure === "start-parent" &&
+      children.some((child) => child.namedBy.size > 0 || this.mayHaveFailed(child));
+    const waits = !isStarted && children.some((child) => this.isOpen(child) && !child.wasRetried);
     check("children-first", !waits, "before its children have ended");
     // Guide: "A handler that ignores `signal` keeps running alongside the next job".
     const heldUntil = now + (this.options.timeoutMs ?? Infinity);
     const run = { job, startedAt: now, token, attempt, heldUntil };
+    // Limits apply to claims. Only in virtual time does a handler begin at the time of its claim.
     if (this.isExact && !wasPaused) this.#checkLimits(run, check);
     job.runs.push(run);
     if (!wasPaused) this.#runs.push(run);
@@ -180,7 +215,7 @@ export class Ledger {
     check("concurrency", ofKey(held) < slots, "above the concurrency of its key");
     check("rate", ofKey(recent) < (keyPerSecond ?? Infinity), "above the rate of its key");
     // Reference: later jobs may start while a job "waits for a delay, for its children or for a
-    // running job with its id".
+    // running job with its id". Guide: "later jobs may start before its retry".
     const hasWaited = ({ spec, n, wasRetried, addedAt }: Entry): boolean =>
       Boolean(spec.delayMs || spec.children || wasRetried) ||
       this.jobs.some(
@@ -191,7 +226,7 @@ export class Ledger {
     const { overtakenBy: later } = job;
     const isInOrder =
       later === undefined || (later.startedAt + 1 >= now && later.token > own.token);
-    // Specification: with several slots, "a job that loses its claim or is released starts again
+    // Guide: with several slots, "a job that loses its claim or is released starts again
     // beside the later ones". A worker with a fault may do that before its handler begins.
     check(
       "key-order",
@@ -205,7 +240,7 @@ export class Ledger {
     }
   }
 
-  /** Specification: the jobs of a batch that fills "are listed as running". */
+  /** Guide: "While a batch fills, its jobs count as running". */
   #mayHaveRunAt({ runs }: Entry, atMs: number): boolean {
     return this.fillMs > 0 || runs.some((run) => run.heldUntil + 1 >= atMs || run.isDisturbed);
   }

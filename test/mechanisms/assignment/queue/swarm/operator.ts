@@ -7,6 +7,8 @@ import type { JobSpec } from "./program.ts";
 
 export type View = ReadonlyMap<Entry, JobInfo<Payload>>;
 
+const ROLLBACK = new Error("rollback");
+
 export class Operator {
   readonly #ledger: Ledger;
   readonly #queue: QueueHandle<Payload>;
@@ -28,21 +30,26 @@ export class Operator {
     const earlier = ledger.jobs.filter((each) => id && each.spec.id === id && each.acceptedAt);
     const job = ledger.create(spec);
     const children = this.#childrenOf(job);
-    // Reference: "children cannot be used with replace or tx".
+    // Guide: "`children` cannot be used with `replace` or `tx`."
     const replace = id !== undefined && children.length === 0 && spec.replace;
     const options = { id, replace, delayMs, priority, children, ...ledger.policyOf(spec) };
     const payload = { n: job.n, pad: "x".repeat(spec.padBytes ?? 0) };
-    if (replace) for (const old of earlier) this.#name(old, "replaced");
     // Reference: with `tx`, a job whose id is in use "is dropped even though `add` returned
     // `duplicate: false`".
     const canStage = spec.tx && children.length === 0 && (replace || id === undefined);
+    const transaction = canStage ? world.transaction : undefined;
+    job.isRolledBack = transaction !== undefined && spec.rollsBack === true;
+    if (replace && !job.isRolledBack) for (const old of earlier) this.#name(old, "replaced");
     const adding =
-      canStage && world.transaction
-        ? world.transaction((tx) => this.#queue.add(payload, { ...options, tx }))
-        : this.#queue.add(payload, options);
+      transaction?.(async (tx) => {
+        const staged = await this.#queue.add(payload, { ...options, tx });
+        if (job.isRolledBack) throw ROLLBACK;
+        return staged;
+      }) ?? this.#queue.add(payload, options);
     const added = await adding.catch((error: unknown) => {
-      // Specification: with `tx`, a call that is too large "fails with TOO_LARGE before anything is sent".
-      const bytesMax = canStage ? 1_500_000 : 3_000_000;
+      if (error === ROLLBACK) return;
+      // Guide: "A job has at most 3.5 MiB, 1.5 MiB with `tx`".
+      const bytesMax = transaction ? 1_500_000 : 3_600_000;
       if (!(QuorateError.is(error, "TOO_LARGE") && payload.pad.length > bytesMax)) throw error;
     });
     world.note(`job ${job.n}`, added);
@@ -50,15 +57,18 @@ export class Operator {
     const isUnfinished = (old: Entry): boolean =>
       !["done", "failed"].includes(view.get(old)?.state ?? "done");
     const owners = earlier.filter((old) => isUnfinished(old) && old.stoppedAt === undefined);
+    // On a real backend, no view precedes this call, so the states of earlier jobs are unknown.
     const isTrue = added.duplicate
-      ? !replace && (owners.length > 0 || !ledger.isExact)
+      ? !replace && (ledger.isExact ? owners : earlier).length > 0
       : replace || !earlier.some((old) => ledger.isOpen(old));
     world.check("duplicate-is-true", isTrue, () => `job ${job.n}: ${JSON.stringify(added)}`);
     if (added.duplicate) return;
     for (const each of ledger.treeOf(job)) each.acceptedAt = world.now();
-    // Reference: `replace` "replaces a waiting job with the same `id`". A running one may finish.
+    // Reference: "If that job is already running, it is not retried". Guide: "While a batch fills,
+    // its jobs count as running, also for `replace`."
     for (const old of replace && ledger.isExact ? owners : [])
       old.stoppedAt = world.now() + (view.get(old)?.state === "running" ? ledger.fillMs : 0);
+    // On a real backend, a later job could take the id before an observer's first read.
     if (spec.isObserved && ledger.isExact) this.#observe(job, added.id);
   }
 
@@ -142,6 +152,7 @@ export class Operator {
     if (!reply.ok) return;
     const hasRun = mustStop.some(({ runs }) => runs.length > 0);
     ledger.world.check("started-is-true", reply.started || !hasRun, () => `${name} has run`);
+    // On a real backend, a job may have ended since the view.
     const waits = (job: Entry): boolean =>
       ledger.isExact && !["done", "failed"].includes(view.get(job)?.state ?? "done");
     const stopped = named.filter((job) => mustStop.includes(job) || waits(job));
@@ -156,11 +167,12 @@ export class Operator {
 
   async cancelAll(state: Exclude<JobState, "done">, view: View): Promise<void> {
     const ledger = this.#ledger;
+    // On a real backend, any job may have entered the state since the view.
     const named = ledger.jobs.filter((job) => view.get(job)?.state === state || !ledger.isExact);
     for (const job of named) this.#name(job, "cancelled");
     const count = await this.#queue.cancelAll(state);
     ledger.world.check("count-is-true", count <= named.length, () => `${count} were ${state}`);
-    // Reference: it "works page by page, so it is not atomic".
+    // Reference: it "Works page by page, so it is not atomic".
     if (ledger.isExact && count === named.length) for (const job of named) this.#stop(job);
   }
 
@@ -173,6 +185,7 @@ export class Operator {
 
   async retryAll(view: View): Promise<void> {
     const ledger = this.#ledger;
+    // On a real backend, any job may have failed since the view.
     const failed = ledger.jobs.filter(
       (job) => view.get(job)?.state === "failed" || !ledger.isExact,
     );

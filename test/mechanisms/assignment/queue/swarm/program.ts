@@ -8,7 +8,7 @@ export const FEATURES = [
   ...(["tx", "large", "flow", "largeFlow", "onSuccess", "progress", "observe"] as const),
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog"] as const),
-  ...(["stop", "close", "kill", "pauseProcess", "onError", "hang", "crash"] as const),
+  ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
   ...(["echo", "burst"] as const),
 ];
 export type Feature = (typeof FEATURES)[number];
@@ -24,6 +24,7 @@ export type JobSpec = Some<{
   key: string;
   tenant: string;
   tx: boolean;
+  rollsBack: boolean;
   padBytes: number;
   workMs: number;
   /** The number of runs that throw. */
@@ -66,7 +67,7 @@ export type Step =
   | { do: "backlog"; options: BacklogSpec };
 
 export type Options = Omit<QueueOptions<unknown>, "key" | "tenant" | "weight" | "rate" | "perKey"> &
-  Some<{ perSecond: number; slots: number; keyPerSecond: number; listens: boolean }>;
+  Some<{ perSecond: number; slots: number; keyPerSecond: number }>;
 
 export interface QueueProgram {
   readonly options: Options;
@@ -96,7 +97,6 @@ export function generate(given: Draw<Feature>): QueueProgram {
     perSecond: draw.sometimes("rate", () => draw.pick([1, 3, 20])),
     slots: when("perKey", draw.pick([2, 3])),
     keyPerSecond: draw.sometimes("keyRate", () => draw.pick([1, 3])),
-    listens: when("onError", true),
   };
   const which = (): number => draw.pick([0, 0, 1, draw.below(8)]);
   const fault = (kind: "stop" | "close" | "kill" | "pauseProcess") =>
@@ -179,6 +179,7 @@ function drawJob(draw: Draw<Feature>): JobSpec {
     key: draw.sometimes("key", () => draw.pick(["a", "a", "b"])),
     tenant: draw.sometimes("tenant", () => draw.pick(["gold", "free"])),
     tx: draw.sometimes("tx", () => true),
+    rollsBack: rarely("tx", 4, true),
     padBytes: rarely("large", 150, draw.pick([1_100_000, 2_200_000, 3_669_000, 4_194_000])),
     workMs: draw.sometimes("slow", () => (isShort ? 20 : draw.durationMs())),
     throws: rarely("throw", 3, draw.pick([1, 2, 9])),

@@ -3,14 +3,14 @@ import type { QueueHandle } from "../../../../../src/sdk/index.ts";
 import { take, upTo } from "../../../../support/shorthands.ts";
 import { slowSchema } from "../slow-schema.ts";
 import type { World } from "../../../swarm/world.ts";
-import type { Ledger, Payload } from "./ledger.ts";
+import type { Entry, Ledger, Payload } from "./ledger.ts";
 import type { Operator, View } from "./operator.ts";
 import type { BacklogSpec, BurstSpec } from "./program.ts";
 import type { Workers } from "./workers.ts";
 
 export const UNFINISHED = ["ready", "delayed", "parked", "blocked", "running"] as const;
-/** Specification: workers "that are dead, paused, busy or cut off delay work" by a second. */
-export const WAKE_MS = 3_000;
+/** Guide: "If that worker does not answer within a second, the others are woken." */
+export const WAKE_MS = 1_500;
 /** Guide: running alone ends after "about an hour" at most, and so does the wait for it. */
 const HANG_MS = 3 * 3_600_000;
 const READS_MAX = 100;
@@ -28,7 +28,8 @@ export async function checkViews(
     return [...UNFINISHED, "failed" as const].every((state) => count(state) === counts[state]);
   };
   let view = await operator.view();
-  // Reference: "A job that changes state during the listing may be missed."
+  // Reference: "A job that changes state during the listing may be missed." On a real backend,
+  // the test cannot read both views at one instant.
   for (let left = READS_MAX; ledger.isExact && left > 0 && !(await agrees(view)); left--) {
     world.check("views-agree", left > 1, () => "list and explain differ");
     view = await operator.view();
@@ -38,22 +39,24 @@ export async function checkViews(
     const check = (promise: string, holds: boolean): void =>
       world.check(promise, holds, () => `job ${job.n} is ${info?.state ?? "not listed"}`);
     // A worker that dies between a claim and its handler costs a job a claim that no handler saw.
-    const hasLostClaims = (info?.lostClaims ?? 0) >= 3 && (ledger.hadFault || !ledger.isExact);
-    check("lost-claim-has-cause", (info?.lostClaims ?? 0) <= ledger.risks || !ledger.isExact);
-    if (hasLostClaims) job.namedBy.add("cancelled");
+    job.lostClaims = Math.max(job.lostClaims ?? 0, info?.lostClaims ?? 0);
+    check("lost-claim-has-cause", job.lostClaims <= ledger.risks || ledger.hasStalled);
+    check("rollback-adds-nothing", info === undefined || job.isRolledBack !== true);
     check("accepted-work-is-visible", info !== undefined || !ledger.isOpen(job));
     if (info?.state === "done") check("done-is-true", ledger.hasSucceeded(job));
     // Guide: if a worker dies, "its jobs start elsewhere after at most 10 s (`claimMs`)".
-    // Specification: "A job's timeout starts with its batch."
+    // "A job's timeout starts with its batch." On a real backend, the view is already old.
     const longestMs = ledger.fillMs + (options.timeoutMs ?? Infinity);
     if (info?.state === "running" && !ledger.hadFault && ledger.isExact)
       check("timeout", world.now() <= Number(info.startedAt) + longestMs + 2);
-    if (info?.state === "failed")
-      check("failure-has-cause", ledger.mayHaveFailed(job) || hasLostClaims);
-    if (info?.state === "delayed" && job.runs.length === 0 && options.keyPerSecond === undefined) {
+    if (info?.state === "failed") check("failure-has-cause", ledger.mayHaveFailed(job));
+    // Reference: `perKey` limits "the rate of job starts".
+    const hasRate = job.spec.key !== undefined && options.keyPerSecond !== undefined;
+    if (info?.state === "delayed" && job.runs.length === 0 && !hasRate) {
       // Reference: "With `tx`, the job is added about 50 ms after the commit".
       const addedAt = (job.acceptedAt ?? Infinity) + (job.spec.tx ? 50 : 0);
       const dueAt = addedAt + (job.spec.delayMs ?? 0) + world.slackMs;
+      // An error shows an attempt that no handler saw, so the delay is no longer that of `add`.
       check("delay-is-true", info.error !== undefined || Number(info.runAt) <= dueAt);
     }
   }
@@ -62,9 +65,14 @@ export async function checkViews(
 
 /** Checks that no job was ready during a wait, in which a worker had nothing to do. */
 export function checkIdle(ledger: Ledger, workers: Workers, ms: number, views: View[]): void {
-  const { concurrency, perSecond, keyPerSecond } = ledger.options;
-  const isLimited = (concurrency ?? perSecond ?? keyPerSecond) !== undefined;
+  // Reference: these limit the "concurrent jobs across all workers" and the "rate of job starts".
+  const isLimited = (ledger.options.concurrency ?? ledger.options.perSecond) !== undefined;
   if (isLimited || ledger.pausedAt < Infinity || !workers.hasIdle(ms)) return;
+  // Reference: "With a rate or `perKey.concurrency`, a batch starts at once, and the worker waits
+  // after one that was not full."
+  const restMs = (ledger.options.keyPerSecond ?? ledger.options.slots) ? ledger.fillMs : 0;
+  if (ms < WAKE_MS + restMs + 4 * ledger.world.stallMs) return;
+  // Two views cannot show that a job with attempts was ready all the time between them.
   const waits = ledger.jobs.find((job) =>
     views.every((view) => view.get(job)?.state === "ready" && view.get(job)?.attempts === 0),
   );
@@ -77,6 +85,8 @@ export async function checkHangs(
   workers: Workers,
   queue: QueueHandle<Payload>,
 ): Promise<void> {
+  // Only virtual time can wait for hours. Reference: `concurrency` counts the "concurrent jobs
+  // across all workers", so also those that hang.
   if (!isExact || options.concurrency !== undefined || !jobs.some(({ spec }) => spec.hangs)) return;
   // Jobs that have killed their process twice begin again after this time.
   if (jobs.some(({ spec }) => spec.crashes)) await world.advance(3 * (options.claimMs ?? 10_000));
@@ -94,12 +104,28 @@ export async function checkEnds(ledger: Ledger, view: View): Promise<void> {
   for (const job of ledger.jobs) {
     const info = view.get(job);
     ledger.world.check("accepted-work-ends", !ledger.isOpen(job), () => `job ${job.n} never ran`);
-    if (info?.state !== "failed" || !ledger.options.listens || info.lostClaims < 3) continue;
-    // Specification: if its worker dies, "another worker gets it: after 90 s or `claimMs`".
-    const withinMs = Math.max(90_000, ledger.options.claimMs ?? 0) + WAKE_MS;
+    checkNext(ledger, job);
+    if (info?.state !== "failed") continue;
+    // Guide: "If a job of over 300 kB is no longer kept, its failure is logged instead."
+    if (job.spec.padBytes !== undefined && ledger.options.keepFailedMs !== undefined) continue;
+    // Guide: "That can take two minutes, or `claimMs` and 30 s if that is longer."
+    const withinMs = Math.max(90_000, ledger.options.claimMs ?? 0) + 30_000;
     const isReported = await ledger.world.until(() => job.wasReported === true, withinMs);
     ledger.world.check("failure-is-reported", isReported, () => `job ${job.n}`);
   }
+}
+
+/** Checks that a job's success has added its next job exactly once, and accepts that job. */
+function checkNext(ledger: Ledger, job: Entry): void {
+  const done = job.runs.filter(({ outcome }) => outcome === "done");
+  const added = job.runs.filter(({ next }) => next?.number ?? next?.runs[0]);
+  const isTrue = added.length <= 1 && added.every((run) => done.includes(run));
+  ledger.world.check("next-is-added-once", isTrue, () => `by job ${job.n}`);
+  // Reference: the changes "are dropped if the attempt fails, the job is cancelled, or another
+  // worker has claimed it".
+  const isDone = job.namedBy.size === 0 && !ledger.mayHaveFailed(job);
+  const { next } = added[0] ?? (isDone ? done.at(-1) : undefined) ?? {};
+  if (next !== undefined) next.acceptedAt = ledger.world.now();
 }
 
 /** Checks that calls which are not awaited add their jobs in order. Each schema takes its payload's time. */
@@ -132,6 +158,7 @@ export async function checkShares(world: World, { weight = 1, keys }: BacklogSpe
   };
   await world.wait("the backlog", queue.work(handle, { signal: stop.signal }).done);
   const gold = ran.slice(0, BACKLOG).filter((tenant) => tenant === "gold").length;
+  // Guide: "customers take turns". The count ends in the middle of a round.
   const isFair = Math.abs(gold - (BACKLOG * weight) / (weight + 1)) <= 2;
   world.check("shares", isFair, () => `weight ${weight} got ${gold} of ${BACKLOG} starts`);
 }

@@ -90,13 +90,16 @@ export class Workers {
     const run = ledger.start(given, process.pausedUntil + 1 >= ledger.world.now());
     const { spec, n, namedBy, runs } = run.job;
     worker.runs.push(run);
-    if (process.pausedUntil > 0) ledger.end(run);
+    // Guide: after a pause, "another worker may now have the job".
+    if (process.pausedUntil + (ledger.options.claimMs ?? 10_000) >= run.startedAt) ledger.end(run);
     signal.addEventListener("abort", () => {
       const { code } = signal.reason as { code: string };
       const hasCause = {
-        CANCELLED: namedBy.size > 0 || !ledger.isExact,
-        TIMEOUT: ledger.isDisturbed({ ...run, heldUntil: Infinity }),
-        LOST: worker.hadFault || !ledger.isExact,
+        // On a real backend, `onSuccess` can add a job after the test has noted those of `cancelAll`.
+        CANCELLED: namedBy.size > 0 || (!ledger.isExact && run.job.acceptedAt === undefined),
+        TIMEOUT: ledger.mayHaveTimedOut(run, Infinity),
+        // Reference: the signal aborts if the job "loses its claim (`LOST`), or if the worker shuts down".
+        LOST: worker.hadFault || ledger.hasStalled,
         SHUTDOWN: worker.hadFault,
       }[code];
       ledger.world.note(`job ${n} is aborted`, code);
@@ -112,7 +115,7 @@ export class Workers {
     try {
       if (spec.reportsProgress) given.progress(runs.length);
       if (spec.addsNext && !spec.children) {
-        const next = ledger.create({ key: spec.key });
+        const next = (run.next = ledger.create({ key: spec.key }));
         await given.onSuccess.add(this.#definition, { n: next.n }, ledger.policyOf(next.spec));
       }
       if (runs.length <= (spec.crashes ?? 0) && ledger.isExact) {
@@ -131,6 +134,7 @@ export class Workers {
       if (runs.length <= (spec.throws ?? 0)) throw new Error("thrown");
       return n;
     } catch (error) {
+      run.hasFailed = error !== signal.reason;
       ledger.end(run, "threw");
       throw error;
     } finally {
@@ -151,7 +155,10 @@ export class Workers {
     if (kind === "stop") return stop.abort();
     if (kind === "kill") this.#ledger.kills++;
     for (const run of runs) {
-      // The outcome of a run that has ended may not have been stored yet.
+      // Reference: "If a worker dies between the effect and its report, the job runs again".
+      // The test does not see the report, which in a batch waits for the other jobs.
+      const isOld = run.outcome !== undefined && run.heldUntil + world.slackMs + 100 < world.now();
+      if (isOld && worker.spec.size === undefined) continue;
       run.isDisturbed = true;
       this.#ledger.end(run);
     }
@@ -167,7 +174,8 @@ export class Workers {
     for (const job of jobs) {
       const run = this.#ledger.start(job);
       run.heldUntil = Math.min(run.heldUntil, Number(job.expiresAt));
-      run.isDisturbed = true;
+      // Guide: "If the claim expires", "another worker gets the job".
+      run.isDisturbed = run.isById = true;
       this.#claims.push({ claimId: job.claimId, run, timesOut });
     }
   }
@@ -179,10 +187,12 @@ export class Workers {
     ];
     if (run === undefined) return;
     const [{ world }, { job }] = [ledger, run];
-    const isHeld = run.heldUntil > world.now() + world.slackMs && job.namedBy.size === 0;
+    // Reference: an outcome is refused if "the job was cancelled while it ran".
+    const isHeld = run.heldUntil > world.now() + world.slackMs && !job.namedBy.has("cancelled");
     const { timeoutMs = Infinity } = ledger.options;
     const isOverdue = world.now() > run.startedAt + timeoutMs + world.slackMs;
     if (how !== "extend") run.heldUntil = Math.min(run.heldUntil, world.now());
+    if (how === "fail") run.hasFailed = true;
     const reply = await {
       complete: () => this.#queue.complete(claimId, { result: job.n }),
       fail: () => this.#queue.fail(claimId, "failed", { final: job.spec.rejects }),
