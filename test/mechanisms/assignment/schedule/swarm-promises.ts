@@ -207,8 +207,11 @@ export class History {
 
   /** The period in which an attempt, or the pause before its retry, keeps other runs out. */
   #occupied(attempt: Attempt): Period {
-    const { from, end, worker } = attempt;
+    const { at, end, worker } = attempt;
     const { retry, addTo } = this.#options;
+    // "no job is added until the previous one has ended", also while a busy machine delays its start.
+    const waitedMs = addTo ? Math.min(attempt.from - at, 4 * this.#world.stallMs) : 0;
+    const from = attempt.from - Math.max(0, waitedMs);
     let to = Math.min(attempt.to, worker.faults.find((f) => f.to === Infinity)?.from ?? Infinity);
     // The store learns of the end only when a frozen process wakes.
     for (const fault of worker.faults)
