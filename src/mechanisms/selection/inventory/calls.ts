@@ -90,7 +90,12 @@ export async function confirmInTransaction(
     );
     return unwrapStep(outcome);
   };
-  return await joined.outside((signal) => withObjectName(on, send(on, first, { signal }, attempt)));
+  return await joined.outside((starved) => {
+    const any = on.layer.anySignal([starved, options.signal]);
+    return withObjectName(on, send(on, first, { signal: any.signal }, attempt)).finally(() =>
+      any.stop(),
+    );
+  });
 }
 
 /**

@@ -43,6 +43,15 @@ describe(
       assert.deepEqual(await audit(concert), [1, 0, 1]);
     });
 
+    test("[INV-14] a signal ends the wait for another transaction", async () => {
+      const { concert, id } = await createHold("abort");
+      await using first = await fixture.begin();
+      await using tx = await fixture.begin();
+      ok(await concert.confirm(id, { key: "p", tx: first }));
+      const signal = AbortSignal.timeout(200);
+      await assert.rejects(concert.confirm(id, { key: "q", tx, signal }), { code: "ABORTED" });
+    });
+
     test("[INV-14] after a rollback the same payment can confirm the hold", async () => {
       const { concert, id } = await createHold("rollback");
       await using tx = await fixture.begin();
