@@ -27,7 +27,8 @@ import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { type Accepted, notFound, withoutUndefined } from "../../kit/results.ts";
-import { joinAndWait, type TxOptions, withRefusals } from "../../kit/sql-transaction.ts";
+import { inCallOrder, type OrderedCall } from "../../kit/call-order.ts";
+import { type TxOptions, withRefusals } from "../../kit/sql-transaction.ts";
 import {
   type InputOf,
   type StandardSchema,
@@ -214,19 +215,23 @@ class Saga implements SagaHandle {
     requireCallOptions(on.object, options, { id: true, tx: true });
     const nonce = randomId(on.layer.entropy);
     const { id = nonce, tx, signal, timeoutMs } = options;
-    const validating = this.#storable("input", given, this.#definition.input);
-    const joined = tx === undefined ? undefined : await joinAndWait(on, options, validating);
-    const input = await validating;
     const traceparent = currentTraceparent(on.layer);
-    const request = { do: "start", input, nonce, keepMs, traceparent } as const;
-    const result: StartedRun["result"] = (wait) => this.#result(id, wait, { input });
-    if (joined !== undefined) {
+    const prepare = () => this.#storable("input", given, this.#definition.input);
+    const send: OrderedCall<unknown, StartedRun>["send"] = async (input, onSent, left, joining) => {
+      const request = { do: "start", input, nonce, keepMs, traceparent } as const;
+      const result: StartedRun["result"] = (wait) => this.#result(id, wait, { input });
+      if (joining === undefined) {
+        const reply = await this.#send(id, request, left);
+        return { ok: true, duplicate: reply.is === "exists", id, result };
+      }
       const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
-      await joined.stage(deferred);
+      const staging = (await joining).stage(deferred);
+      onSent();
+      await staging;
       return { ok: true, duplicate: false, id, result };
-    }
-    const reply = await this.#send(id, request, { signal, timeoutMs });
-    return { ok: true, duplicate: reply.is === "exists", id, result };
+    };
+    if (tx === undefined) return await send(await prepare(), () => {}, { signal, timeoutMs });
+    return await inCallOrder(on, options, { hasSchema: true, prepare, send });
   }
 
   work(given: object, options: WorkOptions<StepContext> = {}): Work {

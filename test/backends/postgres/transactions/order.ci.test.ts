@@ -1,6 +1,8 @@
 /** Tests the order in which staged calls run, and who waits for them. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { slowSchema } from "../../../mechanisms/assignment/queue/slow-schema.ts";
 import { connect, define } from "../../../../src/sdk/index.ts";
 import { until } from "../../../support/until.ts";
 import { postgresMissing } from "../postgres-process.ts";
@@ -50,6 +52,18 @@ describe("the order of staged calls", { skip: postgresMissing, timeout: 300_000 
       }
       assert.equal((await jobs.get(how))?.payload, "a2");
     });
+
+  test("[UTX-3] concurrent starts of a saga keep their order, also around a refused one", async () => {
+    const input = slowSchema((ms) => sleep(ms));
+    const saga = fixture.q.saga(define.saga("ordered", { input }));
+    await using tx = await fixture.begin();
+    const starts = [50, -1, 0].map((ms) => saga.start(ms, { id: "a", tx }));
+    await assert.rejects(Promise.all(starts), { code: "INVALID" });
+    await Promise.allSettled(starts);
+    await tx.query("commit");
+    assert.equal((await saga.get("a"))?.input, 50);
+    await fixture.admin.query("delete from quorate.staged where error is not null");
+  });
 
   test("[UTX-1] a transaction that becomes read-only after its call still commits", async () => {
     await using tx = await fixture.begin();
