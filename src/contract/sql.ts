@@ -15,6 +15,9 @@ import type { Bytes } from "../base/bytes.ts";
 import type { CallOptions } from "./keyspace.ts";
 import type { Procedure } from "./procedure.ts";
 
+/** The most errors that `refusals` returns. */
+export const REFUSALS_MAX = 100;
+
 /** The features that `Keyspace.sql` returns. */
 export interface SqlSupport {
   /**
@@ -28,7 +31,7 @@ export interface SqlSupport {
    * TIMEOUT if the timeout elapses, and ABORTED if the signal aborts. Every error is definite.
    */
   awaitStaged(options?: CallOptions, of?: JoinOptions): Promise<void>;
-  /** Returns the errors of the object's staged calls that were set aside, at most 100. */
+  /** Returns the errors of the object's staged calls that were set aside, newest first. */
   refusals(of: JoinOptions, options?: CallOptions): Promise<readonly string[]>;
   /**
    * Reads keys as `JoinedTransaction.lock` does, but outside a transaction and without a lock.
@@ -146,7 +149,7 @@ export interface JoinedTransaction {
     waitMs: number,
     expected: Bytes | undefined,
   ): Promise<Values | undefined>;
-  /** Ends the work under a locked key, and stages its write. */
+  /** Ends the work under a locked key, and stages its write. Throws INVALID if the lock is gone. */
   finish(key: Bytes, write?: StagedWrite): Promise<void>;
   /**
    * Records a message id for `keepMs`. Returns false if it is already recorded. Waits for another

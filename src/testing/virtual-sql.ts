@@ -13,7 +13,7 @@ import { type Clock, sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { decodeData, encodeArgs } from "../contract/json-data.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
-import type * as sql from "../contract/sql.ts";
+import * as sql from "../contract/sql.ts";
 import { REQUEST_BYTES_MAX } from "../contract/validate.ts";
 import { accepts } from "../mechanisms/selection/guard/guard.ts";
 import { admit, guardRecord } from "../mechanisms/selection/guard/procedures.ts";
@@ -120,7 +120,10 @@ export class VirtualDatabase implements sql.SqlSupport {
 
   async refusals({ prefix, object }: sql.JoinOptions): Promise<readonly string[]> {
     const own = this.#refused.filter(({ of }) => of.prefix === prefix && of.object === object);
-    return own.map(({ error }) => error);
+    return own
+      .slice(-sql.REFUSALS_MAX)
+      .map(({ error }) => error)
+      .toReversed();
   }
 
   async peek({ prefix }: sql.JoinOptions, keys: readonly Bytes[]): Promise<sql.Values | undefined> {
@@ -139,7 +142,10 @@ export class VirtualDatabase implements sql.SqlSupport {
     const later = (call: sql.DeferredCall): Action => this.#stagedCall(call, options);
     const read = (keys: readonly Bytes[]): Promise<sql.Values> => this.#read(prefix, keys, own);
     return {
-      stage: async (call) => void own.staged.commit.push(later(call)),
+      stage: async (call) => {
+        requireOpen(object, own);
+        own.staged.commit.push(later(call));
+      },
       prepare: async (procedure, args, settle) => {
         const { result } = await keyspace.run(procedure, args(own.id), { prefix });
         const calls = settle(result, own.id);
@@ -158,6 +164,7 @@ export class VirtualDatabase implements sql.SqlSupport {
         if (!(await this.#lock(own, key, waitMs)) || own.running.has(key)) return undefined;
         own.running.add(key);
         const values = await read(keys);
+        requireOpen(object, own);
         if (values.values[0] === expected) return values;
         own.running.delete(key);
         if (!wasLocked && this.#locks.get(key) === own) this.#locks.delete(key);
@@ -166,6 +173,7 @@ export class VirtualDatabase implements sql.SqlSupport {
         return values;
       },
       finish: async (key, write) => {
+        requireOpen(object, own);
         own.running.delete(prefix + key);
         if (write === undefined) return;
         own.written.set(prefix + write.key, write.value);

@@ -1,7 +1,7 @@
 /** Lets a primitive take part in a user's SQL transaction. */
 import { fail } from "../../base/errors.ts";
 import { plural } from "../../base/plural.ts";
-import type { JoinedTransaction, SqlTransaction } from "../../contract/sql.ts";
+import { type JoinedTransaction, REFUSALS_MAX, type SqlTransaction } from "../../contract/sql.ts";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import { type Explanation, joinFacts } from "./explanation.ts";
 import { type PrimitiveObject, sqlOf, withObjectName } from "./object.ts";
@@ -11,8 +11,8 @@ export interface TxOptions extends CallOptions {
    * Your open transaction. The call takes effect if and only if the transaction commits.
    *
    * This requires the PostgreSQL backend in the same database. Otherwise the call throws
-   * TX_ELSEWHERE (definite). `tx` cannot be combined with `timeoutMs`, and `signal` is only checked
-   * at the start. `tx: undefined` throws INVALID, so omit the option to run without a transaction.
+   * TX_ELSEWHERE (definite). `tx` cannot be combined with `timeoutMs`, and `signal` cannot stop
+   * a statement. `tx: undefined` throws INVALID, so omit the option to run without a transaction.
    */
   readonly tx?: SqlTransaction;
 }
@@ -74,7 +74,8 @@ export async function withRefusals<E extends Explanation>(
   if (sql === undefined) return explanation;
   const errors = await withObjectName(on, sql.refusals(on.inSql, { signal, timeoutMs }));
   if (errors.length === 0) return explanation;
-  const count = `${plural(errors.length, "call with tx was", "calls with tx were")} refused after the commit`;
-  const trouble = joinFacts(explanation.trouble, `${count}: ${errors.at(-1)}`);
+  const atLeast = errors.length < REFUSALS_MAX ? "" : "at least ";
+  const count = `${atLeast}${plural(errors.length, "call with tx was", "calls with tx were")} refused after the commit`;
+  const trouble = joinFacts(explanation.trouble, `${count}: ${errors[0]}`);
   return { ...explanation, summary: joinFacts(explanation.summary, count), trouble };
 }

@@ -16,8 +16,8 @@ import { notServing } from "../errors.ts";
 import type { Store } from "../install.ts";
 import { NOT_SERVING } from "../move-sql.ts";
 import { DIALECT } from "../rows.ts";
-import { type OpenTransaction, sqlStateOf } from "./libraries.ts";
-import { ELSEWHERE } from "./sql.ts";
+import { type OpenTransaction, overtakenError, sqlStateOf } from "./libraries.ts";
+import { ELSEWHERE, OVERTAKEN } from "./sql.ts";
 import { parseJsonAfterWord, PENDING, withPendingKey } from "./staged.ts";
 import { untilStarved } from "./starved.ts";
 
@@ -189,6 +189,7 @@ class Transaction implements joined.JoinedTransaction {
     } catch (error) {
       if (sqlStateOf(error) === NOT_SERVING)
         throw new QuorateError(notServing(error, keyspace.label), error);
+      if (sqlStateOf(error) === OVERTAKEN) throw overtakenError(this.#object, error);
       if (!WRONG_DATABASE_STATES.includes(sqlStateOf(error) ?? "")) throw error;
       const what = `is stored in ${keyspace.label}, but tx belongs to a different database`;
       const remedy =

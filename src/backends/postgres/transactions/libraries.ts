@@ -2,11 +2,12 @@
  * Sends statements through the user's SQL library: `pg`, postgres.js, Drizzle, Kysely, Knex or
  * Prisma. The libraries are recognised by their methods and are never imported.
  */
-import { fail } from "../../../base/errors.ts";
+import { fail, type QuorateError } from "../../../base/errors.ts";
 import { formatValue } from "../../../contract/call-options.ts";
 
 export type UserRow = Readonly<Record<string, unknown>>;
 type Values = readonly unknown[];
+type PgQuery = { readonly text?: string } | null;
 type Result = Promise<readonly UserRow[] | { readonly rows: readonly UserRow[] }>;
 
 /**
@@ -25,6 +26,11 @@ interface Handle {
   getTransactionStatus?(): string | null;
   isCompleted?(): boolean;
   readonly readyForQuery?: boolean;
+  /** The statements that pg is running or has queued. Older versions lack the underscore. */
+  readonly _activeQuery?: PgQuery;
+  readonly _queryQueue?: readonly PgQuery[];
+  readonly activeQuery?: PgQuery;
+  readonly queryQueue?: readonly PgQuery[];
   readonly isTransaction?: boolean;
   readonly session?: { readonly client?: Handle };
 }
@@ -39,6 +45,8 @@ interface Library {
   isTransaction(handle: Handle): boolean | Promise<boolean>;
   /** Reports whether the next statement could run after the transaction. Most libraries refuse it. */
   mayOutlive?(handle: Handle): boolean;
+  /** Reports whether the user has sent a rollback, whose reply has not come yet. */
+  isRollingBack?(handle: Handle): boolean;
 }
 
 const LIBRARIES: readonly Library[] = [
@@ -55,6 +63,7 @@ const LIBRARIES: readonly Library[] = [
     remedy: "Pass the tx from sql.begin(async (tx) => …).",
     send: (handle, sql, values) => handle.unsafe(sql, [...values]),
     isTransaction: (handle) => has(handle, "savepoint"),
+    mayOutlive: isPostgresJs3,
   },
   {
     name: "Kysely",
@@ -86,7 +95,8 @@ const LIBRARIES: readonly Library[] = [
     // too.
     isTransaction: (handle) =>
       has(handle, "rollback") && handle.session?.client?.getTransactionStatus?.() !== "I",
-    mayOutlive: (handle) => has(handle.session?.client, "query"),
+    mayOutlive: ({ session }) => has(session?.client, "query") || isPostgresJs3(session?.client),
+    isRollingBack: ({ session }) => hasQueuedRollback(session?.client),
   },
   {
     name: "pg",
@@ -97,6 +107,7 @@ const LIBRARIES: readonly Library[] = [
     // The statement in flight may be a rollback.
     mayOutlive: (handle) =>
       handle.readyForQuery !== true || handle.getTransactionStatus?.() === "I",
+    isRollingBack: hasQueuedRollback,
   },
 ];
 
@@ -137,19 +148,26 @@ export async function requireTransaction(object: string, given: unknown): Promis
       throw fail("INVALID", { object, what, remedy: library.remedy });
   };
   await requireOpen();
+  const requireNoRollback = (): void => {
+    if (library.isRollingBack?.(given as Handle) === true) throw overtakenError(object);
+  };
   let began: string | undefined;
   const select: OpenTransaction["select"] = async (expression, values) => {
     const sql = `select ${expression} as reply, ${BEGAN} as began`;
+    // A rollback to a savepoint keeps the start time, so the statement itself cannot tell.
+    requireNoRollback();
     const [row] = await (began === undefined
       ? execute(sql, values)
       : execute(`${sql} where ${BEGAN} = $${values.length + 1}`, [...values, began]));
-    const remedy = "Await the call before you commit or roll back.";
-    if (row === undefined) throw fail("INVALID", { object, what, remedy });
+    if (row === undefined) throw overtakenError(object);
     const columns = Object.values(row) as [string, string];
     began = columns[1];
+    // The caller may start a callback next, whose statements would follow the rollback.
+    requireNoRollback();
     return columns[0];
   };
-  const pin = async (): Promise<void> => void (await select("'open'::text", []));
+  const pin = async (): Promise<void> =>
+    void (await Promise.all([select("'open'::text", []), afterHandOver().then(requireNoRollback)]));
   return {
     pin: async () => {
       if (began === undefined) await requireOpen().then(pin);
@@ -164,6 +182,13 @@ export async function requireTransaction(object: string, given: unknown): Promis
       await execute(`do $$ begin if ${isSame} then ${raise}; end if; end $$`, []).catch(() => {});
     },
   };
+}
+
+export function overtakenError(object: string, cause?: unknown): QuorateError {
+  const what = "tx has ended or rolled back while the call was running";
+  const remedy =
+    "Await the call before you commit or roll back, for example with Promise.allSettled.";
+  return fail("INVALID", { object, what, remedy }, cause);
 }
 
 /** Returns PostgreSQL's SQLSTATE from an error of any supported library, if there is one. */
@@ -187,6 +212,30 @@ function libraryOf(object: string, given: unknown): Library {
 
 function has(given: unknown, method: string): boolean {
   return typeof (given as UserRow | null | undefined)?.[method] === "function";
+}
+
+/** Version 4 has added `rollback`, and refuses statements after the end of a transaction. */
+function isPostgresJs3(handle: Handle | undefined): boolean {
+  return has(handle, "savepoint") && !has(handle, "rollback");
+}
+
+/** A bulk transaction can queue thousands of statements. A rollback is among the last. */
+const QUEUE_TAIL = 16;
+
+/** pg has no public way to tell. Without its private fields, this returns false. */
+function hasQueuedRollback(client: Partial<Handle> = {}): boolean {
+  const [active, queued = []] =
+    "_queryQueue" in client
+      ? [client["_activeQuery"], client["_queryQueue"]]
+      : [client.activeQuery, client.queryQueue];
+  return [active, ...queued.slice(-QUEUE_TAIL)].some((query) =>
+    /^\s*(rollback|abort)\b/i.test(query?.text ?? ""),
+  );
+}
+
+/** Drizzle hands a statement to pg a few microtasks late, so an earlier rollback shows only then. */
+async function afterHandOver(): Promise<void> {
+  for (let left = 10; left > 0; left--) await Promise.resolve();
 }
 
 async function hasBegun(client: Handle): Promise<boolean> {

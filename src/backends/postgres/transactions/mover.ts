@@ -213,7 +213,7 @@ export class Mover {
       }
       // Another release may know the procedure or the layout. Any other refusal waits for an operator.
       const isKnown = this.#options.procedures.has(rows[0]?.procedure ?? "");
-      const isFinal = isKnown && !error.message.includes("LAYOUT (");
+      const isFinal = isKnown && error.details["cause"] !== "LAYOUT";
       const refusedBy = isFinal ? "null" : `refused_by || ${this.release}::bigint`;
       await this.#keyspace.query(`update ${this.#keyspace.schema}.staged
         set error = ${jsonLiteral(asciiJson(error.message))}::json #>> '{}', refused_by = ${refusedBy}

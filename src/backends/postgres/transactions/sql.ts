@@ -2,14 +2,15 @@
  * The tables and functions that run in users' transactions. They take no keyspace lock. They also
  * send no notifications, because PostgreSQL commits notifying transactions one at a time.
  */
+import { REFUSALS_MAX } from "../../../contract/sql.ts";
 import { settingsSql } from "../read-sql.ts";
 
 /** The SQLSTATE that these functions raise if the caller is connected to a different store. */
 export const ELSEWHERE = "QR002";
 /** A block raises this SQLSTATE to undo its own writes and locks. Its variables keep their values. */
 const UNDO = "QR003";
-/** The most errors that `refusals` returns. */
-const REFUSALS_MAX = 100;
+/** `finish_key` raises this SQLSTATE if a rollback to a savepoint has released its key. */
+export const OVERTAKEN = "QR004";
 /** How long `peek` waits for a row. Other reads wait behind it, so this is short. */
 const PEEK_MS = 3;
 export const NOW_MS = "(extract(epoch from statement_timestamp()) * 1000)::bigint";
@@ -122,7 +123,7 @@ begin
 end $$;
 
 create or replace function ${schema}.refusals(owner text) returns json language plpgsql stable as $$ begin
-  return to_json(array(select error from staged where object = owner and error is not null order by id limit ${REFUSALS_MAX}));
+  return to_json(array(select error from staged where object = owner and error is not null order by id desc limit ${REFUSALS_MAX}));
 end $$;
 `;
 }
@@ -217,15 +218,19 @@ end $$;
 
 create or replace function ${schema}.finish_key(store text, owner text, name text, callee text, body text, target text, content text)
 returns text language plpgsql as $$
-declare row_id bigint;
+declare row_id bigint; is_new boolean;
 begin
   ${requireStore}
   -- The lock of the key already orders these calls, so the row keeps its id.
   if body is not null then
     insert into ${schema}.staged (object, procedure, call) values (owner, callee, body) returning id into row_id;
   end if;
-  insert into ${schema}.once as o values (${hashSql("name")}) on conflict (key) do update set is_running = false,
-    staged = coalesce(row_id, o.staged), written = coalesce(target, o.written), value = coalesce(content, o.value);
+  insert into ${schema}.once as o values (${hashSql("name")}, 0, true) on conflict (key) do update set is_running = false,
+    staged = coalesce(row_id, o.staged), written = coalesce(target, o.written), value = coalesce(content, o.value)
+    where o.is_running returning o.is_running into is_new;
+  if not found or is_new then
+    raise 'a rollback has overtaken a call of Quorate' using errcode = '${OVERTAKEN}';
+  end if;
   return 'finished';
 end $$;
 

@@ -66,7 +66,8 @@ export function withPendingKey<A, R>(
 
 /**
  * Returns a procedure that runs the calls of all rows atomically. It throws INVALID if any call
- * throws. Its name includes `release`, so that only an executor with the same procedures runs it.
+ * throws, with that code in `details.cause`. Its name includes `release`, so
+ * that only an executor with the same procedures runs it.
  */
 export function createMoveProcedure(
   procedures: ProcedureSet,
@@ -85,7 +86,8 @@ export function createMoveProcedure(
         } catch (error) {
           const what = `cannot run: ${String(error)}`;
           const remedy = "Fix the cause, then set the row's error column to null.";
-          throw fail("INVALID", { object: `staged row ${row.id}`, what, remedy });
+          const details = QuorateError.is(error) ? { cause: error.code } : undefined;
+          throw fail("INVALID", { object: `staged row ${row.id}`, what, remedy, details });
         }
       }
     },
