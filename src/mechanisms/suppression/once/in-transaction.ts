@@ -5,7 +5,7 @@
  * Invariants:
  * - I1 The record of a key and the writes of the work commit atomically.
  * - I2 If the work throws, the transaction cannot commit.
- * - I3 Every statement runs in the user's transaction, so the call waits for no other connection.
+ * - I3 Every statement runs in the user's transaction, so the call needs no other connection.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";

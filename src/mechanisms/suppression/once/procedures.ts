@@ -230,8 +230,13 @@ function store(
 
 function use(tx: Tx, key: Bytes, step: StepOf<"use">): OnceReply {
   const [useKey, keep] = [layout.useKeyOf(key), tx.now + step.keepMs];
-  const current = layout.counterAt(tx.get(layout.keyIn(layout.COUNTERS, key)), tx.now) ?? 0;
+  const stored = tx.get(layout.keyIn(layout.COUNTERS, key));
+  const current = layout.counterAt(stored, tx.now) ?? 0;
   if (step.counter < current) return { is: "lost" };
+  // The retry after a rollback needs the counter. A renewal can make the transaction fail to
+  // serialize, so its retry must not renew it again.
+  if (current > 0 && layout.counterAt(stored, tx.now + step.keepMs / 2) === undefined)
+    putCounter(tx, key, { counter: current, keep });
   const claim = layout.isUsedByOther(tx.get(useKey), step, tx.now) ? "" : step.claim;
   tx.put(useKey, layout.counterRecord.encode({ counter: step.counter, keep, claim }));
   sweepLater(tx, sweep, prefixOf(key), keep);

@@ -2,16 +2,17 @@
  * Records that an attempt with `tx` has used its `effectKey`. A rollback leaves no trace in the
  * transaction, so this is written beside it. A later `forget` then keeps the key.
  *
- * Invariant: the transaction never waits for this write, which needs another connection.
+ * Invariant: this write needs another connection. So only `forget` waits for it, and only briefly.
  */
 import type { JoinedTransaction } from "../../../contract/sql.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
+import { waitBounded } from "../../kit/retry-release.ts";
 import * as layout from "./layout.ts";
 import { sendInBackground } from "./perform.ts";
 import { onceSteps, type StepOf } from "./procedures.ts";
 
-/** Each `effectKey` whose use this process has not stored yet. */
-const unstored = new Set<string>();
+/** Each `effectKey` whose use is not stored yet. The clock stands for a real or virtual process. */
+const UNSTORED = new WeakMap<object, Set<string>>();
 
 /** Returns a function that reports whether no earlier attempt has used the key. */
 export function recordUse(
@@ -20,13 +21,17 @@ export function recordUse(
   effectKey: string,
   step: StepOf<"use">,
 ): () => Promise<boolean> {
+  const { clock } = on.layer;
+  const unstored = UNSTORED.get(clock) ?? new Set();
   if (unstored.has(effectKey)) return () => Promise.resolve(false);
   let isFirst: boolean | undefined;
-  unstored.add(effectKey);
-  void sendInBackground(on, async () => {
+  UNSTORED.set(clock, unstored.add(effectKey));
+  const storing = sendInBackground(on, async () => {
     isFirst = (await on.unordered.step(onceSteps, step, undefined)).is === "applied";
   }).then(() => unstored.delete(effectKey));
   return async () => {
+    // The snapshot of the transaction may be older than the earlier use, so prefer the reply.
+    await waitBounded(clock, storing);
     if (isFirst !== undefined) return isFirst;
     const key = layout.useKeyOf(step.key);
     const { values, now } = await joined.read([key], true);

@@ -173,6 +173,32 @@ describe(
       }
     });
 
+    test("[ONC-20] forget sees a rollback that is newer than its snapshot", async () => {
+      const [once, keys] = [fixture.q.once("snapshot", ONCE), new Set<string>()];
+      const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
+      await once.run("salt", () => {});
+      await using tx = await fixture.begin("isolation level repeatable read; select 1");
+      await using undone = await fixture.begin();
+      await once.run("k", charge, { tx: undone });
+      await undone.query("rollback");
+      await once.run("after the write", () => {});
+      const beganAt = performance.now();
+      await once.run("k", (attempt) => (charge(attempt), attempt.forget()), { tx });
+      // "`forget()` waits up to 1 s for that write."
+      const hasGivenUp = performance.now() - beganAt >= 1_000;
+      await tx.query("commit");
+      await once.run("k", charge);
+      assert.ok(keys.size === 1 || hasGivenUp);
+    });
+
+    test("[UTX-10] explain shows the newest of many refusals", async () => {
+      await fixture.admin.query(`insert into quorate.staged (object, call, error)
+        select 'queue%20many', '{}', 'error ' || n from generate_series(1, 101) n`);
+      const { trouble } = await fixture.q.queue("many").explain();
+      await fixture.admin.query("delete from quorate.staged where object = 'queue%20many'");
+      assert.match(trouble ?? "", /at least 100 calls .*error 101$/);
+    });
+
     test("[UTX-11] a key that was used with tx is a record like any other", async () => {
       const once = fixture.q.once("shown", ONCE);
       const value = "\0 \\ ü 😀 '";

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { once, type OnceHandle } from "../../../../src/mechanisms/suppression/once/once.ts";
+import type { OnceAttempt } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
 
@@ -63,4 +64,47 @@ test("[UTX-7] two concurrent calls in one transaction run the work once", async 
     Promise.all([1, 2].map((n) => pay.run("k", () => runs.push(n), { tx }))),
   );
   assert.deepEqual(runs, [1]);
+});
+
+test("[ONC-20] a retry after a rollback keeps an effectKey whose counter was about to expire", async () => {
+  await using world = await virtual();
+  const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
+  const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
+  await pay.run("k", ({ forget }) => forget());
+  await world.clock.advance(OPTIONS.keepMs - 1_000);
+  const undone = world.transaction(async (tx) => {
+    await pay.run("k", charge, { tx });
+    throw new Error("undone");
+  });
+  await assert.rejects(undone, /undone/);
+  await world.clock.advance(2_000);
+  await pay.run("k", charge);
+  assert.equal(keys.size, 1);
+});
+
+test("[ONC-20] a process that hangs in one world does not affect forget in another", async () => {
+  await using first = await virtual();
+  const hung = wrapped(first.q, (inner) => ({
+    sql: async () => await inner.sql?.(),
+    run: async (...all) => await first.clock.sleep(100).then(() => inner.run(...all)),
+  }));
+  await first.transaction((tx) => once(hung, "pay", OPTIONS).run("k", (a) => a.effectKey, { tx }));
+  await using world = await virtual();
+  const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
+  const decline = ({ effectKey, forget }: OnceAttempt): void => (keys.add(effectKey), forget());
+  for (const _ of [1, 2]) await world.transaction((tx) => pay.run("k", decline, { tx }));
+  await first.clock.advance(200);
+  assert.equal(keys.size, 2);
+});
+
+test("[UTX-1] work that outlasts its fake transaction fails, as on PostgreSQL", async () => {
+  await using world = await virtual();
+  const [{ clock }, pay] = [world, world.q.once("pay", OPTIONS)];
+  let running = Promise.resolve<unknown>(undefined);
+  const early = world.transaction((tx) => {
+    running = pay.run("k", () => clock.sleep(200), { tx });
+    return clock.sleep(100);
+  });
+  await clock.runUntil(early);
+  await assert.rejects(clock.runUntil(running), { code: "INVALID" });
 });
