@@ -203,7 +203,8 @@ function onHono({ before, after, handler, once, onRun }: App): Server {
   const app = new Hono().onError((_error, c) => c.text("failed", 500));
   for (const kind of before) app.use(IN_HONO[kind]);
   if (once) app.use(forHono.idempotent(once, scope));
-  // Hono's Node server adds its default content type as soon as any middleware reads the headers.
+  // "On Hono's Node server, a response without a `Content-Type` gets the default one, as behind any
+  // middleware that reads the headers."
   else app.use(afterwards((c) => void c.res.headers));
   for (const kind of after) app.use(IN_HONO[kind]);
   app.post("/payments", (c) => {

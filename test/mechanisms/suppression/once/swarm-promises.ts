@@ -10,6 +10,8 @@ export interface Call {
   readonly known: Result | undefined;
   attempt?: Attempt;
   endedAt?: number;
+  /** What happened to its process while the call was open. */
+  readonly faults: Set<"pause" | "kill" | "close">;
 }
 
 /** One run of the work. */
@@ -47,8 +49,7 @@ export class KeyHistory {
   isResolved = false;
   /** When the last `resolve` ended. Like any call, it has the key while it runs. */
   resolvedAt = -Infinity;
-  /** After a fault, a process may have claimed the key without beginning the work. */
-  hasFaults = false;
+  hasUnstorableResult = false;
   readonly #world: World;
   readonly #policy: OnceOptions;
   #result: Result | undefined;
@@ -62,8 +63,19 @@ export class KeyHistory {
     return this.#isKept(this.#result) ? this.#result : undefined;
   }
 
+  /** True if the machine has stalled for so long that a claim, which takes several requests, can expire. */
+  get isSlow(): boolean {
+    return this.#world.stallMs * 10 > (this.#policy.claimMs ?? 0);
+  }
+
   begin(payload: number | undefined, mayWait: boolean): Call {
-    const call = { payload, mayWait, beganAt: this.#world.now(), known: this.result };
+    const call: Call = {
+      payload,
+      mayWait,
+      beganAt: this.#world.now(),
+      known: this.result,
+      faults: new Set(),
+    };
     this.calls.push(call);
     return call;
   }
@@ -86,29 +98,54 @@ export class KeyHistory {
     what: () => string,
   ): void {
     const [world, { keepMs, onUnknown }] = [this.#world, this.#policy];
-    // "A record that is lost or has expired starts at 0 again." After a rollback or a fault, the
-    // record is that of an earlier attempt.
+    // "If a record is lost or has expired, the counter starts at 0 again." After a rollback or a
+    // fault, the test cannot tell which attempt wrote the record.
     const since = last.isConfirmed === true ? last.workEndedAt : this.calls[0]?.beganAt;
     const isKept = world.now() + 1 < (since ?? 0) + keepMs;
     const isSame = next.effectKey === last.effectKey;
     if (last.outcome !== "forgot" || last.number > 1)
       world.check("effect-key-stays", isSame || (!isKept && next.effectKey === firstKey), what);
-    if (!isKept || last.isConfirmed !== true || this.hasFaults) return;
+    // The test cannot tell whether an outcome that was not confirmed is stored.
+    if (!isKept || last.isConfirmed !== true) return;
+    const unseen = this.#unseenClaims(last.call.beganAt);
     // "The outcome of an attempt whose `tx` rolls back is unknown."
     const undone = this.attempts.findLast(
       (each) => each.outcome === "undone" && each.effectKey === last.effectKey,
     );
+    // "Until that write commits, other calls may not know of the attempt".
     if (undone !== undefined)
       world.check(
         "effect-key-stays",
-        isSame || world.now() + 1 >= (this.calls[0]?.beganAt ?? 0) + keepMs,
+        isSame ||
+          undone.call.faults.size > 0 ||
+          world.now() + 1 >= (this.calls[0]?.beganAt ?? 0) + keepMs,
         what,
       );
     else if (last.outcome === "forgot" && last.number === 1)
-      world.check("forget-changes-effect-key", !isSame && next.number === 1, what);
+      world.check("forget-changes-effect-key", !isSame && next.number <= 1 + unseen, what);
     if (last.outcome !== "threw") return;
-    world.check("attempts-are-counted", next.number === last.number + 1, what);
+    const skipped = next.number - last.number - 1;
+    world.check("attempts-are-counted", skipped >= 0 && skipped <= unseen, what);
     world.check("hold-waits-for-resolve", onUnknown === "rerun" || this.isResolved, what);
+  }
+
+  /**
+   * Counts the claims since then that may have had no work: "A process that dies, pauses or closes
+   * during a call can leave an unknown outcome, even if its work never began."
+   */
+  #unseenClaims(since = -Infinity): number {
+    return this.calls.filter((each) => each.faults.size > 0 && this.#busyUntil(each) >= since)
+      .length;
+  }
+
+  /** Returns when `call` no longer has the key. */
+  #busyUntil({ endedAt = Infinity, attempt, faults }: Call): number {
+    const isSettled =
+      attempt === undefined || attempt.isConfirmed === true || attempt.outcome === "undone";
+    if (isSettled && faults.size === 0) return endedAt;
+    // "The key stays in flight until the claim expires." "If a process dies while it reports a late
+    // outcome, calls with `tx` find the key in flight for up to 10 s."
+    return endedAt + Math.max(this.#policy.claimMs ?? 0, 10_000) + this.#world.stallMs + 1;
   }
 
   /** Records that a caller was told of the result, which was stored at `storedAfter` or later. */
@@ -138,6 +175,7 @@ export class KeyHistory {
           `${JSON.stringify(reply)} for ${JSON.stringify({ ...call, attempt: attempt?.value })}`,
       );
     const others = this.calls.filter((each) => each !== call);
+    const isLate = attempt !== undefined && (call.faults.size > 0 || this.isSlow);
     if (this.#isKept(call.known)) {
       const isReplay = reply.ok && reply.duplicate && reply.value === call.known.value;
       const isMismatch = !reply.ok && reply.reason === "mismatch";
@@ -146,8 +184,8 @@ export class KeyHistory {
     if (reply.ok && !reply.duplicate) check("own-result", reply.value === attempt?.value);
     else if (reply.ok) {
       const source = this.attempts.find(({ value }) => value === reply.value);
-      // ONC-8: after a lost claim, "the caller gets the other call's result".
-      const isSameRequest = source?.call.payload === payload || attempt !== undefined;
+      // "Late work whose key another call has claimed gets the result of that call".
+      const isSameRequest = source?.call.payload === payload || isLate;
       const isOfWork = source?.outcome === "returned" && isSameRequest;
       check("replay-is-a-result", isOfWork || this.decided.has(String(reply.value)));
     } else if (reply.reason === "mismatch")
@@ -156,18 +194,18 @@ export class KeyHistory {
         others.some((each) => each.payload !== payload),
       );
     else if (reply.reason === "in-flight") {
-      const overlaps = ({ endedAt = Infinity, attempt: theirs }: Call): boolean =>
-        endedAt >= call.beganAt ||
-        (theirs !== undefined && theirs.isConfirmed !== true && theirs.outcome !== "undone");
+      const overlaps = (other: Call): boolean => this.#busyUntil(other) >= call.beganAt;
       // "A key is also in flight during its `resolve`."
       const isBusy = others.some(overlaps) || this.resolvedAt > call.beganAt;
-      check("in-flight-has-a-cause", !call.mayWait && (this.hasFaults || isBusy));
+      check("in-flight-has-a-cause", !call.mayWait && isBusy);
     } else {
+      // `onUnknown` is "The policy for a key whose work threw, or whose process died during the work."
       const isUnknown = this.attempts.some(
         (each) => each.outcome === "threw" || each.isConfirmed !== true,
       );
-      const holds = this.#policy.onUnknown === "hold" && (isUnknown || this.hasFaults);
-      check("unknown-has-a-cause", holds || attempt !== undefined);
+      const holds = this.#policy.onUnknown === "hold" && (isUnknown || this.#unseenClaims() > 0);
+      // Late work "gets the result of that call, or `unknown` if there is none".
+      check("unknown-has-a-cause", attempt === undefined ? holds : isLate);
     }
   }
 

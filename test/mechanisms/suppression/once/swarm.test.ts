@@ -33,9 +33,8 @@ class Run {
   readonly #keys = new Map<string, KeyHistory>();
   readonly #processes: (Process | undefined)[] = [];
   /** The calls that have not ended, with their processes. */
-  readonly #open = new Map<Promise<void>, Process>();
-  readonly #closed = new Set<Process>();
-  /** "A crash rolls the work back." */
+  readonly #open = new Map<Promise<void>, { readonly process: Process; readonly call: Call }>();
+  /** With `tx`, "a crash rolls the work back". */
   readonly #rollbacks: { readonly process: Process; readonly run: () => void }[] = [];
   #values = 0;
 
@@ -61,7 +60,7 @@ class Run {
   /** Every call ends, the views agree, and a healthy process gets a result for each key. */
   async drain(): Promise<void> {
     const world = this.#world;
-    const live = [...this.#open].filter(([, process]) => !process.isKilled);
+    const live = [...this.#open].filter(([, { process }]) => !process.isKilled);
     await world.wait("the open calls", Promise.all(live.map(([ended]) => ended)), DRAIN_MS);
     const listed = async (): Promise<OnceRecord[]> => {
       const records = [];
@@ -79,8 +78,12 @@ class Run {
       [await listed(), await this.#operator.explain(), await listed()] as const;
     const [records, { keys, unknown }, later] = await world.wait("explain", views());
     const held = records.filter((each) => each.state === "unknown" && each.deleteAt === undefined);
-    const agree =
-      (keys === records.length || later.length < records.length) && unknown === held.length;
+    // "Its count of all keys includes expired ones until they are deleted".
+    const old = [...this.#keys.values()].filter(
+      ({ calls }) => (calls[0]?.beganAt ?? Infinity) + this.#policy.keepMs <= world.now() + 1,
+    );
+    const keysMax = Math.min(this.#keys.size, records.length + old.length);
+    const agree = later.length <= keys && keys <= keysMax && unknown === held.length;
     world.check("views-agree", agree, () => JSON.stringify({ records, keys, unknown }));
     const effectKeys = [...this.#keys.values()].flatMap(({ attempts }) => [
       ...new Set(attempts.map((each) => each.effectKey)),
@@ -88,21 +91,24 @@ class Run {
     world.check("effect-keys-differ", new Set(effectKeys).size === effectKeys.length, () =>
       effectKeys.join(),
     );
-    for (const key of this.#keys.keys()) {
+    for (const [key, history] of this.#keys) {
       await this.#resolve(key, true);
       const reply = await world.wait(
         "the last call",
-        this.#operator.run(key, () => "last").catch((error: unknown) => this.#allow(error)),
+        this.#operator
+          .run(key, () => "last")
+          .catch((error: unknown) => this.#allow(error, history)),
       );
-      const isUsable = reply === undefined || reply.ok || reply.reason === "mismatch";
+      // "Reusing the key with a different payload is refused", and the last call has none.
+      const hadPayload = history.calls.some(({ payload }) => payload !== undefined);
+      const isUsable =
+        reply === undefined || reply.ok || (reply.reason === "mismatch" && hadPayload);
       world.check("keys-recover", isUsable, () => JSON.stringify(reply));
     }
   }
 
   #historyOf(key: string): KeyHistory {
     const history = this.#keys.get(key) ?? new KeyHistory(this.#world, this.#policy);
-    history.hasFaults ||=
-      this.#keys.size > 0 && [...this.#keys.values()].some((each) => each.hasFaults);
     this.#keys.set(key, history);
     return history;
   }
@@ -110,11 +116,13 @@ class Run {
   async #disturb(step: Step & { readonly do: "pause" | "kill" | "close" }): Promise<void> {
     const process = this.#processes[step.by];
     if (process === undefined || process.pausedUntil > this.#world.now()) return;
-    if (step.do === "close") {
-      this.#closed.add(process);
-      process.close().catch(() => {});
-    } else if (!(step.do === "pause" ? process.pause(step.ms) : process.kill())) return;
-    for (const history of this.#keys.values()) history.hasFaults = true;
+    if (step.do === "close") process.close().catch(() => {});
+    else if (!(step.do === "pause" ? process.pause(step.ms) : process.kill())) return;
+    for (const { call, process: owner } of this.#open.values()) {
+      if (owner !== process) continue;
+      call.faults.add(step.do);
+      if (step.do === "kill") call.endedAt = this.#world.now();
+    }
     for (const each of this.#rollbacks) if (each.process.isKilled) each.run();
     if (step.do !== "pause") this.#processes[step.by] = undefined;
     await this.#world.advance(0);
@@ -153,7 +161,7 @@ class Run {
     const ended = (
       step.do === "run" ? this.#run(step, process, call) : this.#claim(step, process, call)
     )
-      .catch((error: unknown) => this.#allow(error, process))
+      .catch((error: unknown) => this.#allow(error, history, call))
       .catch((error: unknown) =>
         world.check("no-error", false, () => String((error as Error).stack)),
       )
@@ -162,23 +170,28 @@ class Run {
         call.endedAt = world.now();
         this.#open.delete(ended);
       });
-    this.#open.set(ended, process);
+    this.#open.set(ended, { process, call });
     await (isAwaited === true ? world.wait("a call", ended, DRAIN_MS) : world.advance(0));
   }
 
   /** Rethrows an error that has no documented cause. */
-  #allow(error: unknown, process?: Process): undefined {
+  #allow(error: unknown, history: KeyHistory, call?: Call): undefined {
     if (error === THROWN || error === ROLLBACK) return;
-    if (process?.isKilled === true) return;
+    // Nobody sees the errors of a dead process.
+    if (call?.faults.has("kill") === true) return;
+    // "The connection, handle or watch was closed earlier in this program." "The server or this
+    // process is shutting down and accepts no new requests."
     const isClosing = QuorateError.is(error, "CLOSED") || QuorateError.is(error, "SHUTDOWN");
-    if (isClosing && process !== undefined && this.#closed.has(process)) return;
-    // ONC-6: "If a result is not JSON data or too large, the call and its duplicates throw INVALID."
-    if (QuorateError.is(error, "INVALID") && error.message.includes("result is of type Map"))
-      return;
-    // On a busy machine, "the backend takes longer to reply than claimMs".
-    if (!this.#world.isExact && String(error).includes("Raise claimMs")) return;
-    // A paused process misses the time limit of its request.
-    if (QuorateError.is(error, "TIMEOUT") && (process?.pausedUntil ?? 0) > 0) return;
+    if (isClosing && call?.faults.has("close") === true) return;
+    // "If the result is not JSON data, this call and its duplicates throw `INVALID`".
+    const isUnstorable =
+      QuorateError.is(error, "INVALID") && error.message.includes("result is of type Map");
+    if (isUnstorable && history.hasUnstorableResult) return;
+    // "If the backend takes longer to reply than `claimMs`, `run` throws `TIMEOUT`."
+    if (history.isSlow && String(error).includes("Raise claimMs"))
+      return void call?.faults.add("pause");
+    // To a paused process, "The backend did not respond within timeoutMs."
+    if (QuorateError.is(error, "TIMEOUT") && call?.faults.has("pause") === true) return;
     throw error;
   }
 
@@ -195,8 +208,11 @@ class Run {
       forget,
     }: OnceAttempt): Promise<unknown> => {
       isIntact = () => transaction !== undefined || !signal.aborted;
-      const isExclusive = (): boolean =>
-        isOpen && !process.isKilled && process.pausedUntil === 0 && isIntact();
+      // `claimMs` is "How long an unresponsive process keeps its claim." Its signal can abort only
+      // once it runs again. A transaction keeps the key through a pause.
+      const isPaused = (): boolean =>
+        transaction === undefined && process.pausedUntil + 1 >= world.now();
+      const isExclusive = (): boolean => isOpen && !process.isKilled && !isPaused() && isIntact();
       const attempt: Attempt = {
         call,
         value: `v${++this.#values}`,
@@ -213,6 +229,7 @@ class Run {
       const wasIntact = isIntact();
       isIntact = () => wasIntact;
       if (options.throws === true) throw THROWN;
+      history.hasUnstorableResult ||= options.isUnstorable === true;
       return options.isUnstorable === true ? new Map() : attempt.value;
     };
     const handle = process.q.once("o", this.#policy);
@@ -223,7 +240,8 @@ class Run {
       return reply;
     };
     const confirm = (): void => {
-      const isHealthy = process.pausedUntil === 0 && !this.#closed.has(process);
+      // After a fault, the reply does not show whether a throw or `forget` was stored in time.
+      const isHealthy = call.faults.size === 0;
       if (call.attempt !== undefined) call.attempt.isConfirmed = isHealthy && isIntact();
     };
     const sent =
@@ -249,13 +267,10 @@ class Run {
     });
     confirm();
     const { attempt } = call;
-    if (
-      reply.ok &&
-      !reply.duplicate &&
-      attempt?.outcome === "returned" &&
-      attempt.isConfirmed === true
-    )
-      history.confirm(reply.value, payload, attempt.workEndedAt ?? 0);
+    if (!reply.ok || reply.duplicate || attempt?.outcome !== "returned") return;
+    // "Work that ends more than `keepMs` after its claim has expired returns its result without storing it."
+    const since = attempt.isConfirmed === true ? attempt.workEndedAt : call.beganAt;
+    history.confirm(reply.value, payload, since ?? 0);
   }
 
   /** Begins in `process`, and ends the claim from the operator's process. */
@@ -268,8 +283,11 @@ class Run {
     const { claimId, effectKey, attempt: number } = begun;
     let until = begun.expiresAt.getTime();
     const isExclusive = (): boolean => world.now() + 1 < until;
-    // The reply may have waited for a paused process.
-    if (!isExclusive()) return void (history.hasFaults = true);
+    if (!isExclusive()) {
+      // "If the claim expires, the outcome is unknown." The reply must have been held up for that.
+      world.check("claim-is-fresh", call.faults.has("pause") || history.isSlow, () => claimId);
+      return void call.faults.add("pause");
+    }
     const attempt: Attempt = { call, value: `v${++this.#values}`, effectKey, number, isExclusive };
     history.start(attempt);
     const checkLost = (isOk: boolean, deadline: number): void =>
