@@ -3,6 +3,8 @@ import type { OnceOptions, OnceRecord, OnceResult } from "../../../../src/sdk/in
 import type { World } from "../../swarm/world.ts";
 
 export interface Call {
+  /** The process that stores its outcome. */
+  readonly by: string;
   readonly payload: number | undefined;
   readonly mayWait: boolean;
   readonly beganAt: number;
@@ -68,8 +70,9 @@ export class KeyHistory {
     return this.#world.stallMs * 10 > (this.#policy.claimMs ?? 0);
   }
 
-  begin(payload: number | undefined, mayWait: boolean): Call {
+  begin(by: string, payload: number | undefined, mayWait: boolean): Call {
     const call: Call = {
+      by,
       payload,
       mayWait,
       beganAt: this.#world.now(),
@@ -112,12 +115,15 @@ export class KeyHistory {
     const undone = this.attempts.findLast(
       (each) => each.outcome === "undone" && each.effectKey === last.effectKey,
     );
-    // "Until that write commits, other calls may not know of the attempt".
+    // "Until that write commits, other calls may not know of the attempt". It can queue behind one request.
+    const mayBeUnrecorded = ({ call, workEndedAt = Infinity }: Attempt): boolean =>
+      call.faults.size > 0 ||
+      (call.by !== last.call.by && (last.workEndedAt ?? 0) <= workEndedAt + 2 * world.stallMs + 1);
     if (undone !== undefined)
       world.check(
         "effect-key-stays",
         isSame ||
-          undone.call.faults.size > 0 ||
+          mayBeUnrecorded(undone) ||
           world.now() + 1 >= (this.calls[0]?.beganAt ?? 0) + keepMs,
         what,
       );

@@ -157,7 +157,12 @@ class Run {
     const process = (this.#processes[step.by % PROCESSES] ??= await world.start());
     if (process.pausedUntil > world.now()) return;
     const { payload, waitMs, isAwaited } = step.options;
-    const call = history.begin(payload, waitMs === undefined && this.#policy.inFlight !== "reject");
+    const by = step.do === "run" ? process.name : "operator";
+    const call = history.begin(
+      by,
+      payload,
+      waitMs === undefined && this.#policy.inFlight !== "reject",
+    );
     const ended = (
       step.do === "run" ? this.#run(step, process, call) : this.#claim(step, process, call)
     )
