@@ -513,7 +513,7 @@ end $$;
 CREATE FUNCTION quorate.finish_key(store text, owner text, name text, callee text, body text, target text, content text) RETURNS text
     LANGUAGE plpgsql
     AS $$
-declare row_id bigint;
+declare row_id bigint; is_new boolean;
 begin
   if store is distinct from (select id || current_database() from quorate.meta) then
     raise 'Quorate is connected to another database' using errcode = 'QR002';
@@ -523,8 +523,12 @@ begin
   if body is not null then
     insert into quorate.staged (object, procedure, call) values (owner, callee, body) returning id into row_id;
   end if;
-  insert into quorate.once as o values (sha256(convert_to(name, 'UTF8'))) on conflict (key) do update set is_running = false,
-    staged = coalesce(row_id, o.staged), written = coalesce(target, o.written), value = coalesce(content, o.value);
+  insert into quorate.once as o values (sha256(convert_to(name, 'UTF8')), 0, true) on conflict (key) do update set is_running = false,
+    staged = coalesce(row_id, o.staged), written = coalesce(target, o.written), value = coalesce(content, o.value)
+    where o.is_running returning o.is_running into is_new;
+  if not found or is_new then
+    raise 'a rollback has overtaken a call of Quorate' using errcode = 'QR004';
+  end if;
   return 'finished';
 end $$;
 
@@ -1069,7 +1073,7 @@ end $$;
 CREATE FUNCTION quorate.refusals(owner text) RETURNS json
     LANGUAGE plpgsql STABLE
     AS $$ begin
-  return to_json(array(select error from staged where object = owner and error is not null order by id limit 100));
+  return to_json(array(select error from staged where object = owner and error is not null order by id desc limit 100));
 end $$;
 
 
@@ -1759,12 +1763,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798438413866	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798438413887	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798438413887	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383433383431333837387d",3,3,1,0)
-3	3	1798438413887	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798438413887	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798438413887	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798446517931	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798446517997	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798446517997	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383434363531373937367d",3,3,1,0)
+3	3	1798446517997	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798446517997	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798446517997	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1776,7 +1780,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383433383431333837387d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383434363531373937367d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1796,7 +1800,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	36aa471b-02b3-49bd-b040-72cd911593d8	1798438413787436	1	2026-12-28 06:13:31.615987+00	16771/00000001/7724207576604584927	0	0	0	none		
+1	1	5ad30774-b5ea-4b89-bf71-2cb1b926159a	1798446517744251	1	2026-12-28 08:28:31.616854+00	16771/00000001/7724207576604584927	0	0	0	none		
 \.
 
 
@@ -1805,7 +1809,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"q145sv1a4i0lq1us0mag9kof","salt":"cde064c062c807b9f06c8f16217aa063","attempt":1,"until":1798438413919,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1h9yqw9un433o17bm65hxgx9eo","salt":"dcfede5ef9774dec41183cf491589ad6","attempt":1,"until":1798446518075,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1822,9 +1826,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-3419190312874915246	1	1798438413843	[]
-3419190312874915246	2	1798438413866	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-930176813044769052	1	1798438413887	"2"
+4950443185558867244	1	1798446517896	[]
+4950443185558867244	2	1798446517931	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+2341001802953222159	1	1798446517997	"2"
 \.
 
 
@@ -1833,8 +1837,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798438413921	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"q145sv1a4i0lq1us0mag9kof","state":{"print":"","claim":"q145sv1a4i0lq1us0mag9kof","salt":"cde064c062c807b9f06c8f16217aa063","attempt":1,"until":1798438413919,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798438413928	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"msqqg29ea1cw1rth4u3rwwfl5","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798446518082	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1h9yqw9un433o17bm65hxgx9eo","state":{"print":"","claim":"1h9yqw9un433o17bm65hxgx9eo","salt":"dcfede5ef9774dec41183cf491589ad6","attempt":1,"until":1798446518075,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798446518092	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"i8wxntzlza5211vm8fc5240b7","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
