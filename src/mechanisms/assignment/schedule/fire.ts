@@ -17,9 +17,10 @@ import { queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
 import {
   FIRE,
-  hasEnded,
   POLL_MS_MAX,
   queuePrefix,
+  skipStranded,
+  stateOfJob,
   withDeadline,
   type FireArgs,
 } from "./procedures.ts";
@@ -81,7 +82,7 @@ function advance(
   }
   if (run !== undefined && plan.overlap !== "allow") return [before, run.until];
   const mayOverlap = plan.overlap === "allow" || added === undefined;
-  const isBusy = !mayOverlap && !hasEnded(tx, added, plan);
+  const isBusy = !mayOverlap && stateOfJob(tx, added, plan) === "open";
   // While work waits for the job, its end is noticed only by the next check.
   const wasBusy = !mayOverlap && now - (before.waitedAt ?? -Infinity) <= 2 * POLL_MS_MAX;
   let state: ScheduleState = { ...before, waitedAt: undefined };
@@ -99,7 +100,8 @@ function advance(
     return [{ ...state, waitedAt: now }, now + pollMs];
   }
   const { at, backfill } = decision;
-  return [{ ...markStarted(state, at, backfill), added: addJob(tx, target, at, backfill) }, now];
+  const started = markStarted(skipStranded(tx, state), at, backfill);
+  return [{ ...started, added: addJob(tx, target, at, backfill) }, now];
 }
 
 /** Adds the job for a planned time, unless it is already waiting or running. */

@@ -9,15 +9,16 @@
  * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads at most five keys and writes at most four.
+ * Cost: each step reads at most five keys and writes at most four, unless it cancels a job.
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
-import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
+import { batchProcedure, type BatchProcedure, unwrapStep } from "../../kit/batch.ts";
 import { prefixEnd, prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
 import { jobRecord, keys, ranges, requireRoom } from "../queue/layout.ts";
+import { queueSteps } from "../queue/procedures.ts";
 import {
   type Failure,
   failureFields,
@@ -181,23 +182,41 @@ export function queuePrefix(queue: string): Bytes {
 export const POLL_MS_MAX = 1_000;
 
 /**
- * A job that the caller may not read, or that is unreadable, counts as ended. So does an overdue job
- * in a queue that the schedule no longer uses, if that queue has no workers left.
+ * A job that the caller may not read, or that is unreadable, counts as ended. An overdue job is stranded
+ * if the schedule no longer uses its queue, that queue has no workers, and `misfire` may skip it.
  */
-export function hasEnded(tx: Tx, { queue, job, at, addedAt }: Added, { target }: Plan): boolean {
+export function stateOfJob(
+  tx: Tx,
+  { queue, job, at, addedAt }: Added,
+  { target, misfire }: Plan,
+): "ended" | "open" | "stranded" {
   const get = (part: string): KeyValue | undefined => {
     const key = (queuePrefix(queue) + part) as Bytes;
     return tx.mayRead(key) ? tx.get(key) : undefined;
   };
   const kv = get(keys.job(job));
   const found = kv && jobRecord.read(kv);
-  if (found?.plannedAt !== at || found.end !== undefined) return true;
-  if (target?.queue === queue || tx.now - addedAt < LATE_MS) return false;
+  if (found?.plannedAt !== at || found.end !== undefined) return "ended";
+  if (target?.queue === queue || misfire === "all" || tx.now - addedAt < LATE_MS) return "open";
   const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
   if (tx.mayRead(workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
-    return false;
+    return "open";
   const { tenant = "", priority, key = "" } = found;
-  return (get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job))) !== undefined;
+  return (get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job))) === undefined
+    ? "open"
+    : "stranded";
+}
+
+/** Cancels a stranded job, so that a worker that returns cannot run it beside a later run. */
+export function skipStranded(tx: Tx, state: ScheduleState): ScheduleState {
+  const { added, plan } = state;
+  if (added === undefined || plan.overlap === "allow" || stateOfJob(tx, added, plan) !== "stranded")
+    return state;
+  const job = { prefix: queuePrefix(added.queue), name: `#${added.job}` };
+  unwrapStep(
+    queueSteps.run(tx, [{ do: "cancel", ...job, reason: "its schedule has begun a later run" }])[0],
+  );
+  return { ...state, skipped: { from: added.at, to: added.at, why: "missed" } };
 }
 
 /**
@@ -352,7 +371,7 @@ function claim(
     const backfill = backfilled !== undefined;
     if (backfill && state.backfill?.last !== backfilled) return undefined;
     // A job from before the change to `work` is the previous run.
-    if (added !== undefined && !hasEnded(tx, added, plan))
+    if (added !== undefined && stateOfJob(tx, added, plan) === "open")
       return markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });
     const begun = {
       at,
@@ -364,7 +383,7 @@ function claim(
       until,
       backfill,
     };
-    return { ...markStarted(state, at, backfill), run: begun, added: undefined };
+    return { ...markStarted(skipStranded(tx, state), at, backfill), run: begun, added: undefined };
   }
   // The worker is resending its claim after a lost reply, so this is not a new attempt.
   if (run.claim === id) return { ...state, run: { ...run, until } };

@@ -235,8 +235,8 @@ function use(tx: Tx, key: Bytes, step: StepOf<"use">): OnceReply {
   if (step.counter < current) return { is: "lost" };
   // The retry after a rollback needs the counter. A renewal can make the transaction fail to
   // serialize, so its retry must not renew it again.
-  if (current > 0 && layout.counterAt(stored, tx.now + step.keepMs / 2) === undefined)
-    putCounter(tx, key, { counter: current, keep });
+  if (step.counter > (layout.counterAt(stored, tx.now + step.keepMs / 2) ?? 0))
+    putCounter(tx, key, { counter: step.counter, keep });
   const claim = layout.isUsedByOther(tx.get(useKey), step, tx.now) ? "" : step.claim;
   tx.put(useKey, layout.counterRecord.encode({ counter: step.counter, keep, claim }));
   sweepLater(tx, sweep, prefixOf(key), keep);

@@ -157,6 +157,8 @@ test("[SCH-20] a job in a queue without workers does not stop a schedule that ha
   schedule.work(({ plannedAt }) => ran.push(plannedAt));
   await world.clock.advance(200_000);
   assert.equal(ran.length, 2);
+  assert.equal((await world.q.queue("jobs").explain()).ready, 0, "it could overlap a later run");
+  assert.equal((await schedule.explain()).skipped?.why, "missed");
 });
 
 test("[SCH-21] one slow run among the delayed ones skips only the times that it overlaps", async () => {

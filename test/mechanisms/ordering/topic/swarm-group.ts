@@ -159,7 +159,8 @@ export class Group {
     } catch (error) {
       countFailure();
       note(`throws ${String(error).slice(0, 80)} in`);
-      if (worker.options.returnsResults && worker.options.size) return [...results, error];
+      if (worker.options.returnsResults && worker.options.size)
+        return events.map((_, at) => (at < results.length ? results[at] : error));
       throw error;
     }
   }

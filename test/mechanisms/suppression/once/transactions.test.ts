@@ -108,3 +108,17 @@ test("[UTX-1] work that outlasts its fake transaction fails, as on PostgreSQL", 
   await clock.runUntil(early);
   await assert.rejects(clock.runUntil(running), { code: "INVALID" });
 });
+
+test("[ONC-20] a rollback keeps the effectKey that its transaction has used after a forget", async () => {
+  await using world = await virtual();
+  const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
+  const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
+  const undone = world.transaction(async (tx) => {
+    await pay.run("k", ({ effectKey, forget }) => (forget(), effectKey), { tx });
+    await pay.run("k", charge, { tx });
+    throw new Error("undone");
+  });
+  await assert.rejects(undone, /undone/);
+  await pay.run("k", charge);
+  assert.equal(keys.size, 1);
+});
