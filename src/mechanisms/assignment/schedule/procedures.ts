@@ -290,7 +290,7 @@ function change(
     return { ...state, untold: untold?.length === 0 ? undefined : untold };
   }
   if (step.do === "pause" || step.do === "resume")
-    return paused === (step.do === "pause") ? undefined : togglePause(state, now);
+    return paused === (step.do === "pause") ? undefined : togglePause(endWait(state, now), now);
   if (step.do === "backfill") return beginBackfill(now, state, step.from, step.to);
   if (step.do === "run-now") return paused ? undefined : requestRun(Math.floor(now), state);
   if (step.do === "skip" || step.do === "claim") {
@@ -357,6 +357,14 @@ function beginBackfill(
 /** Requests a run for the instant `now`. If an earlier request has not started, nothing changes. */
 function requestRun(now: number, state: ScheduleState): ScheduleState | undefined {
   return isRunRequested(state) ? state : beginBackfill(now, state, now, now);
+}
+
+/** A pause ends the checks of the previous job. As at a check, the job counts as busy until now. */
+function endWait(state: ScheduleState, now: number): ScheduleState {
+  const { added, waitedAt = -Infinity } = state;
+  if (added === undefined || now - waitedAt > 2 * POLL_MS_MAX) return state;
+  const period = { from: added.addedAt, to: now, backfill: added.backfill };
+  return markBusy({ ...state, waitedAt: undefined }, period);
 }
 
 function claim(

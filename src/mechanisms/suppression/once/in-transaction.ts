@@ -51,6 +51,7 @@ export async function runInTransaction(
     get effectKey() {
       isFirstUse ??= recordUse(on, joined, effectKey, {
         do: "use",
+        beganAt: seen.now,
         key,
         claim,
         counter: counter ?? 0,

@@ -51,7 +51,12 @@ export type OnceStep = {
   | { readonly do: "store"; readonly state: OnceState }
   | ({ readonly do: "raise" } & Pick<OnceState, "salt" | "counter" | "keepMs">)
   /** An attempt with `tx` has used its `effectKey`. The reply is "lost" unless it is the first. */
-  | { readonly do: "use"; readonly counter: number; readonly keepMs: number }
+  | {
+      readonly do: "use";
+      readonly beganAt: number;
+      readonly counter: number;
+      readonly keepMs: number;
+    }
 );
 
 export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs" | "reserved">(
@@ -77,7 +82,7 @@ export const onceStep = is.variants<OnceStep, "do", "key" | "claim" | "marginMs"
     release: {},
     decide: { done: is.flag, result: is.optional(is.json) },
     store: { state: layout.stateSchema },
-    use: { counter: is.count, keepMs: is.durationMs },
+    use: { beganAt: is.number, counter: is.count, keepMs: is.durationMs },
     raise: {
       salt: is.shortText,
       counter: is.optional(is.count),
@@ -233,11 +238,17 @@ function use(tx: Tx, key: Bytes, step: StepOf<"use">): OnceReply {
   const stored = tx.get(layout.keyIn(layout.COUNTERS, key));
   const current = layout.counterAt(stored, tx.now) ?? 0;
   if (step.counter < current) return { is: "lost" };
+  // A higher counter comes from a staged `forget`, whose use came first. Otherwise it has expired.
+  const earlier = tx.get(useKey);
+  const isLive =
+    step.counter === current ||
+    (layout.counterAt(earlier, tx.now) === step.counter - 1 &&
+      layout.counterAt(earlier, step.beganAt + step.keepMs + 1) === undefined);
   // The retry after a rollback needs the counter. A renewal can make the transaction fail to
   // serialize, so its retry must not renew it again.
-  if (step.counter > (layout.counterAt(stored, tx.now + step.keepMs / 2) ?? 0))
+  if (isLive && step.counter > (layout.counterAt(stored, tx.now + step.keepMs / 2) ?? 0))
     putCounter(tx, key, { counter: step.counter, keep });
-  const claim = layout.isUsedByOther(tx.get(useKey), step, tx.now) ? "" : step.claim;
+  const claim = layout.isUsedByOther(earlier, step, tx.now) ? "" : step.claim;
   tx.put(useKey, layout.counterRecord.encode({ counter: step.counter, keep, claim }));
   sweepLater(tx, sweep, prefixOf(key), keep);
   return claim === "" ? { is: "lost" } : { is: "applied", until: tx.now };

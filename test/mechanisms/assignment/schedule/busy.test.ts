@@ -236,3 +236,17 @@ test("[SCH-7] a ninth change of times that have not caught up logs the runs that
   }
   assert.match(warnings.join(), /skipped the runs from \S+01\.000Z to \S+02\.000Z/);
 });
+
+test("[SCH-21] a pause between two checks of a job still skips the time that the job overlaps", async () => {
+  await using world = await virtual();
+  const ran = await start(world, "addTo", { misfire: "all" }, (second) => (second < 2 ? 2_500 : 0));
+  const [{ clock }, schedule] = [world, world.q.schedule("s")];
+  await clock.advance(153);
+  await schedule.runNow();
+  await clock.advance(4_877);
+  await schedule.pause();
+  await clock.advance(1_613);
+  await schedule.resume();
+  await clock.advance(1_000);
+  assert.deepEqual(ran, [0.153, 1, 2, 7]);
+});

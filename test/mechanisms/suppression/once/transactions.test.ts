@@ -122,3 +122,21 @@ test("[ONC-20] a rollback keeps the effectKey that its transaction has used afte
   await pay.run("k", charge);
   assert.equal(keys.size, 1);
 });
+
+test("[ONC-20] a use that arrives after keepMs does not bring back an expired counter", async () => {
+  await using world = await virtual();
+  const slow = wrapped(world.q, (inner) => ({
+    sql: async () => await inner.sql?.(),
+    run: (...all) => world.clock.sleep(OPTIONS.keepMs + 1_000).then(() => inner.run(...all)),
+  }));
+  const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
+  await pay.run("k", ({ effectKey, forget }) => (keys.add(effectKey), forget()));
+  const undone = world.transaction(async (tx) => {
+    await once(slow, "pay", OPTIONS).run("k", ({ effectKey }) => effectKey, { tx });
+    throw new Error("undone");
+  });
+  await assert.rejects(undone, /undone/);
+  await world.clock.advance(OPTIONS.keepMs + 2_000);
+  await pay.run("k", ({ effectKey }) => void keys.add(effectKey));
+  assert.equal(keys.size, 1);
+});
