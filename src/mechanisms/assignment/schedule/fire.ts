@@ -97,7 +97,10 @@ function advance(
     return [{ ...state, last: decision.skipped.to, skipped: decision.skipped }, now];
   if (isBusy) {
     const pollMs = Math.min(Math.max(now - added.addedAt, POLL_MS_MIN), POLL_MS_MAX);
-    return [{ ...state, waitedAt: now }, now + pollMs];
+    // A delayed job overlaps only if it takes a whole interval, so check on both sides of that time.
+    const longAt = added.backfill ? Infinity : added.addedAt + decision.at - state.last;
+    const checks = [now + pollMs, longAt - 1, longAt].filter((at) => at > now);
+    return [{ ...state, waitedAt: now }, Math.min(...checks)];
   }
   const { at, backfill } = decision;
   const started = markStarted(skipStranded(tx, state), at, backfill);

@@ -250,3 +250,12 @@ test("[SCH-21] a pause between two checks of a job still skips the time that the
   await clock.advance(1_000);
   assert.deepEqual(ran, [0.153, 1, 2, 7]);
 });
+
+test("[SCH-21] a delayed job that is just shorter than the interval skips no time", async () => {
+  await using world = await virtual();
+  const ran = await start(world, "addTo", {}, (second) => (second < 2 ? 916 : 0));
+  await world.clock.advance(446);
+  await world.q.schedule("s").runNow();
+  await world.clock.advance(4_000);
+  assert.deepEqual(ran, [0.446, 1, 2, 3, 4]);
+});

@@ -69,6 +69,8 @@ class Run {
     };
     const isQuiet = async (): Promise<boolean> =>
       (await world.wait("list", listed())).every(({ state }) => state !== "running");
+    // The last request of a killed process may still be on its way.
+    await world.advance(10);
     world.check(
       "claims-end",
       await world.until(isQuiet, this.#policy.claimMs),
