@@ -155,7 +155,7 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
       return tx.tokenBase;
     },
     writeBytesMax: tx.writeBytesMax,
-    mayRead: (key) => tx.mayRead(within(key)),
+    may: (access, key) => tx.may(access, within(key)),
     setDeadline: (atMs, object, target, args, below = "" as Bytes) =>
       tx.setDeadline(atMs, within(object), target, args, within(below)),
     cancelDeadline: (atMs, object) => tx.cancelDeadline(atMs, within(object)),

@@ -42,8 +42,8 @@ export interface ReadSource {
   readonly tokenBase: number;
   /** Set if the backend accepts less than `WRITE_BYTES_MAX`. */
   readonly writeBytesMax?: number;
-  /** Absent if every caller may read every key. */
-  mayRead?(key: Bytes): boolean;
+  /** Absent if every caller may use every key. */
+  may?(access: "read" | "write", key: Bytes): boolean;
   get(key: Bytes): KeyValue | undefined;
   range(key: Bytes, end: Bytes, options: TxRangeOptions): readonly KeyValue[];
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[];
@@ -119,8 +119,8 @@ export class ProcedureTx implements Tx {
     return this.#source.writeBytesMax ?? WRITE_BYTES_MAX;
   }
 
-  mayRead(key: Bytes): boolean {
-    return this.#source.mayRead?.(requireBytes(key, "key")) ?? true;
+  may(access: "read" | "write", key: Bytes): boolean {
+    return this.#source.may?.(access, requireBytes(key, "key")) ?? true;
   }
 
   get(key: Bytes): KeyValue | undefined {

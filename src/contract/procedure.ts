@@ -79,8 +79,8 @@ export interface Tx {
   readonly tokenBase: number;
   /** The size of the keys and values that this backend accepts in one transaction. */
   readonly writeBytesMax: number;
-  /** Reports whether the caller may read `key`. A denied read fails the run, even if it is caught. */
-  mayRead(key: Bytes): boolean;
+  /** Reports whether the caller may use `key`. A denied access fails the run, even if it is caught. */
+  may(access: "read" | "write", key: Bytes): boolean;
   /**
    * Schedules `procedure` to run exactly once with `args`, at `atMs` or soon after. The caller need
    * not stay connected. The caller needs write permission on the key `object`, and `procedure` runs

@@ -18,12 +18,14 @@ export class ProcedureStore {
   revision = 1;
   now = 1_000;
   tokenBase = 0;
+  mayWrite = (_key: Bytes): boolean => true;
 
   run<A, R>(procedure: Procedure<A, R>, args: A): R {
     const within = (key: Bytes, end: Bytes): KeyValue[] =>
       [...this.kvs.values()].filter((kv) => kv.key >= key && kv.key < end);
     const reads = {
       tokenBase: this.tokenBase,
+      may: (access: string, key: Bytes) => access === "read" || this.mayWrite(key),
       get: (key: Bytes) => this.kvs.get(key),
       range: (key: Bytes, end: Bytes, { limit, reverse = false }: TxRangeOptions) =>
         within(key, end)

@@ -87,8 +87,9 @@ export class GuardedReads implements ReadSource {
     this.#check({ kind: "range", key, end });
     return this.#reads.byAge(key, end, limit);
   }
-  mayRead(key: Bytes): boolean {
-    return this.access.authorize({ kind: "range", key }) === undefined;
+  may(access: "read" | "write", key: Bytes): boolean {
+    const kind = access === "read" ? "range" : "deleteRange";
+    return this.access.authorize({ kind, key }) === undefined;
   }
   authorizeDeadline(object: Bytes): void {
     this.#check({ kind: "deleteRange", key: object });

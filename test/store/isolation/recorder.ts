@@ -40,7 +40,7 @@ function record(name: string, tx: Tx, args: unknown, run: (tx: Tx) => unknown): 
     now: tx.now,
     tokenBase: tx.tokenBase,
     writeBytesMax: tx.writeBytesMax,
-    mayRead: (key) => tx.mayRead(key),
+    may: (access, key) => tx.may(access, key),
     commitRevision: tx.commitRevision,
     get: (key) => note(tx.get(key)),
     range: (...all) => tx.range(...all).map(note),

@@ -181,7 +181,7 @@ export function cancelledAncestorTest(jobs: Jobs): (job: Job) => boolean {
 
 /** A worker need not have access to the queues of all ancestors. */
 function readableFamily(jobs: Jobs, { prefix, name }: JobRef): Family | undefined {
-  if (!jobs.tx.mayRead((prefix + keys.family(name)) as Bytes)) return undefined;
+  if (!jobs.tx.may("read", (prefix + keys.family(name)) as Bytes)) return undefined;
   return jobs.other(prefix).getJson(keys.family(name), familySchema);
 }
 

@@ -17,6 +17,7 @@ import { queueSteps } from "../queue/procedures.ts";
 import { cronTimes } from "./cron.ts";
 import {
   FIRE,
+  isWaitingForJob,
   POLL_MS_MAX,
   queuePrefix,
   skipStranded,
@@ -83,8 +84,7 @@ function advance(
   if (run !== undefined && plan.overlap !== "allow") return [before, run.until];
   const mayOverlap = plan.overlap === "allow" || added === undefined;
   const isBusy = !mayOverlap && stateOfJob(tx, added, plan) === "open";
-  // While work waits for the job, its end is noticed only by the next check.
-  const wasBusy = !mayOverlap && now - (before.waitedAt ?? -Infinity) <= 2 * POLL_MS_MAX;
+  const wasBusy = !mayOverlap && isWaitingForJob(before, now);
   let state: ScheduleState = { ...before, waitedAt: undefined };
   if (added !== undefined && (isBusy || wasBusy))
     state = markBusy(state, { from: added.addedAt, to: now, backfill: added.backfill });

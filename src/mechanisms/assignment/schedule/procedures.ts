@@ -184,6 +184,7 @@ export const POLL_MS_MAX = 1_000;
 /**
  * A job that the caller may not read, or that is unreadable, counts as ended. An overdue job is stranded
  * if the schedule no longer uses its queue, that queue has no workers, and `misfire` may skip it.
+ * If the caller may not cancel such a job, it also counts as ended.
  */
 export function stateOfJob(
   tx: Tx,
@@ -192,19 +193,19 @@ export function stateOfJob(
 ): "ended" | "open" | "stranded" {
   const get = (part: string): KeyValue | undefined => {
     const key = (queuePrefix(queue) + part) as Bytes;
-    return tx.mayRead(key) ? tx.get(key) : undefined;
+    return tx.may("read", key) ? tx.get(key) : undefined;
   };
   const kv = get(keys.job(job));
   const found = kv && jobRecord.read(kv);
   if (found?.plannedAt !== at || found.end !== undefined) return "ended";
   if (target?.queue === queue || misfire === "all" || tx.now - addedAt < LATE_MS) return "open";
   const workers = (queuePrefix(queue) + ranges.workers) as Bytes;
-  if (tx.mayRead(workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
+  if (tx.may("read", workers) && tx.range(workers, prefixEnd(workers), { limit: 1 }).length > 0)
     return "open";
   const { tenant = "", priority, key = "" } = found;
-  return (get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job))) === undefined
-    ? "open"
-    : "stranded";
+  const waiting = get(keys.ready(tenant, priority, job)) ?? get(keys.parked(key, job));
+  if (waiting === undefined) return "open";
+  return tx.may("write", waiting.key) ? "stranded" : "ended";
 }
 
 /** Cancels a stranded job, so that a worker that returns cannot run it beside a later run. */
@@ -359,10 +360,15 @@ function requestRun(now: number, state: ScheduleState): ScheduleState | undefine
   return isRunRequested(state) ? state : beginBackfill(now, state, now, now);
 }
 
+/** While a planned time waits for the previous job, only the next check notices the end of that job. */
+export function isWaitingForJob({ waitedAt = -Infinity }: ScheduleState, now: number): boolean {
+  return now - waitedAt <= 2 * POLL_MS_MAX;
+}
+
 /** A pause ends the checks of the previous job. As at a check, the job counts as busy until now. */
 function endWait(state: ScheduleState, now: number): ScheduleState {
-  const { added, waitedAt = -Infinity } = state;
-  if (added === undefined || now - waitedAt > 2 * POLL_MS_MAX) return state;
+  const { added } = state;
+  if (added === undefined || !isWaitingForJob(state, now)) return state;
   const period = { from: added.addedAt, to: now, backfill: added.backfill };
   return markBusy({ ...state, waitedAt: undefined }, period);
 }

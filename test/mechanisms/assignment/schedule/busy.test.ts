@@ -259,3 +259,20 @@ test("[SCH-21] a delayed job that is just shorter than the interval skips no tim
   await world.clock.advance(4_000);
   assert.deepEqual(ran, [0.446, 1, 2, 3, 4]);
 });
+
+for (const mayWrite of [true, false])
+  test(`[SCH-20] a schedule leaves a queue without workers that it may ${mayWrite ? "write" : "only read"}`, () => {
+    const [schedule, times] = [new ScheduleStore(0), { everyMs: 100_000 }];
+    const { store } = schedule;
+    const former = (): unknown[] => [...store.kvs].filter(([key]) => key.startsWith("q/old/"));
+    const target = { queue: "old", schedule: "p", job: { payload: null, retry: [1], keep: [] } };
+    schedule.addTo(times, { overlap: "skip", target });
+    store.tick(100_000);
+    const before = former();
+    store.mayWrite = (key) => mayWrite || !key.startsWith("q/old/");
+    schedule.addTo(times, { overlap: "skip" });
+    store.tick(100_000);
+    assert.deepEqual(schedule.jobs, [200_000]);
+    if (mayWrite) assert.notDeepEqual(former(), before, "the job is cancelled");
+    else assert.deepEqual(former(), before);
+  });
