@@ -19,9 +19,11 @@ const report = (event: string): void => void process.send?.(event);
 const reportError = (error: unknown): void => report(`FAILED ${String(error).slice(0, 300)}`);
 /** The message of the error that handlers throw on purpose. */
 const PLANNED = "planned failure";
+/** Half of the orders get no signal on purpose. A worker reports each of them as a final failure. */
+const UNPAID = "timed out while waiting for the signal paid";
 
 function warn(message: string): void {
-  if (!message.includes(PLANNED)) reportError(message);
+  if (!message.includes(PLANNED) && !message.includes(UNPAID)) reportError(message);
 }
 
 const q = await connect(url, { logger: { warn } });
