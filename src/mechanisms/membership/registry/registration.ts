@@ -6,7 +6,7 @@
  * - I1 After `join` has returned, only `leave` or closing the connection ends the registration.
  * - I2 Only the first write replaces another member with the same address. So two live processes
  *   with one address do not take it from each other in turns.
- * - I3 Every write carries the whole latest state and a new version.
+ * - I3 Every write carries the whole latest state. Repeating a version changes nothing.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
@@ -174,6 +174,8 @@ export class OwnMember implements Registration {
 
   /** Writes a change. If that fails, the loop takes over. */
   async #publish(call: CallOptions): Promise<boolean> {
+    // The stored member is out of date from now on, even if no session can be opened.
+    this.#version++;
     try {
       return await this.#write(call, false);
     } catch (error) {
@@ -185,10 +187,9 @@ export class OwnMember implements Registration {
   async #write(call: CallOptions, takesOver: boolean): Promise<boolean> {
     const [on, { signal }] = [this.#on, call];
     const time = new CallTime(on.layer.clock, call, 0);
-    // The stored member is out of date from now on, even if no session can be opened.
-    this.#version++;
     const session = await withObjectName(on, on.layer.session(signal, time.requestTimeoutMs));
     if (this.#left !== undefined) return true;
+    if (session !== this.#session) this.#version++;
     this.#session = session;
     const args = {
       ...this.#place,
@@ -197,7 +198,7 @@ export class OwnMember implements Registration {
       by: processName(on),
       lease: String(session.lease),
       holder: this.#holder,
-      version: ++this.#version,
+      version: this.#version,
       takesOver,
     };
     this.#unanswered++;
@@ -233,7 +234,9 @@ export class OwnMember implements Registration {
     try {
       for await (const { kv, isRead } of follow(this.#on, memberKey(this.#place), { signal })) {
         const state = this.#stateOf(kv, session, isRead === true);
-        const isOwn = state === "stale" ? await this.#write({}, false) : state === "current";
+        if (state === "stale") this.#version++;
+        const isOwn =
+          state === "current" || (state !== "replaced" && (await this.#write({}, false)));
         this.#noteAbsence(isOwn ? undefined : REPLACED, true);
       }
     } finally {
@@ -246,9 +249,9 @@ export class OwnMember implements Registration {
     if (kv === undefined) return "stale";
     const stored = memberRecord.read(kv);
     if (stored?.holder !== this.#holder) return "replaced";
+    if (kv.lease !== lease) return "stale";
     // A watch also delivers earlier writes of this member. Repairing those would never end.
-    const isBehind = isRead && stored.version !== this.#version;
-    return kv.lease !== lease || isBehind ? "stale" : "current";
+    return isRead && stored.version !== this.#version ? "behind" : "current";
   }
 
   async #stayChecked(checking: Checking, stop: AbortSignal): Promise<void> {
@@ -273,4 +276,5 @@ export class OwnMember implements Registration {
   }
 }
 
-type KeyState = "current" | "stale" | "replaced";
+/** A key that is `behind` lacks the latest write, which may have arrived since the read. */
+type KeyState = "current" | "behind" | "stale" | "replaced";

@@ -233,3 +233,21 @@ test("[REG-2] deleting a damaged mark brings the members back into the view", as
   const view = await shared.view();
   assert.deepEqual([addresses(view), view.epoch], ["a", 0]);
 });
+
+test("[REG-2] an update that overtakes the member's read of its own key raises the epoch once", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const slow = wrapped(q, (inner) => ({
+    call: async (...all) => {
+      const reply = await inner.call(...all);
+      await clock.sleep(100);
+      return reply;
+    },
+  }));
+  const me = await registry(slow, "r").join({ address: "a" });
+  await clock.advance(50);
+  await me.update({ healthy: false });
+  const view = await q.registry("r").view();
+  await clock.advance(1_000);
+  assert.deepEqual(await q.registry("r").view(), view);
+});
