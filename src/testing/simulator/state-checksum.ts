@@ -24,5 +24,6 @@ export async function stateSum(driver: Driver): Promise<number> {
 function withoutTimeline(frame: Uint8Array): Uint8Array {
   const written = fromArray(frame);
   const end = written.indexOf(',"timeline"');
-  return end < 0 ? frame : toArray(written.slice(written.indexOf("{"), end) as Bytes);
+  // The frame's length and checksum come first, and can contain a brace.
+  return end < 0 ? frame : toArray(written.slice(written.indexOf('{"format"'), end) as Bytes);
 }
