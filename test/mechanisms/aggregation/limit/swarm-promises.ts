@@ -147,6 +147,8 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
 function checkRate(world: World, options: Options, rule: Rule, calls: readonly Call[]): void {
   // "The total can then exceed the rate by 5 %."
   const excess = options.share === true ? rule.count / 20 : 0;
+  // "A pod knows the database's time only to within one round trip."
+  const clockErrorMs = world.isExact ? 0 : 2 + world.stallMs;
   const scopes = new Map<string, Use[]>();
   for (const call of calls) {
     const { runsAt: to, cost, cancelled, askedAt } = call;
@@ -155,7 +157,7 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
     const uses = scopes.get(rule.scopeOf(call)) ?? [];
     scopes.set(rule.scopeOf(call), uses);
     uses.push({
-      from: Math.max(askedAt, to - world.slackMs) - (!world.isExact ? 2 : 0),
+      from: Math.max(askedAt, to - world.slackMs) - clockErrorMs,
       to,
       cost,
     });
