@@ -1,8 +1,10 @@
 /** Tests recovery from a snapshot and the log records after it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { utf8 } from "../../base/bytes.ts";
 import { ByteWriter, Malformed } from "../../base/codec.ts";
 import { Base } from "../keyspace/base.ts";
+import type { Effects } from "../keyspace/effects.ts";
 import { encodeEntry } from "../keyspace/entry-codec.ts";
 import { encodeConfiguration } from "../raft/configuration.ts";
 import type { Configuration, Entry } from "../raft/messages.ts";
@@ -13,9 +15,9 @@ import { Contradiction, Recovery } from "./recovery.ts";
 const THREE: Configuration = { voters: [1, 2, 3], learners: [] };
 const ALONE: Configuration = { voters: [1], learners: [] };
 
-function data(index: number, term: number): Entry {
+function data(index: number, term: number, ...transactions: readonly Effects[]): Entry {
   const writer = new ByteWriter();
-  encodeEntry(writer, { time: 1_000 + index, transactions: [] });
+  encodeEntry(writer, { time: 1_000 + index, transactions });
   return { index, term, kind: "data", data: writer.take() };
 }
 function config(index: number, term: number, members = THREE): Entry {
@@ -157,4 +159,20 @@ test("[REC-7] a record round-trips, and is malformed if it is truncated or has t
   for (let length = 0; length < bytes.length; length++)
     assert.throws(() => decodeRecord(bytes.subarray(0, length)), Malformed);
   assert.throws(() => decodeRecord(Uint8Array.of(...bytes, 0)), Malformed);
+});
+
+test("[REC-1] recovery drops compacted history, so a log can be larger than the memory", () => {
+  const base = state(1, 1, ALONE);
+  const recovery = new Recovery(base, 1, 0);
+  const value = utf8("x".repeat(10_000));
+  for (let revision = 2; revision < 100; revision++) {
+    const overwrite: Effects = {
+      revision,
+      changes: [{ kind: "put", key: utf8("k"), value, lease: 0n }],
+      meta: [{ kind: "compacted", revision: revision - 1 }],
+    };
+    recovery.add(record([data(revision, 1, overwrite)], revision));
+    assert.ok(base.bytes < 3 * value.length, `${base.bytes} bytes at revision ${revision}`);
+  }
+  assert.equal(base.revision, 99);
 });

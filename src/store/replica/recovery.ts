@@ -6,9 +6,11 @@
  * - I2 Other entries stay in the log, and a later record may replace them.
  * - I3 For a sole voter, every written entry is committed.
  * - I4 A bounded tail of applied entries stays in the log for lagging members.
+ * - I5 Compacted history leaves the memory at once, because the log can be larger than the heap.
  *
  * Source: Raft §5.2, §7. A snapshot replaces a log that does not contain the snapshot's last entry.
  */
+import { runToCompletion } from "../../contract/range.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { Durable } from "../raft/core.ts";
 import { decodeConfiguration } from "../raft/configuration.ts";
@@ -131,6 +133,7 @@ export class Recovery {
     for (const entry of this.#pending) {
       if (entry.index > to) break;
       this.#base.apply(keyspaceEntry(entry, this.#base), 0);
+      if (!this.#base.isCompactionDone) runToCompletion(this.#base.compactWork());
       this.#keep(entry, alone && learners.length === 0 ? 0 : this.#tailBytesMax);
       count++;
     }
