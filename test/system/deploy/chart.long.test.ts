@@ -38,6 +38,8 @@ test(
       assert.throws(() => pods.render(values), /or insecure=true/);
     for (const values of ["replica=5", "cluster.joins=true", "cluster.quotaMiB=2Gi", "insecure=no"])
       assert.throws(() => pods.render(`${CLUSTER},${values}`), /schema/, values);
+    // Helm reads a stored number as a float, and would print this tag as 2.0261227e+07.
+    assert.throws(() => pods.render(`${CLUSTER},image.tag=20261227`), /schema/);
   },
 );
 
