@@ -28,7 +28,11 @@ export function cronTimes(cron: string, timeZone: string): NextTime {
 function parse(cron: string, timeZone: string): NextTime {
   // Croner also accepts dates and aliases such as @daily. Reject the dates.
   if (cron.includes(":")) throw new TypeError("a date is not a cron expression");
-  requireQuestionMarksInDays(cron);
+  const fields = cron.trim().split(/\s+/);
+  if (fields.length === 5 || fields.length === 6) {
+    requireQuestionMarksInDays(fields);
+    requireOneReadingOfDays(fields);
+  }
   // UTC needs no time zone data, which is slow to load and to consult.
   const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
   const parsed = new Cron(cron, { ...zone, mode: "5-or-6-parts" });
@@ -39,13 +43,24 @@ function parse(cron: string, timeZone: string): NextTime {
  * Croner accepts `?` in any field, but it has a meaning only for days. An AWS expression has six
  * fields with the year last, and always has a `?`. Read with seconds first, its `?` is misplaced.
  */
-function requireQuestionMarksInDays(cron: string): void {
-  const fields = cron.trim().split(/\s+/);
-  if (fields.length !== 5 && fields.length !== 6) return;
+function requireQuestionMarksInDays(fields: readonly string[]): void {
   const days = [fields.length - 3, fields.length - 1];
   if (fields.every((field, i) => !field.includes("?") || days.includes(i))) return;
   const rule = "? can stand only for the day of the month or the day of the week";
   const readings =
     "Six fields begin with seconds here, but end with the year at AWS. To convert an AWS expression, remove the year and write weekdays as names";
   throw new TypeError(fields.length === 6 ? `${rule}. ${readings}` : rule);
+}
+
+/** If a day field is a star with a step, Vixie cron requires both day fields, and croner either. */
+function requireOneReadingOfDays(fields: readonly string[]): void {
+  const [day = "", month = "", weekday = ""] = fields.slice(-3);
+  const has = (pattern: RegExp): boolean => pattern.test(day) || pattern.test(weekday);
+  if (!has(/^\*\//) || has(/^[*?]$/) || weekday.startsWith("+")) return;
+  const time = fields.slice(0, -3).join(" ");
+  const both = `${time} ${day} ${month} +${weekday}`;
+  const either = `${time} ${day.replace(/^\*/, "1-31")} ${month} ${weekday.replace(/^\*/, "0-6")}`;
+  throw new TypeError(
+    `its day fields have two readings. Write "${both}" if both must match, as in a crontab, or "${either}" if either is enough`,
+  );
 }

@@ -213,3 +213,27 @@ test("[SCH-13] an AWS expression is refused, and ? is accepted for days", async 
   for (const cron of ["0 12 * * ?", "0 12 ? * MON", "0 0 12 * * ?", "0 0 12 ? * MON"])
     await store(cron);
 });
+
+test("[SCH-13] day fields that can mean both or either are refused, and each remedy works", async () => {
+  await using q = await connect("memory:");
+  const daysOf = async (cron: string): Promise<string> => {
+    const [schedule, days] = [q.schedule("a", { cron }), [] as number[]];
+    await schedule.addTo("jobs", {});
+    const times = schedule.pastTimes(new Date("2025-03-01"), new Date("2025-04-01"));
+    for await (const { plannedAt } of times) days.push(plannedAt.getUTCDate());
+    return days.join();
+  };
+  for (const [days, both, bothDays, either, eitherDays] of [
+    ["1-7 * */7", "1-7 * +*/7", "2", "1-7 * 0-6/7", "1,2,3,4,5,6,7,9,16,23,30"],
+    ["*/15 * SUN", "*/15 * +SUN", "16", "1-31/15 * SUN", "1,2,9,16,23,30,31"],
+  ])
+    for (const time of ["30 6", "0 30 6"]) {
+      await assert.rejects(daysOf(`${time} ${days}`), ({ message }: Error) =>
+        [both, either].every((remedy) => message.includes(`"${time} ${remedy}"`)),
+      );
+      assert.equal(await daysOf(`${time} ${both}`), bothDays);
+      assert.equal(await daysOf(`${time} ${either}`), eitherDays);
+    }
+  assert.equal(await daysOf("30 6 */15 * *"), "1,16,31");
+  assert.equal(await daysOf("30 6 ? * */7"), "2,9,16,23,30");
+});
