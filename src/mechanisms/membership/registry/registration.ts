@@ -246,10 +246,10 @@ export class OwnMember implements Registration {
   }
 
   #stateOf(kv: KeyValue | undefined, { lease }: Session, isRead: boolean): KeyState {
-    if (kv === undefined) return "stale";
+    if (kv === undefined) return "behind";
     const stored = memberRecord.read(kv);
     if (stored?.holder !== this.#holder) return "replaced";
-    if (kv.lease !== lease) return "stale";
+    if (kv.lease !== lease) return (stored.version ?? 0) < this.#version ? "behind" : "stale";
     // A watch also delivers earlier writes of this member. Repairing those would never end.
     return isRead && stored.version !== this.#version ? "behind" : "current";
   }
@@ -276,5 +276,8 @@ export class OwnMember implements Registration {
   }
 }
 
-/** A key that is `behind` lacks the latest write, which may have arrived since the read. */
+/**
+ * A key that is `behind` lacks the latest write, which may have arrived since the read. A `stale`
+ * key has that write with another lease, so only a new version replaces it.
+ */
 type KeyState = "current" | "behind" | "stale" | "replaced";

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import * as z from "zod";
 import { fail } from "../../../../src/base/errors.ts";
 import type { Quorate, View } from "../../../../src/sdk/index.ts";
+import { memberKey } from "../../../../src/mechanisms/membership/registry/procedures.ts";
 import { registry } from "../../../../src/mechanisms/membership/registry/registry.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { wrapped } from "../../../support/wrapped.ts";
@@ -247,6 +248,27 @@ test("[REG-2] an update that overtakes the member's read of its own key raises t
   const me = await registry(slow, "r").join({ address: "a" });
   await clock.advance(50);
   await me.update({ healthy: false });
+  const view = await q.registry("r").view();
+  await clock.advance(1_000);
+  assert.deepEqual(await q.registry("r").view(), view);
+});
+
+test("[REG-2] an update that overtakes the repair of a missing key raises the epoch once", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const slow = wrapped(q, (inner) => ({
+    call: async (...all) => {
+      await clock.sleep(100);
+      const reply = await inner.call(...all);
+      await clock.sleep(100);
+      return reply;
+    },
+  }));
+  const me = await registry(slow, "r").join({ address: "a" });
+  await q.kv.delete(memberKey({ prefix: "registry/r/", address: "a" }));
+  assert.equal(addresses(await q.registry("r").view()), "");
+  await clock.advance(150);
+  await me.update({ meta: "new" });
   const view = await q.registry("r").view();
   await clock.advance(1_000);
   assert.deepEqual(await q.registry("r").view(), view);
