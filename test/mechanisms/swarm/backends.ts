@@ -104,20 +104,34 @@ function measureStalls({ kv }: Stage["q"]): () => number {
   return stallMs;
 }
 
+async function shortestWriteMs({ kv }: Stage["q"]): Promise<number> {
+  let shortestMs = Infinity;
+  for (let count = 0; count < 3; count++) {
+    const sentAt = performance.now();
+    await kv.put("probe", "");
+    shortestMs = Math.min(shortestMs, performance.now() - sentAt);
+  }
+  return shortestMs;
+}
+
 let programs = 0;
 
 async function openReal(url: string, transaction: Transaction | undefined): Promise<Stage> {
   const namespace = `swarm${++programs}`;
   const clients: Quorate[] = [];
+  let roundTripMs = 0;
   const open: Stage["connect"] = async (service) => {
     const client = await connect(url, { service });
     clients.push(client);
+    const measuredMs = await shortestWriteMs(client.namespace(`${namespace}-stalls`));
+    roundTripMs = Math.max(roundTripMs, measuredMs);
     return { q: client.namespace(namespace), close: () => client.close() };
   };
   const { q } = await open("test");
   return {
     q,
     stallMs: measureStalls((clients[0] as Quorate).namespace(`${namespace}-stalls`)),
+    roundTripMs: () => roundTripMs,
     slackMs: 5_000,
     transaction,
     connect: open,

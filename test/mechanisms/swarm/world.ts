@@ -35,6 +35,8 @@ export interface Stage {
   connect(service: string): Promise<Connection>;
   now(): number;
   stallMs(): number;
+  /** The shortest round trip of the slowest connection. It bounds the error of the store's time. */
+  roundTripMs?(): number;
   sleep(ms: number): Promise<void>;
   /** Lets time pass until `work` settles, for at most `withinMs`. */
   runUntil(work: Promise<unknown>, withinMs: number): Promise<void>;
@@ -76,6 +78,10 @@ export class World {
   /** The longest time that the machine has held up a write so far. In virtual time, this is 0. */
   get stallMs(): number {
     return this.#stage.stallMs();
+  }
+
+  get roundTripMs(): number {
+    return this.#stage.roundTripMs?.() ?? 0;
   }
 
   /** Adds a line to the log, which a failure prints. */

@@ -19,11 +19,18 @@ const report = (event: string): void => void process.send?.(event);
 const reportError = (error: unknown): void => report(`FAILED ${String(error).slice(0, 300)}`);
 /** The message of the error that handlers throw on purpose. */
 const PLANNED = "planned failure";
+const PAY_WITHIN_MS = 1_000;
+/** The ids of the orders whose signal is on its way, or took too long. */
+const paidLate = new Set<string>();
+
 /** Half of the orders get no signal on purpose. A worker reports each of them as a final failure. */
-const UNPAID = "timed out while waiting for the signal paid";
+function isExpectedTimeout(message: string): boolean {
+  if (!message.includes("timed out while waiting for the signal paid")) return false;
+  return ["unpaid-", ...paidLate].some((id) => message.includes(id));
+}
 
 function warn(message: string): void {
-  if (!message.includes(PLANNED) && !message.includes(UNPAID)) reportError(message);
+  if (!message.includes(PLANNED) && !isExpectedTimeout(message)) reportError(message);
 }
 
 const q = await connect(url, { logger: { warn } });
@@ -58,7 +65,7 @@ const order = steps(Orders)
   .lock("lock", { names: ({ input }) => [input.tenant] })
   .step("reserve", { run: () => report("steps"), compensate: () => {} })
   .sleep("sleep", { delayMs: 100 })
-  .signal("paid", { timeoutMs: 1_000 });
+  .signal("paid", { timeoutMs: PAY_WITHIN_MS });
 const events = q.topic<Work>("events", {
   partitions: 4,
   key: ({ tenant }) => tenant,
@@ -101,6 +108,14 @@ async function allow(key: string): Promise<void> {
   if (!result.ok && result.reason === "outage") throw new Error(result.why);
 }
 
+async function orderAndPay(input: Work, id: string): Promise<void> {
+  const beganAt = performance.now();
+  paidLate.add(id);
+  await q.saga(Orders).start(input, { id });
+  await q.saga(Orders).signal(id, "paid", true);
+  if (performance.now() - beganAt < PAY_WITHIN_MS) paidLate.delete(id);
+}
+
 /** Returns the calls of one round. Every round uses new keys, tenants and names. */
 function callsOf(round: number, id: string): readonly Promise<unknown>[] {
   const work = (failures: number): Work => ({ failures, tenant: id, padding: PADDING });
@@ -125,16 +140,8 @@ function callsOf(round: number, id: string): readonly Promise<unknown>[] {
             .then((won) => won.resign()),
         ]
       : []),
-    ...(round % 4 === 2
-      ? [
-          q
-            .saga(Orders)
-            .start(work(0))
-            .then(
-              async (run) => round % 8 === 2 && (await q.saga(Orders).signal(run.id, "paid", true)),
-            ),
-        ]
-      : []),
+    ...(round % 8 === 2 ? [orderAndPay(work(0), id)] : []),
+    ...(round % 8 === 6 ? [q.saga(Orders).start(work(0), { id: `unpaid-${id}` })] : []),
     ...(round % 4 === 1
       ? [
           q

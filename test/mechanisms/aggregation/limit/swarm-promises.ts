@@ -148,7 +148,7 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
   // "The total can then exceed the rate by 5 %."
   const excess = options.share === true ? rule.count / 20 : 0;
   // "A pod knows the database's time only to within one round trip."
-  const clockErrorMs = world.isExact ? 0 : 2 + world.stallMs;
+  const clockErrorMs = world.isExact ? 0 : 2 + world.roundTripMs;
   const scopes = new Map<string, Use[]>();
   for (const call of calls) {
     const { runsAt: to, cost, cancelled, askedAt } = call;
