@@ -93,19 +93,27 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
       const options =
         code === "ABORTED" ? { signal: stop.signal, timeoutMs: 2_000 } : { timeoutMs: 100 };
       const adding = caller.counter(name).add(1, options);
-      const ended = await adding.catch((error: QuorateError) => error.code);
+      const ended = await adding.catch((error: QuorateError) => `${error.code} ${error.outcome}`);
       const wasPosted = stop.signal.aborted;
+      // The post may still be on its way. The client sends its next call after the withdrawal.
+      let hasWithdrawn = false;
+      proxy.onSent = (text) => void (hasWithdrawn ||= text.includes("following"));
+      const following = caller.counter("following").add(1, PATIENT);
       await until(
-        async () =>
-          (await count(`select count(*) from ${schema}.posts where calls like '%${name}%'`)) === 0,
-        () => "the post is still stored",
+        () => hasWithdrawn,
+        () => "the client sends no further call",
+      );
+      const stored = await count(
+        `select count(*) from ${schema}.posts where calls like '%${name}%'`,
       );
       await staller.query("commit");
+      await following;
       if (!wasPosted) return false;
-      assert.ok(ended === code || ended === "TIMEOUT", JSON.stringify(ended));
+      assert.equal(stored, 0);
+      assert.match(JSON.stringify(ended), new RegExp(`^"(${code}|TIMEOUT) indefinite"$`));
       await untilPosted(proxy, [executor, caller]);
       assert.equal(await caller.counter(name).get(), 0);
-      return ended === code;
+      return ended === `${code} indefinite`;
     };
     for (const code of ["ABORTED", "TIMEOUT"])
       await inFewTries(() => stall(code), `no posted call has ended with ${code}`);
