@@ -28,10 +28,10 @@ onRedis("a full Redis", (test) => {
       const q = await scene.client(server.url, { ...ACCEPT, sessionTtlMs: 60_000 });
       const held = await q.lock("held").acquire();
       const addItem = (item: number) => filler.add(q, idOf(item), undefined as never);
-      // `finish` needs the first item, and Redis may refuse any call of the first wave.
-      await addItem(0);
+      // `finish` needs the first three items, and Redis may refuse any call of the first wave.
+      for (const item of [0, 1, 2]) await addItem(item);
       await limitMemory(server, 100_000);
-      const items = await fill(async (item) => item === 0 || (await addItem(item)));
+      const items = await fill(async (item) => item <= 2 || (await addItem(item)));
       // The buffers of Redis come and go, so it is only now certain to stay full.
       await server.command("CONFIG", "SET", "maxmemory", 1);
       await assert.rejects(q.kv.put("new", "x"), isQuota);
