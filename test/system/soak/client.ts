@@ -13,6 +13,7 @@ const LIMIT = { rate: "2/s", onOutage: "closed" } as const;
 const PATIENT = { timeoutMs: 10_000 };
 const RETRY = { attempts: 3, minMs: 50, maxMs: 200 };
 const PADDING = "x".repeat(200);
+const LEAK_MS = 500;
 
 const [url = "", roundMs, leak] = process.argv.slice(2);
 const report = (event: string): void => void process.send?.(event);
@@ -153,15 +154,21 @@ function callsOf(round: number, id: string): readonly Promise<unknown>[] {
   ];
 }
 
-const leaked: unknown[] = [];
+/** Leaks at a fixed rate, because the rounds slow down on a busy machine. */
+function leakSteadily(): void {
+  const leaked: unknown[] = [];
+  setInterval(() => {
+    while (leaked.length * LEAK_MS < performance.now() - beganMs) {
+      const id = leaked.push(Buffer.alloc(250_000));
+      for (let at = 0; at < 30; at++) q.kv.put(["leak", id, at], "").catch(reportError);
+    }
+  }, LEAK_MS);
+}
+
 const beganMs = performance.now();
+if (leak !== undefined) leakSteadily();
 for (let round = 0; ; round++) {
-  const id = randomUUID();
-  await Promise.all(callsOf(round, id).map((call) => call.catch(reportError)));
-  if (leak !== undefined) {
-    leaked.push(Buffer.alloc(250_000));
-    await Promise.all(Array.from({ length: 30 }, (_, at) => q.kv.put([id, at], "")));
-  }
+  await Promise.all(callsOf(round, randomUUID()).map((call) => call.catch(reportError)));
   report("rounds");
   await sleep(Math.max(0, beganMs + (round + 1) * Number(roundMs) - performance.now()));
 }
