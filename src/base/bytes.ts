@@ -129,7 +129,8 @@ export function text(bytes: Bytes): string {
     // U+FFFD characters than the loop does.
     if (!decoded.includes("\ufffd") || utf8(decoded) === bytes) return decoded;
   }
-  let out = "";
+  const pieces: string[] = [];
+  const points: number[] = [];
   let at = 0;
   while (at < bytes.length) {
     const first = bytes.charCodeAt(at);
@@ -144,12 +145,15 @@ export function text(bytes: Bytes): string {
               ? 3
               : -1;
     const point = extra < 0 ? -1 : codePoint(bytes, at, first, extra);
-    out += point < 0 ? "\ufffd" : String.fromCodePoint(point);
+    // Appending each character to a string would take 32 bytes for each.
+    if (points.push(point < 0 ? 0xfffd : point) === PIECE_LENGTH)
+      pieces.push(String.fromCodePoint(...points.splice(0)));
     at += point < 0 ? 1 : extra + 1;
   }
-  return out;
+  return pieces.join("") + String.fromCodePoint(...points);
 }
 
+const PIECE_LENGTH = 4_096;
 const LEAST = [0, 0x80, 0x800, 0x10000] as const;
 
 function codePoint(bytes: Bytes, at: number, first: number, extra: number): number {
@@ -178,11 +182,12 @@ const WIDE = /[\u0100-\uffff]/;
  * Formats `bytes` for a message. Escapes backslashes and all bytes outside printable ASCII as \xNN.
  */
 export function printable(bytes: Bytes): string {
-  let out = "";
-  for (let at = 0; at < bytes.length; at++) {
-    const code = bytes.charCodeAt(at);
-    const plain = code >= 0x20 && code < 0x7f && code !== 0x5c;
-    out += plain ? bytes[at] : `\\x${code.toString(16).padStart(2, "0")}`;
-  }
-  return out;
+  const pieces: string[] = [];
+  for (let at = 0; at < bytes.length; at += PIECE_LENGTH)
+    pieces.push(bytes.slice(at, at + PIECE_LENGTH).replaceAll(/[^ -[\]-~]/g, escapeByte));
+  return pieces.join("");
+}
+
+function escapeByte(byte: string): string {
+  return `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
 }

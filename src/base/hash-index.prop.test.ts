@@ -86,3 +86,35 @@ test("[IDX-3] a lookup needs fewer than two comparisons, even if keys share a 1,
     assert.ok(comparisons < 2 * count, `${comparisons} comparisons for ${count} keys`);
   }
 });
+
+/** Returns 2 ** `doublings` keys with one hash. Keys that collide still do with a common suffix. */
+function keysOfOneHash(doublings: number): readonly string[] {
+  const random = prng(1);
+  let keys = [""];
+  while (keys.length < 2 ** doublings) {
+    const suffixes = new Map<number, string>();
+    for (;;) {
+      const suffix = random.u32().toString(36);
+      const hash = hashOf(keys[0] + suffix);
+      const other = suffixes.get(hash) ?? suffix;
+      suffixes.set(hash, suffix);
+      if (other === suffix) continue;
+      keys = keys.flatMap((key) => [key + other, key + suffix]);
+      break;
+    }
+  }
+  return keys;
+}
+
+test("[IDX-2] chosen collisions cost a bounded number of comparisons", () => {
+  const keys = keysOfOneHash(9);
+  let comparisons = 0;
+  const index = new HashIndex<string>((key) => (comparisons++, key));
+  for (const key of keys) index.add(key, key);
+  for (const key of keys) {
+    comparisons = 0;
+    assert.equal(index.get(key), key);
+    assert.ok(comparisons <= 256, `${comparisons} comparisons`);
+  }
+  check(prng(1), (number) => keys[number % keys.length] ?? "");
+});

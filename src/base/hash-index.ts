@@ -12,14 +12,17 @@
  * 20. Resizing one table here takes under 1 ms. A `Map` also stores a key and a chain link for each
  * entry.
  *
- * Known limitation: the hash (FNV-1a) is not keyed. A client with write access can choose colliding
- * keys, and lookups of those keys then take linear time. The whole key is hashed, because ordinary
+ * The hash (FNV-1a) is not keyed, so a client can choose colliding keys. An entry that finds no free
+ * slot near its home therefore goes into a sorted map. The whole key is hashed, because ordinary
  * keys can share prefixes or suffixes of hundreds of characters.
  */
+import { OrderedMap } from "./ordered-map.ts";
 
 const TABLES = 256;
 const TABLE_BITS = 8;
 const TABLE_SIZE_MIN = 8;
+/** The most slots that a search visits. Ordinary keys almost never need half as many. */
+const PROBES_MAX = 256;
 
 interface Table<E> {
   /** The slots of the table. Their number is a power of two. */
@@ -47,13 +50,14 @@ export function hashOf(key: string): number {
 export class HashIndex<E> {
   readonly #keyOf: (entry: E) => string;
   readonly #tables: (Table<E> | undefined)[] = new Array<undefined>(TABLES).fill(undefined);
+  readonly #overflow = new OrderedMap<E>();
 
   constructor(keyOf: (entry: E) => string) {
     this.#keyOf = keyOf;
   }
 
   get size(): number {
-    return this.#tables.reduce((sum, table) => sum + (table?.count ?? 0), 0);
+    return this.#tables.reduce((sum, table) => sum + (table?.count ?? 0), this.#overflow.size);
   }
 
   get(key: string): E | undefined {
@@ -61,7 +65,8 @@ export class HashIndex<E> {
     const table = this.#tables[hash & (TABLES - 1)];
     if (table === undefined) return undefined;
     const at = this.#find(table, key, hash);
-    return at < 0 ? undefined : table.entries[at];
+    if (at >= 0) return table.entries[at];
+    return this.#overflow.size === 0 ? undefined : this.#overflow.get(key);
   }
 
   /** Adds an entry whose key is not in the index. */
@@ -70,9 +75,9 @@ export class HashIndex<E> {
     const number = hash & (TABLES - 1);
     let table = this.#tables[number] ?? emptyTable<E>(TABLE_SIZE_MIN);
     if ((table.count + 1) * 4 > table.entries.length * 3)
-      table = resize(table, table.entries.length * 2);
+      table = this.#resize(table, table.entries.length * 2);
     this.#tables[number] = table;
-    insert(table, entry, hash);
+    this.#insert(table, entry, hash);
   }
 
   delete(key: string): boolean {
@@ -81,41 +86,46 @@ export class HashIndex<E> {
     const table = this.#tables[number];
     if (table === undefined) return false;
     const at = this.#find(table, key, hash);
-    if (at < 0) return false;
+    if (at < 0) return this.#overflow.delete(key);
     free(table, at);
     if (table.count * 8 < table.entries.length && table.entries.length > TABLE_SIZE_MIN)
-      this.#tables[number] = resize(table, table.entries.length / 2);
+      this.#tables[number] = this.#resize(table, table.entries.length / 2);
     return true;
   }
 
   /** Returns the slot that holds the entry for `key`, or -1. */
   #find({ entries, hashes }: Table<E>, key: string, hash: number): number {
     const mask = entries.length - 1;
-    for (let at = (hash >>> TABLE_BITS) & mask; ; at = (at + 1) & mask) {
+    for (let probe = 0; probe < PROBES_MAX; probe++) {
+      const at = ((hash >>> TABLE_BITS) + probe) & mask;
       const entry = entries[at];
       if (entry === undefined) return -1;
       if (hashes[at] === hash && this.#keyOf(entry) === key) return at;
     }
+    return -1;
   }
-}
 
-function insert<E>(table: Table<E>, entry: E, hash: number): void {
-  const { entries, hashes } = table;
-  const mask = entries.length - 1;
-  let at = (hash >>> TABLE_BITS) & mask;
-  while (entries[at] !== undefined) at = (at + 1) & mask;
-  entries[at] = entry;
-  hashes[at] = hash;
-  table.count++;
-}
-
-function resize<E>(table: Table<E>, length: number): Table<E> {
-  const fresh = emptyTable<E>(length);
-  for (let at = 0; at < table.entries.length; at++) {
-    const entry = table.entries[at];
-    if (entry !== undefined) insert(fresh, entry, table.hashes[at] as number);
+  #insert(table: Table<E>, entry: E, hash: number): void {
+    const { entries, hashes } = table;
+    const mask = entries.length - 1;
+    for (let probe = 0; probe < PROBES_MAX; probe++) {
+      const at = ((hash >>> TABLE_BITS) + probe) & mask;
+      if (entries[at] !== undefined) continue;
+      entries[at] = entry;
+      hashes[at] = hash;
+      return void table.count++;
+    }
+    this.#overflow.set(this.#keyOf(entry), entry);
   }
-  return fresh;
+
+  #resize(table: Table<E>, length: number): Table<E> {
+    const fresh = emptyTable<E>(length);
+    for (let at = 0; at < table.entries.length; at++) {
+      const entry = table.entries[at];
+      if (entry !== undefined) this.#insert(fresh, entry, table.hashes[at] as number);
+    }
+    return fresh;
+  }
 }
 
 /**
@@ -127,6 +137,7 @@ function free<E>(table: Table<E>, slot: number): void {
   const mask = entries.length - 1;
   let hole = slot;
   for (let at = (hole + 1) & mask; entries[at] !== undefined; at = (at + 1) & mask) {
+    if (((at - hole) & mask) >= PROBES_MAX) break;
     const home = ((hashes[at] as number) >>> TABLE_BITS) & mask;
     if (((at - home) & mask) < ((at - hole) & mask)) continue;
     entries[hole] = entries[at];

@@ -41,9 +41,12 @@ export class SlidingWindow<V> {
     this.#values.splice(at, replaced, value);
   }
 
-  /** Removes all entries whose number is below `limit`. */
-  forgetBelow(limit: number): void {
-    this.#first = this.#seek(limit);
+  /** Removes all entries whose number is below `limit`, and passes each value to `removed`. */
+  forgetBelow(limit: number, removed?: (value: V) => void): void {
+    for (const end = this.#seek(limit); this.#first < end; this.#first++) {
+      removed?.(this.#values[this.#first] as V);
+      this.#values[this.#first] = undefined as V;
+    }
     if (this.#first < SLACK || this.#first * 2 < this.#numbers.length) return;
     this.#numbers = this.#numbers.slice(this.#first);
     this.#values = this.#values.slice(this.#first);

@@ -6,7 +6,7 @@
 import { utf8, type Bytes } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 import { DATA_DEPTH_MAX } from "./json-data.ts";
-import type { CommitRevision } from "./procedure.ts";
+import { READ_BYTES_MAX, type CommitRevision } from "./procedure.ts";
 
 class Placeholder {
   [Symbol.toPrimitive](): never {
@@ -37,7 +37,7 @@ export function encodeResult(
   result: unknown,
   revision: number,
   name: string,
-  bytesMax: number = Infinity,
+  bytesMax: number = 4 * READ_BYTES_MAX,
 ): Bytes {
   try {
     const data = toData(result, { revision, charactersLeft: bytesMax }, 0);

@@ -11,10 +11,13 @@
  * - I2 Records sort by time, so a poller reads only the start of the index.
  * - I3 Each record stores its namespace, so one poller serves all namespaces.
  * - I4 Each record stores the permissions of its setter, unless they cover the whole namespace.
+ * - I5 A record is small, because all namespaces share the index.
+ * - I6 While a deadline keeps failing, a key `trouble/<object>` in its namespace says why.
  */
 import { text, utf8, type Bytes } from "../base/bytes.ts";
 import { fail } from "../base/errors.ts";
 import type { KeyRange } from "./auth.ts";
+import { spendOnJson } from "./budget.ts";
 import {
   procedure,
   type Procedure,
@@ -28,7 +31,16 @@ export const DEADLINE_PREFIX: Bytes = utf8("due/");
 export const DEADLINE_END: Bytes = utf8("due0");
 /** The name of the procedure that fires a stored deadline. See `fireDeadline`. */
 export const FIRE_DEADLINE = "ordering/deadline/fire@1";
+/** The maximum size of a record and its key, without the permissions that a server adds. */
+export const DEADLINE_BYTES_MAX = 16_384;
+/** The start of the keys that say why a deadline fails, after their namespace. */
+export const TROUBLE_PREFIX = "trouble/";
 const TIME_DIGITS = 16;
+const OBJECT_AT = DEADLINE_PREFIX.length + TIME_DIGITS + 1;
+/** A failing deadline renews its trouble at least every 30 s. */
+const TROUBLE_MS = 65_000;
+const NAMESPACE = /ns\/[^/]*\//y;
+const NAMESPACE_DEPTH_MAX = 16;
 
 /** The keys that a deadline may read and write. The ranges include the namespace prefix. */
 export interface DeadlineScope {
@@ -45,6 +57,8 @@ export interface DeadlineRecord {
   readonly prefix: string;
   /** Absent if the procedure may read and write every key below `prefix`. */
   readonly scope?: DeadlineScope | undefined;
+  /** The user who set the deadline, if its procedure has `needsUser`. */
+  readonly user?: string | undefined;
 }
 
 /**
@@ -62,8 +76,18 @@ export function deadlineTime(key: Bytes): number {
   return Number(key.slice(DEADLINE_PREFIX.length, DEADLINE_PREFIX.length + TIME_DIGITS));
 }
 
+/** Returns the nested namespaces of the deadline's object, each as a segment such as `ns/a/`. */
+export function namespacesOf(key: Bytes): readonly string[] {
+  const segments: string[] = [];
+  NAMESPACE.lastIndex = OBJECT_AT;
+  for (let found; segments.length < NAMESPACE_DEPTH_MAX && (found = NAMESPACE.exec(key));)
+    segments.push(found[0]);
+  return segments;
+}
+
 /** Parses a stored deadline. Throws LAYOUT if its format is unknown. */
 export function parseDeadline(key: Bytes, value: Bytes): DeadlineRecord {
+  spendOnJson(value);
   const read: unknown = JSON.parse(text(value));
   const record = (typeof read === "object" && read !== null ? read : {}) as Partial<DeadlineRecord>;
   if (record.layout !== 1 || typeof record.procedure !== "string") {
@@ -73,14 +97,42 @@ export function parseDeadline(key: Bytes, value: Bytes): DeadlineRecord {
       remedy: "Run the version that wrote it, or a newer one.",
     });
   }
-  const { args, prefix = "", scope } = record;
-  return { layout: 1, procedure: record.procedure, args, prefix, scope };
+  const { args, prefix = "", scope, user } = record;
+  return { layout: 1, procedure: record.procedure, args, prefix, scope, user };
 }
 
 export interface FireArgs {
   /** The key of the deadline to fire, as a byte string. */
   readonly key: string;
   readonly modRevision: number;
+}
+
+/**
+ * Stores why the deadline `key` has failed, or deletes that note if there is no `why`. The note also
+ * expires, because whoever wrote it may never learn that the deadline has fired or was cancelled.
+ */
+export const noteTrouble: Procedure<{ readonly key: string; readonly why?: string }, void> = {
+  name: "ordering/deadline/trouble@1",
+  isDeadline: true,
+  contention: () => "due trouble",
+  run: (tx, { key, why }) => {
+    const namespace = namespacesOf(key as Bytes).join("");
+    const note = (namespace + TROUBLE_PREFIX + key.slice(OBJECT_AT + namespace.length)) as Bytes;
+    const before = tx.get(note);
+    if (before !== undefined) tx.cancelDeadline(Number.parseInt(before.value) || 0, note);
+    if (why === undefined) return tx.delete(note);
+    const endsAt = Math.ceil(tx.now + TROUBLE_MS);
+    tx.put(note, utf8(`${endsAt} ${why}`));
+    tx.setDeadline(endsAt, note, noteTrouble, { key });
+  },
+};
+
+/** Looks up a registered procedure, or the one that every backend has for deadlines. */
+export function findProcedure(
+  procedures: ProcedureSet,
+  name: string,
+): Procedure<never, unknown> | undefined {
+  return name === noteTrouble.name ? noteTrouble : procedures.get(name);
 }
 
 /**
@@ -99,7 +151,7 @@ export function fireDeadline(
       if (found === undefined || found.modRevision !== modRevision) return "gone";
       if (deadlineTime(found.key) > tx.now) return "early";
       const record = parseDeadline(found.key, found.value);
-      const target = procedures.get(record.procedure);
+      const target = findProcedure(procedures, record.procedure);
       if (target === undefined) {
         throw fail("PROCEDURE_UNKNOWN", {
           object: `deadline ${text(found.key)}`,
@@ -170,7 +222,8 @@ export function deadlineValue<A>(
   args: A,
   prefix: Bytes,
   scope: DeadlineScope | undefined,
+  user?: string,
 ): Bytes {
-  const record: DeadlineRecord = { layout: 1, procedure: target.name, args, prefix, scope };
+  const record: DeadlineRecord = { layout: 1, procedure: target.name, args, prefix, scope, user };
   return utf8(JSON.stringify(record));
 }

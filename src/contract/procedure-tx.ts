@@ -11,11 +11,20 @@
  * - I4 Keys and values are byte strings, whatever the procedure passes.
  * - I5 A procedure reads at most 16 MiB and writes at most 4 MiB.
  * - I6 A transaction that exceeded a limit fails, even if the procedure catches the error.
+ * - I7 A procedure has one budget of steps, whatever is stored (`budget.ts`).
  */
 import type { Bytes } from "../base/bytes.ts";
 import { fail, failure, QuorateError, type Failure } from "../base/errors.ts";
+import { COPY_STEPS, spend, spendOnJson, withBudget } from "./budget.ts";
 import { COMMIT_REVISION } from "./commit-revision.ts";
-import { deadlineKey, deadlineValue, type DeadlineScope } from "./deadline.ts";
+import {
+  DEADLINE_BYTES_MAX,
+  deadlineKey,
+  deadlineValue,
+  withKeyPrefix,
+  type DeadlineScope,
+} from "./deadline.ts";
+import { decodeData } from "./json-data.ts";
 import {
   BATCH_KEYS_MAX,
   PROCEDURE_KEYS_MAX,
@@ -42,6 +51,8 @@ export interface ReadSource {
   readonly tokenBase: number;
   /** Set if the backend accepts less than `WRITE_BYTES_MAX`. */
   readonly writeBytesMax?: number;
+  /** The name of the caller, if the backend has users. */
+  readonly user?: string | undefined;
   /** Absent if every caller may use every key. */
   may?(access: "read" | "write", key: Bytes): boolean;
   get(key: Bytes): KeyValue | undefined;
@@ -119,6 +130,14 @@ export class ProcedureTx implements Tx {
     return this.#source.writeBytesMax ?? WRITE_BYTES_MAX;
   }
 
+  /** Runs `procedure` with the JSON `args` and within its budget, on the keys below `prefix`. */
+  run(procedure: Procedure<never, unknown>, args: Bytes, prefix: Bytes): unknown {
+    return withBudget(this.#object(), () => {
+      spendOnJson(args);
+      return procedure.run(withKeyPrefix(this, prefix), decodeData(args) as never);
+    });
+  }
+
   may(access: "read" | "write", key: Bytes): boolean {
     return this.#source.may?.(access, requireBytes(key, "key")) ?? true;
   }
@@ -179,7 +198,19 @@ export class ProcedureTx implements Tx {
     // Keys store whole milliseconds. Round a future deadline up so that it never fires early. Round
     // any other deadline down so that it fires at once.
     const key = deadlineKey(atMs > this.now ? Math.ceil(atMs) : atMs, object);
-    this.put(key, deadlineValue(procedure, args, prefix, this.#source.scopeWithin?.(prefix)));
+    const plain = deadlineValue(procedure, args, prefix, undefined);
+    if (key.length + plain.length > DEADLINE_BYTES_MAX) {
+      const what = `sets a deadline of more than ${DEADLINE_BYTES_MAX} bytes; it wrote nothing`;
+      throw fail("TOO_LARGE", {
+        object: this.#object(),
+        what,
+        remedy: "Use shorter names and ids.",
+      });
+    }
+    const scope = this.#source.scopeWithin?.(prefix);
+    const user = procedure.needsUser && this.#source.user;
+    const isPlain = scope === undefined && user === undefined;
+    this.put(key, isPlain ? plain : deadlineValue(procedure, args, prefix, scope, user));
     this.#deadlines.add(key);
   }
 
@@ -281,6 +312,7 @@ export class ProcedureTx implements Tx {
   }
 
   #merge(stored: readonly KeyValue[], own: readonly Write[]): KeyValue[] {
+    spend(COPY_STEPS * (stored.length + own.length));
     for (const kv of stored) this.#countRead(sizeOf(kv));
     for (const write of own) this.#countRead(sizeOf(write));
     if (own.length === 0) return stored.map(toKeyValue);

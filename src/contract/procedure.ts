@@ -11,6 +11,7 @@
  * - R5 Anything it does after a `Suspension` is discarded.
  * - R6 It attaches a key only to the lease that the key has, or to the one in its top-level argument
  *   `lease`. A handler checks that argument before it runs the procedure for one namespace.
+ * - R7 It pays with `spend` for work that grows faster than what it reads (`budget.ts`).
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { KeyValue } from "./requests.ts";
@@ -131,6 +132,8 @@ export interface Procedure<A, R> {
   readonly ignoresRevisions?: true | undefined;
   /** Only a deadline may run this procedure. A server refuses calls from clients. */
   readonly isDeadline?: true | undefined;
+  /** True for a deadline that starts new work. It fails once the user who set it is deleted. */
+  readonly needsUser?: true | undefined;
 }
 
 /**

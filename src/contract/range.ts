@@ -9,12 +9,16 @@
  * - A sort without an order is ascending.
  */
 import { EMPTY, printable, type Bytes } from "../base/bytes.ts";
-import { failure, type Failure } from "../base/errors.ts";
+import { fail, failure, type Failure } from "../base/errors.ts";
 import { sortWork } from "../base/incremental-sort.ts";
+import { spend, STEP_BYTES } from "./budget.ts";
 import { OPEN_END, type KeyValue, type RangeRequest, type RangeResponse } from "./requests.ts";
 
 /** A range read pauses for other work each time it has converted this many results. */
 const RESULTS_PER_STEP = 1_024;
+
+/** The memory that a key takes in a reply while it is encoded, in addition to its bytes. */
+const RESULT_BYTES = 256;
 
 /** The data that a range request reads, at a fixed revision. */
 export interface RangeSource {
@@ -76,12 +80,13 @@ export function checkRevision(
 
 /**
  * Evaluates `request` against `source`. Pauses regularly so that other work can run. `revision` is
- * the store's current revision.
+ * the store's current revision. Throws TOO_LARGE as soon as the result exceeds `bytesMax`.
  */
 export function* rangeWork(
   source: RangeSource,
   request: RangeRequest,
   revision: number,
+  bytesMax: number = Infinity,
 ): Generator<undefined, RangeResponse> {
   if (request.end === undefined) {
     const kv =
@@ -97,18 +102,36 @@ export function* rangeWork(
   const found: KeyValue[] = [];
   let count = 0;
   let matching = 0;
+  let bytes = 0;
+  const convert = (kv: KeyValue): KeyValue => {
+    const result = toResult(kv, request);
+    if ((bytes += resultBytes(result)) > bytesMax) throw rangeTooLarge(request, bytesMax);
+    return result;
+  };
   const visit = (kv: KeyValue): number | undefined => {
     count++;
     if (request.countOnly === true || !wanted(kv)) return 0;
     matching++;
-    if (found.length < stopAt) found.push(sorted ? kv : toResult(kv, request));
+    if (found.length < stopAt) found.push(sorted ? kv : convert(kv));
     return request.skipCount === true && matching > stopAt ? undefined : 0;
   };
   const end = scanEnd(request.end);
   if (source.walk === undefined) source.scan(request.key, end, (kv) => visit(kv) === 0);
   else yield* source.walk(request.key, end, visit);
-  const kvs = sorted ? yield* sortAndLimit(found, request, limit) : found;
+  const kvs = sorted ? yield* sortAndLimit(found, request, limit, convert) : found;
   return { revision, kvs, more: matching > kvs.length, count };
+}
+
+export function resultBytes({ key, value }: KeyValue): number {
+  return key.length + value.length + RESULT_BYTES;
+}
+
+function rangeTooLarge({ key }: RangeRequest, bytesMax: number): Error {
+  return fail("TOO_LARGE", {
+    object: `range from key ${printable(key.slice(0, 200) as Bytes)}`,
+    what: `would return more than the ${bytesMax} bytes that remain for its request`,
+    remedy: "Set a limit, and read in pages at one revision.",
+  });
 }
 
 /** Sorts the keys, applies the limit, and converts the keys to their response form. */
@@ -116,11 +139,12 @@ function* sortAndLimit(
   found: KeyValue[],
   request: RangeRequest,
   limit: number,
+  convert: (kv: KeyValue) => KeyValue,
 ): Generator<undefined, KeyValue[]> {
   const kvs = yield* sortWork(found, comparatorOf(request));
   if (kvs.length > limit) kvs.length = limit;
   for (let at = 0; at < kvs.length; at++) {
-    kvs[at] = toResult(kvs[at] as KeyValue, request);
+    kvs[at] = convert(kvs[at] as KeyValue);
     if ((at + 1) % RESULTS_PER_STEP === 0) yield;
   }
   return kvs;
@@ -159,6 +183,7 @@ function comparatorOf(request: RangeRequest): (a: KeyValue, b: KeyValue) => numb
   const field = sortField(request);
   return (a, b) => {
     const [left, right] = [field(a), field(b)];
+    if (typeof left === "string") spend(left.length / STEP_BYTES);
     return left < right ? -sign : left > right ? sign : 0;
   };
 }

@@ -2,14 +2,17 @@
  * Explains all objects with a given name: their holders, waiters and stored state. It writes
  * nothing. A claim made with `q.locks` appears under the lock of each name.
  */
-import { fail } from "../base/errors.ts";
+import { text, type Bytes } from "../base/bytes.ts";
+import { fail, QuorateError } from "../base/errors.ts";
 import { requireCallOptions } from "../contract/call-options.ts";
+import { TROUBLE_PREFIX } from "../contract/deadline.ts";
 import type { CallOptions } from "../contract/keyspace.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { type AnyExplanation, descriptors } from "./descriptors.ts";
 import type { Descriptor } from "./kit/descriptor.ts";
+import { joinFacts } from "./kit/explanation.ts";
 import { type Name, prefixEnd } from "./kit/name.ts";
-import { objectOf, withObjectName } from "./kit/object.ts";
+import { objectOf, type PrimitiveObject, withObjectName } from "./kit/object.ts";
 
 /** The kind of an object, such as `queue`. */
 export type Primitive = AnyExplanation["kind"];
@@ -91,5 +94,27 @@ export async function explainStored(
   const handle = descriptor.handle(on, name as never, descriptor.inspectOptions as never) as {
     explain(options: CallOptions): Promise<Explained>;
   };
-  return await handle.explain(options);
+  const [explained, why] = await Promise.all([
+    handle.explain(options),
+    deadlineTrouble(objectOf(on, descriptor, name), options),
+  ]);
+  return why === undefined
+    ? explained
+    : { ...explained, trouble: joinFacts(explained.trouble, why) };
+}
+
+/** Returns why a deadline of the object keeps failing, if one does and the caller may read that. */
+async function deadlineTrouble(
+  on: PrimitiveObject,
+  options: CallOptions,
+): Promise<string | undefined> {
+  const key = on.withNamespace((TROUBLE_PREFIX + on.prefix) as Bytes);
+  const range = { kind: "range", key, end: prefixEnd(key), limit: 1, skipCount: true } as const;
+  try {
+    const [note] = (await withObjectName(on, on.layer.keyspace.call(range, options))).kvs;
+    return note && `a deadline is set aside: ${text(note.value).replace(/^\d+ /, "")}`;
+  } catch (error) {
+    if (QuorateError.is(error, "PERMISSION_DENIED")) return undefined;
+    throw error;
+  }
 }

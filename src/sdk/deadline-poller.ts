@@ -13,17 +13,24 @@
  * - I4 A record that cannot be fired stays in the index and does not block later records. It is
  *   logged, and retried after a growing pause.
  * - I5 Waiting for the next poll does not keep the process alive.
+ * - I6 Namespaces take turns. The poller lists records faster than it fires them, so it soon finds
+ *   those that wait behind the backlog of another namespace.
  *
  * Cost: about two reads per second for each active client.
  */
+import { must } from "../base/assert.ts";
 import { after, type Bytes } from "../base/bytes.ts";
 import { asFailure, QuorateError } from "../base/errors.ts";
-import { DeadlineFailures } from "../contract/deadline-failures.ts";
+import { DeadlineFailures, reasonOf } from "../contract/deadline-failures.ts";
+import { DeadlineTurns } from "../contract/deadline-turns.ts";
 import {
+  DEADLINE_BYTES_MAX,
   DEADLINE_END,
   DEADLINE_PREFIX,
   deadlineTime,
   fireDeadline,
+  namespacesOf,
+  noteTrouble,
   parseDeadline,
   type FireArgs,
 } from "../contract/deadline.ts";
@@ -32,6 +39,7 @@ import type { CommitmentLayer } from "../contract/layer.ts";
 import { procedure, procedureSet, type Procedure } from "../contract/procedure.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { idleClock } from "../host/clock.ts";
+import { exceedsLimit } from "../mechanisms/kit/batch.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";
 import { sleep } from "../base/ports/clock.ts";
 
@@ -43,8 +51,14 @@ const POLL_MS = 600;
  */
 const BUSY_POLL_MS = 100;
 const BUSY_MS = 5_000;
+const WARN_EVERY_MS = 600_000;
 /** The maximum number of expired deadlines that are processed concurrently. */
 const PAGE = 32;
+/** Behind a backlog, a listing grows up to this many records, or about this many bytes. */
+const LISTED_MAX = 512;
+const LISTED_BYTES = 262_144;
+/** While this many records wait for their turn, most others are left to a later listing. */
+const WAITING_MAX = 10_000;
 
 const procedures = procedureSet(allProcedures);
 
@@ -52,6 +66,7 @@ interface ListedDeadline {
   readonly key: Bytes;
   readonly modRevision: number;
   readonly inMs: number;
+  readonly bytes: number;
   /** Copied from the procedure that runs when the deadline expires. */
   readonly ignoresRevisions: true | undefined;
 }
@@ -66,13 +81,7 @@ interface Poller {
 const readEarliest = procedure(
   "ordering/deadline/front@1",
   (tx, { from, limit }: { readonly from: Bytes; readonly limit: number }) =>
-    tx.range(from, DEADLINE_END, { limit }).map((kv): ListedDeadline => ({
-      key: kv.key,
-      modRevision: kv.modRevision,
-      // A key without a time counts as due, so that it is reported and then skipped.
-      inMs: (deadlineTime(kv.key) || 0) - tx.now,
-      ignoresRevisions: ignoresRevisions(kv),
-    })),
+    tx.range(from, DEADLINE_END, { limit }).map((kv) => listingOf(kv, tx.now)),
   () => "due front",
 );
 
@@ -83,7 +92,11 @@ const readEarliest = procedure(
 const fire = { ...fireDeadline(procedures), contention: () => "due" };
 
 /** An executor runs these for the pollers of other clients, so that they do not conflict with it. */
-export const pollerProcedures: readonly Procedure<never, unknown>[] = [readEarliest, fire];
+export const pollerProcedures: readonly Procedure<never, unknown>[] = [
+  readEarliest,
+  fire,
+  noteTrouble,
+];
 
 export interface DeadlinePoller {
   /** Switches regular polling off or on. After switching it on, resolves when a poll has ended. */
@@ -109,13 +122,12 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
   let isInCharge = true;
   let firedAt = -Infinity;
   let firstKey: Bytes | undefined;
+  let warnedAt = -Infinity;
 
   /** Polls once. Returns the time until this client should process the next deadline, in ms. */
   const poll = async (): Promise<number> => {
     if (keyspace.isReadOnly?.() === true) return Infinity;
-    const [first] = (
-      await keyspace.run(readEarliest, { from: DEADLINE_PREFIX, limit: 1 }, { signal })
-    ).result;
+    const [first] = await list(poller, DEADLINE_PREFIX, 1);
     const hasMoved = first?.key !== firstKey;
     firstKey = first?.key;
     const waitMs = (first?.inMs ?? Infinity) + (isInCharge ? 0 : TAKEOVER_MS);
@@ -130,13 +142,25 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
     return 0;
   };
 
+  const onFailedPoll = (error: unknown): number => {
+    // The connection itself logs an outage.
+    if (signal.aborted || isTransient(error) || idleClock.monotonicMs() - warnedAt < WARN_EVERY_MS)
+      return POLL_MS;
+    warnedAt = idleClock.monotonicMs();
+    const reason = reasonOf(asFailure(error, "poll"));
+    logger?.warn(
+      `${keyspace.label}: this client cannot read the deadlines, and fires none: ${reason}`,
+    );
+    return POLL_MS;
+  };
+
   const loop = async (): Promise<void> => {
     while (!signal.aborted) {
       pause = new AbortController();
       const served = waiters.splice(0);
       // A client that returns from a pause cannot know whether another client is in charge.
       if (served.length > 0) isInCharge = true;
-      const waitMs = await poll().catch(() => POLL_MS);
+      const waitMs = await poll().catch(onFailedPoll);
       for (const resolve of served) resolve();
       retrying ??= retryFailed(poller).finally(() => (retrying = undefined));
       const isBusy = isInCharge && idleClock.monotonicMs() - firedAt < BUSY_MS;
@@ -164,24 +188,74 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
 async function fireDeadlines(
   poller: Poller,
 ): Promise<{ readonly lead: number; readonly nextInMs: number }> {
-  const { keyspace, signal, failures } = poller;
-  let lead = 0;
-  for (let from = DEADLINE_PREFIX; ;) {
-    const { result: records } = await keyspace.run(readEarliest, { from, limit: PAGE }, { signal });
-    const due = records.filter(({ inMs }) => inMs <= 0);
+  const turns = new DeadlineTurns();
+  const listed = new Map<Bytes, ListedDeadline>();
+  let [lead, nextInMs, limit, relistAt] = [0, Infinity, PAGE, 0];
+  let from: Bytes | undefined = DEADLINE_PREFIX;
+  while (from !== undefined || !turns.isEmpty) {
+    if (from !== undefined) {
+      const records: readonly ListedDeadline[] = await list(poller, from, limit);
+      const due = records.filter(({ inMs }) => inMs <= 0);
+      const wanted = due.filter((each) => !poller.failures.has(each));
+      for (const record of listed.size < WAITING_MAX ? wanted : onePerNamespace(wanted)) {
+        listed.set(record.key, record);
+        turns.add(record.key);
+      }
+      const last = due[limit - 1];
+      from = last && after(last.key);
+      nextInMs = records[due.length]?.inMs ?? Infinity;
+      relistAt = idleClock.monotonicMs() + TAKEOVER_MS;
+      const largest = Math.max(1, ...records.map(({ bytes }) => bytes));
+      limit = Math.min(LISTED_MAX, 4 * limit, Math.ceil(LISTED_BYTES / largest));
+    }
     const before = lead;
-    const firing = due.map(async (record) => {
-      if (failures.has(record)) return;
+    const firing = Array.from({ length: PAGE }, async () => {
+      const key = turns.take();
+      if (key === undefined) return;
+      const record = must(listed.get(key), "a record was listed");
+      listed.delete(key);
       const result = await fireRecord(poller, record);
       if (result !== "failed") lead += result === "fired" ? 1 : -1;
     });
     await Promise.allSettled(firing);
-    const nextInMs = records[due.length]?.inMs ?? Infinity;
     if (lead < before) return { lead: lead - before, nextInMs };
-    const last = due[PAGE - 1];
-    if (last === undefined) return { lead, nextInMs };
-    from = after(last.key);
+    // Records can be set for any time, so a long pass begins its listing again.
+    if (lead > before && !turns.isEmpty && idleClock.monotonicMs() > relistAt)
+      from ??= DEADLINE_PREFIX;
   }
+  return { lead, nextInMs };
+}
+
+function onePerNamespace(records: readonly ListedDeadline[]): Iterable<ListedDeadline> {
+  return new Map(records.map((each) => [namespacesOf(each.key).join(), each])).values();
+}
+
+/** Lists records from the key `from` on. If they are too large to read, lists only their keys. */
+async function list(
+  { keyspace, signal }: Poller,
+  from: Bytes,
+  limit: number,
+): Promise<readonly ListedDeadline[]> {
+  try {
+    return (await keyspace.run(readEarliest, { from, limit }, { signal })).result;
+  } catch (error) {
+    if (!exceedsLimit(error)) throw error;
+  }
+  const range = { key: from, end: DEADLINE_END, limit, keysOnly: true, skipCount: true };
+  const { kvs } = await keyspace.call({ kind: "range", ...range }, { signal });
+  const { time } = await keyspace.call({ kind: "status" }, { signal });
+  return kvs.map((kv) => listingOf(kv, time));
+}
+
+function listingOf(kv: KeyValue, now: number): ListedDeadline {
+  return {
+    key: kv.key,
+    modRevision: kv.modRevision,
+    // A key without a time counts as due, so that it is reported and then skipped.
+    inMs: (deadlineTime(kv.key) || 0) - now,
+    bytes: kv.key.length + kv.value.length,
+    ignoresRevisions: ignoresRevisions(kv),
+  };
 }
 
 /** Retries the failed records whose pause is over, one at a time. */
@@ -205,22 +279,31 @@ async function fireRecord(
   }: FireArgs & Partial<Pick<ListedDeadline, "ignoresRevisions">>,
 ): Promise<"fired" | "gone" | "early" | "failed"> {
   const record = { key, modRevision };
+  // A note is only a hint. If it cannot be written, the log still names the record.
+  const note = (args: { readonly why?: string }): Promise<unknown> =>
+    keyspace.run(noteTrouble, { key, ...args }, { signal }).catch(() => {});
   try {
     const { result } = await keyspace.run({ ...fire, ignoresRevisions }, record, { signal });
-    failures.delete(key);
+    if (failures.delete(key)) await note({});
     return result;
   } catch (error) {
-    const isTransient =
-      QuorateError.is(error) &&
-      (error.retry !== "never" || error.code === "CLOSED" || error.code === "MOVED");
-    if (signal.aborted || isTransient) throw error;
-    const warning = failures.add(record, asFailure(error, "procedure"), idleClock.monotonicMs());
+    if (signal.aborted || isTransient(error)) throw error;
+    const failure = asFailure(error, "procedure");
+    const warning = failures.add(record, failure, idleClock.monotonicMs());
     if (warning !== undefined) logger?.warn(`${keyspace.label}: ${warning}`);
+    await note({ why: reasonOf(failure) });
     return "failed";
   }
 }
 
+/** Reports whether the fault lies with the backend, and not with a record. */
+function isTransient(error: unknown): boolean {
+  if (!QuorateError.is(error)) return false;
+  return error.retry !== "never" || error.code === "CLOSED" || error.code === "MOVED";
+}
+
 function ignoresRevisions({ key, value }: KeyValue): true | undefined {
+  if (value.length > DEADLINE_BYTES_MAX) return undefined;
   try {
     return procedures.get(parseDeadline(key, value).procedure)?.ignoresRevisions;
   } catch {

@@ -4,6 +4,7 @@
  */
 import { after } from "../base/bytes.ts";
 import { prng } from "../base/prng.ts";
+import { STEPS_MAX, stepsTaken } from "../contract/budget.ts";
 import { DEADLINE_PREFIX, deadlineKey, fireDeadline } from "../contract/deadline.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
@@ -41,6 +42,8 @@ const HISTORY_HEAP_SHARE = 1 / 8;
  * opened.
  */
 const OVERDUE_PAGE = 256;
+/** Enough for 10,000 ordinary deadlines. */
+const OVERDUE_STEPS_MAX = 2 * STEPS_MAX;
 
 /** Options for opening a replica in this process. */
 export interface LocalOptions {
@@ -91,7 +94,8 @@ export async function openReplica(
 
 /**
  * Processes the deadlines that expired before `time`. Otherwise the first call could see a lock or
- * reservation that expired while the store was closed.
+ * reservation that expired while the store was closed. The work is bounded, so that the store opens
+ * whatever it holds. The leader fires the rest.
  */
 async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
   const fire = fireDeadline(procedureSet(allProcedures));
@@ -99,15 +103,19 @@ async function fireOverdue(keyspace: Keyspace, time: number): Promise<void> {
     kind: "range",
     end: deadlineKey(time, ""),
     limit: OVERDUE_PAGE,
+    keysOnly: true,
     skipCount: true,
   } as const;
-  for (let from = DEADLINE_PREFIX; ;) {
+  const stepsMax = stepsTaken() + OVERDUE_STEPS_MAX;
+  for (let from = DEADLINE_PREFIX; stepsTaken() < stepsMax;) {
     const { kvs } = await keyspace.call({ ...overdue, key: from });
     const last = kvs.at(-1);
     if (last === undefined) return;
     // Errors are ignored, because the leader retries any deadline that could not be processed.
     await Promise.allSettled(
-      kvs.map(({ key, modRevision }) => keyspace.run(fire, { key, modRevision })),
+      kvs.map(async ({ key, modRevision }) => {
+        if (stepsTaken() < stepsMax) await keyspace.run(fire, { key, modRevision });
+      }),
     );
     from = after(last.key);
   }

@@ -11,8 +11,6 @@
 import { after, type Bytes } from "../../base/bytes.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
-import { withKeyPrefix } from "../../contract/deadline.ts";
-import { decodeData } from "../../contract/json-data.ts";
 import { READ_BYTES_MAX, type Procedure, type TxRangeOptions } from "../../contract/procedure.ts";
 import {
   ProcedureTx,
@@ -157,7 +155,7 @@ export class Evaluation implements ReadSource {
       return { call, reply: { ok: false, failure: unknown(name) }, hasWritten: false };
     try {
       const tx = this.#begin(procedure);
-      const result = procedure.run(withKeyPrefix(tx, call.prefix), decodeData(call.args) as never);
+      const result = tx.run(procedure, call.args, call.prefix);
       const { changes, needs } = this.#check(tx.writes);
       const gone = call.missing?.find((need) => needs.includes(need));
       if (gone !== undefined)

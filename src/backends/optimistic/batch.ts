@@ -15,8 +15,6 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, type Failure } from "../../base/errors.ts";
-import { withKeyPrefix } from "../../contract/deadline.ts";
-import { decodeData } from "../../contract/json-data.ts";
 import type { CommitRevision, Procedure } from "../../contract/procedure.ts";
 import type { Compare, KeyValue } from "../../contract/requests.ts";
 import { Suspension } from "../../contract/suspension.ts";
@@ -241,8 +239,7 @@ class Attempt implements ReadSource {
     const tx = new TrackingTx(this, procedure, now);
     let outcome: Outcome;
     try {
-      const given = decodeData(args) as never;
-      const result = procedure.run(withKeyPrefix(tx, prefix), given);
+      const result = tx.run(procedure, args, prefix);
       this.writes = new Map(tx.writes.map((write) => [write.key, write]));
       outcome = { kind: "returned", result, wrote: this.writes.size > 0, overtaken: false };
     } catch (error) {

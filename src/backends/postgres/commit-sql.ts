@@ -7,7 +7,8 @@
  *   would not guarantee that.
  * - I2 A command that changes a key gets the next revision. A rejected command changes nothing.
  * - I3 A message is executed at most once, even if duplicates arrive in any order.
- * - I4 Expired leases are revoked before any command runs.
+ * - I4 Expired leases are revoked before any command runs, up to 256 in one commit. The others
+ *   cannot be renewed.
  * - I5 No lock or setting outlives its transaction.
  * - I6 A command whose deadline has passed is skipped, and its result is null.
  */
@@ -129,7 +130,7 @@ begin
         when 'grant' then
           insert into leases values ((step->>'id')::bigint, (step->'ttlMs')::bigint, now_ms + 1 + (step->'ttlMs')::bigint);
         when 'renew' then
-          update leases set expires = now_ms + 1 + ttl where id = (step->>'id')::bigint returning to_json(ttl) into said;
+          update leases set expires = now_ms + 1 + ttl where id = (step->>'id')::bigint and expires > now_ms returning to_json(ttl) into said;
         when 'set guard' then said := to_json(set_guard(step->>'name', (step->>'token')::bigint, step->>'holder'));
         when 'compact' then perform compact((step->>'at')::bigint);
         else said := answer(step, head, now_ms);
@@ -284,6 +285,9 @@ begin
 end $$;
 `;
 
+/** The next commits revoke the rest, so that other calls run in between. */
+const ENDED_LEASES_MAX = 256;
+
 const beginSql = (schema: string): string => `
 -- Takes the commit lock and revokes the expired leases. That moves the revision from "since" to "head".
 create or replace function ${schema}.begin_commit(earliest bigint,
@@ -301,7 +305,8 @@ begin
   if not found then perform recover(); end if;
   select * into head, now_ms, expiry from present;
   since := head;
-  while expiry <= now_ms loop
+  for turn in 1 .. ${ENDED_LEASES_MAX} loop
+    exit when (expiry <= now_ms) is not true;
     select id, expires into due, expiry from leases order by expires limit 1;
     if expiry <= now_ms then
       if end_lease(due, head + 1, now_ms) is not null then head := head + 1; end if;

@@ -156,7 +156,7 @@ export function shouldSplit(error: unknown): boolean {
   return exceedsLimit(error) || QuorateError.is(error, "INVALID");
 }
 
-function exceedsLimit(error: unknown): boolean {
+export function exceedsLimit(error: unknown): boolean {
   return QuorateError.is(error, "TOO_MANY_OPERATIONS") || QuorateError.is(error, "TOO_LARGE");
 }
 

@@ -1,17 +1,14 @@
 /**
  * Reads JSON that other programs may have written. A field of the wrong type is treated as missing.
  */
-import { text, type Bytes } from "../../base/bytes.ts";
+import type { Bytes } from "../../base/bytes.ts";
+import { parseJson } from "./record.ts";
 
 export type Fields = ReadonlyMap<string, unknown>;
 
 /** Parses a stored JSON object. Returns an empty map for any other value. */
 export function fieldsOf(value: Bytes): Map<string, unknown> {
-  try {
-    return fieldsIn(JSON.parse(text(value)));
-  } catch {
-    return new Map();
-  }
+  return fieldsIn(parseJson(value));
 }
 
 /** Returns the fields of a parsed JSON object, or an empty map for any other value. */

@@ -6,6 +6,7 @@
  */
 import { text, utf8, type Bytes } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
+import { requireParsable, spendOnJson } from "../../contract/budget.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { describeMismatch, type Schema } from "./schema.ts";
 
@@ -31,7 +32,11 @@ export function record<T extends object>(kind: string, schema: Schema<T>): Store
     return known && Object.assign(stored, known);
   };
   return {
-    encode: (value) => utf8(JSON.stringify({ layout: 1, ...value })),
+    encode: (value) => {
+      const json = JSON.stringify({ layout: 1, ...value });
+      requireParsable(kind, json);
+      return utf8(json);
+    },
     read,
     decode: (kv) => {
       const known = read(kv);
@@ -59,7 +64,9 @@ function parseObject(value: Bytes): Record<string, unknown> {
   return typeof read === "object" && read !== null ? (read as Record<string, unknown>) : {};
 }
 
-function parseJson(value: Bytes): unknown {
+/** Returns undefined if `value` is not JSON. */
+export function parseJson(value: Bytes): unknown {
+  spendOnJson(value);
   try {
     return JSON.parse(text(value));
   } catch {

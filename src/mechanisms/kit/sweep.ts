@@ -14,6 +14,7 @@
  * lifetime.
  */
 import type { Bytes } from "../../base/bytes.ts";
+import { STEPS_MAX, stepsLeft } from "../../contract/budget.ts";
 import type { Procedure, Tx } from "../../contract/procedure.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import { parseNumbers } from "./numbers.ts";
@@ -70,14 +71,17 @@ export function sweepProcedure(
           earliestAt: tx.now + kept * PAUSE_MS_PER_ENTRY,
         });
       const { kvs, more } = readPage(tx, `${from}\0` as Bytes, end, hasLarge);
+      let last: KeyValue | undefined;
       for (const kv of kvs) {
+        // Entries with many small values are expensive to parse.
+        if (last !== undefined && stepsLeft() < STEPS_MAX / 2) break;
+        last = kv;
         const endsInMs = (endsAt(kv) ?? Infinity) - tx.now;
         if (endsInMs === Infinity) continue;
         if (endsInMs > 0) [kept, leftMs] = [kept + 1, leftMs + endsInMs];
         else tx.delete(kv.key);
       }
-      const last = kvs.at(-1);
-      if (last !== undefined && more)
+      if (last !== undefined && (more || last !== kvs.at(-1)))
         tx.setDeadline(tx.now, prefix, sweep, { prefix, from: last.key, kept, leftMs });
       else if (kept > 0) next(tx.now + leftMs / kept);
       // Keep the marker of large entries until a sweep finds the range empty.

@@ -8,6 +8,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
+import { withBudget } from "../../contract/budget.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { withKeyPrefix } from "../../contract/deadline.ts";
 import type { Procedure } from "../../contract/procedure.ts";
@@ -36,7 +37,7 @@ export async function runReadOnly(
   for (;;) {
     const tx = new ProcedureTx(reads, procedure, status.time);
     try {
-      const result = procedure.run(withKeyPrefix(tx, prefix), args);
+      const result = withBudget(object, () => procedure.run(withKeyPrefix(tx, prefix), args));
       if (tx.poisoned) throw new Suspension();
       if (tx.writes.length > 0) {
         const what = "changes the store, but this caller may only read";

@@ -48,6 +48,10 @@ export class Deadlines {
   /** Counts a failed call, and logs `warning` if there is one. */
   failed(warning: string | undefined): void {
     this.#failures.add();
+    this.log(warning);
+  }
+
+  log(warning: string | undefined): void {
     try {
       if (warning !== undefined) this.#warn?.(warning);
     } catch {

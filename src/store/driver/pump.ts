@@ -24,7 +24,7 @@ import type {
 import type { Operation } from "../keyspace/auth/authority.ts";
 import type { TokenView } from "../keyspace/auth/users.ts";
 import { type KeyspaceTime, SLEW } from "../keyspace/keyspace-time.ts";
-import type { QuotaOptions } from "../keyspace/quota.ts";
+import { resultBytesMax, type QuotaOptions } from "../keyspace/quota.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
@@ -125,11 +125,7 @@ export class Pump implements Driver {
     this.#ticker = new Ticker(this.#clock, parts.tickMs, () => this.#tick());
     this.#deadlines = new Deadlines(options, replica, () => this.#step({ kind: "fire" }));
     const broken = (error: unknown): void => this.#stop(bug(this.label, error));
-    this.#long = new LongQueries(
-      this.#clock,
-      (id, response) => this.#reply(id, { ok: true, response }),
-      broken,
-    );
+    this.#long = new LongQueries(this.#clock, (id, reply) => this.#reply(id, reply), broken);
     this.#compaction = new Compaction(base, this.#clock, () => this.#onIdle?.(), broken);
     const { disk } = options;
     if (disk === undefined || opened === undefined) return;
@@ -413,6 +409,8 @@ export class Pump implements Driver {
         return this.#options.onExpired?.(output.held, output.ttlMs);
       case "deadlineFailed":
         return this.#deadlines.failed(output.warning);
+      case "deadlineSlow":
+        return this.#deadlines.log(output.warning);
       case "members":
         this.#raiseFormat();
         return this.#updatePeers();
@@ -433,7 +431,7 @@ export class Pump implements Driver {
     const refused = base.authority.authorize(identity, query);
     if (refused !== undefined) return this.#reply(id, { ok: false, failure: refused });
     if (query.kind === "status") return this.#reply(id, { ok: true, response: this.status() });
-    const found = runQuery(base, query, this.#clock.monotonicMs());
+    const found = runQuery(base, query, this.#clock.monotonicMs(), resultBytesMax(this.#quota));
     if ("failure" in found) return this.#reply(id, { ok: false, failure: found.failure });
     if ("response" in found) return this.#reply(id, { ok: true, response: found.response });
     this.#long.add(id, found.work);

@@ -16,6 +16,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { sortWork } from "../../base/incremental-sort.ts";
+import { spendOnKey } from "../../contract/budget.ts";
 import { isServing, NO_MOVE, type MoveState } from "../../contract/move.ts";
 import type {
   AlarmKind,
@@ -38,8 +39,8 @@ import { Timeline } from "./timeline.ts";
 import { Versions, visibleAt, visibleWork, type Version } from "./versions.ts";
 
 /** Bytes of storage quota charged for each lease and for each registered caller id. */
-export const LEASE_BYTES = 128;
-export const CALLER_BYTES = 256;
+export const LEASE_BYTES = 384;
+export const CALLER_BYTES = 768;
 /** Hashing 256 bytes counts as the same work as visiting one key. */
 const HASHED_BITS = 8;
 
@@ -77,9 +78,9 @@ export class Base {
     return this.versions.compactRevision;
   }
   get bytes(): number {
-    return (
-      this.versions.bytes + this.users.bytes + this.leases.count * LEASE_BYTES + this.callerBytes
-    );
+    const { versions, users, leases, callers } = this;
+    const leaseBytes = leases.count * LEASE_BYTES;
+    return versions.bytes + users.bytes + leaseBytes + this.callerBytes + callers.replyBytes;
   }
   get callerBytes(): number {
     return this.callers.count * CALLER_BYTES;
@@ -91,7 +92,10 @@ export class Base {
 
   /** Visits the live keys in [from, end) in order. An undefined `end` means no upper bound. */
   scan(from: Bytes, end: Bytes | undefined, visit: (kv: KeyValue) => boolean): boolean {
-    return this.versions.scanLive(from, end, (entry) => visit(entry.newest));
+    return this.versions.scanLive(from, end, ({ newest }) => {
+      spendOnKey(newest);
+      return visit(newest);
+    });
   }
 
   /** Applies a committed entry. `nowMs` is this process's monotonic clock, used for leases. */
@@ -137,7 +141,7 @@ export class Base {
       case "leaseFenced":
         return this.leases.fence(meta.id);
       case "callerOpened":
-        return this.callers.open(meta.id, time);
+        return void this.callers.open(meta.id, time);
       case "callerClosed":
         return this.callers.close(meta.id);
       case "replied":
@@ -148,6 +152,8 @@ export class Base {
           { request: meta.request, reply: meta.reply },
           time,
         );
+      case "repliesTrimmed":
+        return this.callers.trim(meta.id, meta.through);
       case "compacted":
         if (meta.revision > this.versions.compactRevision)
           this.versions.compactRevision = meta.revision;
@@ -161,7 +167,7 @@ export class Base {
         else this.alarms.delete(meta.alarm);
         return;
       case "callerOwned":
-        return this.callers.open(meta.id, time, meta.owner);
+        return void this.callers.open(meta.id, time, meta.owner);
       case "authSet":
         this.users.state = { enabled: meta.enabled, revision: meta.revision };
         return;
@@ -217,12 +223,12 @@ export class Base {
    * Returns a generator that reads the range in steps. All steps read the same revision. Returns an
    * error if that revision is unreadable.
    */
-  range(request: RangeRequest): Generator<undefined, RangeResponse> | Failure {
+  range(request: RangeRequest, bytesMax?: number): Generator<undefined, RangeResponse> | Failure {
     const refused = checkRevision(request.key, request.revision, this);
     if (refused !== undefined) return refused;
     const at =
       request.revision !== undefined && request.revision > 0 ? request.revision : this.revision;
-    return this.#withPin(at, rangeWork(this.at(at), request, this.revision));
+    return this.#withPin(at, rangeWork(this.at(at), request, this.revision, bytesMax));
   }
 
   /** Returns a view of the state at a readable revision. */

@@ -37,6 +37,8 @@ export type MetaChange =
       readonly request: Request["kind"];
       readonly reply: Reply;
     }
+  /** Drops the caller's replies up to the sequence number `through`, to make room. */
+  | { readonly kind: "repliesTrimmed"; readonly id: bigint; readonly through: number }
   | { readonly kind: "compacted"; readonly revision: number }
   /**
    * The store was restored from a snapshot. The original store may have issued more revisions and

@@ -92,6 +92,7 @@ const meta: fc.Arbitrary<MetaChange> = fc.oneof(
     { kind: fc.constantFrom("leaseRevoked", "leaseFenced", "callerOpened", "callerClosed"), id },
     plainObjects,
   ),
+  fc.record({ kind: only("repliesTrimmed"), id, through: count }, plainObjects),
   fc.record({ kind: fc.constantFrom("compacted", "restored"), revision: count }, plainObjects),
   fc.record(
     {

@@ -52,6 +52,7 @@ const META: readonly MetaChange["kind"][] = [
   "moveSet",
   "loadBegun",
   "keysLoaded",
+  "repliesTrimmed",
 ];
 const META_CODES: ReadonlyMap<MetaChange["kind"], number> = new Map(
   META.map((kind, code) => [kind, code]),
@@ -112,6 +113,9 @@ function encodeMeta(writer: ByteWriter, meta: MetaChange): void {
       writer.uint(meta.firstUnacked);
       requestKindCodec.encode(writer, meta.request);
       return encodeReply(writer, meta.request, meta.reply);
+    case "repliesTrimmed":
+      writer.int64(meta.id);
+      return writer.uint(meta.through);
     case "compacted":
     case "restored":
       return writer.uint(meta.revision);
@@ -201,6 +205,8 @@ function decodeMeta(reader: ByteReader): MetaChange {
       const request = requestKindCodec.decode(reader);
       return { kind, id, sequence, firstUnacked, request, reply: decodeReply(reader) };
     }
+    case "repliesTrimmed":
+      return { kind, id: reader.int64(), through: reader.uint() };
     case "compacted":
     case "restored":
       return { kind, revision: reader.uint() };

@@ -7,15 +7,22 @@
  *   that reply is gone.
  * - I2 An unknown caller id is refused. Using an id never registers it.
  * - I3 Only the user that registered a caller id can get its replies.
+ * - I4 Logged replies and cached replies each have a limit in bytes, for all callers together.
+ *
+ * The reply of a command that failed or changed nothing is only cached. Suppose that such a command
+ * is delayed on an old connection, while the client retries over a new one and acts on the reply.
+ * The original must not take effect when it arrives. Memory is enough to prevent that, because the
+ * old connection ends with this process. The cache does not cover commands that another member
+ * forwards after a leader change.
  *
  * Source: Lee et al., RIFL (SOSP 2015) §3–4.
  */
 import { fail, failure, type Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { CallerStamp, Reply } from "../../contract/requests.ts";
-import { ReplyCache } from "./reply-cache.ts";
 import { ownerOf, type Authority } from "./auth/authority.ts";
 import type { Base } from "./base.ts";
+import { Callers, type Caller, type StoredReply } from "./callers.ts";
 import type { MetaChange } from "./effects.ts";
 import type { Overlay } from "./overlay.ts";
 
@@ -27,14 +34,18 @@ const CALLER_WINDOW_MAX = 4_096;
  * closed as idle.
  */
 const ACTIVITY_RECORD_MS = 30_000;
+/** The maximum number of callers in one trim, so that it fits into a log entry. */
+const TRIMMED_AT_ONCE = 4_096;
 
 export class HeadCallers {
   readonly #base: Base;
   readonly #overlay: Overlay;
   readonly #authority: Authority;
-  readonly #replyCache = new ReplyCache();
+  readonly #replyBytesMax: number;
+  readonly #cache = new Callers();
 
-  constructor(base: Base, overlay: Overlay, authority: Authority) {
+  constructor(base: Base, overlay: Overlay, authority: Authority, replyBytesMax: number) {
+    this.#replyBytesMax = replyBytesMax;
     this.#base = base;
     this.#overlay = overlay;
     this.#authority = authority;
@@ -54,17 +65,42 @@ export class HeadCallers {
           : undefined;
       return { ok: false, failure: login ?? callerUnknown(stamp) };
     }
-    const lowest = this.#replyCache.acknowledge(stamp, this.#base.callers.get(stamp.id));
-    if (this.#replyCache.isNew(stamp)) return checkWindow(stamp);
-    const known = this.#overlay.reply(stamp.id, stamp.sequence) ?? this.#replyCache.get(stamp);
+    const { id, sequence } = stamp;
+    const stored = this.#base.callers.get(id);
+    const cached = this.#cache.get(id) ?? this.#beginCache(id, stored);
+    this.#cache.acknowledge(cached, stamp.firstUnacked);
+    if (sequence > cached.newest && sequence >= cached.firstUnacked) {
+      cached.newest = sequence;
+      return checkWindow(stamp);
+    }
+    const known = this.#overlay.reply(id, sequence) ?? cached.replies.get(sequence)?.reply;
     if (known !== undefined) return known;
-    if (stamp.sequence < lowest) return { ok: false, failure: alreadyAcknowledged(stamp) };
+    if (sequence < cached.firstUnacked) return { ok: false, failure: alreadyAcknowledged(stamp) };
+    if (sequence < Math.max(cached.trimmedBelow, stored?.trimmedBelow ?? 0))
+      return { ok: false, failure: replyTrimmed(stamp) };
     return checkWindow(stamp);
   }
 
+  #beginCache(id: bigint, stored: Caller | undefined): Caller {
+    const cached = this.#cache.open(id, 0);
+    cached.firstUnacked = stored?.firstUnacked ?? 1;
+    cached.newest = stored?.newest ?? 0;
+    return cached;
+  }
+
   /** Caches a reply that is not written to the log. */
-  keep(stamp: CallerStamp, reply: Reply): void {
-    this.#replyCache.keep(stamp, reply);
+  keep({ id, sequence, firstUnacked }: CallerStamp, kept: StoredReply): void {
+    this.#cache.record(id, sequence, firstUnacked, kept, 0);
+    for (const each of this.#cache.toTrim(this.#replyBytesMax))
+      this.#cache.trim(each.id, each.newest);
+  }
+
+  /** Returns the changes that bring the logged replies back within their limit. */
+  trims(): readonly MetaChange[] {
+    const { callers } = this.#base;
+    if (callers.replyBytes <= this.#replyBytesMax || this.#overlay.isTrimmingReplies) return [];
+    const largest = callers.toTrim(this.#replyBytesMax).slice(0, TRIMMED_AT_ONCE);
+    return largest.map(({ id, newest }) => ({ kind: "repliesTrimmed", id, through: newest }));
   }
 
   /**
@@ -97,7 +133,7 @@ export class HeadCallers {
 
   /** Drops the cached replies of a caller that is being closed. */
   forget(id: bigint): void {
-    this.#replyCache.forget(id);
+    this.#cache.close(id);
   }
 
   #isOwner(id: bigint, identity: Identity): boolean {
@@ -125,6 +161,14 @@ function callerUnknown(stamp: CallerStamp): Failure {
     object: `caller ${stamp.id.toString(16)}`,
     what: `is unknown, so command ${stamp.sequence} may or may not have taken effect`,
     remedy: "Read the state before you retry. Connect again to get a new caller.",
+  });
+}
+
+function replyTrimmed(stamp: CallerStamp): Failure {
+  return failure("CALLER_UNKNOWN", {
+    object: `caller ${stamp.id.toString(16)}`,
+    what: `had more unacknowledged replies than the store keeps, so command ${stamp.sequence} may or may not have taken effect`,
+    remedy: "Read the state before you retry. Send fewer commands with large replies at a time.",
   });
 }
 

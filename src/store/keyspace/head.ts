@@ -17,8 +17,14 @@ import type { Bytes } from "../../base/bytes.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
 import { NOBODY, type AuthCommand, type Identity } from "../../contract/auth.ts";
+import { KEY_STEPS, STEP_BYTES, STEPS_MAX, withBudget } from "../../contract/budget.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
-import { DEADLINE_PREFIX, FIRE_DEADLINE, fireDeadline } from "../../contract/deadline.ts";
+import {
+  DEADLINE_PREFIX,
+  findProcedure,
+  FIRE_DEADLINE,
+  fireDeadline,
+} from "../../contract/deadline.ts";
 import { isServing, movedFailure, needsServing } from "../../contract/move.ts";
 import { ProcedureTx, thrownBy, type ReadSource } from "../../contract/procedure-tx.ts";
 import { QuotaTx } from "../../contract/quota-tx.ts";
@@ -30,12 +36,13 @@ import type {
   Reply,
   Response,
   RunRequest,
+  TxnRequest,
 } from "../../contract/requests.ts";
 import { Authority } from "./auth/authority.ts";
 import { evaluateAuthCommand } from "./auth/commands.ts";
 import { deadlineAccess, userAccess } from "./auth/procedure-access.ts";
 import { CALLER_BYTES, LEASE_BYTES, type Base } from "./base.ts";
-import type { Effects, MetaChange, Outcome } from "./effects.ts";
+import type { Change, Effects, MetaChange, Outcome } from "./effects.ts";
 import { HeadCallers } from "./head-callers.ts";
 import { runGuarded, GuardedReads, HeadReads, runProcedure } from "./run-procedure.ts";
 import {
@@ -47,7 +54,7 @@ import {
 } from "./meta-commands.ts";
 import { evaluateMove } from "./move.ts";
 import { metaBytes, Overlay, TRANSACTION_BYTES } from "./overlay.ts";
-import { isFull, Quota, type QuotaOptions } from "./quota.ts";
+import { isFull, Quota, replyBytesMax, resultBytesMax, type QuotaOptions } from "./quota.ts";
 import type { RangeSource } from "../../contract/range.ts";
 import { REPLY_BYTES_MAX, replyBytes, shortened } from "./reply-bytes.ts";
 import { Scratch } from "./scratch.ts";
@@ -89,7 +96,8 @@ export class Head {
   #authority: Authority;
   #callers: HeadCallers;
   #quota: Quota;
-  #lowestDeadlineKey: Bytes | undefined;
+  /** Called for each deadline that a command sets or deletes. */
+  onDeadline: (change: Change) => void = () => {};
   readonly procedureNames: readonly string[];
 
   constructor(base: Base, options: HeadOptions) {
@@ -118,11 +126,8 @@ export class Head {
     return this.#overlay.layer.scan(from, end, visit);
   }
 
-  /** Returns the lowest key of the deadlines that were put since the last call. */
-  takeLowestDeadlineKey(): Bytes | undefined {
-    const key = this.#lowestDeadlineKey;
-    this.#lowestDeadlineKey = undefined;
-    return key;
+  get(key: Bytes): KeyValue | undefined {
+    return this.#overlay.layer.get(key);
   }
 
   /** Finishes the log entry being built and returns its transactions, to be logged at `index`. */
@@ -153,7 +158,7 @@ export class Head {
     const overloaded = this.#checkOverload();
     if (overloaded !== undefined) {
       const reply: Reply = { ok: false, failure: overloaded };
-      if (caller !== undefined) this.#callers.keep(caller, reply);
+      if (caller !== undefined) this.#callers.keep(caller, { request: command.kind, reply });
       return { reply, wrote: false };
     }
     const evaluation = this.#evaluateOnce({ command, caller, time, identity });
@@ -161,7 +166,7 @@ export class Head {
     // effect.
     const recorded = evaluation.wrote && evaluation.reply.ok;
     if (caller === undefined || recorded) return evaluation;
-    this.#callers.keep(caller, evaluation.reply);
+    this.#callers.keep(caller, { request: command.kind, reply: evaluation.reply });
     return command.kind !== "callerClose" && this.#callers.needsActivityRecord(caller, time)
       ? this.#record(command, caller, evaluation)
       : evaluation;
@@ -172,6 +177,7 @@ export class Head {
     // A larger reply might not fit into a log entry.
     if (replyBytes(reply) > REPLY_BYTES_MAX) return evaluation;
     this.propose([replyRecord(caller, command.kind, reply)]);
+    this.trim();
     return { reply, wrote: true };
   }
 
@@ -181,7 +187,8 @@ export class Head {
       validateRequest(command) ??
       this.#authority.authorize(identity, command) ??
       (this.isServing || !needsServing(command) ? undefined : movedFailure(this.#overlay.move));
-    if (refused !== undefined) return { reply: { ok: false, failure: refused }, wrote: false };
+    if (refused !== undefined)
+      return { reply: { ok: false, failure: shortened(refused) }, wrote: false };
     const scratch = new Scratch(this.#overlay.layer, this.#overlay.revision + 1);
     try {
       const outcome = this.#dispatch(context, scratch);
@@ -262,14 +269,9 @@ export class Head {
     const growth = scratch.growth + metaGrowth(command, meta);
     this.#checkQuota(command, scratch, growth, bytes);
     this.#overlay.add(effects, scratch.states(), bytes, growth);
-    this.trimHistory();
-    for (const { kind, key } of changes)
-      if (
-        kind === "put" &&
-        key.startsWith(DEADLINE_PREFIX) &&
-        key <= (this.#lowestDeadlineKey ?? key)
-      )
-        this.#lowestDeadlineKey = key;
+    this.trim();
+    for (const change of changes)
+      if (change.key.startsWith(DEADLINE_PREFIX)) this.onDeadline(change);
     return { reply, wrote: true };
   }
 
@@ -284,8 +286,10 @@ export class Head {
     if (counted > 0) quota.require(counted, kind === "leaseGrant" ? "locks" : "data");
   }
 
-  /** Compacts the history if it no longer fits beside the data. */
-  trimHistory(): void {
+  /** Trims the stored replies and the history if they no longer fit beside the data. */
+  trim(): void {
+    const replies = this.#callers.trims();
+    if (replies.length > 0) this.propose(replies);
     const revision = this.#quota.trimTarget();
     if (revision !== undefined) this.propose([{ kind: "compacted", revision }]);
   }
@@ -296,6 +300,7 @@ export class Head {
       scratch,
       revision: this.#overlay.revision,
       compactRevision: this.#overlay.compactRevision,
+      resultBytesMax: resultBytesMax(this.#options),
       leaseAccepts: (id) => this.#overlay.lease(id)?.fenced === false,
       at: (revision) => this.#at(revision),
     };
@@ -313,7 +318,7 @@ export class Head {
       case "deleteRange":
         return { response: evaluateDelete(this.#scope(scratch), command) };
       case "txn":
-        return { response: evaluateTxn(this.#scope(scratch), command) };
+        return { response: this.#txn(command, scratch) };
       case "run":
         return { response: this.#run(command, scratch, time, identity) };
       case "leaseGrant":
@@ -343,6 +348,13 @@ export class Head {
     }
   }
 
+  /** A transaction may scan the whole store once, for example to count or list it. */
+  #txn(command: TxnRequest, scratch: Scratch): Response {
+    const { liveKeys, historyLength, bytes } = this.#base.versions;
+    const stepsMax = STEPS_MAX + KEY_STEPS * (liveKeys + historyLength) + bytes / STEP_BYTES;
+    return withBudget("txn", () => evaluateTxn(this.#scope(scratch), command), stepsMax);
+  }
+
   #auth(command: AuthCommand): Outcome {
     const { users, revision } = this.#overlay;
     const meta = evaluateAuthCommand(users, command);
@@ -358,7 +370,7 @@ export class Head {
   /** Returns the procedure called `name`. Throws if it is unknown or `identity` may not call it. */
   #procedure(name: string, identity: Identity, reads: GuardedReads): Procedure<never, unknown> {
     const { procedures } = this.#options;
-    const procedure = procedures.get(name);
+    const procedure = findProcedure(procedures, name);
     if ((name === FIRE_DEADLINE || procedure?.isDeadline === true) && identity.kind !== "system") {
       throw fail("PERMISSION_DENIED", {
         object: `procedure ${name}`,
@@ -368,7 +380,10 @@ export class Head {
     }
     if (name === FIRE_DEADLINE) {
       return fireDeadline(procedures, (key, record) => {
-        reads.access = deadlineAccess(key, record, (id) => this.#overlay.leaseKeys(id));
+        reads.access = deadlineAccess(key, record, {
+          users: this.#overlay.users,
+          leaseKeys: (id) => this.#overlay.leaseKeys(id),
+        });
       });
     }
     if (procedure !== undefined) return procedure;
@@ -429,7 +444,7 @@ function createHeadState(
   return [
     overlay,
     authority,
-    new HeadCallers(base, overlay, authority),
+    new HeadCallers(base, overlay, authority, replyBytesMax(options)),
     new Quota(base, overlay, options),
   ];
 }

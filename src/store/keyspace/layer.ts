@@ -10,6 +10,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
+import { spendOnKey } from "../../contract/budget.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
@@ -83,6 +84,7 @@ export class Layer implements RangeSource {
       for (let kv = own.value; kv !== undefined; kv = own.value) {
         if (upTo !== undefined && kv.key >= upTo) return true;
         own.next();
+        spendOnKey(kv);
         if (kv.version !== 0 && !visit(kv)) return false;
       }
       return true;

@@ -56,7 +56,7 @@ function freshId(overlay: Overlay, leaseId: () => bigint): bigint {
  */
 export function revokeLease(overlay: Overlay, id: bigint, scratch: Scratch): Outcome {
   if (overlay.lease(id) === undefined) throw new QuorateError(leaseNotFound(id));
-  const keys = overlay.leaseKeys(id);
+  const keys = [...overlay.leaseKeys(id)].sort();
   let deleted = 0;
   for (const key of keys) {
     if (deleted === REVOKE_PAGE || !scratch.fits({ kind: "delete", key })) break;

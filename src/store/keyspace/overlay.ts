@@ -9,6 +9,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
+import { KEY_STEPS, spend } from "../../contract/budget.ts";
 import type { MoveState } from "../../contract/move.ts";
 import type { AlarmKind, KeyValue, Reply } from "../../contract/requests.ts";
 import {
@@ -24,7 +25,7 @@ import type { Change, Effects, MetaChange, MoveMeta } from "./effects.ts";
 import { Layer } from "./layer.ts";
 import type { RangeSource } from "../../contract/range.ts";
 import { replyBytes } from "./reply-bytes.ts";
-import { VERSION_OVERHEAD_BYTES } from "./versions.ts";
+import { VERSION_OVERHEAD_BYTES, versionBytes } from "./versions.ts";
 
 /** The state of a lease, including uncommitted changes. */
 export interface HeadLease {
@@ -76,6 +77,8 @@ export class Overlay {
   /** The users and roles, including uncommitted changes. */
   readonly users: AuthView;
   readonly #alarms = new Latest<AlarmKind, boolean>();
+  /** The number of uncommitted changes that trim replies. */
+  #replyTrims = 0;
   #compact = 0;
   #tokenBase: number | undefined;
   readonly #move = new Latest<"state", MoveState>();
@@ -115,6 +118,9 @@ export class Overlay {
   get growth(): number {
     return this.#growth;
   }
+  get isTrimmingReplies(): boolean {
+    return this.#replyTrims > 0;
+  }
   get openCount(): number {
     return this.#transactions.length;
   }
@@ -127,16 +133,11 @@ export class Overlay {
   isGranting(id: bigint): boolean {
     return this.#leases.get(id)?.value?.fenced === false;
   }
-  /**
-   * Returns the sorted keys that are attached to a lease, taking uncommitted changes into account.
-   */
-  leaseKeys(id: bigint): readonly Bytes[] {
-    const keys = new Set(this.#base.leases.get(id)?.keys ?? []);
-    for (const kv of this.layer.all()) {
-      if (kv.version !== 0 && kv.lease === id) keys.add(kv.key);
-      else keys.delete(kv.key);
-    }
-    return [...keys].sort();
+  /** Yields the keys that are attached to a lease, taking uncommitted changes into account. */
+  *leaseKeys(id: bigint): Generator<Bytes> {
+    for (const key of this.#base.leases.get(id)?.keys ?? [])
+      if (this.layer.own(key) === undefined) yield key;
+    for (const kv of this.layer.all()) if (kv.lease === id) yield kv.key;
   }
   /** Returns the user that registered the caller id, or undefined if the id is not registered. */
   caller(id: bigint): string | undefined {
@@ -173,6 +174,7 @@ export class Overlay {
   at(revision: number): RangeSource {
     const past = new Layer(this.#base);
     for (const mark of [...this.#sealed.map((sealed) => sealed.mark), this.#open]) {
+      spend(KEY_STEPS * mark.keys.length);
       for (const kv of mark.keys) if (kv.modRevision <= revision) past.set(kv);
     }
     return past;
@@ -217,6 +219,8 @@ export class Overlay {
         return this.#callers.set(meta.id, meta.owner, meta);
       case "callerClosed":
         return this.#callers.set(meta.id, undefined, meta);
+      case "repliesTrimmed":
+        return void this.#replyTrims++;
       case "replied":
       case "memberSet":
       case "formatRaised":
@@ -304,6 +308,8 @@ export class Overlay {
         return this.#callers.drop(meta.id, meta);
       case "alarmed":
         return this.#alarms.drop(meta.alarm, meta);
+      case "repliesTrimmed":
+        return void this.#replyTrims--;
       case "replied":
       case "compacted":
       case "restored":
@@ -372,11 +378,9 @@ export function metaBytes(meta: MetaChange): number {
 
 /** Returns the bytes of quota that a key takes, or 0 if it does not exist. */
 export function liveBytes(kv: KeyValue | undefined): number {
-  return kv === undefined ? 0 : kv.key.length + kv.value.length + VERSION_OVERHEAD_BYTES;
+  return kv === undefined ? 0 : versionBytes(kv);
 }
 
 export function changeBytes(change: Change): number {
-  return (
-    change.key.length + (change.kind === "put" ? change.value.length : 0) + VERSION_OVERHEAD_BYTES
-  );
+  return change.kind === "put" ? versionBytes(change) : change.key.length + VERSION_OVERHEAD_BYTES;
 }

@@ -8,6 +8,8 @@
  *   every put counts in full.
  * - I3 The decision depends only on the replicated state and the quota. Nothing records that the
  *   store was full, so nothing has to be cleared.
+ * - I4 Replies that are stored for retries have the share that no purpose may use. They are trimmed
+ *   to fit, so they never cause a refusal.
  */
 import { fail } from "../../base/errors.ts";
 import { WRITE_BYTES_MAX } from "../../contract/procedure.ts";
@@ -35,6 +37,9 @@ const ALARM_SHARE = 0.84;
 const TRIM_SHARE = 0.98;
 /** This share is always available for caller ids. Without an id, a client cannot even delete. */
 const CALLERS_SHARE = 0.02;
+/** A tiny store still keeps this many bytes of replies. */
+const REPLY_BYTES_MIN: number = 1 << 20;
+const RESULT_BYTES_MIN: number = 32 << 20;
 /** The history that readers may hold back beyond its usual quarter of the quota. */
 const HELD_BYTES_MAX: number = 16 << 20;
 
@@ -46,7 +51,18 @@ export interface QuotaOptions {
 
 /** Returns the committed bytes that count against the quota. History counts only if it is kept. */
 export function usedBytes(base: Base, { keepsHistory }: QuotaOptions): number {
-  return keepsHistory === true ? base.bytes : base.bytes - base.versions.historyBytes;
+  const history = keepsHistory === true ? 0 : base.versions.historyBytes;
+  return base.bytes - base.callers.replyBytes - history;
+}
+
+/** Returns the bytes that the replies of all callers may take together. */
+export function replyBytesMax({ quotaBytes }: QuotaOptions): number {
+  return Math.max((1 - SHARES.deadlines) * quotaBytes, REPLY_BYTES_MIN);
+}
+
+/** Returns the bytes that the ranges of one request may return. The heap follows from the quota. */
+export function resultBytesMax({ quotaBytes }: QuotaOptions): number {
+  return Math.max(quotaBytes / 2, RESULT_BYTES_MIN);
 }
 
 /** Reports whether the committed state leaves next to no room for new data. */

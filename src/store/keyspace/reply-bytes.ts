@@ -32,6 +32,8 @@ function cut(text: string): string {
 }
 
 function shapeBytes(value: unknown): number {
+  // A decoded reply must have the size of its original, which may omit such a field.
+  if (value === undefined) return 0;
   if (typeof value === "string") return SCALAR_BYTES + value.length;
   if (typeof value !== "object" || value === null) return SCALAR_BYTES;
   let bytes = SCALAR_BYTES;

@@ -8,24 +8,19 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError, type Failure } from "../../base/errors.ts";
 import type { Prng } from "../../base/prng.ts";
-import { withKeyPrefix, type DeadlineScope } from "../../contract/deadline.ts";
+import type { DeadlineScope } from "../../contract/deadline.ts";
 import type { Procedure, TxRangeOptions } from "../../contract/procedure.ts";
 import type { KeyValue, RunRequest } from "../../contract/requests.ts";
-import { decodeData } from "../../contract/json-data.ts";
 import { Suspension } from "../../contract/suspension.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { KeyOperation, ProcedureAccess } from "./auth/procedure-access.ts";
 import type { ProcedureTx, ReadSource, Write } from "../../contract/procedure-tx.ts";
 import type { RangeSource } from "../../contract/range.ts";
 
-/** The most keys that one call may scan. A read by age or in reverse scans its whole range. */
-const SCANNED_KEYS_MAX = 1_000_000;
-
 /** Serves a procedure's reads from the latest state, including uncommitted changes. */
 export class HeadReads implements ReadSource {
   readonly #source: RangeSource;
   readonly tokenBase: number;
-  #scanned = 0;
   constructor(source: RangeSource, tokenBase: number) {
     this.#source = source;
     this.tokenBase = tokenBase;
@@ -38,17 +33,7 @@ export class HeadReads implements ReadSource {
     const limit = options.limit ?? Infinity;
     const forward = options.reverse !== true;
     if (limit === 0) return found;
-    this.#source.scan(key, end, (kv) => {
-      found.push(kv);
-      return ++this.#scanned <= SCANNED_KEYS_MAX && (!forward || found.length < limit);
-    });
-    if (this.#scanned > SCANNED_KEYS_MAX) {
-      throw fail("TOO_MANY_OPERATIONS", {
-        object: "procedure",
-        what: `scans more than ${SCANNED_KEYS_MAX} keys`,
-        remedy: "Split the work into several transactions.",
-      });
-    }
+    this.#source.scan(key, end, (kv) => found.push(kv) < limit || !forward);
     return forward ? found : found.reverse().slice(0, limit);
   }
   byAge(key: Bytes, end: Bytes, limit: number | undefined): readonly KeyValue[] {
@@ -74,6 +59,9 @@ export class GuardedReads implements ReadSource {
   }
   get tokenBase(): number {
     return this.#reads.tokenBase;
+  }
+  get user(): string | undefined {
+    return this.access.user;
   }
   get(key: Bytes): KeyValue | undefined {
     this.#check({ kind: "range", key });
@@ -163,8 +151,7 @@ export function runProcedure(
 }
 
 function attempt(procedure: Procedure<never, unknown>, request: RunRequest, tx: ProcedureTx): Run {
-  const args = decodeData(request.args) as never;
-  const result = procedure.run(withKeyPrefix(tx, request.prefix ?? ("" as Bytes)), args);
+  const result = tx.run(procedure, request.args, request.prefix ?? ("" as Bytes));
   if (tx.poisoned) throw new Suspension();
   return { result, writes: tx.writes, deadlines: tx.deadlines };
 }

@@ -7,10 +7,11 @@
  * - Ranges see the transaction's earlier writes.
  * - All changes share one revision. A transaction that changes nothing creates no revision.
  *
- * Unlike etcd, it limits what the ranges of one transaction return. See `ReadBudget`.
+ * Unlike etcd, it limits what one transaction scans (`contract/budget.ts`) and returns.
  */
 import { printable, type Bytes } from "../../base/bytes.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
+import { spend, STEP_BYTES } from "../../contract/budget.ts";
 import type {
   Compare,
   DeleteRangeRequest,
@@ -26,8 +27,8 @@ import type {
   TxnResponse,
 } from "../../contract/requests.ts";
 import {
-  runToCompletion,
   rangeWork,
+  resultBytes,
   scanEnd,
   checkRevision,
   toKeyValue,
@@ -43,6 +44,7 @@ export interface TransactionScope {
   readonly scratch: Scratch;
   readonly revision: number;
   readonly compactRevision: number;
+  readonly resultBytesMax: number;
   leaseAccepts(id: bigint): boolean;
   /** Returns the state at a past revision. */
   at(revision: number): RangeSource;
@@ -58,36 +60,23 @@ interface Plan {
   readonly nested: ReadonlyMap<TxnRequest, Plan>;
 }
 
-const FURTHER_READ_BYTES_MAX = 32 * 1024 * 1024;
-/** The approximate size of an entry's numbers in a response. */
-const ENTRY_BYTES = 64;
+/** What the ranges of a transaction may return in addition to the largest one. */
+const FURTHER_READ_BYTES_MAX: number = 32 << 20;
 
-/**
- * Limits what a transaction's ranges return in addition to the largest one. The size of the store
- * bounds one range, but a small request could repeat that range until the memory is exhausted.
- */
-class ReadBudget {
-  #total = 0;
-  #largest = 0;
-
-  spend({ kvs }: RangeResponse): void {
-    const bytes = kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length + ENTRY_BYTES, 0);
-    this.#total += bytes;
-    this.#largest = Math.max(this.#largest, bytes);
-    if (this.#total - this.#largest <= FURTHER_READ_BYTES_MAX) return;
-    throw fail("TOO_LARGE", {
-      object: "txn",
-      what: `would return more than ${FURTHER_READ_BYTES_MAX} bytes in addition to its largest range`,
-      remedy: "Read each key once, or read in pages at one revision.",
-    });
-  }
+/** The bytes that the ranges of a transaction have returned. */
+interface Returned {
+  total: number;
+  largest: number;
 }
+
+/** The work that a range does between two pauses. */
+const PAUSE_STEPS = 512;
 
 /** Evaluates a transaction. A failed check throws before any write. */
 export function evaluateTxn(scope: TransactionScope, txn: TxnRequest): TxnResponse {
   const plan = planOf(scope, txn);
   check(scope, plan);
-  return execute(scope, plan, new ReadBudget());
+  return execute(scope, plan, { total: 0, largest: 0 });
 }
 
 export function evaluatePut(scope: TransactionScope, put: PutRequest): PutResponse {
@@ -160,9 +149,9 @@ function raise(refused: Failure | undefined): void {
   if (refused !== undefined) throw new QuorateError(refused);
 }
 
-function execute(scope: TransactionScope, plan: Plan, budget: ReadBudget): TxnResponse {
+function execute(scope: TransactionScope, plan: Plan, returned: Returned): TxnResponse {
   const responses = plan.operations.map((operation) =>
-    executeOperation(scope, plan, operation, budget),
+    executeOperation(scope, plan, operation, returned),
   );
   return { revision: revisionOf(scope), succeeded: plan.succeeded, responses };
 }
@@ -171,27 +160,40 @@ function executeOperation(
   scope: TransactionScope,
   plan: Plan,
   operation: TxnOperation,
-  budget: ReadBudget,
+  returned: Returned,
 ): TxnOperationResponse {
   switch (operation.kind) {
-    case "range": {
-      const response = rangeWithin(scope, operation);
-      budget.spend(response);
-      return { kind: "range", ...response };
-    }
+    case "range":
+      return { kind: "range", ...rangeWithin(scope, operation, returned) };
     case "put":
       return { kind: "put", ...applyPut(scope, operation) };
     case "deleteRange":
       return { kind: "deleteRange", ...evaluateDelete(scope, operation) };
     case "txn":
-      return { kind: "txn", ...execute(scope, plan.nested.get(operation) as Plan, budget) };
+      return { kind: "txn", ...execute(scope, plan.nested.get(operation) as Plan, returned) };
   }
 }
 
-function rangeWithin(scope: TransactionScope, request: RangeRequest): RangeResponse {
+function rangeWithin(
+  scope: TransactionScope,
+  request: RangeRequest,
+  returned: Returned,
+): RangeResponse {
   const past = request.revision !== undefined && request.revision > 0;
   const source = past ? scope.at(request.revision) : scope.scratch;
-  return runToCompletion(rangeWork(source, request, revisionOf(scope)));
+  const work = rangeWork(source, request, revisionOf(scope), scope.resultBytesMax - returned.total);
+  let step = work.next();
+  // Only sorts and reads of the history pause. All other scans spend for each key.
+  for (; step.done !== true; step = work.next()) spend(PAUSE_STEPS);
+  const bytes = step.value.kvs.reduce((sum, kv) => sum + resultBytes(kv), 0);
+  returned.total += bytes;
+  returned.largest = Math.max(returned.largest, bytes);
+  if (returned.total - returned.largest <= FURTHER_READ_BYTES_MAX) return step.value;
+  throw fail("TOO_LARGE", {
+    object: "txn",
+    what: `would return more than ${FURTHER_READ_BYTES_MAX} bytes in addition to its largest range`,
+    remedy: "Read each key once, or read in pages at one revision.",
+  });
 }
 
 function applyPut(scope: TransactionScope, put: PutRequest): PutResponse {
@@ -236,8 +238,10 @@ function holds(source: RangeSource, compare: Compare): boolean {
 function holdsFor(kv: KeyValue, compare: Compare): boolean {
   const { target, result } = compare;
   // A value compare on a missing key is false for every operator.
-  if (target.kind === "value")
+  if (target.kind === "value") {
+    spend(Math.min(kv.value.length, target.value.length) / STEP_BYTES);
     return kv.version !== 0 && compareValues(kv.value, target.value, result);
+  }
   if (target.kind === "lease") return compareValues(kv.lease, target.value, result);
   const number =
     target.kind === "version"

@@ -27,6 +27,17 @@ import type { KeyValue } from "../../contract/requests.ts";
  * history.
  */
 export const VERSION_OVERHEAD_BYTES = 96;
+/** The further bytes of a version that has a lease, for the id and its place among the lease's keys. */
+const LEASED_BYTES = 40;
+
+/** Returns the bytes of quota that a version takes. */
+export function versionBytes({
+  key,
+  value,
+  lease,
+}: Pick<KeyValue, "key" | "value" | "lease">): number {
+  return key.length + value.length + VERSION_OVERHEAD_BYTES + (lease === 0n ? 0 : LEASED_BYTES);
+}
 
 /** One version of a key; `version` 0 marks a deletion. */
 export class Version implements KeyValue {
@@ -53,7 +64,7 @@ export class Version implements KeyValue {
     return this.version === 0;
   }
   get bytes(): number {
-    return this.key.length + this.value.length + VERSION_OVERHEAD_BYTES;
+    return versionBytes(this);
   }
 }
 

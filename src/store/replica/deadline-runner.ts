@@ -1,27 +1,29 @@
 /**
- * Fires deadlines on the leader. Each deadline is a record under a key that sorts by time. A pass
- * scans those keys and fires each record whose time has come.
+ * Fires deadlines on the leader. Each deadline is a record under a key that sorts by time. A cursor
+ * passes the records whose time has come, and these then take turns by namespace.
  * Records are evaluated like commands, so many share one flush.
  *
  * Invariants:
  * - I1 Each record fires in its own transaction, which also deletes it. A new leader therefore
  *   fires exactly the records whose transaction was not committed.
- * - I2 A record that fails is kept. Passes skip it, and it is retried after a growing pause.
- *   Retries alternate with other records, so neither can hold up the other.
- * - I3 A pass sees uncommitted changes, so it also fires records that became due during the pass.
- *   Work that is split into a chain of deadlines does not wait for a flush after each.
+ * - I2 Each record before the cursor waits for its turn, or has failed. A record that fails is kept,
+ *   and gets another turn after a growing pause.
+ * - I3 The cursor sees uncommitted changes. Work that is split into a chain of deadlines therefore
+ *   does not wait for a flush after each.
  * - I4 The uncommitted writes of deadlines are limited in size, so they leave room for client
  *   commands.
  */
 import { after, type Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import { SYSTEM } from "../../contract/auth.ts";
-import { DeadlineFailures } from "../../contract/deadline-failures.ts";
+import { STEPS_MAX, stepsTaken } from "../../contract/budget.ts";
+import { DeadlineFailures, reasonOf } from "../../contract/deadline-failures.ts";
+import { DeadlineTurns } from "../../contract/deadline-turns.ts";
 import {
   DEADLINE_PREFIX,
   deadlineTime,
   FIRE_DEADLINE,
-  type FireArgs,
+  noteTrouble,
 } from "../../contract/deadline.ts";
 import { encodeArgs } from "../../contract/json-data.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -35,19 +37,19 @@ import type { ReplicaOutput } from "./inputs.ts";
  */
 const TIMES_END = `${DEADLINE_PREFIX}:` as Bytes;
 
+/** The records that join the turns each time that one fires. */
+const ADMITTED_MAX = 1_024;
+/** A deadline of this cost is logged, although it has fired. */
+const EXPENSIVE_STEPS = STEPS_MAX / 4;
+
 export class DeadlineRunner {
-  /**
-   * The key at which the next scan for deadlines begins. It is moved past deadlines that failed.
-   */
-  #start = DEADLINE_PREFIX;
-  /** The key at which the current scan continues. Undefined between scans. */
-  #cursor: Bytes | undefined;
-  /** The store's clock reading when the current scan began. */
-  #beganAt = 0;
-  readonly #failures = new DeadlineFailures();
-  #wasRetry = false;
-  /** Whether a retry was due after the last call. */
-  #hasRetry = false;
+  readonly #base: Base;
+  readonly #head: Head;
+  #cursor = DEADLINE_PREFIX;
+  readonly #turns = new DeadlineTurns();
+  readonly #failures: DeadlineFailures;
+  /** Whether the last call of `fireNext` found a record. */
+  isFiring = false;
   /** The revision written by the last deadline that ran. */
   #firedRevision = 0;
   /**
@@ -55,103 +57,98 @@ export class DeadlineRunner {
    */
   #firedBytes = 0;
 
-  get isFiring(): boolean {
-    return this.#cursor !== undefined || this.#hasRetry;
-  }
-
-  /** Returns an upper bound on the uncommitted bytes that deadlines have written. */
-  uncommittedBytes(base: Base): number {
-    return base.revision < this.#firedRevision ? this.#firedBytes : 0;
-  }
-
   /**
-   * Returns when the next deadline is due, by the store's clock, or Infinity if there is
-   * none.
+   * The runner is valid until `head` is rolled back or a move loads keys. It continues the pauses of
+   * `earlier`. Otherwise a record that is slow enough to cause an election would cause one each term.
    */
-  nextAt(base: Base, head: Head): number {
-    if (this.isFiring) return 0;
-    // Scan the committed state (`base`) if possible, because that is cheaper. While a call's writes
-    // are uncommitted, `base` still lists the call, so scan `head` instead.
-    const source = this.uncommittedBytes(base) > 0 ? head : base;
-    this.#rewind(head);
-    const first = firstRecord(source, this.#start, (kv) => this.#failures.has(kv));
-    const retryAt = this.#failures.next?.atMs ?? Infinity;
-    return Math.min(retryAt, first === undefined ? Infinity : deadlineTime(first.key));
+  constructor(base: Base, head: Head, earlier?: DeadlineRunner) {
+    this.#failures = earlier === undefined ? new DeadlineFailures() : earlier.#failures;
+    this.#base = base;
+    this.#head = head;
+    head.onDeadline = ({ kind, key }): void => {
+      if (key >= this.#cursor || !hasTime(key)) return;
+      if (kind === "put") this.#turns.add(key);
+      else this.#turns.delete(key);
+    };
   }
 
-  /** Runs the next deadline that is due at `time`. Ends the current scan if there is none. */
-  fireNext(base: Base, head: Head, time: number, outputs: ReplicaOutput[]): void {
-    const retry = this.#wasRetry ? undefined : this.#dueRetry(time);
-    this.#wasRetry = retry !== undefined;
-    const record = retry ?? this.#advance(head, time);
-    const failure = record === undefined ? undefined : this.#fire(base, head, record, time);
-    if (record !== undefined && failure !== undefined)
+  /** An upper bound on the uncommitted bytes that deadlines have written. */
+  get uncommittedBytes(): number {
+    return this.#base.revision < this.#firedRevision ? this.#firedBytes : 0;
+  }
+
+  /** When the next deadline is due, by the store's clock, or Infinity if there is none. */
+  get nextAt(): number {
+    if (!this.#turns.isEmpty) return 0;
+    // Scan the committed state if possible, because that is cheaper. It lacks the next page of a
+    // deadline whose writes are uncommitted.
+    const source = this.uncommittedBytes > 0 ? this.#head : this.#base;
+    return Math.min(this.#failures.next?.atMs ?? Infinity, firstTime(source, this.#cursor));
+  }
+
+  /** Runs the deadline whose turn it is at `time`, if any is due. */
+  fireNext(time: number, outputs: ReplicaOutput[]): void {
+    this.#admit(time);
+    const key = this.#turns.take();
+    this.isFiring = key !== undefined;
+    if (key === undefined) return;
+    const record = { key, modRevision: this.#head.get(key)?.modRevision ?? 0 };
+    const before = stepsTaken();
+    const failure = this.#run(FIRE_DEADLINE, record, time);
+    const steps = stepsTaken() - before;
+    if (failure !== undefined) {
       outputs.push({ kind: "deadlineFailed", warning: this.#failures.add(record, failure, time) });
-    this.#hasRetry = this.#dueRetry(time) !== undefined;
+      this.#run(noteTrouble.name, { key, why: reasonOf(failure) }, time);
+    } else if (this.#failures.delete(key)) this.#run(noteTrouble.name, { key }, time);
+    if (failure === undefined && steps >= EXPENSIVE_STEPS) {
+      const what = `took ${Math.round((100 * steps) / STEPS_MAX)} % of its budget, and slows the store`;
+      outputs.push({ kind: "deadlineSlow", warning: this.#failures.warning(key, what, time) });
+    }
+    // Admit the next page of the same work first, so that its namespace is there to be charged.
+    this.#admit(time);
+    this.#turns.charge(key, steps);
   }
 
-  #dueRetry(time: number): FireArgs | undefined {
-    const { next } = this.#failures;
-    return next !== undefined && next.atMs <= time ? next : undefined;
+  /** Gives a turn to the records and retries whose time has come. */
+  #admit(time: number): void {
+    let left = ADMITTED_MAX;
+    for (let retry; left > 1 && (retry = this.#failures.takeDue(time)); left--)
+      this.#turns.add(retry.key as Bytes);
+    this.#head.scan(this.#cursor, TIMES_END, (record) => {
+      const { key } = record;
+      if (!hasTime(key)) return true;
+      if (deadlineTime(key) > time) return false;
+      if (!this.#failures.isPaused(record, time)) this.#turns.add(key);
+      this.#cursor = after(key);
+      return --left > 0;
+    });
   }
 
-  #fire(base: Base, head: Head, { key, modRevision }: FireArgs, time: number): Failure | undefined {
-    const args = encodeArgs({ key, modRevision }, FIRE_DEADLINE);
-    const command = { kind: "run", procedure: FIRE_DEADLINE, args } as const;
+  #run(procedure: string, given: unknown, time: number): Failure | undefined {
+    const head = this.#head;
+    const command = { kind: "run", procedure, args: encodeArgs(given, procedure) } as const;
     const bytesBefore = head.overlayBytes;
     const { reply } = head.evaluate(command, undefined, time, SYSTEM);
     if (!reply.ok) return reply.failure;
-    this.#failures.delete(key);
-    this.#firedBytes = this.uncommittedBytes(base) + head.overlayBytes - bytesBefore;
+    this.#firedBytes = this.uncommittedBytes + head.overlayBytes - bytesBefore;
     this.#firedRevision = head.revision;
     return undefined;
-  }
-
-  /** Moves the cursor to the next call that is due and has not failed, and returns that call. */
-  #advance(head: Head, time: number): KeyValue | undefined {
-    // New calls may have been inserted before the cursor. To find them, restart the scan once the
-    // cursor passes the scan's start time.
-    if (this.#cursor === undefined || deadlineTime(this.#cursor) > this.#beganAt) {
-      this.#rewind(head);
-      this.#cursor = this.#start;
-      this.#beganAt = time;
-    }
-    const record = firstRecord(head, this.#cursor, (kv) => {
-      const hasFailed = this.#failures.has(kv);
-      if (hasFailed) this.#start = after(kv.key);
-      return hasFailed;
-    });
-    const due = record !== undefined && deadlineTime(record.key) <= time ? record : undefined;
-    this.#cursor = due?.key;
-    return due;
-  }
-
-  /** Moves `#start` back if a new call was inserted among the failed ones. */
-  #rewind(head: Head): void {
-    const key = head.takeLowestDeadlineKey();
-    if (key !== undefined && key < this.#start) this.#start = key;
   }
 }
 
 /** Returns how long the oldest deadline has been due at `time`, or 0 if none is due. */
 export function overdueMs(base: Base, time: number): number {
-  const first = firstRecord(base, DEADLINE_PREFIX, () => false);
-  return first === undefined ? 0 : Math.max(0, time - deadlineTime(first.key));
+  return Math.max(0, time - firstTime(base, DEADLINE_PREFIX));
 }
 
-/**
- * Returns the first deadline at or after the key `from`. Skips keys without a valid time.
- * Only another program could have written such keys.
- */
-function firstRecord(
-  source: Base | Head,
-  from: Bytes,
-  skips: (kv: KeyValue) => boolean,
-): KeyValue | undefined {
+/** Returns the time of the first deadline at or after the key `from`, or Infinity. */
+function firstTime(source: Base | Head, from: Bytes): number {
   let first: KeyValue | undefined;
-  source.scan(from, TIMES_END, (kv) => {
-    if (!Number.isNaN(deadlineTime(kv.key)) && !skips(kv)) first = kv;
-    return first === undefined;
-  });
-  return first;
+  source.scan(from, TIMES_END, (kv) => !hasTime(kv.key) || !(first = kv));
+  return first === undefined ? Infinity : deadlineTime(first.key);
+}
+
+/** Only another program could have written a key without a valid time. It is ignored. */
+function hasTime(key: Bytes): boolean {
+  return !Number.isNaN(deadlineTime(key));
 }

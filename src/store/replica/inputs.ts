@@ -97,8 +97,8 @@ export type ReplicaOutput =
   | { readonly kind: "standing"; readonly standing: RoleState }
   /** The leader is revoking an expired lease. `held` lists its first keys. */
   | { readonly kind: "expired"; readonly ttlMs: number; readonly held: readonly KeyValue[] }
-  /** A deadline failed. `warning` is absent if one was given very recently. */
-  | { readonly kind: "deadlineFailed"; readonly warning: string | undefined }
+  /** A deadline failed, or was expensive. `warning` is absent if one was given very recently. */
+  | { readonly kind: "deadlineFailed" | "deadlineSlow"; readonly warning: string | undefined }
   /** The membership or a member's address has changed. */
   | { readonly kind: "members" }
   | ({ readonly kind: "chunkRead" } & ChunkRead)

@@ -48,7 +48,7 @@ export function maintain(
     base.trimTarget(retention.historyMs, retention.historyBytes) ??
     trimTargetByCount(base.revision, base.compactRevision, retention.historyRevisions);
   if (trim !== undefined) head.propose([{ kind: "compacted", revision: trim }]);
-  head.trimHistory();
+  head.trim();
   if (parts.time.needsAlarm !== base.alarms.has("CLOCK")) {
     head.propose([{ kind: "alarmed", alarm: "CLOCK", on: parts.time.needsAlarm }]);
   }

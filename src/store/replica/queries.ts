@@ -42,6 +42,7 @@ export function runQuery(
   base: Base,
   query: Exclude<Query, { readonly kind: "status" }>,
   nowMs: number,
+  resultBytesMax?: number,
 ):
   | { readonly work: Generator<undefined, Response> }
   | { readonly response: Response }
@@ -51,7 +52,7 @@ export function runQuery(
     case "range": {
       const refused = validateRequest(query);
       if (refused !== undefined) return { failure: refused };
-      return toWorkResult(base.range(query));
+      return toWorkResult(base.range(query, resultBytesMax));
     }
     case "hash":
       return toWorkResult(base.hash(query.revision, query.withAuth));

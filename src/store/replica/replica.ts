@@ -21,6 +21,7 @@
 import { assert, must } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/codec.ts";
 import { NOBODY, type Identity } from "../../contract/auth.ts";
+import { stepsTaken } from "../../contract/budget.ts";
 import { FORMAT_WITH_TOKEN_BASE, FORMAT_WITH_CLOCKS } from "../../contract/formats.ts";
 import type { CallerStamp, Command, Query, Reply, Request } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -53,10 +54,10 @@ import { WaitingCommands } from "./waiting-commands.ts";
 
 const NO_DATA = new Uint8Array(0);
 /**
- * When the leader has room for more uncommitted changes, it runs up to this many deadlines
- * before the queued client commands.
+ * When the leader has room for more uncommitted changes, it runs deadlines of up to this cost
+ * before the queued client commands. That is about 64 ordinary ones.
  */
-const FIRED_AHEAD_MAX = 64;
+const FIRED_AHEAD_STEPS = 32_000;
 
 export class Replica {
   readonly #parts: ReplicaParts;
@@ -73,7 +74,7 @@ export class Replica {
   readonly #memberCommands = new MemberCommands();
   readonly #promotions = new LearnerPromotion();
   readonly #clocks = new Clocks();
-  #deadlines = new DeadlineRunner();
+  #deadlines: DeadlineRunner;
   /**
    * Set while no other leader has been seen since startup. The whole cluster may have been down, so
    * the store's clock may need to jump forward.
@@ -102,6 +103,7 @@ export class Replica {
     this.#raft = parts.raft;
     this.#base = parts.base;
     this.#head = new Head(parts.base, parts.head);
+    this.#deadlines = new DeadlineRunner(this.#base, this.#head);
     this.#newest = parts.base.appliedIndex;
     this.#tail = new LogTail(parts.raft, parts.tailBytes);
     this.#roleState = { role: "follower", term: parts.raft.term, leader: 0 };
@@ -168,7 +170,7 @@ export class Replica {
    * delay counts from the last `step` call.
    */
   dueInMs(): number {
-    const at = this.#mayFire() ? this.#deadlines.nextAt(this.#base, this.#head) : Infinity;
+    const at = this.#mayFire() ? this.#deadlines.nextAt : Infinity;
     return at === Infinity ? at : at - this.#advance();
   }
 
@@ -180,13 +182,12 @@ export class Replica {
 
   #mayFire(): boolean {
     const { deadlineBytesMax = Infinity } = this.#parts;
-    if (this.#deadlines.uncommittedBytes(this.#base) >= deadlineBytesMax) return false;
+    if (this.#deadlines.uncommittedBytes >= deadlineBytesMax) return false;
     return this.#acceptsCommands() && !this.#head.full && this.#head.isServing;
   }
 
   #fire(): void {
-    if (this.#mayFire())
-      this.#deadlines.fireNext(this.#base, this.#head, this.#advance(), this.#outputs);
+    if (this.#mayFire()) this.#deadlines.fireNext(this.#advance(), this.#outputs);
   }
 
   step(input: ReplicaInput, now: Now): readonly ReplicaOutput[] {
@@ -323,7 +324,6 @@ export class Replica {
     this.#replies.abandon(leaderChanged(this.leader), notLeader(this.leader), this.#sink);
     this.#memberCommands.deposed(this.leader, this.#sink);
     this.#promotions.clear();
-    this.#deadlines = new DeadlineRunner();
     this.#parts.time.setWallOffset(0);
   }
 
@@ -369,7 +369,9 @@ export class Replica {
     if (this.#waiting.size === 0) return;
     // Run deadlines first. Otherwise the queued commands would use up the limit on
     // uncommitted bytes again and starve those calls.
-    for (let left = FIRED_AHEAD_MAX; left > 0 && this.dueInMs() <= 0; left--) this.#fire();
+    const stepsMax = stepsTaken() + FIRED_AHEAD_STEPS;
+    do this.#fire();
+    while (this.isFiring && stepsTaken() < stepsMax);
     while (this.#waiting.size > 0 && !this.#head.full) {
       const { id, command, caller, identity } = must(this.#waiting.take(), "a command is waiting");
       this.#request(id, command, caller, identity);
@@ -385,6 +387,7 @@ export class Replica {
     const head = this.#head;
     const evaluation = head.evaluate(command, caller, this.#advance(), identity);
     const { reply, wrote, recalled } = evaluation;
+    if (command.kind === "move" && wrote) this.#deadlines = new DeadlineRunner(this.#base, head);
     if (!this.#rules.waitsForCommit) return this.#sink.reply(id, reply);
     // Even a command that wrote nothing may have read uncommitted changes. Its reply must wait
     // until those changes are committed.
@@ -517,6 +520,7 @@ export class Replica {
     // The term's first entry is applied. Restart from the committed state, so that new commands see
     // the writes of earlier leaders.
     if (this.#rules.startsFromBase) this.#head.rollback();
+    this.#deadlines = new DeadlineRunner(this.#base, this.#head, this.#deadlines);
     if (this.#rules.extendsLeases) this.#base.leases.extendAll(monotonicMs);
     const isNew = this.#base.time === 0;
     if (isNew) this.#parts.time.begin(monotonicMs, wallMs);
@@ -564,6 +568,7 @@ export class Replica {
     this.#committed = [];
     this.#base = base;
     this.#head = new Head(base, this.#parts.head);
+    this.#deadlines = new DeadlineRunner(base, this.#head, this.#deadlines);
     this.#newest = index;
     // Force a membership notification. The new state has its own membership version counter, which
     // cannot be compared with the version last notified.

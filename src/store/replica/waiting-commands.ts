@@ -47,5 +47,9 @@ export class WaitingCommands {
 }
 
 function bytesOf({ command }: WaitingCommand): number {
-  return COMMAND_BYTES + requestBytes(command);
+  const bytes =
+    command.kind === "run"
+      ? command.procedure.length + command.args.length + (command.prefix?.length ?? 0)
+      : requestBytes(command);
+  return COMMAND_BYTES + bytes;
 }

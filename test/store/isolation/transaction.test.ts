@@ -158,7 +158,7 @@ test("[PROC-SIZE] keys that are scanned but not returned count too", () => {
   });
   const store = new SharedStore([{ ...scan, isBatch: true }]);
   for (let at = 0; at <= 1_000; at++) store.asSystem(put(`k${1_000 + at}`, ""));
-  assert.equal(codeOf(store.asSystem(run("body"))), "TOO_MANY_OPERATIONS");
+  assert.equal(codeOf(store.asSystem(run("body"))), "TOO_LARGE");
 });
 
 test("[PROC-STEP] a step that throws leaves the earlier writes and deadlines as they were", () => {

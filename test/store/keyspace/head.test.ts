@@ -296,7 +296,7 @@ test("[FULL-5] history that a reader holds back is bounded, and does not block d
   fixture.ok({ kind: "deleteRange", key: b("a") });
   release();
   for (let round = 0; round < 2; round++) {
-    fixture.head.trimHistory();
+    fixture.head.trim();
     fixture.commit();
     runToCompletion(fixture.base.compactWork());
   }

@@ -38,6 +38,7 @@
  */
 import { text, utf8, type Bytes } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
+import { RECORD_STEPS_MAX, requireParsable } from "../../../contract/budget.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { type AttemptRecord, historySchema, LOST_BEFORE_ALONE } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
@@ -177,9 +178,10 @@ export const PROGRESS_BYTES_MAX: number = 64 << 10;
 export const LOG_BYTES_MAX: number = 256 << 10;
 
 /** Throws TOO_LARGE unless one transaction has room for `copies` of a job's record, and its end. */
-export function requireRoom(tx: Tx, { length }: Bytes, copies = 1): void {
+export function requireRoom(tx: Tx, stored: Bytes, copies = 1): void {
+  requireParsable("queue", stored, (0.9 * RECORD_STEPS_MAX) / copies);
   const most = (tx.writeBytesMax - JOB_MARGIN_BYTES) / copies;
-  if (length <= most) return;
+  if (stored.length <= most) return;
   const what = `the limit is ${most / 2 ** 20} MiB for a job`;
   throw fail("TOO_LARGE", { object: "queue", what, remedy: "Store large data elsewhere." });
 }

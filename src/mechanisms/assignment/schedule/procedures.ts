@@ -138,6 +138,7 @@ export interface FireArgs {
 export const FIRE: ProcedureName<FireArgs> = {
   name: "assignment/schedule/fire@1",
   contention: ({ queue }) => queuePrefix(queue),
+  needsUser: true,
 };
 
 /** Applies a batch of schedule operations from the callers in one process. */

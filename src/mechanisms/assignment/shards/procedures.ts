@@ -97,10 +97,10 @@ export const step = lockProcedure(
     // A member can leave a map that it cannot read.
     const map = kv && (intent === "leave" ? mapRecord.read(kv) : mapRecord.decode(kv));
     const heldBefore = tokensOf(readMember(tx, prefix, args.id)?.holds ?? []);
+    const worked = new Set(map?.served.map(({ shard, token }) => `${shard} ${token}`));
     const stepped = stepMember(tx, args, {
       plan: (members) => planShards(map, members),
-      hasWorked: ({ unit, token }) =>
-        map?.served.some((each) => each.token === token && `${each.shard}` === unit) === true,
+      hasWorked: ({ unit, token }) => worked.has(`${unit} ${token}`),
     });
     if (map === undefined) return { ...stepped, claims: [] };
     const held = tokensOf(stepped.holds);

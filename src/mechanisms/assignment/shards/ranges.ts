@@ -6,6 +6,7 @@
  * - I2 The position of a key never changes. The placement of users' data depends on it.
  */
 import { utf8 } from "../../../base/bytes.ts";
+import { COPY_STEPS, spend } from "../../../contract/budget.ts";
 import { hashKey } from "../../../structures/hash.ts";
 
 /** What the ranges of a map divide: the hashes of the keys, or the keys themselves. */
@@ -91,7 +92,10 @@ export function indexOf(sorted: readonly ShardRange[], position: string): number
 /** Returns those of the sorted, disjoint ranges that overlap `range`, cut to their overlap. */
 export function within<T extends ShardRange>(sorted: readonly T[], range: ShardRange): T[] {
   const last = range.end === undefined ? sorted.length : indexOf(sorted, range.end) + 1;
-  return sorted.slice(Math.max(0, indexOf(sorted, range.start)), last).flatMap((each) => {
+  const overlapping = sorted.slice(Math.max(0, indexOf(sorted, range.start)), last);
+  return overlapping.flatMap((each) => {
+    // Callers repeat this for each item of another stored list.
+    spend(COPY_STEPS + ((each.start.length + (each.end?.length ?? 0)) >> 2));
     const overlap = intersection(each, range);
     return overlap === undefined ? [] : [{ ...each, ...overlap }];
   });

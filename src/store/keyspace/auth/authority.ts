@@ -22,7 +22,7 @@
  * - Only root may put a key under `due/`. Those keys are deadlines, and state the
  *   permissions of those calls.
  *
- * Cost: checking a lease is linear in the number of its keys.
+ * Cost: checking a lease is linear in the number of its keys. A request checks each lease once.
  */
 import type { Bytes } from "../../../base/bytes.ts";
 import type { Failure } from "../../../base/errors.ts";
@@ -81,13 +81,25 @@ export class Authority {
     this.#leaseKeys = leaseKeys;
   }
 
-  /** Returns an error if `identity` may not perform `operation`. */
-  authorize(identity: Identity, operation: Operation): Failure | undefined {
+  /**
+   * Returns an error if `identity` may not perform `operation`. The operations of one request share
+   * `checkedLeases`.
+   */
+  authorize(
+    identity: Identity,
+    operation: Operation,
+    checkedLeases?: Set<bigint>,
+  ): Failure | undefined {
     if (this.#isExempt(identity)) return undefined;
     const user = this.#user(identity, isAdministration(operation));
     if ("code" in user) return user;
     if (user.roles.includes(ROOT)) return undefined;
-    for (const need of needsOf(operation, this.#leaseKeys)) {
+    const leaseKeys: LeaseKeys = (id) => {
+      if (checkedLeases?.has(id) === true) return [];
+      (checkedLeases ??= new Set()).add(id);
+      return this.#leaseKeys(id);
+    };
+    for (const need of needsOf(operation, leaseKeys)) {
       const refused = this.#checkRequirement(user, need, operation.kind);
       if (refused !== undefined) return refused;
     }

@@ -5,9 +5,10 @@
  * Invariants:
  * - I1 A deadline never has more permissions than the call or deadline that set it.
  * - I2 A deadline cannot write to the deadline index directly, because it could then choose its permissions.
+ * - I3 A deadline that starts new work names its user, and fails while that user does not exist.
  */
 import { printable, type Bytes } from "../../../base/bytes.ts";
-import { failure, type Failure } from "../../../base/errors.ts";
+import { fail, failure, type Failure } from "../../../base/errors.ts";
 import type { Identity, KeyRange } from "../../../contract/auth.ts";
 import {
   DEADLINE_PREFIX,
@@ -18,10 +19,13 @@ import type { DeleteRangeRequest, PutRequest, RangeRequest } from "../../../cont
 import { prefixRange } from "../../../contract/range.ts";
 import type { Authority, LeaseKeys, Rights } from "./authority.ts";
 import { Intervals } from "./intervals.ts";
+import type { AuthView } from "./users.ts";
 
 export type KeyOperation = RangeRequest | PutRequest | DeleteRangeRequest;
 
 export interface ProcedureAccess {
+  /** The user whose permissions these are. */
+  readonly user: string | undefined;
   /** Returns an error if the procedure may not perform `operation`. */
   authorize(operation: KeyOperation): Failure | undefined;
   /** Returns the permissions below `prefix`, or undefined if they cover all of it. */
@@ -29,8 +33,10 @@ export interface ProcedureAccess {
 }
 
 export function userAccess(authority: Authority, identity: Identity): ProcedureAccess {
+  const checkedLeases = new Set<bigint>();
   return {
-    authorize: (operation) => authority.authorize(identity, operation),
+    user: identity.kind === "user" ? identity.name : undefined,
+    authorize: (operation) => authority.authorize(identity, operation, checkedLeases),
     scopeWithin: (prefix) => clip(authority.rights(identity), prefix),
   };
 }
@@ -38,17 +44,21 @@ export function userAccess(authority: Authority, identity: Identity): ProcedureA
 /** Returns the access of the deadline that is stored under `recordKey`. */
 export function deadlineAccess(
   recordKey: Bytes,
-  { prefix, scope }: DeadlineRecord,
-  leaseKeys: LeaseKeys,
+  { prefix, scope, user }: DeadlineRecord,
+  { users, leaseKeys }: { readonly users: AuthView; readonly leaseKeys: LeaseKeys },
 ): ProcedureAccess {
+  if (user !== undefined && users.user(user) === undefined) throw userDeleted(user);
   const rights = scope && { read: new Intervals(scope.read), write: new Intervals(scope.write) };
   const may = (access: keyof Rights, range: KeyRange): boolean =>
     range.key.startsWith(prefix) && (rights?.[access].covers(range) ?? true);
+  const ownLeases = new Set<bigint>();
   const mayPut = ({ key, lease = 0n }: PutRequest): boolean => {
     if (key.startsWith(DEADLINE_PREFIX) || !may("write", { key })) return false;
     // A new key on a stranger's lease would stop the stranger from renewing that lease.
-    const attached = lease === 0n ? [] : [...leaseKeys(lease)];
-    return attached.includes(key) || attached.every((each) => may("write", { key: each }));
+    if (lease === 0n || ownLeases.has(lease)) return true;
+    const attached = [...leaseKeys(lease)];
+    if (attached.every((each) => may("write", { key: each }))) ownLeases.add(lease);
+    return ownLeases.has(lease) || attached.includes(key);
   };
   const allows = (operation: KeyOperation): boolean => {
     if (operation.kind === "put") return mayPut(operation);
@@ -56,6 +66,7 @@ export function deadlineAccess(
     return may(operation.kind === "range" ? "read" : "write", operation);
   };
   return {
+    user,
     authorize: (operation) => (allows(operation) ? undefined : outOfScope(operation)),
     scopeWithin: (below) => clip(rights, below),
   };
@@ -66,6 +77,14 @@ function clip(rights: Rights | undefined, prefix: Bytes): DeadlineScope | undefi
   const all = prefixRange(prefix);
   if (rights.read.covers(all) && rights.write.covers(all)) return undefined;
   return { read: rights.read.within(all), write: rights.write.within(all) };
+}
+
+function userDeleted(user: string): Error {
+  return fail("PERMISSION_DENIED", {
+    object: `user ${user}`,
+    what: "has been deleted, so the schedules of that user are paused",
+    remedy: "Pause and resume the schedule as another user, or delete it.",
+  });
 }
 
 function outOfScope({ kind, key }: KeyOperation): Failure {

@@ -31,7 +31,6 @@ import {
 import type { Base } from "../base.ts";
 import type { Caller, StoredReply } from "../callers.ts";
 import type { Lease } from "../leases.ts";
-import { replyBytes } from "../reply-bytes.ts";
 import { Adopted, type KeyEntry, type Version } from "../versions.ts";
 import { encodeMeta, metaOf, type SnapshotMeta } from "./meta.ts";
 import { encodeKey, RECORD, USERS } from "./records.ts";
@@ -255,7 +254,7 @@ function* splitReplies({ replies }: Caller): Generator<Replies> {
       [some, bytes] = [[], 0];
     }
     some.push(entry);
-    bytes += replyBytes(entry[1].reply);
+    bytes += entry[1].bytes;
   }
   yield some;
 }
@@ -270,5 +269,6 @@ function encodeCaller(writer: ByteWriter, caller: Caller, replies: Replies): voi
     requestKindCodec.encode(writer, kept.request);
     encodeReply(writer, kept.request, kept.reply);
   }
-  if (caller.owner !== "") textCodec.encode(writer, caller.owner);
+  if (caller.owner !== "" || caller.trimmedBelow > 0) textCodec.encode(writer, caller.owner);
+  if (caller.trimmedBelow > 0) writer.uint(caller.trimmedBelow - 1);
 }

@@ -40,7 +40,7 @@ export class Importer {
   #lastRevision = 0;
   readonly #keepsKeys: boolean;
 
-  /** With `verify`, keys and values are checked and then dropped, so they take almost no memory. */
+  /** With `verify`, the records are checked and then dropped, so they take almost no memory. */
   constructor(purpose: "load" | "verify" = "load") {
     this.#keepsKeys = purpose === "load";
   }
@@ -157,9 +157,9 @@ export class Importer {
 
   #addLeases(reader: ByteReader): void {
     for (let left = reader.uint(); left > 0; left--) {
-      const id = reader.int64();
-      this.base.leases.grant(id, reader.uint(), 0);
-      if (reader.u8() === 1) this.base.leases.fence(id);
+      const [id, ttlMs, isFenced] = [reader.int64(), reader.uint(), reader.u8() === 1];
+      if (this.#keepsKeys) this.base.leases.grant(id, ttlMs, 0);
+      if (isFenced) this.base.leases.fence(id);
     }
   }
 
@@ -172,11 +172,14 @@ export class Importer {
       kept.push([sequence, { request, reply: decodeReply(reader) }]);
     }
     const owner = reader.done ? "" : textCodec.decode(reader);
-    if (this.base.callers.get(id) === undefined) this.base.callers.open(id, time, owner);
-    for (const [sequence, reply] of kept)
-      this.base.callers.record(id, sequence, firstUnacked, reply, time);
-    const caller = this.base.callers.get(id);
-    if (caller !== undefined) caller.firstUnacked = firstUnacked;
+    const trimmedThrough = reader.done ? undefined : reader.uint();
+    if (!this.#keepsKeys) return;
+    const { callers } = this.base;
+    const caller = callers.get(id) ?? callers.open(id, time, owner);
+    // A trim drops replies, so it belongs before those of the caller's first record.
+    if (trimmedThrough !== undefined && caller.trimmedBelow === 0) callers.trim(id, trimmedThrough);
+    for (const [sequence, reply] of kept) callers.record(id, sequence, firstUnacked, reply, time);
+    caller.firstUnacked = firstUnacked;
   }
 
   #addAuth(reader: ByteReader): void {

@@ -36,7 +36,7 @@ export const electionProfile: Profile = {
     ],
   },
   filler: {
-    size: { item: "a candidate", bytes: 240, keptUntil: "it releases, or its session ends" },
+    size: { item: "a candidate", bytes: 280, keptUntil: "it releases, or its session ends" },
     isLock: true,
     // A campaign waits for room. Its TIMEOUT has the refusal as its cause.
     add: (q, id) =>

@@ -25,7 +25,7 @@ console.log(report.ok ? report.value : report.why);`,
     tryRun: [locked, (q, options) => q.lock("a").tryRun(() => 1, { ...options, waitMs: 600_000 })],
   },
   filler: {
-    size: { item: "a holder or waiter", bytes: 230, keptUntil: "it releases, or its session ends" },
+    size: { item: "a holder or waiter", bytes: 270, keptUntil: "it releases, or its session ends" },
     isLock: true,
     add: (q, id) => q.lock(id).tryAcquire(),
   },

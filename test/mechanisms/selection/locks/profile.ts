@@ -21,7 +21,7 @@ export const locksProfile: Profile = {
   filler: {
     size: {
       item: "a holder of two locks",
-      bytes: 670,
+      bytes: 750,
       keptUntil: "it releases, or its session ends",
     },
     isLock: true,

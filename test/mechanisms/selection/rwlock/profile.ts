@@ -21,7 +21,7 @@ export const rwlockProfile: Profile = {
     ],
   },
   filler: {
-    size: { item: "a holder or waiter", bytes: 250, keptUntil: "it releases, or its session ends" },
+    size: { item: "a holder or waiter", bytes: 290, keptUntil: "it releases, or its session ends" },
     isLock: true,
     add: (q, id) => q.rwlock(id).tryAcquire({ mode: "read" }),
   },

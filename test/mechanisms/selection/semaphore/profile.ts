@@ -23,7 +23,7 @@ export const semaphoreProfile: Profile = {
   filler: {
     size: {
       item: "a semaphore with one holder",
-      bytes: 410,
+      bytes: 450,
       keptUntil: "it releases, or its session ends",
     },
     isLock: true,
