@@ -140,7 +140,7 @@ begin
         when 'grant' then
           insert into leases values ((step->>'id')::bigint, (step->'ttlMs')::bigint, now_ms + 1 + (step->'ttlMs')::bigint);
         when 'renew' then
-          update leases set expires = now_ms + 1 + ttl where id = (step->>'id')::bigint returning to_json(ttl) into said;
+          update leases set expires = now_ms + 1 + ttl where id = (step->>'id')::bigint and expires > now_ms returning to_json(ttl) into said;
         when 'set guard' then said := to_json(set_guard(step->>'name', (step->>'token')::bigint, step->>'holder'));
         when 'compact' then perform compact((step->>'at')::bigint);
         else said := answer(step, head, now_ms);
@@ -172,7 +172,8 @@ begin
   if not found then perform recover(); end if;
   select * into head, now_ms, expiry from present;
   since := head;
-  while expiry <= now_ms loop
+  for turn in 1 .. 256 loop
+    exit when (expiry <= now_ms) is not true;
     select id, expires into due, expiry from leases order by expires limit 1;
     if expiry <= now_ms then
       if end_lease(due, head + 1, now_ms) is not null then head := head + 1; end if;
