@@ -193,7 +193,7 @@ export class OperatorLog {
     const since = this.#leaderlessSince;
     if (since === undefined || performance.now() - since < LEADERLESS_MS) return;
     this.#leaderlessSince = Infinity;
-    const message = `there has been no leader for ${LEADERLESS_MS / 1_000} s: writes fail until a majority of the members is connected`;
+    const message = `there has been no leader for ${LEADERLESS_MS / 1_000} s: calls fail until one is elected. That needs a majority of the members, connected and able to write to their disks`;
     this.#emit({ level: "warn", event: "leader-missing", message, details: {} });
   }
 

@@ -72,11 +72,15 @@ export class Core {
   writing = 0;
   /** Ticks since the write in progress began. */
   sinceWrite = 0;
+  /** The duration of the last completed write, in whole ticks. */
+  lastWriteTicks = 0;
   tickets = 0;
 
   role: Role = "follower";
   leader: MemberId = NOBODY;
   votes: Map<MemberId, boolean> = new Map();
+  /** The replies to this member's pre-vote for the next term. Empty unless one is in progress. */
+  preVotes: Map<MemberId, boolean> = new Map();
   /**
    * True if a leadership transfer started this election. Members then vote even if their leader is
    * still active.
@@ -97,6 +101,8 @@ export class Core {
   electionTimeout = 0;
   /** Until this tick, the member grants votes only for a leadership transfer. */
   noVoteUntil = 0;
+  /** Until this tick, the election timer is stopped, because others may be flushing their votes. */
+  noCampaignUntil = 0;
 
   /** Leader only: the index of the first entry of the current term. */
   termStart: number = Infinity;
@@ -173,9 +179,18 @@ export class Core {
       this.lost = undefined;
   }
 
-  get isStalled(): boolean {
+  /** How long a write takes here: the last one, or the one in progress if that is already longer. */
+  get flushTicks(): number {
+    return Math.max(this.lastWriteTicks, this.writing === 0 ? 0 : this.sinceWrite);
+  }
+  /** An election timeout, plus the time of the three writes in a row that an election needs. */
+  patience(flushTicks: number = this.flushTicks): number {
+    return this.options.electionTicks + 3 * flushTicks;
+  }
+  /** Whether the write in progress has outlasted an election among disks that take `flushTicks`. */
+  isStalled(flushTicks = 0): boolean {
     if (!this.rules.detectsDiskStall) return false;
-    return this.writing !== 0 && this.sinceWrite >= this.options.electionTicks;
+    return this.writing !== 0 && this.sinceWrite >= this.patience(flushTicks);
   }
   /** Whether outgoing messages must wait for the term and vote to become durable. */
   get isHeld(): boolean {
@@ -228,6 +243,7 @@ export class Core {
     }
     this.leader = leader;
     this.votes.clear();
+    this.preVotes.clear();
     this.byTransfer = false;
     this.sinceContact = 0;
     this.drawTimeout();
@@ -269,6 +285,7 @@ export class Core {
     const copied = Object.setPrototypeOf({ ...this }, Core.prototype) as Core;
     copied.log = this.log.copy();
     copied.votes = new Map(this.votes);
+    copied.preVotes = new Map(this.preVotes);
     copied.progress = new Map(
       [...this.progress].map(([member, progress]) => [member, progress.copy()]),
     );

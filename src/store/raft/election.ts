@@ -7,6 +7,8 @@
  * - I3 A pre-vote changes neither the term nor the vote.
  * - I4 A member that lost part of its log votes as if it still had the lost entries. It does not
  *   campaign until the log is repaired.
+ * - I5 No timeout ends a candidacy. It takes a pre-vote that a quorum has answered, and a member that
+ *   is flushing its vote answers none. So an election ends however slow the disks are.
  *
  * Source: Raft §5.2, §5.4.1; Ongaro's dissertation §4.2.3, §9.6.
  *
@@ -47,20 +49,23 @@ export function mayCampaign(core: Core): boolean {
  * change the term.
  */
 export function startPreVote(core: Core): void {
-  if (core.role === "leader" || !mayCampaign(core) || core.isStalled) return;
+  if (core.role === "leader" || !mayCampaign(core) || core.isStalled()) return;
   if (!core.rules.usesPreVote) {
     startElection(core, false);
     return;
   }
-  core.becomeFollower(core.term, NOBODY);
-  core.role = "preCandidate";
-  core.votes.set(core.id, true);
+  if (core.role === "candidate") core.drawTimeout();
+  else {
+    core.becomeFollower(core.term, NOBODY);
+    core.role = "preCandidate";
+  }
+  core.preVotes = new Map([[core.id, true]]);
   const { index: lastIndex, term: lastTerm } = core.log.end;
   for (const member of votersOf(core.log.config)) {
     if (member === core.id) continue;
     core.send(member, { kind: "preVote", lastIndex, lastTerm }, core.term + 1);
   }
-  tally(core);
+  tally(core, core.preVotes);
 }
 
 /** Becomes a candidate in a new term and requests votes. */
@@ -86,18 +91,18 @@ export function countOwnVote(core: Core): void {
   if (core.role !== "candidate" || core.votes.has(core.id)) return;
   if (core.isHeld && !core.isAlone) return;
   core.votes.set(core.id, true);
-  tally(core);
+  tally(core, core.votes);
 }
 
 /**
  * Handles a lost election or a won pre-vote. `step.ts` handles a won election by checking `hasWon`.
  */
-function tally(core: Core): void {
-  if (core.isQuorum((member) => core.votes.get(member) === false)) {
+function tally(core: Core, votes: ReadonlyMap<MemberId, boolean>): void {
+  if (core.isQuorum((member) => votes.get(member) === false)) {
     core.becomeFollower(core.term, NOBODY);
     return;
   }
-  if (core.role === "preCandidate" && core.isQuorum((member) => core.votes.get(member) === true))
+  if (votes === core.preVotes && core.isQuorum((member) => votes.get(member) === true))
     startElection(core, false);
 }
 
@@ -113,6 +118,8 @@ export function shouldIgnoreVote(core: Core, request: MessageOf<"vote" | "preVot
 }
 
 export function onPreVote(core: Core, request: MessageOf<"preVote">): void {
+  // A reply would leave together with the vote, and could depose the member that this vote elects.
+  if (core.isHeld) return;
   const candidate = { index: request.lastIndex, term: request.lastTerm };
   const granted = request.term > core.term && core.rules.upToDate(candidate, core.votingEnd);
   core.send(request.from, { kind: "preVoteReply", granted }, granted ? request.term : core.term);
@@ -133,16 +140,16 @@ export function onVote(core: Core, request: MessageOf<"vote">): void {
 }
 
 export function onPreVoteReply(core: Core, reply: MessageOf<"preVoteReply">): void {
-  if (core.role !== "preCandidate") return;
+  if (core.preVotes.size === 0) return;
   if (reply.granted && reply.term !== core.term + 1) return;
-  core.votes.set(reply.from, reply.granted);
-  tally(core);
+  core.preVotes.set(reply.from, reply.granted);
+  tally(core, core.preVotes);
 }
 
 export function onVoteReply(core: Core, reply: MessageOf<"voteReply">): void {
   if (core.role !== "candidate") return;
   core.votes.set(reply.from, reply.granted);
-  tally(core);
+  tally(core, core.votes);
   if (!reply.granted) onSplitVote(core);
 }
 
@@ -166,6 +173,7 @@ export function onLeaderContact(core: Core, leader: MemberId): void {
   if (core.role !== "follower" || core.leader !== leader) core.becomeFollower(core.term, leader);
   core.sinceContact = 0;
   core.firstSplitTerm = 0;
+  core.noCampaignUntil = 0;
   core.noVoteUntil = core.ticks + core.options.electionTicks;
 }
 

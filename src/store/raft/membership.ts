@@ -6,7 +6,7 @@
  * - I2 A change starts only after the previous change is committed. The leader must also have
  *   committed an entry in its own term. Otherwise, single-server changes by two leaders could
  *   produce disjoint majorities.
- * - I3 A learner is promoted only if it is at most one election timeout behind the leader.
+ * - I3 A learner is promoted only if it is at most `Core.patience` behind the leader.
  * - I4 A leader steps down when its own removal is committed, and asks a fully caught-up voter to
  *   take over.
  *
@@ -39,9 +39,7 @@ export function configAfter(
   const config = applyChange(log.config, change);
   if ("wrong" in config) return { ok: false, failure: invalid(core, config.wrong) };
   if (change.kind === "promote" && core.rules.promotesCaughtUp) {
-    const isReady = core.progress
-      .get(change.member)
-      ?.isCaughtUp(core.ticks, core.options.electionTicks);
+    const isReady = core.progress.get(change.member)?.isCaughtUp(core.ticks, core.patience());
     if (isReady !== true)
       return notYet(core, `cannot promote member ${change.member}, which has not caught up`);
   }

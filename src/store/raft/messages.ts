@@ -90,7 +90,8 @@ export type MessageBody =
       readonly hintTerm: number;
     }
   | { readonly kind: "heartbeat"; readonly commit: number; readonly round: number }
-  | { readonly kind: "heartbeatReply"; readonly round: number }
+  /** `flushTicks` is the time that the sender's disk takes for one write. */
+  | { readonly kind: "heartbeatReply"; readonly round: number; readonly flushTicks: number }
   | {
       readonly kind: "chunk";
       readonly snapshot: SnapshotMeta;

@@ -224,7 +224,7 @@ describe("§6.2 Routing requests, stale leaders", () => {
     );
   });
 
-  test("[RAFT-QUORUM-2] a leader steps down if its disk stalls for an election timeout", () => {
+  test("[RAFT-QUORUM-2] [RAFT-DISK-1] a leader steps down if only its own disk stalls for an election timeout", () => {
     const cluster = electedCluster(THREE, { electionTicks: 5 });
     cluster.propose(1, "x");
     for (let at = 0; at < 5; at++) {

@@ -19,7 +19,7 @@ import {
   onHeartbeatReply,
 } from "./replication.ts";
 import { onChunk, onChunkReply } from "./snapshot.ts";
-import { onTimeoutNow } from "./transfer.ts";
+import { onTimeoutNow, yieldToFasterDisk } from "./transfer.ts";
 
 export function receive(core: Core, message: Message): void {
   if (message.to !== core.id || message.from === core.id) return;
@@ -117,6 +117,7 @@ function onReply(core: Core, reply: Reply): void {
     case "heartbeatReply":
       onHeartbeatReply(core, reply);
       onRoundReply(core, reply);
+      yieldToFasterDisk(core, reply);
       return;
     case "chunkReply":
       onChunkReply(core, reply);

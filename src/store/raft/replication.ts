@@ -78,7 +78,7 @@ export function onAppendReply(core: Core, reply: MessageOf<"appendReply">): void
   );
   progress.active = true;
   progress.recordAck(reply.index);
-  progress.updateCatchUp(core.log.last, core.ticks, core.options.electionTicks);
+  progress.updateCatchUp(core.log.last, core.ticks, core.patience());
 }
 
 export function onAppendRefused(core: Core, refused: MessageOf<"appendRefused">): void {
@@ -114,7 +114,7 @@ export function onHeartbeatReply(core: Core, reply: MessageOf<"heartbeatReply">)
   if (progress.state === "replicate" && progress.isPaused(inflightMessagesMax, inflightBytesMax))
     progress.freeOne();
   if (progress.match < core.log.last) progress.forceSend = true;
-  progress.updateCatchUp(core.log.last, core.ticks, core.options.electionTicks);
+  progress.updateCatchUp(core.log.last, core.ticks, core.patience());
 }
 
 export function heartbeat(core: Core): void {
@@ -197,7 +197,7 @@ export function onHeartbeat(core: Core, beat: MessageOf<"heartbeat">): void {
   core.verified = Math.max(core.verified, commit);
   core.acknowledged = Math.max(core.acknowledged, commit);
   if (commit > log.commit) log.commitTo(commit);
-  core.send(beat.from, { kind: "heartbeatReply", round: beat.round });
+  core.send(beat.from, { kind: "heartbeatReply", round: beat.round, flushTicks: core.flushTicks });
 }
 
 /** Sends the durable index to the leader, if the index has advanced or a reply is due. */

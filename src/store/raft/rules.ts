@@ -63,7 +63,7 @@ export interface Rules {
   readonly checksQuorum: boolean;
   /** §5.2: election timeouts are randomised to prevent repeated split votes. */
   readonly spreadsTimeouts: boolean;
-  /** A member with a stalled disk gives up leadership and does not campaign. */
+  /** A member with a stalled disk gives up leadership to a faster one, and does not campaign. */
   readonly detectsDiskStall: boolean;
   /**
    * Dissertation §4.2.3: a member in contact with a leader grants no votes, except for a leadership

@@ -82,6 +82,7 @@ function becomeLeader(core: Core): void {
   core.role = "leader";
   core.leader = core.id;
   core.votes.clear();
+  core.preVotes.clear();
   core.firstSplitTerm = 0;
   core.sinceContact = 0;
   core.sinceHeartbeat = 0;
@@ -99,15 +100,17 @@ function tick(core: Core, count: number): void {
   // Cap the elapsed time, so that a process pause does not look like a timeout. Messages and disk
   // completions from the pause may still be waiting to be processed.
   const elapsed = Math.min(count, Math.ceil(core.options.electionTicks * PAUSE_FRACTION_MAX));
-  core.sinceContact += elapsed;
   core.sinceWrite += elapsed;
+  const awaitsDisks = core.isHeld || core.ticks <= core.noCampaignUntil;
+  if (core.role !== "leader" && awaitsDisks) return;
+  core.sinceContact += elapsed;
   if (core.role !== "leader") {
     if (core.sinceContact < core.electionTimeout) return;
     core.sinceContact = 0;
     startPreVote(core);
     return;
   }
-  if (core.isStalled || (core.sinceContact >= core.options.electionTicks && !checkQuorum(core))) {
+  if (core.sinceContact >= core.options.electionTicks && !checkQuorum(core)) {
     core.becomeFollower(core.term, NOBODY);
     return;
   }
@@ -166,6 +169,10 @@ function read(core: Core, id: number): Admitted {
 
 function onWritten(core: Core, ticket: number): void {
   assert(ticket === core.writing, "the ticket must match the write in progress");
+  // Even the shortest write can span one tick.
+  core.lastWriteTicks = Math.max(0, core.sinceWrite - 1);
+  if (core.isHeld && core.leader === NOBODY)
+    core.noCampaignUntil = core.ticks + core.lastWriteTicks;
   core.durable = must(core.writingState, "every write records its term and vote");
   core.writing = 0;
   core.writingState = undefined;

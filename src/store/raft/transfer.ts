@@ -14,7 +14,7 @@ import { isVoter } from "./configuration.ts";
 import type { Core } from "./core.ts";
 import { mayCampaign, startElection } from "./election.ts";
 import type { Admitted } from "./inputs.ts";
-import type { MemberId } from "./messages.ts";
+import { NOBODY, type MemberId, type MessageOf } from "./messages.ts";
 
 export function beginTransfer(core: Core, to: MemberId): Admitted {
   if (to === core.id || !isVoter(core.log.config, to) || !core.progress.has(to)) {
@@ -25,7 +25,7 @@ export function beginTransfer(core: Core, to: MemberId): Admitted {
     };
     return { ok: false, failure: failure("INVALID", init) };
   }
-  core.transfer = { to, until: core.ticks + core.options.electionTicks, asked: false };
+  core.transfer = { to, until: core.ticks + core.patience(), asked: false };
   return { ok: true, index: core.log.last, term: core.term };
 }
 
@@ -43,6 +43,17 @@ export function advanceTransfer(core: Core): void {
   core.send(transfer.to, { kind: "timeoutNow" });
 }
 
+/**
+ * Steps down if the sender is a voter whose disk is much faster. If all disks are slow, or the leader
+ * is the only voter, an election would gain nothing.
+ */
+export function yieldToFasterDisk(core: Core, reply: MessageOf<"heartbeatReply">): void {
+  const { from, flushTicks } = reply;
+  if (!core.isStalled(flushTicks) || !isVoter(core.log.config, from)) return;
+  if (core.progress.get(from)?.match === core.log.last) core.send(from, { kind: "timeoutNow" });
+  core.becomeFollower(core.term, NOBODY);
+}
+
 export function onTimeoutNow(core: Core): void {
-  if (mayCampaign(core) && !core.isStalled) startElection(core, true);
+  if (mayCampaign(core) && !core.isStalled()) startElection(core, true);
 }

@@ -31,7 +31,7 @@ const noPeers: Peers = {
   close: () => Promise.resolve(),
 };
 
-test("[REP-12] [FWD-2] a single-member cluster recovers from a disk stall and runs the queued requests", async () => {
+test("[REP-27] a single-member cluster keeps its leader during a disk stall, and runs the queued requests", async () => {
   const machine = new Machine();
   const clock = tickingClock(machine.clock);
   const own = { name: "m1", clientUrls: [], peerUrls: ["http://h:1"] };
@@ -61,7 +61,7 @@ test("[REP-12] [FWD-2] a single-member cluster recovers from a disk stall and ru
   driver.submit(put("before"), undefined, () => {});
   await machine.pass(700);
   machine.disk.slowMs = 0;
-  assert.equal(driver.memberState().leader, 0, "there must be no leader during the stall");
+  assert.equal(driver.memberState().leader, 1);
   let reply: Reply | undefined;
   asClients.submit(put("waits"), undefined, (received) => (reply = received));
   await machine.pass(5_000);

@@ -88,7 +88,7 @@ test("[REP-11] the leader's in-memory log stays bounded after it sends a snapsho
   assert.ok(logBytes() <= tailBytes * 1.25 + 2_000, `${logBytes()} bytes before`);
 
   // The learner starts empty, so it receives a snapshot and then the log.
-  host.receive(2, { kind: "heartbeatReply", round: 0 });
+  host.receive(2, { kind: "heartbeatReply", round: 0, flushTicks: 0 });
   assert.ok(
     made > 0 && host.sent.some(({ kind }) => kind === "chunk"),
     "the leader must send a snapshot",

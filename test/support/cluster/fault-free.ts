@@ -77,10 +77,6 @@ export class FaultFreeCluster extends ClusterRun {
     return work;
   }
 
-  others(node: Node): readonly Node[] {
-    return this.nodes.filter((each) => each !== node);
-  }
-
   async ok(node: Node, request: Request): Promise<Reply & { readonly ok: true }> {
     const reply = await this.send(must(node.driver), request);
     if (!reply.ok) throw new Error(`${reply.failure.code}: ${reply.failure.what}`);

@@ -74,6 +74,8 @@ export class Node {
   wallOffsetMs = 0;
   /** The storage formats that the node's software version supports. */
   formats: Formats = FORMATS;
+  /** The longest time that `pendingWriteMs` has returned so far. */
+  longestWriteMs = 0;
   #incarnations = 0;
   #write: { readonly raft: Raft; readonly ticket: number; readonly sinceMs: number } | undefined;
 
@@ -113,6 +115,7 @@ export class Node {
       ? must(this.#write, "the write was seen before")
       : { raft, ticket, sinceMs: ranMs };
     this.#write = seen;
+    this.longestWriteMs = Math.max(this.longestWriteMs, ranMs - seen.sinceMs);
     return ranMs - seen.sinceMs;
   }
 

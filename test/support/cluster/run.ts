@@ -13,7 +13,7 @@
  * (`liveness-phase.ts`). The run ends with `final-checks.ts`.
  *
  * Two rules are checked throughout. A member must never stop with BUG or reject intact data. A
- * leader with a stalled disk must step down.
+ * leader whose disk is much slower than the others must step down.
  *
  * Sources: TigerBeetle for the two phases, and Groce's swarm testing (ISSTA 2012) for disabling
  * faults at random.
@@ -51,7 +51,10 @@ const TICK_MS = 10;
 const DISTURBED_MS = 2_000;
 /** A healed cluster must acknowledge a write within ten election timeouts. */
 export const HEALED_MS: number = 10 * ELECTION_MS;
-/** A promoted learner must have every entry that was committed at least this long ago. */
+/**
+ * A promoted learner must have every entry that was committed at least this long ago. Each of its
+ * last two rounds may also take three of the leader's writes.
+ */
 const CAUGHT_UP_MS: number = 3 * ELECTION_MS;
 /** Extra time for a member to notice that its disk has stalled. */
 const STALL_SLACK_MS = 100;
@@ -237,16 +240,23 @@ export class ClusterRun {
     this.#checkStalls();
   }
 
-  /** Checks that no member stays leader while its disk is stalled. */
+  /** Checks that no member stays leader while its disk is stalled and the other voters' are not. */
   #checkStalls(): void {
     const stalledMs = 3 * this.#shape.electionMs + STALL_SLACK_MS;
     for (const node of this.nodes) {
       const writesMs = node.pendingWriteMs();
+      if (writesMs < stalledMs || !node.isLeading) continue;
+      const others = this.others(node).filter(({ id }) => node.raft?.config.voters.includes(id));
+      const othersMs = Math.max(...others.map(({ longestWriteMs }) => longestWriteMs));
       assert(
-        !node.isLeading || writesMs < stalledMs,
+        others.length === 0 || writesMs < stalledMs + 4 * othersMs,
         `member ${node.id} is still the leader after a disk stall of ${writesMs} ms`,
       );
     }
+  }
+
+  others(node: Node): readonly Node[] {
+    return this.nodes.filter((each) => each !== node);
   }
 
   /** Moves the errors of failed nodes into the report. */
@@ -267,7 +277,7 @@ export class ClusterRun {
   submitCommand(command: MemberCommand): void {
     const leader = this.leader();
     const has = this.#logOf(command);
-    const beforeMs = this.scheduler.nowMs - CAUGHT_UP_MS;
+    const beforeMs = this.scheduler.nowMs - CAUGHT_UP_MS - 6 * (leader?.longestWriteMs ?? 0);
     const due = this.#commits.findLast(({ atMs }) => atMs <= beforeMs)?.index ?? 0;
     const onReply = (reply: Reply): void => {
       if (!reply.ok || command.kind === "transfer") return;

@@ -50,7 +50,7 @@ const BODIES: { readonly [K in MessageBody["kind"]]: (random: Prng) => MessageBo
     hintTerm: uint(r),
   }),
   heartbeat: (r) => ({ kind: "heartbeat", commit: uint(r), round: uint(r) }),
-  heartbeatReply: (r) => ({ kind: "heartbeatReply", round: uint(r) }),
+  heartbeatReply: (r) => ({ kind: "heartbeatReply", round: uint(r), flushTicks: uint(r) }),
   chunk: (r) => ({
     kind: "chunk",
     snapshot: { index: uint(r), term: uint(r), source: uint(r), config: config(r) },

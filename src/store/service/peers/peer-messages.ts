@@ -101,7 +101,7 @@ const bodyCodec: Codec<MessageBody> = union<MessageBody>({
     hintTerm: uintCodec,
   }),
   heartbeat: struct<BodyOf<"heartbeat">>({ commit: uintCodec, round: uintCodec }),
-  heartbeatReply: struct<BodyOf<"heartbeatReply">>({ round: uintCodec }),
+  heartbeatReply: struct<BodyOf<"heartbeatReply">>({ round: uintCodec, flushTicks: uintCodec }),
   chunk: struct<BodyOf<"chunk">>({
     snapshot: snapshotCodec,
     offset: uintCodec,
