@@ -11,8 +11,6 @@ import type { Machine } from "../../../src/testing/simulator/machine.ts";
 
 const LOCK_WAIT_MS = 1_000;
 const LOCK_IDLE_MS = 500;
-/** A commit holds the lock for this long. */
-const FLUSH_MS = 1;
 
 export interface Connection {
   isClosed: boolean;
@@ -26,6 +24,8 @@ export interface Request {
 }
 
 export class Server {
+  /** A commit holds the lock for this long. */
+  flushMs = 1;
   readonly #machine: Machine;
   #connections: Connection[] = [];
   #owner: Connection | undefined;
@@ -82,7 +82,7 @@ export class Server {
   #runLocked(connection: Connection, { lock, execute, fail }: Request, hasWaited: boolean): void {
     this.#cancelIdleTimer?.();
     this.#owner = connection;
-    this.#machine.in(lock === "releases" ? FLUSH_MS : 0, () => {
+    this.#machine.in(lock === "releases" ? this.flushMs : 0, () => {
       if (connection.isClosed) fail("closed");
       else execute(hasWaited);
       if (connection.isClosed || lock === "releases") return this.unlock(connection);
