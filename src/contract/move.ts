@@ -81,8 +81,11 @@ export type MoveStep =
     }
   /** Stores the keys and leases that the target lacks. Throws QUOTA or TOO_LARGE if they do not fit. */
   | ({ readonly kind: "load"; readonly id: string } & MovePage)
-  /** May do only a part of the work. Repeat it until the phase is `opened`. */
-  | { readonly kind: "open"; readonly id: string }
+  /**
+   * May do only a part of the work. Repeat it until the phase is `opened`. Throws INVALID if the
+   * target has fewer than `keys` keys. On PostgreSQL, the rows of the other tables count as keys.
+   */
+  | { readonly kind: "open"; readonly id: string; readonly keys: number }
   /** Deletes what was loaded. Repeat it until the phase is `discarded`. */
   | { readonly kind: "discard"; readonly id: string };
 
@@ -182,6 +185,15 @@ export function targetHasData(): Error {
   });
 }
 
+export function targetLacksKeys(state: MoveState): Error {
+  return fail("INVALID", {
+    object: "target of the move",
+    what: "has lost keys that it had loaded, so it was not opened",
+    remedy: "Run the same command again. It loads the missing keys.",
+    details: { ...state },
+  });
+}
+
 /** Throws INVALID unless every key of the page is older than the target's `revision`. */
 export function requireOlder({ kvs }: MovePage, revision: number): void {
   if (kvs.every((kv) => kv.modRevision < revision)) return;
@@ -207,6 +219,7 @@ function findProblem(step: MoveStep, ttlMsMax: number): string | undefined {
     const isValid = [step.revision, step.tokenBase].every((n) => isWithin(n, 0, 2 ** 52));
     return isValid ? undefined : "has a revision or token base that is out of range";
   }
+  if (step.kind === "open" && !isWithin(step.keys, 0, 2 ** 52)) return "has a malformed count";
   return step.kind === "load" ? findPageProblem(step, ttlMsMax) : undefined;
 }
 

@@ -209,7 +209,7 @@ const moveStepCodec: Codec<MoveStep> = union<MoveStep>({
   reopen: ofMove,
   begin: struct({ id: textCodec, other: textCodec, revision: uintCodec, tokenBase: uintCodec }),
   load: struct({ id: textCodec, ...movePageFields }),
-  open: ofMove,
+  open: struct({ id: textCodec, keys: uintCodec }),
   discard: ofMove,
 } as Parameters<typeof union<MoveStep>>[0]);
 const byId = struct<{ readonly id: bigint }>({ id: int64Codec });

@@ -14,6 +14,7 @@ import {
   requireOlder,
   stateAfter,
   targetHasData,
+  targetLacksKeys,
   type MoveChange,
   type MoveRequest,
   type MoveResponse,
@@ -42,6 +43,7 @@ export interface Change {
   readonly to: MoveState;
   readonly revision?: number;
   readonly tokenBase?: number;
+  readonly keys?: number;
   readonly rows?: readonly Row[];
   readonly leases?: readonly LeaseRow[];
 }
@@ -50,7 +52,7 @@ export interface Change {
 export interface MoveLink {
   /** With `after`, the result has the page after that key. */
   show(request: { readonly after?: string; readonly status?: true }): Promise<Shown>;
-  change(request: Change): Promise<Shown | "outdated" | "has data">;
+  change(request: Change): Promise<Shown | "outdated" | "has data" | "lacks keys">;
 }
 
 interface Options extends ClientOptions {
@@ -106,6 +108,7 @@ async function attempt(
   try {
     const reply = await link.change(change);
     if (reply === "has data") throw targetHasData();
+    if (reply === "lacks keys") throw targetLacksKeys(from);
     return reply === "outdated" ? undefined : reply;
   } catch (error) {
     if (hasNotRun(faults, error) || !faults.isTransient(error)) state.sent = wasSent;
@@ -119,6 +122,7 @@ function fieldsOf(
   shown: Shown,
 ): Partial<Change> {
   if (step.kind === "begin") return { revision: step.revision, tokenBase: step.tokenBase };
+  if (step.kind === "open") return { keys: step.keys };
   if (step.kind !== "load") return {};
   requireOlder(step, shown.revision);
   const rows = step.kvs.map(({ key, value, createRevision, modRevision, version, lease }): Row => {

@@ -133,6 +133,10 @@ begin
     when 'discard' then
       if discard_page() then phase := 'discarded'; end if;
     when 'open', 'reopen' then
+      if request ? 'keys' then
+        if (select count(*) from keys where key > '') + (select count(*) from guards) + (select count(*) from once)
+          + (select count(*) from staged) < (request->'keys')::bigint then return '"lacks keys"'; end if;
+      end if;
       -- Nobody could renew a lease during the move.
       update leases set expires = (select at from present) + 1 + ttl;
     else null;

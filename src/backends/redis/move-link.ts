@@ -7,7 +7,7 @@ import type { MoveLink, Shown } from "../commands/moves.ts";
 import type { Capacity } from "./capacity.ts";
 import type { Connection } from "./connection.ts";
 import { noRoom } from "./errors.ts";
-import { HAS_DATA, OUTDATED } from "./lua/moves.ts";
+import { HAS_DATA, LACKS_KEYS, OUTDATED } from "./lua/moves.ts";
 import { bytesOf, type List, mapPairs, rowOf, statusOf } from "./replies.ts";
 
 export function moveLink(connection: Connection, capacity: Capacity, label: string): MoveLink {
@@ -23,6 +23,7 @@ export function moveLink(connection: Connection, capacity: Capacity, label: stri
           : await connection.send(request);
       if (reply === undefined) throw new QuorateError(noRoom(label));
       if (reply === OUTDATED) return "outdated";
+      if (reply === LACKS_KEYS) return "lacks keys";
       return reply === HAS_DATA ? "has data" : shownOf(reply as List);
     },
   };

@@ -86,7 +86,7 @@ export class ExportTarget implements Target {
     return this.#append(batch);
   }
 
-  async end(kind: "open" | "discard"): Promise<void> {
+  async end({ kind }: Parameters<Target["end"]>[0]): Promise<void> {
     if (kind === "open") {
       await this.#append({ kind: "end" });
       await this.#file?.sync();

@@ -10,6 +10,7 @@
  * - I3 `finish` is sent only after this command has waited for the sessions and then verified the
  *   copy. No wait lies between the two, because a target that restarts may lose its last pages.
  * - I4 A loading target is discarded only if its source has left that move. No id is used twice.
+ * - I5 `open` names the number of keys. If the target has lost pages, the command loads them again.
  */
 import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import { type Clock, sleep } from "../../base/ports/clock.ts";
@@ -186,14 +187,15 @@ function storedLabel({ label }: Source | Target): string {
 async function complete(move: Move, { id, revision, tokenBase, phase }: SideState): Promise<void> {
   const { source, target, clock, signal, note } = move;
   const closedAtMs = clock.monotonicMs();
+  let copied: Copied;
   if (phase === "moved" && target.kind !== "export") {
     // The copy was verified (I3), but the target may have restarted since.
-    await copy(move, id, (await target.state()).revision);
+    copied = await copy(move, id, (await target.state()).revision);
   } else {
     const other = storedLabel(source);
     await target.begin({ kind: "begin", id, other, revision, tokenBase }, await source.facts());
-    const sessionTtlMs = await copy(move, id);
-    const leftMs = closedAtMs + sessionTtlMs * DRIFT - clock.monotonicMs();
+    copied = await copy(move, id);
+    const leftMs = closedAtMs + copied.sessionTtlMs * DRIFT - clock.monotonicMs();
     if (leftMs > 0) note(`waiting ${Math.ceil(leftMs / 1_000)} s for the sessions to expire`);
     await sleep(clock, Math.max(0, leftMs), signal);
     if (signal?.aborted === true)
@@ -202,32 +204,42 @@ async function complete(move: Move, { id, revision, tokenBase, phase }: SideStat
     await source.change({ kind: "finish", id });
   }
   note(`${target.kind === "export" ? "completing" : "opening"} ${target.label}`);
-  await target.end("open", id);
+  await target.end({ kind: "open", id, keys: copied.carried });
+}
+
+interface Copied {
+  /** The longest TTL of a session. */
+  readonly sessionTtlMs: number;
+  /** The number of keys and rows that the target must have. */
+  readonly carried: number;
 }
 
 /**
- * Pages are loaded in order, so the target has every key up to its last one. Returns the longest TTL
- * of a session. Leaves out keys from `newRevision` on, which other programs may write to an etcd.
+ * Pages are loaded in order, so the target has every key up to its last one. Leaves out keys
+ * from `newRevision` on, which other programs may write to an etcd.
  */
-async function copy(move: Move, id: string, newRevision = Infinity): Promise<number> {
+async function copy(move: Move, id: string, newRevision = Infinity): Promise<Copied> {
   const { source, target, note, progress } = move;
-  let [last, keys, sessionTtlMs] = ["", 0, 0];
+  let [last, keys, sessionTtlMs, carried] = ["", 0, 0, 0];
   for await (const batch of target.read())
     if (batch.kind === "keys") last = batch.kvs.at(-1)?.key ?? last;
   note(last === "" ? "copying" : "copying the rest");
   const report = progress("copied");
   for await (const batch of source.read()) {
-    let rest = batch;
+    let [rest, isLoaded] = [batch, false];
     if (batch.kind === "keys") {
       report((keys += batch.kvs.length));
       sessionTtlMs = Math.max(sessionTtlMs, sessionTtlOf(batch));
       const kvs = batch.kvs.filter(({ modRevision }) => modRevision < newRevision);
-      if (kvs.every(({ key }) => key <= last)) continue;
+      isLoaded = kvs.every(({ key }) => key <= last);
       rest = { ...batch, kvs };
     }
-    for (const part of carry(rest, target.kind)) await target.load(id, part);
+    for (const part of carry(rest, target.kind)) {
+      carried += part.kind === "keys" ? part.kvs.length : part.rows.length;
+      if (!isLoaded) await target.load(id, part);
+    }
   }
-  return sessionTtlMs;
+  return { sessionTtlMs, carried };
 }
 
 /** Reads both sides again. The source may have gained data between the plan and its close. */
@@ -274,5 +286,5 @@ async function discardAbandoned(move: Pick<Move, "source" | "target" | "note">):
   const to = await move.target.state();
   if (!isAbandoned(await move.source.state(), to)) return;
   move.note(`deleting the unfinished copy in ${move.target.label}`);
-  await move.target.end("discard", to.id);
+  await move.target.end({ kind: "discard", id: to.id });
 }

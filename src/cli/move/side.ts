@@ -55,7 +55,7 @@ export interface Target extends Side {
   /** Has no effect unless the target is loading the move `id`. It is safe to repeat. */
   load(id: string, batch: Batch): Promise<void>;
   /** Repeats the step until it is complete. */
-  end(kind: "open" | "discard", id: string): Promise<void>;
+  end(step: MoveChange & { readonly kind: "open" | "discard" }): Promise<void>;
 }
 
 /** Compares a store's time with this process's clock before and after the request. */

@@ -94,9 +94,9 @@ export class Store implements Source, Target {
     else await this.#send({ kind: "load", id, kvs: batch.kvs, leases: batch.leases });
   }
 
-  async end(kind: "open" | "discard", id: string): Promise<void> {
-    const complete = kind === "open" ? "opened" : "discarded";
-    while ((await this.#send({ kind, id })).phase !== complete);
+  async end(step: MoveChange): Promise<void> {
+    const complete = step.kind === "open" ? "opened" : "discarded";
+    while ((await this.#send(step)).phase !== complete);
   }
 
   #send(step: MoveStep): Promise<MoveResponse> {

@@ -51,6 +51,11 @@ function changesOf(scope: Scope, step: MoveChange, state: MoveState): readonly M
   const { overlay } = scope;
   if (step.kind === "load") return load(overlay, step);
   if (state.phase === "discarding") return discardPage(scope);
+  if (step.kind === "open" && state !== overlay.move) {
+    let keys = 0;
+    overlay.layer.scan(EMPTY, undefined, () => ++keys < step.keys);
+    if (keys < step.keys) throw move.targetLacksKeys(overlay.move);
+  }
   if (step.kind !== "begin" || state === overlay.move) return [];
   if (firstKeys(overlay, EMPTY).length > 0) throw move.targetHasData();
   const { tokenBase } = step;

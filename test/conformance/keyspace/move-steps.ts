@@ -34,6 +34,9 @@ export async function complete(
   store: Keyspace,
   kind: "open" | "discard",
   id: string,
+  keys = 0,
 ): Promise<void> {
-  while (!(await move(store, { kind, id })).phase.endsWith("ed"));
+  while (
+    !(await move(store, kind === "open" ? { kind, id, keys } : { kind, id })).phase.endsWith("ed")
+  );
 }

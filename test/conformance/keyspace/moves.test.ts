@@ -120,11 +120,11 @@ for (const variant of variants) {
         await complete(store, "discard", "first");
         assert.deepEqual(await keysOf(store), []);
         assert.equal((await store.call({ kind: "leaseTimeToLive", id: lease })).ttlMs, -1);
-        await failsWith(move(store, { kind: "open", id: "first" }), "INVALID");
+        await failsWith(move(store, { kind: "open", id: "first", keys: 0 }), "INVALID");
         await failsWith(load(source, store, "first"), "INVALID");
       });
 
-      test("[MOVE-6] [MOVE-3] a target gets keys, revisions and leases, also if each step is repeated", async () => {
+      test("[MOVE-6] [MOVE-3] [MOVE-11] a target gets keys, revisions and leases, also if each step is repeated", async () => {
         for (let runs = 0; runs < 2; runs++) await load(source, store, "in");
         assert.equal((await pagesOf(source)).length, 2);
         assert.deepEqual(await keysOf(store), await keysOf(source));
@@ -141,7 +141,10 @@ for (const variant of variants) {
             "INVALID",
           );
         }
-        for (let runs = 0; runs < 2; runs++) await complete(store, "open", "in");
+        const { length } = await keysOf(source);
+        const early = await failsWith(complete(store, "open", "in", length + 1), "INVALID");
+        assert.deepEqual([early.outcome, early.details["phase"]], ["definite", "loading"]);
+        for (let runs = 0; runs < 2; runs++) await complete(store, "open", "in", length);
         await failsWith(move(store, { kind: "discard", id: "in" }), "INVALID");
         const sort = { target: "create", order: "ascend" } as const;
         const { kvs, revision } = await store.call({

@@ -37,7 +37,7 @@ test("[MOVE-8] each phase survives a new leader and a power cut, and leases do n
     const steps: readonly (readonly [MoveStep, isServing: boolean])[] = [
       [{ kind: "begin", id, other, revision: 5, tokenBase: 1_000 }, false],
       [{ kind: "load", id, kvs, leases }, false],
-      [{ kind: "open", id }, true],
+      [{ kind: "open", id, keys: 1 }, true],
       [{ kind: "close", id: "first", other }, false],
       [{ kind: "reopen", id: "first" }, true],
       [{ kind: "close", id: "second", other }, false],

@@ -198,6 +198,14 @@ test("[MIG-6] a target that loses a page after its source has moved gets it agai
   await assertMoved();
 });
 
+test("[MOVE-11] a target that loses a page just before it opens gets it again", async (t) => {
+  const { a, b, move, assertMoved } = await stores(t);
+  let hasMoved = false;
+  const source = storeOf(hooked(a, (request) => (hasMoved ||= isStep(request, "finish"))));
+  await run({ ...move(), source, target: forgetful(b, () => hasMoved) });
+  await assertMoved();
+});
+
 test("[MIG-6] a target that refuses the move for good does not leave the source closed", async (t) => {
   for (const code of ["LAYOUT", "GUARANTEE", "PERMISSION_DENIED"] as const) {
     const { a, move } = await stores(t, 1);

@@ -10,6 +10,7 @@ import { MOVE_PAGE_BYTES, MOVE_PAGE_KEYS } from "../../../contract/move.ts";
 /** The results of a step that was not performed. */
 export const OUTDATED = 1;
 export const HAS_DATA = 2;
+export const LACKS_KEYS = 3;
 
 export const MOVES_LUA: string = String.raw`
 local function phase() return meta.movePhase == '' and 'none' or meta.movePhase end
@@ -68,6 +69,7 @@ function operations.move()
   local step, to = request['do'], request.to
   if phase() ~= request.from.phase or meta.moveId ~= request.from.id then return ${OUTDATED} end
   if isServing() then endDueLeases() end
+  if step == 'open' and call('ZCARD', INDEX) - 1 < request.keys then return ${LACKS_KEYS} end
   if step == 'begin' then
     if call('ZCARD', INDEX) > 1 then return ${HAS_DATA} end
     -- See firstRevision in the contract.
