@@ -18,12 +18,14 @@
  * - I3 Only the directory's user can connect to the socket.
  * - I4 If the holder's `serving.N` disappears, the directory was deleted, moved or replaced. The
  *   holder has lost the lock and modifies nothing at that path.
+ * - I5 Only Linux tells a full backlog from a socket without a listener. Elsewhere, a contender must
+ *   first get the kernel's lock on the directory, which a paused holder keeps.
  *
  * All processes must run on one machine, in any network or PID namespace. They may exit, pause or
  * be killed. Windows, filesystems shared between machines, and filesystems without sockets or hard
  * links are not supported.
  */
-import type { Stats } from "node:fs";
+import { constants, type Stats } from "node:fs";
 import {
   chmod,
   link,
@@ -50,6 +52,13 @@ const SERVING = /^serving\.(\d{1,15})$/;
 const TEMPORARY_PREFIX = "applying-";
 /** The longest path that fits in a socket address, excluding the terminating NUL. */
 const SOCKET_PATH_BYTES_MAX = process.platform === "linux" ? 107 : 103;
+/** On macOS and the BSDs, this flag makes `open` take an exclusive `flock`. Node does not name it. */
+const O_EXLOCK = 0x20;
+
+/** Reports whether the lock has created the file `name`. */
+export function isLockFile(name: string): boolean {
+  return name === HOLDER || SERVING.test(name) || name.startsWith(TEMPORARY_PREFIX);
+}
 
 /** A directory that this process has locked. */
 export interface HeldDirectory extends DirectoryLock {
@@ -63,6 +72,41 @@ type Attach = (stream: ByteStream) => StreamHandler;
 export async function lockDirectory(root: string): Promise<HeldDirectory | DirectoryHolder> {
   requireExactSocketErrors(root);
   await makeDirectory(root);
+  if (process.platform === "linux" || process.platform === "android") return await contend(root);
+  const handle = await lockInKernel(root);
+  if (handle === undefined) return await readHolder(root);
+  const held = await contend(root).catch((error: unknown) => closeAndThrow(handle, error));
+  if ("release" in held)
+    return { ...held, release: () => held.release().finally(() => handle.close()) };
+  await handle.close();
+  return held;
+}
+
+async function closeAndThrow(handle: FileHandle, error: unknown): Promise<never> {
+  await handle.close();
+  throw error;
+}
+
+/** Returns the handle that holds the lock (I5), or undefined if the lock is taken. */
+async function lockInKernel(root: string): Promise<FileHandle | undefined> {
+  const attempt = (): Promise<FileHandle | undefined> =>
+    open(root, O_EXLOCK | constants.O_NONBLOCK).catch((error: NodeJS.ErrnoException) =>
+      error.code === "EAGAIN" ? undefined : Promise.reject(error),
+    );
+  const handle = await attempt();
+  if (handle === undefined) return undefined;
+  // A system or runtime may ignore the flag, so check that the lock excludes a second attempt.
+  const second = await attempt().catch((error: unknown) => closeAndThrow(handle, error));
+  if (second === undefined) return handle;
+  await Promise.all([handle.close(), second.close()]);
+  throw fail("CONFIG", {
+    object: `data directory ${root}`,
+    what: "cannot be locked, because this system or runtime ignores O_EXLOCK",
+    remedy: "Use Linux, or Node on macOS with a local disk, or connect to a server.",
+  });
+}
+
+async function contend(root: string): Promise<HeldDirectory | DirectoryHolder> {
   for (;;) {
     const last = await highestNumber(root);
     const found = last === 0 ? "gone" : await probe(root, last);
