@@ -4,7 +4,8 @@
  * Hocuspocus finishes a message before it reads the next. Storing an update in `beforeSync` would
  * therefore allow one update per round trip, and would precede the `beforeSync` hook of the server's
  * own configuration. So this class handles updates itself, and calls the same hooks. It passes every
- * other message to Hocuspocus.
+ * other message to Hocuspocus' receiver. The connection's own queue stays unused, because it hides
+ * errors.
  *
  * Invariants:
  * - I1 An update is stored only after all `beforeHandleMessage` and `beforeSync` hooks accepted it.
@@ -12,7 +13,13 @@
  * - I3 Any other message waits for the updates before it, except a cursor.
  * - I4 An error closes only this connection, and no later message of it is begun.
  */
-import { type Connection, IncomingMessage, MessageType, OutgoingMessage } from "@hocuspocus/server";
+import {
+  type Connection,
+  IncomingMessage,
+  MessageReceiver,
+  MessageType,
+  OutgoingMessage,
+} from "@hocuspocus/server";
 import { messageYjsSyncStep2, messageYjsUpdate } from "y-protocols/sync";
 import { QuorateError } from "../../base/errors.ts";
 import { warn } from "../../mechanisms/kit/error-text.ts";
@@ -34,8 +41,6 @@ export class Editor {
   readonly #replica: Replica;
   readonly #connection: Connection;
   readonly #cursorClock: CursorClock;
-  /** Hocuspocus' own methods, which this class replaces on the connection. */
-  readonly #original: Pick<Connection, "handleMessage" | "waitForPendingMessages">;
   /** Resolves when every message so far has passed its hooks. */
   #begun: Promise<void> = Promise.resolve();
   /** Resolves when every update that has begun is confirmed or refused. */
@@ -47,10 +52,6 @@ export class Editor {
     this.#replica = replica;
     this.#connection = connection;
     this.#cursorClock = new CursorClock(connection);
-    this.#original = {
-      handleMessage: connection.handleMessage.bind(connection),
-      waitForPendingMessages: connection.waitForPendingMessages.bind(connection),
-    };
     const send = connection.send.bind(connection);
     connection.send = (message) => replica.send(message, () => send(message));
     connection.handleMessage = (message) => this.#receive(message);
@@ -68,21 +69,19 @@ export class Editor {
       .catch((error: unknown) => this.#fail(error));
   }
 
-  async #begin(message: Uint8Array, release: () => void): Promise<void> {
+  async #begin(received: Uint8Array, release: () => void): Promise<void> {
+    const parsed = parse(received);
+    if (parsed === "other") await this.#confirmed;
     if (this.#hasFailed) return;
-    const parsed = parse(message);
-    if (typeof parsed === "string") {
-      if (parsed !== "cursor") await this.#confirmed;
-      this.#original.handleMessage(
-        parsed === "cursor" ? this.#cursorClock.raise(message) : message,
-      );
-      await this.#original.waitForPendingMessages();
-      return release();
-    }
     const connection = this.#connection;
+    const message = parsed === "cursor" ? this.#cursorClock.raise(received) : received;
     await connection.callbacks.beforeHandleMessage(connection, message);
     const afterHooks = (): Promise<void> =>
       connection.callbacks.afterHandleMessage(connection, message).catch(ignoreLogged);
+    if (typeof parsed === "string") {
+      await applyMessage(connection, message).finally(afterHooks);
+      return release();
+    }
     let accepted: Promise<boolean>;
     try {
       await connection.callbacks.beforeSync(connection, parsed);
@@ -155,6 +154,15 @@ export function disconnect(connection: Connection, error: unknown): void {
   } catch {
     // The socket has closed already.
   }
+}
+
+/** Applies a message as `Connection` does, but rejects if that fails. */
+function applyMessage(connection: Connection, bytes: Uint8Array): Promise<void> {
+  const message = new IncomingMessage(bytes);
+  message.readVarString();
+  // The reply is written behind this address.
+  message.writeVarString(connection.messageAddress);
+  return new MessageReceiver(message).apply(connection.document, connection);
 }
 
 /** Reads a message with Hocuspocus' own decoder, so that both agree on what is an update. */

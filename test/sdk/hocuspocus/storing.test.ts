@@ -1,8 +1,9 @@
 /** Tests that nothing is confirmed, applied or passed on before it is stored. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Server } from "@hocuspocus/server";
+import { type Document, Server } from "@hocuspocus/server";
 import * as Y from "yjs";
+import { fail } from "../../../src/base/errors.ts";
 import { quorateExtension } from "../../../src/sdk/hocuspocus/index.ts";
 import { docWith, eventually, NAME, Site } from "./editors.ts";
 
@@ -62,6 +63,52 @@ for (const hook of ["beforeSync", "beforeHandleMessage"] as const)
     await eventually(() => ann.closeReasons.length > 0 && a.server.hocuspocus.documents.size === 0);
     assert.deepEqual([await site.storedText(), await site.position()], ["good", 1]);
   });
+
+for (const hook of ["beforeHandleMessage", "beforeHandleAwareness"] as const)
+  for (const end of ["throws", "closes"] as const)
+    test(`[HOC-2] if ${hook} ${end} at a cursor, the update behind it ends as in Hocuspocus`, async () => {
+      await using site = await Site.open();
+      let arrived: Promise<void> | undefined;
+      const a = await site.server({
+        [hook]: async ({ document }: { document: Document }) => {
+          const waiting = arrived;
+          arrived = undefined;
+          if (waiting === undefined) return;
+          await waiting;
+          if (end === "throws") throw new Error("refused");
+          document.getConnections()[0]?.close();
+        },
+      });
+      const ann = await site.editor(a).confirmed();
+      // This keeps the document loaded.
+      const direct = await a.server.hocuspocus.openDirectConnection(NAME);
+      const [connection] = direct.document?.getConnections() ?? [];
+      await ann.ping();
+      await connection?.waitForPendingMessages();
+      ann.provider.setAwarenessField("user", "ann");
+      ann.type("late");
+      await (arrived = ann.ping());
+      await connection?.waitForPendingMessages();
+      assert.equal(await site.storedText(), end === "throws" ? "" : "late");
+    });
+
+test("[HOC-2] a stateless message is dropped if the update before it cannot be stored", async () => {
+  await using site = await Site.open();
+  const seen: string[] = [];
+  const a = await site.server({ onStateless: async ({ payload }) => void seen.push(payload) });
+  const ann = await site.editor(a).confirmed();
+  const [connection] = a.server.hocuspocus.documents.get(NAME)?.getConnections() ?? [];
+  ann.type("lost");
+  ann.provider.sendStateless("save");
+  const arrived = ann.ping();
+  a.link.before = async () => {
+    await arrived;
+    throw fail("PERMISSION_DENIED", { object: "link", what: "refuses", remedy: "" });
+  };
+  await arrived;
+  await connection?.waitForPendingMessages();
+  assert.deepEqual(seen, []);
+});
 
 test("[HOC-2] a stateless message and afterHandleMessage see the updates before them", async () => {
   await using site = await Site.open();
