@@ -2,7 +2,7 @@
  * Parses cron expressions with croner. Clients load this module lazily, for their first cron
  * schedule. Processes that fire the backend's deadlines load it at startup.
  */
-import { Cron } from "croner";
+import { Cron, CronPattern } from "croner";
 import { dateOf } from "../../kit/date-of.ts";
 import type { NextTime } from "./times.ts";
 
@@ -12,6 +12,9 @@ import type { NextTime } from "./times.ts";
  */
 const PARSED = new Map<string, NextTime>();
 const PARSED_MAX = 1_000;
+const WEEKDAYS = ["SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"];
+/** A weekday's number. A number after `/` or `#` is a count. */
+const WEEKDAY_NUMBER = /(?<![/#\d])\d+/g;
 
 /**
  * Returns the planned times of a cron expression. The expression has five fields, or six with
@@ -36,6 +39,7 @@ function parse(cron: string, timeZone: string): NextTime {
   // UTC needs no time zone data, which is slow to load and to consult.
   const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
   const parsed = new Cron(cron, { ...zone, mode: "5-or-6-parts" });
+  if (fields.length === 6 && fields[3] === "?") requireOneReadingOfWeekdays(fields);
   return (after) => parsed.nextRun(dateOf(after))?.getTime();
 }
 
@@ -62,5 +66,27 @@ function requireOneReadingOfDays(fields: readonly string[]): void {
   const either = `${time} ${day.replace(/^\*/, "1-31")} ${month} ${weekday.replace(/^\*/, "0-6")}`;
   throw new TypeError(
     `its day fields have two readings. Write "${both}" if both must match, as in a crontab, or "${either}" if either is enough`,
+  );
+}
+
+/**
+ * Quartz counts weekdays from Sunday as 1, and croner from Sunday as 0. Quartz accepts a weekday only
+ * with six fields and `?` as the day of the month, and it has neither weekday 0 nor `+`.
+ */
+function requireOneReadingOfWeekdays(fields: readonly string[]): void {
+  const weekday = fields[5] ?? "";
+  if (weekday.startsWith("+") || weekday.match(WEEKDAY_NUMBER)?.some((n) => Number(n) === 0))
+    return;
+  const spell = (sunday: number): string => {
+    const nameOf = (n: string): string => WEEKDAYS[(Number(n) - sunday) % 7] ?? n;
+    // Croner reads a range that ends with SUN as ending with 7.
+    const names = weekday.replace(WEEKDAY_NUMBER, nameOf).replaceAll("SUN-SUN", "SUN");
+    return [...fields.slice(0, 5), names].join(" ");
+  };
+  const [unix, quartz] = [spell(0), spell(1)];
+  const daysOf = (cron: string): string => new CronPattern(cron).dayOfWeek.join();
+  if (daysOf(unix) === daysOf(quartz)) return;
+  throw new TypeError(
+    `its weekday has two readings. Write "${quartz}" if 1 is Sunday, as in Quartz, or "${unix}" if 1 is Monday, as in Unix cron`,
   );
 }

@@ -237,3 +237,33 @@ test("[SCH-13] day fields that can mean both or either are refused, and each rem
   assert.equal(await daysOf("30 6 */15 * *"), "1,16,31");
   assert.equal(await daysOf("30 6 ? * */7"), "2,9,16,23,30");
 });
+
+test("[SCH-13] a weekday that Quartz reads differently is refused, and each remedy works", async () => {
+  await using q = await connect("memory:");
+  const daysOf = async (cron: string): Promise<string> => {
+    const [schedule, days] = [q.schedule("a", { cron }), [] as number[]];
+    await schedule.addTo("jobs", {});
+    const times = schedule.pastTimes(new Date("2025-03-22"), new Date("2025-03-30"));
+    for await (const { plannedAt } of times) days.push(plannedAt.getUTCDate());
+    return days.join();
+  };
+  // The 23rd is a Sunday.
+  for (const [weekday, quartz, quartzDays, unix, unixDays] of [
+    ["2", "MON", "24", "TUE", "25"],
+    ["2-6", "MON-FRI", "24,25,26,27,28", "TUE-SAT", "22,25,26,27,28,29"],
+    ["1,7", "SUN,SAT", "22,23,29", "MON,SUN", "23,24"],
+    ["6-7", "FRI-SAT", "22,28,29", "SAT-SUN", "22,23,29"],
+    ["6#4", "FRI#4", "28", "SAT#4", "22"],
+    ["6L", "FRIL", "28", "SATL", "29"],
+    ["1-7/4", "SUN-SAT/4", "23,27", "MON-SUN/4", "24,28"],
+  ]) {
+    await assert.rejects(daysOf(`0 0 12 ? * ${weekday}`), ({ message }: Error) =>
+      [quartz, unix].every((remedy) => message.includes(`"0 0 12 ? * ${remedy}"`)),
+    );
+    assert.equal(await daysOf(`0 0 12 ? * ${quartz}`), quartzDays);
+    assert.equal(await daysOf(`0 0 12 ? * ${unix}`), unixDays);
+  }
+  for (const days of ["* * 2", "? * 0", "? * 0-2", "? * 1-7", "? * */2", "? * MON#4", "? * +2"])
+    assert.notEqual(await daysOf(`0 0 12 ${days}`), "");
+  assert.equal(await daysOf("0 12 ? * 2"), "25");
+});
