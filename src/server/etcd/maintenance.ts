@@ -126,7 +126,7 @@ function toEtcdAlarms(context: EtcdContext, kinds: readonly AlarmKind[]): readon
  */
 async function handleAlarm(
   context: EtcdContext,
-  { action, alarm, memberId }: AlarmRequest,
+  { action, alarm }: AlarmRequest,
 ): Promise<{ readonly header: Header; readonly alarms: readonly AlarmMember[] }> {
   const matches = (each: AlarmMember): boolean => alarm === NO_ALARM || each.alarm === alarm;
   const actionName = ACTIONS[action] ?? "get";
@@ -135,8 +135,7 @@ async function handleAlarm(
   const before = await context.submit({ kind: "alarm", action: "get" });
   const raised = toEtcdAlarms(context, before.alarms).filter(matches);
   if (actionName === "get") return { header: context.header(before.revision), alarms: raised };
-  const ours = actionName === "activate" || memberId !== 0n;
-  if (kind === undefined || !ours) return { header: context.header(before.revision), alarms: [] };
+  if (kind === undefined) return { header: context.header(before.revision), alarms: [] };
   const after = await context.submit({ kind: "alarm", action: actionName, alarm: kind });
   const alarms =
     actionName === "activate" ? toEtcdAlarms(context, after.alarms).filter(matches) : raised;

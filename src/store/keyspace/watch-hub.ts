@@ -361,12 +361,14 @@ export class WatchHub {
     const events: WatchEvent[] = [];
     let bytes = 0;
     let scanned = 0;
+    /** The number of events of earlier revisions. */
+    let earlier = 0;
     let at = own === undefined ? this.#base.changesFrom(watcher.next) : 0;
     for (let change = changeAt(at); change !== undefined; change = changeAt(++at)) {
       const opensRevision = change.modRevision !== changeAt(at - 1)?.modRevision;
-      if (opensRevision && (bytes >= BATCH_BYTES || scanned >= SLICE_CHANGES)) {
+      if (opensRevision && scanned >= SLICE_CHANGES)
         return this.#flush(watcher, events, change.modRevision - 1);
-      }
+      if (opensRevision) earlier = events.length;
       scanned++;
       this.#work++;
       if (!matchesWatch(watcher.request, change)) continue;
@@ -377,13 +379,14 @@ export class WatchHub {
       )
         continue;
       const event = eventOf(watcher.request, change, compacted);
-      events.push(event);
       const size = change.bytes + (event.prevKv?.value.length ?? 0);
       bytes += size;
-      this.#work += size >> WORK_BYTES_BITS;
-      if (watcher.request.fragment === true && bytes >= BATCH_BYTES) {
+      if (bytes > BATCH_BYTES && earlier > 0)
+        return this.#flush(watcher, events.slice(0, earlier), change.modRevision - 1);
+      if (bytes > BATCH_BYTES && events.length > 0 && watcher.request.fragment === true)
         return this.#fragment(watcher, events, change.modRevision, at);
-      }
+      events.push(event);
+      this.#work += size >> WORK_BYTES_BITS;
     }
     const batch: WatchBatch = { revision: this.#base.revision, events, partial: false };
     const isShared = group !== undefined && group.watchers > 1;
@@ -428,18 +431,12 @@ export class WatchHub {
     return false;
   }
 
-  /** Ends a batch in the middle of a revision, for a watch that allows it. */
+  /** Ends a batch before the change `at`, in the middle of a revision, for a watch that allows it. */
   #fragment(watcher: Watcher, events: readonly WatchEvent[], revision: number, at: number): false {
-    const first = this.#base.changesFrom(revision);
     watcher.next = revision;
-    watcher.sentOfNext = at - first + 1;
-    const partial = this.#base.change(at + 1)?.modRevision === revision;
-    if (!partial) {
-      watcher.next = revision + 1;
-      watcher.sentOfNext = 0;
-    }
+    watcher.sentOfNext = at - this.#base.changesFrom(revision);
     this.#pending.add(watcher);
-    this.#send(watcher, { revision, events, partial });
+    this.#send(watcher, { revision, events, partial: true });
     return false;
   }
 

@@ -46,8 +46,8 @@ describe("Maintenance compared with etcd", { timeout: 240_000, skip: etcdMissing
     await two.compare("alarms", async ({ client }) => {
       const seen: unknown[] = [];
       const { leader: memberId } = await client.call(METHODS.status, {});
-      const alarm = async (action: number, kind: number, member = memberId): Promise<void> => {
-        const request = { action, memberId: member, alarm: kind };
+      const alarm = async (action: number, kind: number): Promise<void> => {
+        const request = { action, memberId, alarm: kind };
         seen.push(headless(await outcome(client.call(METHODS.alarm, request))));
       };
       await put(client);
@@ -63,11 +63,22 @@ describe("Maintenance compared with etcd", { timeout: 240_000, skip: etcdMissing
       const { header } = await client.call(METHODS.range, { key: b("a") });
       seen.push(await outcome(client.call(METHODS.deleteRange, { key: b("a") })));
       await client.call(METHODS.compact, { revision: header?.revision });
-      await alarm(DEACTIVATE, NOSPACE, 0n);
       await alarm(0, 0);
       await alarm(DEACTIVATE, NOSPACE);
       await alarm(DEACTIVATE, NOSPACE);
       seen.push(await put(client));
+      return seen;
+    });
+  });
+
+  test("[MNT-2] an alarm is cleared with the member id that raised it, also with 0", async () => {
+    await two.compare("alarms of any id", async ({ client }) => {
+      const seen: unknown[] = [];
+      for (const memberId of [0n, 123n])
+        for (const action of [ACTIVATE, DEACTIVATE]) {
+          await client.call(METHODS.alarm, { action, memberId, alarm: NOSPACE });
+          seen.push(await put(client));
+        }
       return seen;
     });
   });

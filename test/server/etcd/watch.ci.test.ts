@@ -180,6 +180,24 @@ describe("Watch compared with etcd", { timeout: 480_000, skip: etcdMissing }, ()
       return [all.length, fragment, count, messages > 1];
     });
   });
+
+  test("[WCH-6] a fragment has no event that would take it over 1.5 MiB", async () => {
+    await two.compare("fragment sizes", async ({ client }) => {
+      const range = { key: b("huge/"), rangeEnd: b("huge0") };
+      const { header } = await client.call(METHODS.range, range);
+      for (let at = 0; at < 3; at++) await put(client, `huge/${at}`, "x".repeat(1 << 20));
+      await client.call(METHODS.deleteRange, range);
+      const stream = open(client);
+      const startRevision = (header?.revision ?? 0) + 1;
+      stream.send({ create: { ...range, startRevision, prevKv: true, fragment: true } });
+      await stream.next();
+      const counts: number[] = [];
+      for (let seen = 0; seen < 6; seen += counts.at(-1) ?? 0)
+        counts.push((await stream.next()).events.length);
+      stream.cancel();
+      return counts;
+    });
+  });
 });
 
 describe("Watch", { timeout: 240_000 }, () => {
