@@ -1,5 +1,6 @@
 /** Tests the log and snapshot commands on data directories written by a real driver. */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import {
   cpSync,
   lstatSync,
@@ -203,6 +204,26 @@ describe("data directory maintenance", () => {
       );
     }
     assert.ok(!readdirSync(root).includes("new"));
+  });
+
+  test("[CLI-12] a restore that fails leaves nothing that starts, and can be repeated", async () => {
+    const driver = await open(at("data"));
+    for (let n = 0; n < 8; n++)
+      await call(driver, { kind: "put", key: utf8(`k${n}`), value: utf8("v".repeat(1_000)) });
+    await driver.close();
+    await saveSnapshot(at("data"), at("all.snap"));
+    const module = JSON.stringify(join(import.meta.dirname, "snapshot-store.js"));
+    const program = `await (await import(${module})).restoreSnapshot("all.snap", "new")`;
+    const node = [process.execPath, "--input-type=module", "-e", program];
+    // The limit on the size of files stands for a full disk.
+    const failed = spawnSync("sh", ["-c", 'ulimit -f 4; exec "$@"', "sh", ...node], { cwd: root });
+    await assert.rejects(open(at("new")), {
+      code: "DAMAGED",
+      message: /restore that did not finish/,
+    });
+    assert.match(String(failed.stderr), /DISK .*was not restored: EFBIG/);
+    await restoreSnapshot(at("all.snap"), at("new"));
+    assert.equal((await saveSnapshot(at("new"), at("again.snap"))).keys, 8);
   });
 
   test("[CLI-12] snapshot commands never overwrite files, and refuse a directory that is in use", async () => {

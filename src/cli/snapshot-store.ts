@@ -7,20 +7,22 @@
  * - I2 No existing file is overwritten.
  * - I3 A restored store has a new identity and a compacted history. It starts 2^40 revisions above
  *   the snapshot, so that tokens and watches never go backwards.
+ * - I4 A directory has the file `RESTORING` until its restore is complete. No server opens it meanwhile.
  *
  * Saving a directory that a server has open fails with DATA_DIR_IN_USE. Download the snapshot from
  * that server instead.
  */
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { receiveSnapshot } from "../backends/remote/administration.ts";
 import type { ExchangeOptions } from "../backends/remote/exchange.ts";
 import { EMPTY } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
-import { openDirectory, lockDirectory } from "../store/driver/data-directory.ts";
+import { openDirectory, lockDirectory, RESTORING } from "../store/driver/data-directory.ts";
 import { readIdentity } from "../store/driver/identity.ts";
 import { readSnapshot, snapshotFrames, writeSnapshot } from "../store/driver/snapshot-files.ts";
 import { hostClock } from "../host/clock.ts";
+import { isLockFile } from "../host/directory-lock.ts";
 import { hostDisk } from "../host/disk.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import type { Base } from "../store/keyspace/base.ts";
@@ -49,7 +51,11 @@ export interface SnapshotInfo {
  * Writes the latest state of `directory` to `file`. Throws INVALID, DATA_DIR_IN_USE, DAMAGED or
  * DISK.
  */
-export async function saveSnapshot(directory: string, file: string): Promise<SnapshotInfo> {
+export async function saveSnapshot(
+  directory: string,
+  file: string,
+  allowsStale = false,
+): Promise<SnapshotInfo> {
   if (!existsSync(join(directory, "identity.json"))) {
     throw invalid(
       `directory ${directory}`,
@@ -62,6 +68,13 @@ export async function saveSnapshot(directory: string, file: string): Promise<Sna
     segmentBytes: SEGMENT_BYTES,
   });
   try {
+    const { voters } = opened.base.members.membership;
+    if (!allowsStale && voters.join() !== opened.identity.memberId)
+      throw invalid(
+        `directory ${directory}`,
+        "belongs to a member of a cluster, and may lack acknowledged writes",
+        "Save from the running cluster with --url, or accept old data with --allow-stale.",
+      );
     return await writeAtomically(file, async (write) => {
       for (const frame of snapshotFrames(opened.base)) await write(frame);
     });
@@ -78,9 +91,10 @@ export async function saveSnapshot(directory: string, file: string): Promise<Sna
 export async function downloadSnapshot(
   servers: ExchangeOptions,
   file: string,
+  allowsStale: boolean,
 ): Promise<SnapshotInfo> {
   requireAbsent(file);
-  return await writeAtomically(file, (write) => receiveSnapshot(servers, write));
+  return await writeAtomically(file, (write) => receiveSnapshot(servers, write, allowsStale));
 }
 
 /**
@@ -92,17 +106,11 @@ export async function inspectSnapshot(file: string): Promise<SnapshotInfo> {
 
 /**
  * Creates a data directory from `file`. Throws the same errors as `inspectSnapshot`, or INVALID if
- * the directory is not empty.
+ * the directory is not empty. It replaces an unfinished restore.
  */
 export async function restoreSnapshot(file: string, directory: string): Promise<SnapshotInfo> {
   const base = await loadState(file);
-  if (existsSync(directory) && readdirSync(directory).length > 0) {
-    throw invalid(
-      `directory ${directory}`,
-      "is not empty",
-      "Give a directory that does not exist yet.",
-    );
-  }
+  requireUnused(directory);
   const revision = base.revision + RESTORE_STEP;
   const meta = [
     { kind: "restored", revision },
@@ -112,16 +120,42 @@ export async function restoreSnapshot(file: string, directory: string): Promise<
   const disk = hostDisk(directory);
   const lock = await lockDirectory(disk);
   try {
+    for (const name of requireUnused(directory)) await disk.remove(name);
+    writeFileSync(join(directory, RESTORING), "");
+    await disk.syncDirectory();
     const { memberId } = await readIdentity(disk, hostEntropy, SEGMENT_BYTES);
     // The restored store is the only voter, regardless of the membership in the snapshot.
     const membership = { voters: [Number(memberId)], learners: [] };
     const index = base.appliedIndex + 1;
     base.apply({ index, term: base.term, time: base.time, transactions, membership }, 0);
     await writeSnapshot(disk, hostClock, base);
+    await disk.remove(RESTORING);
+    await disk.syncDirectory();
     return snapshotInfo(base);
+  } catch (error) {
+    if (QuorateError.is(error)) throw error;
+    const what = `was not restored: ${error instanceof Error ? error.message : String(error)}`;
+    const remedy = "Check its free space and its disk, and run the same command again.";
+    throw fail(
+      "DISK",
+      { object: `directory ${directory}`, what, remedy, outcome: "definite" },
+      error,
+    );
   } finally {
     await lock.release();
   }
+}
+
+/** Returns the files that an unfinished restore has written. Throws INVALID if there are others. */
+function requireUnused(directory: string): readonly string[] {
+  const all = existsSync(directory) ? readdirSync(directory) : [];
+  const names = all.filter((name) => name !== RESTORING && !isLockFile(name));
+  if (names.length === 0 || all.includes(RESTORING)) return names;
+  throw invalid(
+    `directory ${directory}`,
+    "is not empty",
+    "Give a directory that does not exist yet.",
+  );
 }
 
 /**

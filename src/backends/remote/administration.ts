@@ -53,24 +53,29 @@ export function memberUrls(options: ExchangeOptions): Promise<readonly string[]>
 
 /**
  * Passes the parts of a snapshot to `write` in order. Resolves once the server has confirmed the end.
- * The time that `write` takes does not count towards the timeout.
+ * The time that `write` takes does not count towards the timeout. Without `allowsStale`, a member
+ * that may lack acknowledged writes refuses, and the next one is asked.
  */
 export function receiveSnapshot(
   options: ExchangeOptions,
   write: (bytes: Uint8Array) => Promise<void>,
+  allowsStale = false,
 ): Promise<void> {
+  let hasPart = false;
   return runExchange(options, {
-    request: { kind: "snapshotOpen", id: 1 },
+    request: { kind: "snapshotOpen", id: 1, allowsStale },
     isStream: true,
     read: async (next) => {
       for (;;) {
         const message = await next("snapshotPart", "snapshotEnded");
+        hasPart ||= message.kind === "snapshotPart";
         if (message.kind === "snapshotPart") await write(toArray(message.bytes));
         else if (message.failure === undefined) return;
         else throw new QuorateError(message.failure);
       }
     },
     // The parts of two servers must not be mixed.
-    canRepeat: () => false,
+    canRepeat: (error) =>
+      !hasPart && (QuorateError.is(error, "UNAVAILABLE") || QuorateError.is(error, "TIMEOUT")),
   });
 }

@@ -177,8 +177,11 @@ operator raised it, or if the backend is etcd.`,
       operands: "<file>",
       summary: "Back up a server to a file",
       details: `The server keeps running meanwhile. To back up a server that is stopped, give its --data-dir. FILE must not exist
-yet.`,
-      flags: [{ ...DATA_DIR, meaning: "the data directory of a stopped server" }],
+yet. The backup has every acknowledged write. In a cluster, the command fails unless a majority confirms that.`,
+      flags: [
+        { ...DATA_DIR, meaning: "the data directory of a stopped server" },
+        { usage: "--allow-stale", meaning: "save a member's own copy, which may lack writes" },
+      ],
       examples: [
         "quorate snapshot save backup.snap",
         'quorate snapshot save "backup-$(date +%F).snap"',

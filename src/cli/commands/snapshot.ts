@@ -24,10 +24,11 @@ export async function save(
   // Ignore QUORATE_DATA_DIR. Without `--data-dir`, the snapshot is downloaded from the server.
   const directory = flags.text("data-dir");
   const remedy = "Give --url quorate://HOST:PORT, or --data-dir DIR for a stopped server.";
+  const allowsStale = flags.on("allow-stale");
   const info =
     directory === undefined
-      ? await downloadSnapshot(await serversOf(context, remedy), file)
-      : await saveSnapshot(directory, file);
+      ? await downloadSnapshot(await serversOf(context, remedy), file, allowsStale)
+      : await saveSnapshot(directory, file, allowsStale);
   return await print(context, `saved ${directory ?? redactUrl(context.url)} to ${file}`, info);
 }
 

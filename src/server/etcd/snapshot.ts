@@ -11,6 +11,7 @@
  */
 import { fromArray } from "../../base/bytes.ts";
 import { trailerPadding } from "../../store/driver/snapshot-files.ts";
+import { catchUp } from "../../store/service/cluster/catch-up.ts";
 import { MAINTENANCE, type SnapshotResponse } from "../../wire/etcd/cluster.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 import type { Init } from "../../wire/protobuf.ts";
@@ -34,6 +35,7 @@ async function snapshot(
   send: (message: Init<SnapshotResponse>) => Promise<void>,
   signal: AbortSignal,
 ): Promise<void> {
+  await catchUp(context.driver, context.clock);
   const { bytes, revision } = context.driver.status();
   const header = context.header(revision);
   const digest = context.sha256();

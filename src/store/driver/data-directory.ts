@@ -39,6 +39,9 @@ import { readSnapshot, snapshotIndex, snapshotNames, writeSnapshot } from "./sna
  */
 const BOOTSTRAP_INDEX = 1;
 
+/** This file marks a directory whose restore has not finished. */
+export const RESTORING = "restoring";
+
 /**
  * The remedy for a member that lost its vote or the end of its log. Such a member must not start,
  * because it may have acknowledged entries that it can no longer read. Under a new id it can safely
@@ -102,6 +105,12 @@ export async function openDirectory(
     const { segmentBytes, belonging, formats } = options;
     // A killed process may have left directory entries that are not yet on stable storage.
     await disk.syncDirectory();
+    if ((await disk.list()).includes(RESTORING))
+      throw fail("DAMAGED", {
+        object: `data directory ${disk.label}`,
+        what: "holds a restore that did not finish",
+        remedy: "Run quorate snapshot restore again; nothing here was changed.",
+      });
     const identity = await readIdentity(disk, entropy, segmentBytes, belonging, formats);
     return { ...(await loadOrRepair(disk, clock, identity, options)), lock };
   } catch (error) {

@@ -28,6 +28,7 @@ import { ClientClock } from "./client-clock.ts";
 import { asUser } from "./auth/as-user.ts";
 import { standaloneError } from "./cluster/command-checks.ts";
 import type { Authenticator } from "./auth/authenticator.ts";
+import { catchUp } from "./cluster/catch-up.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 import { withLeaderUrls, type ClusterView } from "./cluster/cluster-view.ts";
 import { OpenWatch, type WatchOwner } from "./open-watch.ts";
@@ -261,7 +262,7 @@ export class ServiceConnection implements StreamHandler {
       case "ping":
         return this.#send({ kind: "pong" });
       case "snapshotOpen":
-        return void this.#snapshot(message.id);
+        return void this.#snapshot(message.id, message.allowsStale);
       case "authenticate":
         return this.#authenticate(message.user, message.password);
       case "order":
@@ -373,13 +374,14 @@ export class ServiceConnection implements StreamHandler {
   }
 
   /** Streams a snapshot as fast as the client reads it. Other work runs between parts. */
-  async #snapshot(id: number): Promise<void> {
+  async #snapshot(id: number, allowsStale = false): Promise<void> {
     const refused =
       this.#draining ?? (this.#snapshots > 0 ? this.#snapshotInProgress() : undefined);
     if (refused !== undefined) return this.#send({ kind: "snapshotEnded", id, failure: refused });
     this.#snapshots++;
     this.#inFlight++;
     try {
+      if (!allowsStale) await catchUp(this.#forwarding, this.#context.clock);
       await this.#driver.snapshot(async (frame) => {
         this.#send({ kind: "snapshotPart", id, bytes: fromArray(frame) });
         await new Promise<void>((resolve) => this.#context.clock.soon(resolve));

@@ -80,7 +80,7 @@ export type ClientMessage =
   | { readonly kind: "watchCancel"; readonly id: number }
   | { readonly kind: "ping" }
   /** Requests a snapshot of the current state, which the client can save as a file. */
-  | { readonly kind: "snapshotOpen"; readonly id: number }
+  | { readonly kind: "snapshotOpen"; readonly id: number; readonly allowsStale?: boolean }
   /** Logs in. Later requests run as this user, or are rejected if the password is wrong. */
   | { readonly kind: "authenticate"; readonly user: string; readonly password: string }
   /** A cluster membership command. */
@@ -195,7 +195,7 @@ export const clientCodec: Codec<ClientMessage> = union<ClientMessage>({
   watchProgress: idOnly,
   watchCancel: idOnly,
   ping: empty,
-  snapshotOpen: idOnly,
+  snapshotOpen: struct({ id: uintCodec, allowsStale: optional(booleanCodec) }),
   authenticate: struct({ user: textCodec, password: textCodec }),
   order: struct({ id: uintCodec, order: clusterCommandCodec }),
 } as Parameters<typeof union<ClientMessage>>[0]);
