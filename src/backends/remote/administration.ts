@@ -4,6 +4,8 @@ import { QuorateError } from "../../base/errors.ts";
 import type { ClusterCommand, ClusterResponse } from "../../contract/cluster.ts";
 import { type ExchangeOptions, runExchange } from "./exchange.ts";
 
+const NOT_CURRENT: ReadonlySet<string> = new Set(["NOT_LEADER", "LEADER_CHANGED", "TIMEOUT"]);
+
 /** The result of a membership command. */
 export interface MemberCommandResult {
   /** The cluster id, in decimal. */
@@ -75,7 +77,6 @@ export function receiveSnapshot(
       }
     },
     // The parts of two servers must not be mixed.
-    canRepeat: (error) =>
-      !hasPart && (QuorateError.is(error, "UNAVAILABLE") || QuorateError.is(error, "TIMEOUT")),
+    canRepeat: (error) => !hasPart && QuorateError.is(error) && NOT_CURRENT.has(error.code),
   });
 }
