@@ -10,9 +10,10 @@
 import * as z from "zod";
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { OnCommitment } from "../../contract/layer.ts";
+import type { BulkOptions } from "./bulk.ts";
 import type { Descriptor } from "./descriptor.ts";
 import type { Explanation } from "./explanation.ts";
-import { object, ok, refused } from "./method-schemas.ts";
+import { accepted, count, object, ok, refused } from "./method-schemas.ts";
 import type { Refused } from "./object.ts";
 
 /** The object that a method is called on. Pass it to a primitive as its connection. */
@@ -114,6 +115,30 @@ export function deletion(
     input: {},
     result: z.union([ok(), refused(["not-found"])]),
     call: (at) => handle(at).delete(at.options),
+  });
+}
+
+/** The traits and the result of `delete` for one item that has ended. */
+export const itemDeletion = {
+  destructive: true,
+  preview: "get",
+  result: z.union([accepted, refused(["not-found", "open"])]),
+} as const;
+
+/** Describes `deleteAll`, which removes the items that have ended. */
+export function bulkDeletion(
+  summary: string,
+  cost: string,
+  handle: (target: Target) => { deleteAll(options: BulkOptions): Promise<number> },
+): Method {
+  return write({
+    ...{ summary, cost, bulk: true, destructive: true, preview: "explain" },
+    input: {},
+    result: ok({ count }),
+    call: async (at) => ({
+      ok: true,
+      count: await handle(at).deleteAll({ onProgress: at.onProgress, ...at.options }),
+    }),
   });
 }
 

@@ -15,6 +15,11 @@ export function notFound(what: string): Refused<"not-found"> {
   return { ok: false, reason: "not-found", why: `there is no ${what}` };
 }
 
+/** Returns the result of deleting an item that has not ended. */
+export function stillOpen(what: string): Refused<"open"> {
+  return { ok: false, reason: "open", why: `${what} has not ended` };
+}
+
 /** Returns the result of a deletion: `ok` if the item existed, otherwise `not-found`. */
 export function deleteResult(what: string, existed: boolean): Deleted {
   return existed ? { ok: true } : notFound(what);

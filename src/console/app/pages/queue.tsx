@@ -122,9 +122,12 @@ function BulkButtons(props: {
   const { subject, queue, ids } = props;
   const noun = nounOf(subject);
   const state = STATES.find((each) => each === props.state);
-  const cancel = state === "failed" ? "Delete" : "Cancel";
+  const isDone = props.state === "done";
+  const cancel = state === "failed" || isDone ? "Delete" : "Cancel";
   if (ids.length > 0) {
     const selected = { subject, ids, affects: countOf(ids.length, noun) };
+    if (isDone)
+      return <ActionButton {...selected} method="delete" title={`Delete ${ids.length}`} />;
     return (
       <>
         <ActionButton {...selected} method="retry" title={`Retry ${ids.length}`} />
@@ -132,8 +135,8 @@ function BulkButtons(props: {
       </>
     );
   }
-  if (state === undefined) return null;
-  const affects = countOf(queue[state], `${state} ${noun}`);
+  if (state === undefined && !isDone) return null;
+  const affects = state ? countOf(queue[state], `${state} ${noun}`) : "all done jobs";
   // An outbox retries without limit, so its `retryAll` also ends the delays.
   const retries = state === "failed" || (noun === "message" && state === "delayed");
   const retried = noun === "job" ? affects : countOf(queue.failed + queue.delayed, noun);
@@ -144,7 +147,7 @@ function BulkButtons(props: {
         subject={subject}
         method="cancelAll"
         title={`${cancel} all`}
-        given={{ state }}
+        given={{ state: props.state }}
         affects={affects}
       />
     </>

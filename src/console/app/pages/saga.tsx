@@ -95,6 +95,10 @@ function BulkButtons(props: {
 }) {
   const { subject, saga, state, ids } = props;
   const isStuck = state === "needs-attention";
+  const hasEnded = state === "done" || state === "compensated";
+  const finished = countOf(saga.done + saga.compensated, "finished run");
+  if (ids.length === 0 && hasEnded)
+    return <ActionButton subject={subject} method="deleteAll" affects={finished} />;
   if (ids.length === 0)
     return (
       isStuck && (
@@ -105,7 +109,6 @@ function BulkButtons(props: {
         />
       )
     );
-  const hasEnded = state === "done" || state === "compensated";
   return (isStuck ? ["retry", "compensate"] : hasEnded ? ["delete"] : ["cancel"]).map((method) => (
     <ActionButton
       key={method}

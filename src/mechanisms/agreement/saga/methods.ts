@@ -3,7 +3,16 @@ import * as z from "zod";
 import type { Listed, ListOptions } from "../../kit/list.ts";
 import { page, pageOf, paging } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  bulkDeletion,
+  explains,
+  itemDeletion,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { notFound } from "../../kit/results.ts";
 import { sagaDescriptor } from "./descriptor.ts";
 import type { SagaExplanation } from "./explanation.ts";
@@ -203,12 +212,17 @@ export const sagaApi: Api = {
       call: (at, { id, reason }) => handle(at).compensate(id, { reason, ...at.options }),
     }),
     delete: write({
-      ...decisive,
+      ...one,
+      ...itemDeletion,
       summary: "delete a run that has finished or needs attention, without compensating it",
       input: { id },
-      result: z.union([is.accepted, is.refused(["not-found", "open"])]),
       call: (at, { id }) => handle(at).delete(id, at.options),
     }),
+    deleteAll: bulkDeletion(
+      "delete all runs that are done or compensated",
+      "2 round trips and 1 flush for 32 runs",
+      handle,
+    ),
   },
   streams: {
     follow: stream({

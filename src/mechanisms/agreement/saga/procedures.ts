@@ -59,7 +59,8 @@ export type RunRequest =
     }
   | { readonly do: "cancel" | "compensate"; readonly reason: string }
   | { readonly do: "skip"; readonly step: string; readonly result?: unknown }
-  | { readonly do: "retry" | "delete" | "look" };
+  | { readonly do: "delete"; readonly ifFinished?: boolean | undefined }
+  | { readonly do: "retry" | "look" };
 
 const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
   "do",
@@ -76,7 +77,7 @@ const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
     compensate: { reason: is.shortText },
     skip: { step: is.shortText, result: is.optional(is.json) },
     retry: {},
-    delete: {},
+    delete: { ifFinished: is.optional(is.flag) },
     look: {},
   },
 );
@@ -105,7 +106,7 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
   (tx, request) => {
     const [runs, { id }] = [runsOf(tx, request.prefix), request];
     if (request.do !== "start") tx.useReserve("work");
-    if (request.do === "delete") return remove(runs, id);
+    if (request.do === "delete") return remove(runs, id, request.ifFinished);
     const run = runs.decode(id);
     if (request.do === "start") {
       if (run !== undefined && !hasExpired(run, tx.now)) {
@@ -416,10 +417,14 @@ function hasExpired({ endedAt = Infinity, keepMs }: Run, now: number): boolean {
   return endedAt + keepMs <= now;
 }
 
-function remove(runs: Runs, id: string): RunReply {
+function remove(runs: Runs, id: string, ifFinished = false): RunReply {
   const [{ jobs }, run] = [runs, runs.read(id)];
   if (jobs.get(runPart(id)) === undefined) return { is: "none" };
-  if (run !== undefined && run.endedAt === undefined && run.state !== "needs-attention")
+  if (
+    run !== undefined &&
+    run.endedAt === undefined &&
+    (ifFinished || run.state !== "needs-attention")
+  )
     return refuse("open", `is ${run.state}: cancel it first`);
   jobs.delete(runPart(id));
   if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);

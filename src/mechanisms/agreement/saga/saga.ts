@@ -16,7 +16,7 @@ import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
 import { afterInstant } from "../../assignment/queue/layout.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
-import type { BulkOptions } from "../../assignment/queue/queue.ts";
+import { type BulkOptions, changeAll } from "../../kit/bulk.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { currentTraceparent, traceSend } from "../../kit/diagnostics.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
@@ -25,7 +25,6 @@ import { waitForKey, type WaitOptions, watchKey } from "../../kit/follow.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
-import { readPages } from "../../kit/pages.ts";
 import { type Accepted, notFound, withoutUndefined } from "../../kit/results.ts";
 import { inCallOrder, type OrderedCall } from "../../kit/call-order.ts";
 import { type TxOptions, withRefusals } from "../../kit/sql-transaction.ts";
@@ -171,6 +170,8 @@ export interface SagaHandle<
   compensate(id: string, options?: ReasonOptions): Promise<RunResolved>;
   /** Deletes a run that has finished, needs attention or is unreadable. It compensates nothing. */
   delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  /** Deletes the runs that are done or compensated, and returns their count. It is not atomic. */
+  deleteAll(options?: BulkOptions): Promise<number>;
   /** Throws LAYOUT (definite) if this version cannot read the run. */
   get(id: string, options?: CallOptions): Promise<RunInfo<Out> | undefined>;
   /** Lists runs. One that changes state meanwhile may be missed. Cost: two round trips per 32. */
@@ -321,23 +322,26 @@ class Saga implements SagaHandle {
     return toResult(id, await this.#send(id, { do: "retry" }, options));
   }
 
-  async retryAll(options: BulkOptions = {}): Promise<number> {
-    const [on, part] = [this.#on, STATE_PARTS["needs-attention"]];
-    requireCallOptions(on.object, options, { onProgress: true });
-    const { onProgress, ...call } = options;
-    if (onProgress !== undefined) requireCallback(on.object, onProgress);
-    const { length } = on.withNamespace(on.key(part));
-    let count = 0;
-    for await (const { kvs } of readPages(on, part, call, PAGING)) {
-      const retries = kvs.map(({ key }) =>
-        this.retry(text(key.slice(length) as Bytes), call).catch((error: unknown) =>
-          this.#passOver(key, error),
-        ),
-      );
-      count += (await Promise.all(retries)).filter((each) => each?.ok).length;
-      onProgress?.(count);
-    }
-    return count;
+  retryAll(options?: BulkOptions): Promise<number> {
+    return this.#changeAll("needs-attention", { do: "retry" }, options);
+  }
+
+  async deleteAll(options: BulkOptions = {}): Promise<number> {
+    const request = { do: "delete", ifFinished: true } as const;
+    const done = await this.#changeAll("done", request, options);
+    const onProgress = (count: number): void => options.onProgress?.(done + count);
+    return done + (await this.#changeAll("compensated", request, { ...options, onProgress }));
+  }
+
+  #changeAll(state: RunState, request: RunRequest, options?: BulkOptions): Promise<number> {
+    const part = STATE_PARTS[state];
+    return changeAll(this.#on, part, options, async (rest, call) => {
+      try {
+        return (await this.#send(idIn(state, rest), request, call)).is === "ok";
+      } catch (error) {
+        return this.#passOver(this.#on.key(part) + rest, error) ?? false;
+      }
+    });
   }
 
   async skip(id: string, step: string, options: SkipStepOptions = {}): Promise<RunResolved> {
@@ -368,8 +372,7 @@ class Saga implements SagaHandle {
     const part = state === undefined ? runPart("") : STATE_PARTS[state];
     const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
       const rest = key.slice(on.withNamespace(on.key(part)).length);
-      const id = state === "done" || state === "compensated" ? afterInstant(rest) : rest;
-      return await this.get(text(id as Bytes), call).catch((error: unknown) =>
+      return await this.get(idIn(state, rest), call).catch((error: unknown) =>
         this.#passOver(key, error),
       );
     };
@@ -450,6 +453,11 @@ class Saga implements SagaHandle {
     const step = { ...request, prefix: this.#on.prefix, id: this.#idOf(id) };
     return this.#on.step(sagaRequests, step, options);
   }
+}
+
+/** Returns the id of the run whose entry in `state` ends with `rest`. */
+function idIn(state: RunState | undefined, rest: string): string {
+  return text((state === "done" || state === "compensated" ? afterInstant(rest) : rest) as Bytes);
 }
 
 function toResult<R extends string>(id: string, reply: RunReply): Accepted | Refused<R> {

@@ -27,7 +27,7 @@ interface Jobs {
 }
 
 const STATES = Object.keys(STATE_LETTERS) as JobState[];
-const state = z.enum(STATES);
+export const state = z.enum(STATES);
 const id = is.word.describe("the id, or a number such as '#17'");
 
 const job = {

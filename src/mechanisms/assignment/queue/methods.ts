@@ -2,12 +2,12 @@
 import * as z from "zod";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, read, type Target, write } from "../../kit/method.ts";
+import { type Api, itemDeletion, read, type Target, write } from "../../kit/method.ts";
 import { durationMs, policyFields, rate } from "./add-fields.ts";
 import { CLAIM_COST, claimId, claimInput, claimMethods, claims, settled } from "./claim-methods.ts";
 import { queueDescriptor } from "./descriptor.ts";
 import { CHILD_STATES } from "./job-info.ts";
-import { explanation, jobMethods, jobStreams } from "./job-methods.ts";
+import { explanation, jobMethods, jobStreams, state } from "./job-methods.ts";
 import { CHILD_POLICIES, PRIORITY_MAX } from "./layout.ts";
 import type { ChildJob } from "./producer.ts";
 import { queue, type QueueHandle } from "./queue.ts";
@@ -127,14 +127,21 @@ export const queueApi: Api = {
           (child) => child.state === (state ?? child.state),
         ),
     }),
+    delete: write({
+      ...itemDeletion,
+      summary: "delete a job that is done or has failed",
+      positional: ["id"],
+      input: { id },
+      call: (at, { id }) => handle(at).delete(id, at.options),
+    }),
     cancelAll: write({
-      summary: "cancel all jobs in a state",
+      summary: "cancel all jobs in a state, or delete those that are failed or done",
       cost: "2 round trips and 1 flush for 32 jobs",
       bulk: true,
       destructive: true,
       preview: "explain",
       positional: ["state"],
-      input: { state: z.enum(["ready", "delayed", "parked", "blocked", "running", "failed"]) },
+      input: { state },
       result: is.ok({ count: is.count }),
       call: async (at, { state }) => ({
         ok: true,

@@ -81,6 +81,8 @@ interface AddStep extends JobToAdd {
   readonly parts?: readonly FlowPart[] | undefined;
 }
 
+type Ended = "done" | "failed";
+
 export type QueueStep = QueueArgs &
   (
     | WorkerStep
@@ -92,7 +94,9 @@ export type QueueStep = QueueArgs &
         readonly parts: readonly FlowPart[];
       }
     | { readonly do: "cancel"; readonly name: string; readonly reason: string }
-    | { readonly do: "retry" | "look" | "delete-failed"; readonly name: string }
+    | { readonly do: "retry" | "look"; readonly name: string }
+    /** With `state`, it spares a job that somebody has retried since the caller listed it. */
+    | { readonly do: "delete"; readonly name: string; readonly state?: Ended | undefined }
     | { readonly do: "pause" | "resume" }
   );
 
@@ -106,7 +110,7 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
     cancel: { name: is.bytes, reason: is.text },
     retry: { name: is.bytes },
-    "delete-failed": { name: is.bytes },
+    delete: { name: is.bytes, state: is.optional(is.oneOf("done", "failed")) },
     look: { name: is.bytes },
     pause: {},
     resume: {},
@@ -254,8 +258,8 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         return claimsOf(jobs, step.worker, step.knows);
       case "cancel":
         return cancelNamed(jobs, step.name, step.reason);
-      case "delete-failed":
-        return deleteFailed(jobs, nameOf(jobs, step.name));
+      case "delete":
+        return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
         return retry(jobs, nameOf(jobs, step.name));
       case "look":
@@ -373,9 +377,14 @@ function cancelNamed(jobs: Jobs, given: string, reason: string): QueueReply {
   return { ...other, duplicate: other.duplicate === true && reply.is !== "ok" };
 }
 
-/** Spares a job that somebody has retried since the caller listed it. */
-function deleteFailed(jobs: Jobs, name: string): QueueReply {
-  return jobs.find(name)?.state === "failed" ? cancel(jobs, name, "it had failed") : { is: "none" };
+function deleteEnded(jobs: Jobs, name: string, state: Ended | undefined): QueueReply {
+  const found = jobs.find(name);
+  if (found?.state === "failed" && state !== "done") return cancel(jobs, name, "it had failed");
+  if (found?.state !== "done" || state === "failed")
+    return { is: "none", exists: found !== undefined };
+  jobs.removeEntry(found);
+  jobs.forget(name, found.job);
+  return { is: "ok" };
 }
 
 export function cancel(jobs: Jobs, name: string, reason: string): QueueReply {

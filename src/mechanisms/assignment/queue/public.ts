@@ -1,4 +1,5 @@
 /** The public types of `q.queue`. */
+export type { BulkOptions } from "../../kit/bulk.ts";
 export type { BatchHandler, BatchOptions, BatchResults } from "./batches.ts";
 export type {
   ClaimOptions,
@@ -19,7 +20,6 @@ export type { ChildJob, JobOptions, JobPolicy } from "./producer.ts";
 export type {
   AddOptions,
   Added,
-  BulkOptions,
   CancelOptions,
   Cancelled,
   ChildrenOptions,

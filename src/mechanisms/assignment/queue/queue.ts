@@ -28,11 +28,11 @@ import {
 } from "../../kit/object.ts";
 import type { JoinedTransaction } from "../../../contract/sql.ts";
 import { inCallOrder } from "../../kit/call-order.ts";
-import { readPages } from "../../kit/pages.ts";
+import { type BulkOptions, changeAll } from "../../kit/bulk.ts";
 import { traceSend } from "../../kit/diagnostics.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
-import { type Accepted, notFound } from "../../kit/results.ts";
+import { type Accepted, notFound, stillOpen } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import {
   addFlow,
@@ -121,12 +121,6 @@ export type Cancelled = (Accepted & { readonly started: boolean }) | Refused<"no
 /** The jobs of a page are read at once, and each may have a large payload. */
 const LIST_PAGING = { limit: 16, isSnapshot: false, keysOnly: true };
 const ADD_OPTIONS = { ...JOB_OPTIONS, id: 0, replace: 0, children: 0, tx: 0 };
-const BULK_PAGING = { ...PAGING, keysOnly: true };
-
-export interface BulkOptions extends CallOptions {
-  /** Called after each page, with the number of jobs or runs changed so far. */
-  readonly onProgress?: ((count: number) => void) | undefined;
-}
 
 export type CancelOptions = CallOptions & {
   /** Says why, in the error that aborts a running job. Default: "no reason given". */
@@ -202,9 +196,11 @@ export interface QueueHandle<
   retryAll(options?: BulkOptions): Promise<number>;
   /**
    * Cancels the jobs that are in `state` now, and returns their count. Works page by page, so it is
-   * not atomic.
+   * not atomic. Jobs that are `failed` or `done` are deleted.
    */
-  cancelAll(state: Exclude<JobState, "done">, options?: BulkOptions): Promise<number>;
+  cancelAll(state: JobState, options?: BulkOptions): Promise<number>;
+  /** Deletes a job that is done or has failed, with its result. */
+  delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
   /**
    * Lists jobs as an async iterable. A job that changes state during the listing may be missed.
    * Cost: two round trips per 16 jobs.
@@ -433,9 +429,15 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   cancelAll(state: JobState, options: BulkOptions = {}): Promise<number> {
     return this.#changeAll(state, options, async (id, call) => {
-      if (state !== "failed") return (await this.cancel(id, call)).ok;
-      return (await this.#step({ do: "delete-failed", name: this.#nameOf(id) }, call)).is === "ok";
+      if (state !== "failed" && state !== "done") return (await this.cancel(id, call)).ok;
+      return (await this.#step({ do: "delete", name: this.#nameOf(id), state }, call)).is === "ok";
     });
+  }
+
+  async delete(id: string, options?: CallOptions): ReturnType<QueueHandle["delete"]> {
+    const reply = await this.#step({ do: "delete", name: this.#nameOf(id) }, options);
+    if (reply.is !== "none") return toAccepted(reply);
+    return (reply.exists === true ? stillOpen : notFound)(`${this.#on.itemName} ${id}`);
   }
 
   async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
@@ -533,21 +535,10 @@ export class Queue<K extends string> extends Claims<unknown> {
     options: BulkOptions,
     change: (id: string, call: CallOptions) => Promise<boolean>,
   ): Promise<number> {
-    requireCallOptions(this.#on.object, options, { onProgress: true });
-    const { onProgress, ...call } = options;
-    if (onProgress !== undefined) requireCallback(this.#on.object, onProgress);
     const letter = this.#letterOf(state);
-    let began: number | undefined;
-    let changed = 0;
-    for await (const { kvs, revision } of readPages(this.#on, letter, call, BULK_PAGING)) {
-      const last = (began ??= revision);
-      // Skip jobs that entered the state later. Otherwise a failing job could be retried forever.
-      const older = kvs.filter(({ createRevision }) => createRevision <= last);
-      const changes = older.map(({ key }) => change(this.#numberAt(letter, key), call));
-      changed += (await Promise.all(changes)).filter(Boolean).length;
-      onProgress?.(changed);
-    }
-    return changed;
+    return await changeAll(this.#on, letter, options, (rest, call) =>
+      change(formatJobNumber(jobAt(letter, rest)), call),
+    );
   }
 
   #numberAt(letter: string, key: string): string {

@@ -10,6 +10,7 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
+import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/bulk.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { type Explanation, explanationOf } from "../../kit/explanation.ts";
 import { keepingAlive, follow, type WaitOptions } from "../../kit/follow.ts";
@@ -19,7 +20,14 @@ import { readPages } from "../../kit/pages.ts";
 import type { Accepted } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { jobDeletedError, offer, type OfferOptions, type OfferResult } from "./offer.ts";
-import { jobKey, jobRecord, remainingOf, takerRecord, type DispatchState } from "./procedures.ts";
+import {
+  hasDeadline,
+  jobKey,
+  jobRecord,
+  remainingOf,
+  takerRecord,
+  type DispatchState,
+} from "./procedures.ts";
 import { send } from "./steps.ts";
 import {
   accept,
@@ -135,6 +143,10 @@ export interface DispatchHandle<T = unknown> {
   release(job: string, taker: string, options?: TakerOptions): Promise<TakerResult>;
   /** Returns the state of a job, or undefined if the job is unknown. Cost: 1 round trip. */
   get(job: string, options?: CallOptions): Promise<DispatchedJob<T> | undefined>;
+  /** Deletes a job that has ended, as if `keepMs` had passed. Cost: 2 round trips and 1 flush. */
+  delete(job: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  /** Deletes all jobs that have ended, and returns their count. It is not atomic. */
+  deleteAll(options?: BulkOptions): Promise<number>;
   /** Counts open offers and busy takers. Cost: 1 round trip for each 1,000 of them. */
   explain(options?: CallOptions): Promise<DispatchExplanation>;
   /**
@@ -191,10 +203,20 @@ export function dispatch<T = unknown>(
       const { kv } = await object.read(jobKey({ prefix, job }), call);
       return kv === undefined ? undefined : decodeJob(job, kv);
     },
+    delete: async (job, call) => {
+      requireId(object, "the job", job);
+      return await deleteEnded(object, jobKey({ prefix, job }), `job ${job}`, hasEnded, call);
+    },
+    deleteAll: (call) =>
+      deleteAllEnded(object, "j/", (kv) => isReadable(object, jobRecord, kv) && hasEnded(kv), call),
     explain: (call) => explain(object, call),
     follow: (job, call) => keepingAlive(layer, followJob<T>(object, job, call)),
     watch: (call) => watchExplanation(object, call, () => explain(object, call)),
   };
+}
+
+function hasEnded(kv: KeyValue): boolean {
+  return !hasDeadline(jobRecord.decode(kv));
 }
 
 async function* followJob<T>(

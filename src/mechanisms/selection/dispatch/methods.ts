@@ -2,7 +2,16 @@
 import * as z from "zod";
 import { ID_LENGTH_MAX, YEAR_MS } from "../../kit/arguments.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  bulkDeletion,
+  explains,
+  itemDeletion,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { notFound } from "../../kit/results.ts";
 import { waitIfAsked } from "../contention/methods.ts";
 import { dispatchDescriptor } from "./descriptor.ts";
@@ -183,6 +192,15 @@ export const dispatchApi: Api = {
         return found ? { ok: true as const, ...found } : notFound(`job ${job}`);
       },
     }),
+    delete: write({
+      ...itemDeletion,
+      summary: "delete a job that has ended",
+      cost: "2 round trips, 1 flush",
+      positional: ["job"],
+      input: { job },
+      call: (at, { job }) => handle(at).delete(job, at.options),
+    }),
+    deleteAll: bulkDeletion("delete all ended jobs", "3 round trips for 32 jobs", handle),
   },
   streams: {
     offersFor: stream({

@@ -409,7 +409,8 @@ function withState(tx: Tx, job: Job, state: DispatchState, taker?: string): Job 
   return { ...job, state, taker, since: Math.floor(tx.now) };
 }
 
-function hasDeadline(job: Job): boolean {
+/** False once the job has ended. No other key refers to it then. */
+export function hasDeadline(job: Job): boolean {
   return isPending(job) || job.state === "taken";
 }
 

@@ -2,7 +2,16 @@
 import * as z from "zod";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  bulkDeletion,
+  explains,
+  itemDeletion,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import { notFound } from "../../kit/results.ts";
 import { onceDescriptor } from "./descriptor.ts";
 import type { OnceExplanation } from "./inspect.ts";
@@ -149,6 +158,15 @@ export const onceApi: Api = {
       result: z.union([is.accepted, is.refused(["not-found", "conflict"])]),
       call: (at, { key, decision }) => handle(at).resolve(key, decision, at.options),
     }),
+    delete: write({
+      ...itemDeletion,
+      summary: "delete a key that is done, so that its work can run again",
+      cost: "2 round trips, 1 flush",
+      positional: ["key"],
+      input: { key },
+      call: (at, { key }) => handle(at).delete(key, at.options),
+    }),
+    deleteAll: bulkDeletion("delete all keys that are done", "3 round trips for 32 keys", handle),
   },
   streams: {
     watch: stream({

@@ -16,6 +16,7 @@ import { requireCallback, requireCallOptions } from "../../../contract/call-opti
 import { JSON_REMEDY, type JsonOf, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
+import { type BulkOptions, deleteAllEnded, deleteEnded } from "../../kit/bulk.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
 import type { Listed, ListOptions } from "../../kit/list.ts";
 import type { Name } from "../../kit/name.ts";
@@ -107,6 +108,10 @@ export interface OnceHandle extends OnceClaimMethods {
     decision: { readonly result: unknown } | "rerun",
     options?: CallOptions,
   ): Promise<Resolved>;
+  /** Deletes a key that is done, as if `keepMs` had passed. The next call runs its work again. */
+  delete(key: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  /** Deletes all keys that are done, and returns their count. It is not atomic. */
+  deleteAll(options?: BulkOptions): Promise<number>;
   /** Counts all keys, and those that wait for `resolve`. Cost: two round trips. */
   explain(options?: CallOptions): Promise<OnceExplanation>;
   /** Yields the result of `explain` now and after each change, at most once a second. */
@@ -143,6 +148,16 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
     get: (key, given) => get(object, key, given),
     list: (given) => list(object, given),
     resolve: (key, decision, given) => resolve(object, key, decision, given),
+    delete: async (key, given) =>
+      await deleteEnded(
+        object,
+        recordKey(object, key),
+        `key ${key}`,
+        (kv) => onceState.decode(kv).done === true,
+        given,
+      ),
+    deleteAll: (given) =>
+      deleteAllEnded(object, "", (kv) => onceState.read(kv)?.done === true, given),
     explain: (given) => explain(object, given),
     watch: (given) => watchExplanation(object, given, () => explain(object, given)),
   };

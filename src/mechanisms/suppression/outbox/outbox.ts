@@ -19,16 +19,12 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { ClaimOptions, JobClaim, Settled } from "../../assignment/queue/claim-types.ts";
 import type { QueueExplanation } from "../../assignment/queue/explain.ts";
 import type { JobPolicy } from "../../assignment/queue/producer.ts";
-import {
-  type Added,
-  type BulkOptions,
-  Queue,
-  type QueueHandle,
-} from "../../assignment/queue/queue.ts";
+import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import type { RunningJob } from "../../assignment/queue/running-job.ts";
 import { type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
 import { requireSuccess } from "./response.ts";
+import type { BulkOptions } from "../../kit/bulk.ts";
 import type { Name } from "../../kit/name.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { isDefinition } from "../../kit/definition.ts";

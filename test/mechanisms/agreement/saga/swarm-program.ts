@@ -13,7 +13,7 @@ export const FEATURES = [
   ...(["large", "failing compensations", "schemas", "invalid values"] as const),
   ...(["pivot", "when", "parallel", "sleep", "signal", "lock", "limited waits"] as const),
   ...(["attempts", "timeoutMs", "claimMs", "keepMs", "concurrency"] as const),
-  ...(["cancel", "retry", "retryAll", "skip", "compensate", "delete"] as const),
+  ...(["cancel", "retry", "retryAll", "skip", "compensate", "delete", "deleteAll"] as const),
   ...(["deploy", "stop", "kill", "pause", "tx", "tx with a taken id"] as const),
 ] as const;
 export type Feature = (typeof FEATURES)[number];
@@ -47,7 +47,7 @@ export type Action =
   | Start
   | { readonly do: "cancel" | "retry" | "compensate" | "delete" | "repeat"; readonly id: string }
   | { readonly do: "skip" | "signal"; readonly id: string; readonly isInvalid?: boolean }
-  | { readonly do: "retryAll" }
+  | { readonly do: "retryAll" | "deleteAll" }
   | { readonly do: "wait"; readonly ms: number }
   /** With `replaces`, the workers of the other versions end in that way. */
   | { readonly do: "work"; readonly version: number; readonly replaces?: "stop" | "kill" }
@@ -92,6 +92,7 @@ export function generate(draw: Draw<Feature>): SagaProgram {
     ["deploy", 3, deploy],
     ["signal", 3, withValue("signal")],
     ["skip", 3, withValue("skip")],
+    ["deleteAll", 1, () => ({ do: "deleteAll" })],
     ["retryAll", 1, () => ({ do: "retryAll" })],
     ...(["cancel", "retry", "compensate", "delete"] as const).map(onRun),
     ...(["stop", "kill", "pause"] as const).map(fault),

@@ -74,6 +74,20 @@ class Operator {
     world.check("final-failures-are-reported", isReported, () => `run ${unreported()[0]?.number}`);
   }
 
+  /** "Deletes the runs that are done or compensated". An open run may finish meanwhile. */
+  async #deleteAll(): Promise<void> {
+    const before = await this.#list();
+    const count = await this.#saga.deleteAll();
+    const left = new Set((await this.#list()).map(({ id }) => id));
+    const gone = before.filter(({ id }) => !left.has(id));
+    for (const { id } of gone) this.#runs.delete(id);
+    const isTrue =
+      count <= gone.length &&
+      gone.every(({ state }) => state !== "needs-attention") &&
+      before.every(({ id, endedAt }) => endedAt === undefined || !left.has(id));
+    this.#world.check("replies-are-true", isTrue, () => `deleted ${count} of ${gone.length}`);
+  }
+
   async #call(action: Action): Promise<void> {
     const [world, saga] = [this.#world, this.#saga];
     if (action.do === "start") return await this.#start(action);
@@ -85,6 +99,7 @@ class Operator {
       const isPossible = count >= stuck.length && count <= this.#runs.size;
       return world.check("replies-are-true", isPossible, () => `retried ${count}`);
     }
+    if (action.do === "deleteAll") return await this.#deleteAll();
     if (!("id" in action)) return;
     const [{ id }, run] = [action, this.#runs.get(action.id)];
     const before = await saga.get(id);

@@ -22,7 +22,7 @@ const DRAIN_MS = 36_000_000;
 function needsView(step: Step, isExact: boolean): boolean {
   if (step.do === "wait") return step.ms >= WAKE_MS;
   if (step.do === "add") return isExact && step.options.id !== undefined;
-  return ["cancel", "retry", "cancelAll", "retryAll"].includes(step.do);
+  return ["cancel", "retry", "cancelAll", "retryAll", "delete"].includes(step.do);
 }
 
 async function run(world: World, { options, steps }: QueueProgram): Promise<void> {
@@ -52,6 +52,8 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
         return await operator.retry(step.which, step.options.byId);
       case "cancelAll":
         return await operator.cancelAll(step.state, view);
+      case "delete":
+        return await operator.delete(step.which, view);
       case "retryAll":
         return await operator.retryAll(view);
       case "pause":

@@ -25,7 +25,10 @@ console.log(ride.ok ? ride.taker : ride.why);`,
   withOptions: (q) => [
     [q, "dispatch:a"],
     [q.dispatch("d"), "offer:j cancel:j offersFor:t current:t get:j explain watch follow:j"],
-    [q.dispatch("d"), "accept:j:t decline:j:t extend:j:t complete:j:t release:j:t"],
+    [
+      q.dispatch("d"),
+      "accept:j:t decline:j:t extend:j:t complete:j:t release:j:t delete:j deleteAll",
+    ],
   ],
   change: (q, name) => q.dispatch(name).offer("job", START),
   streams: {

@@ -16,7 +16,7 @@ import {
 
 const FEATURES = [
   ...[...VERBS, "cancel", "holdMs", "waitMs", "again", "rush", "many", "strangers", "offerId"],
-  ...["loops", "processes", "pause"],
+  ...["loops", "processes", "pause", "delete"],
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -51,7 +51,8 @@ type Step =
   | { readonly do: "look" };
 
 interface Program {
-  readonly options: object;
+  /** With `deletes`, the ended jobs are deleted, and do not expire. */
+  readonly options: { readonly deletes?: boolean | undefined };
   readonly steps: readonly Step[];
 }
 
@@ -98,13 +99,13 @@ function generate(draw: Draw<Feature>): Program {
     ["loops", 2, loop],
     ["pause", 1, () => ({ do: "pause", ms: draw.durationMs() % 5_000 })],
   ]);
-  return { options: {}, steps };
+  return { options: { deletes: draw.has("delete") || undefined }, steps };
 }
 
 const HOUR_MS = 3_600_000;
 const KEEP_MS = 24 * HOUR_MS;
 
-async function run(world: World, { steps }: Program): Promise<void> {
+async function run(world: World, { steps, options: { deletes } }: Program): Promise<void> {
   const phone = await world.start();
   const options = { keepMs: KEEP_MS };
   const [rides, theirs] = [world.q.dispatch("d", options), phone.q.dispatch("d", options)];
@@ -226,6 +227,13 @@ async function run(world: World, { steps }: Program): Promise<void> {
   await world.wait("follow and offer", Promise.all(tasks));
   checkJobs(world, jobs);
   checkCalls(world, jobs, calls);
+  if (deletes === true && jobs.size > 0) {
+    const { ok } = await world.wait("delete", rides.delete(jobAt()));
+    const count = await world.wait("deleteAll", rides.deleteAll());
+    const { entries } = await world.wait("range", world.q.kv.range({ prefix: "dispatch/d/j/job" }));
+    const isTrue = ok && count === jobs.size - 1 && entries.length === 0;
+    world.check("ended-jobs-are-deleted", isTrue, () => `${count} of ${jobs.size}`);
+  }
   // "An ended job stays in the backend for `keepMs`". Only virtual time can wait that long.
   const isLeft = (key: string): boolean => isVirtual || !key.startsWith("dispatch/d/j/");
   const isClean = async (): Promise<boolean> =>

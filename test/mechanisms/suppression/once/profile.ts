@@ -50,7 +50,7 @@ console.log(paid.ok ? paid.value : paid.why);`,
     [q, "once:a"],
     [
       q.once("o", { keepMs: 1_000, onUnknown: "rerun" }),
-      "run:k:work get:k list watch resolve:k:rerun",
+      "run:k:work get:k list watch resolve:k:rerun delete:k deleteAll",
     ],
   ],
   change: (q, name) => q.once(name, { keepMs: 3_600_000, onUnknown: "hold" }).run("k", () => 1),

@@ -5,6 +5,7 @@ import type { Draw } from "../../swarm/draw.ts";
 export const FEATURES = [
   ...["hold", "reject", "shortKeep", "claimMs", "longKey", "payload", "waitMs", "tx", "rollback"],
   ...["slow", "throw", "forget", "unstorable", "claims", "resolve", "pause", "kill", "close"],
+  "delete",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -33,6 +34,7 @@ export type Step =
       readonly options: CallOptions;
     }
   | { readonly do: "resolve"; readonly key: string; readonly isRerun: boolean }
+  | { readonly do: "delete"; readonly key: string; readonly isAll: boolean }
   | { readonly do: "advance"; readonly ms: number }
   | { readonly do: "pause"; readonly by: number; readonly ms: number }
   | { readonly do: "kill" | "close"; readonly by: number };
@@ -79,6 +81,7 @@ export function generate(draw: Draw<Feature>): Program {
     [undefined, 10, () => ({ do: "run", key: key(), by: by(), options: run() })],
     ["claims", 4, () => ({ do: "begin", key: key(), by: by(), options: claim() })],
     ["resolve", 3, () => ({ do: "resolve", key: key(), isRerun: draw.chance(3, 4) })],
+    ["delete", 2, () => ({ do: "delete", key: key(), isAll: draw.chance(1, 3) })],
     [undefined, 4, () => ({ do: "advance", ms: durationMs() })],
     ["pause", 1, () => ({ do: "pause", by: by(), ms: durationMs() })],
     ["kill", 1, () => ({ do: "kill", by: by() })],

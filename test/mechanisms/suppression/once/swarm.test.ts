@@ -49,6 +49,7 @@ class Run {
     world.note("step", step);
     if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "resolve") await this.#resolve(step.key, step.isRerun);
+    else if (step.do === "delete") await this.#delete(step.key, step.isAll);
     else if ("key" in step) await this.#start(step);
     else await this.#disturb(step);
     for (const [key, history] of this.#keys) {
@@ -128,6 +129,38 @@ class Run {
     for (const each of this.#rollbacks) if (each.process.isKilled) each.run();
     if (step.do !== "pause") this.#processes[step.by] = undefined;
     await this.#world.advance(0);
+  }
+
+  /** "Deletes a key that is done, as if `keepMs` had passed." */
+  async #delete(key: string, isAll: boolean): Promise<void> {
+    const [world, operator] = [this.#world, this.#operator];
+    const keys = isAll ? [...this.#keys.keys()] : [key];
+    const read = () => world.wait("get", Promise.all(keys.map((each) => operator.get(each))));
+    const before = await read();
+    // The promises about a call that overlaps a deletion are those of an expiry, which is tested.
+    const isCalm = (each: string): boolean =>
+      this.#historyOf(each).calls.every(
+        ({ endedAt, faults }) => endedAt !== undefined && faults.size === 0,
+      );
+    if (
+      !keys.every(isCalm) &&
+      !(world.isExact && before.every((each) => each?.state === "running"))
+    )
+      return;
+    world.note(
+      "delete",
+      await world.wait<unknown>("delete", isAll ? operator.deleteAll() : operator.delete(key)),
+    );
+    for (const [at, after] of (await read()).entries()) {
+      const was = before[at];
+      // On a real backend, a claim may still be given up in the background.
+      if (was?.state === "running" && !world.isExact) continue;
+      const mayExpire = (was?.deleteAt?.getTime() ?? Infinity) <= world.now() + 1;
+      const isTrue =
+        was?.state === "done" ? after === undefined : !was || mayExpire || after !== undefined;
+      world.check("only-done-keys-are-deleted", isTrue, () => JSON.stringify({ was, after }));
+      if (was?.state === "done") this.#keys.delete(keys[at] ?? "");
+    }
   }
 
   async #resolve(key: string, isRerun: boolean): Promise<void> {

@@ -165,7 +165,34 @@ export class Operator {
       job.stoppedToken ??= mark?.token ?? Infinity;
   }
 
-  async cancelAll(state: Exclude<JobState, "done">, view: View): Promise<void> {
+  /** Reference: "Deletes a job that is done or has failed, with its result." */
+  async delete(which: number, view: View): Promise<void> {
+    const [{ world, isExact }, [name, [job]]] = [this.#ledger, this.#target(which, false)];
+    if (name === undefined || job === undefined) return;
+    const state = view.get(job)?.state;
+    // Deleting a failed job cancels its children.
+    if (state === "failed" || !isExact) this.#name(job, "cancelled");
+    const reply = await this.#queue.delete(name);
+    world.note(`delete ${name}`, reply);
+    const wanted = state === undefined ? "not-found" : /done|failed/.test(state) ? "ok" : "open";
+    const isGone = !reply.ok || (await this.#queue.get(name)) === undefined;
+    const isTrue = isGone && (!isExact || wanted === (reply.ok ? "ok" : reply.reason));
+    world.check("delete-is-true", isTrue, () => `${name} was ${state}`);
+    if (isExact && state === "failed") this.#stop(job);
+  }
+
+  async #deleteDone(view: View): Promise<void> {
+    const count = await this.#queue.cancelAll("done");
+    const done = [...view.values()].filter(({ state }) => state === "done");
+    const left = await take(this.#queue.list({ state: "done" }));
+    const isTrue =
+      count <= this.#ledger.jobs.length &&
+      !left.some(({ number }) => done.some((each) => each.number === number));
+    this.#ledger.world.check("delete-is-true", isTrue, () => `${count} were done`);
+  }
+
+  async cancelAll(state: JobState, view: View): Promise<void> {
+    if (state === "done") return await this.#deleteDone(view);
     const ledger = this.#ledger;
     // On a real backend, any job may have entered the state since the view.
     const named = ledger.jobs.filter((job) => view.get(job)?.state === state || !ledger.isExact);

@@ -7,7 +7,7 @@ export const FEATURES = [
   ...(["id", "replace", "delayMs", "priority", "key", "perKey", "keyRate", "tenant"] as const),
   ...(["tx", "large", "flow", "largeFlow", "onSuccess", "progress", "observe"] as const),
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
-  ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog"] as const),
+  ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
   ...(["echo", "burst"] as const),
 ];
@@ -62,7 +62,8 @@ export type Step =
   | { do: "claim"; options: Some<{ limit: number; claimMs: number }> }
   | { do: "complete" | "fail" | "release" | "extend"; which: number }
   | { do: "cancel" | "retry"; which: number; options: Some<{ byId: boolean }> }
-  | { do: "cancelAll"; state: Exclude<JobState, "done"> }
+  | { do: "cancelAll"; state: JobState }
+  | { do: "delete"; which: number }
   | { do: "retryAll" | "pause" | "resume" }
   | { do: "backlog"; options: BacklogSpec };
 
@@ -74,7 +75,7 @@ export interface QueueProgram {
   readonly steps: readonly Step[];
 }
 
-const STATES = ["ready", "delayed", "parked", "blocked", "running", "failed"] as const;
+const STATES = ["ready", "delayed", "parked", "blocked", "running", "failed", "done"] as const;
 
 export function generate(given: Draw<Feature>): QueueProgram {
   // Renewals and polls make long durations costly, so few programs have them.
@@ -125,6 +126,7 @@ export function generate(given: Draw<Feature>): QueueProgram {
       ["cancel", 4, byName("cancel")],
       ["retry", 2, byName("retry")],
       ["cancelAll", 2, () => ({ do: "cancelAll", state: draw.pick(STATES) })],
+      ["delete", 3, () => ({ do: "delete", which: draw.below(6) })],
       ["retryAll", 1, () => ({ do: "retryAll" })],
       ["pause", 2, () => ({ do: draw.pick(["pause", "resume"] as const) })],
     ])
