@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 Redis counts as full only if it still refuses a commit after the history was trimmed.
- * - I2 In a full Redis, a commit runs only if it was checked against the reserve.
+ * - I2 In a full Redis, a commit runs only if it was checked against the reserves.
  */
 import type { CommitLock, Sent } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
@@ -11,7 +11,8 @@ import { codeOf } from "./errors.ts";
 import type { List } from "./replies.ts";
 
 interface Full {
-  readonly hasReserve: boolean;
+  /** The first of `RESERVES` that had room. */
+  readonly reserve: number;
 }
 
 export class Capacity {
@@ -43,7 +44,7 @@ export class Capacity {
       const trim = { op: "trim", includesNewest: trims === 1 };
       const [reserve, hasNewest] = (await this.#connection.send(trim)) as List;
       if (trims === 0 || hasNewest === 1) continue;
-      this.#full = { hasReserve: reserve === 1 };
+      this.#full = { reserve: reserve as number };
       return undefined;
     }
   }

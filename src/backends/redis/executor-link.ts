@@ -16,6 +16,7 @@ import type { CommitLock, Sent } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
 import { failureOf, isCancelled, isTransient, noRoom } from "./errors.ts";
 import { Independence } from "./independence.ts";
+import { RESERVES } from "./lua/checks.ts";
 import { EMPTY_READ } from "./messages.ts";
 import { bytesOf, DIALECT, mapPairs, rowOf, type List } from "./replies.ts";
 
@@ -57,8 +58,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     const { full } = this.#options.capacity;
     if (full === undefined) return undefined;
     return (purpose) => {
-      if (purpose === "data" || !full.hasReserve)
-        throw new QuorateError(noRoom(this.#options.label));
+      if (RESERVES[purpose] < full.reserve) throw new QuorateError(noRoom(this.#options.label));
     };
   }
 

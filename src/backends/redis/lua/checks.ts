@@ -6,6 +6,7 @@
  * - I2 A command that passes visits at most `SCANNED_MAX` keys of ranges.
  * - I3 A revision that a change of server has lost counts as compacted.
  */
+import type { Purpose } from "../../../contract/quota-tx.ts";
 import { DELETED_MAX } from "../../commands/dialect.ts";
 
 export const SCANNED_MAX: number = DELETED_MAX;
@@ -13,7 +14,30 @@ export const SCANNED_MAX: number = DELETED_MAX;
 export const TOO_MANY_KEYS = -1;
 export const NO_ROOM = -2;
 
+/**
+ * What each purpose may add to a full Redis, in the order in which they are refused. A reserve counts
+ * from the last commit for which the one before it had room. So a commit that exceeds one reserve
+ * takes nothing from the next.
+ */
+const RESERVE_BYTES = { work: 12 << 20, locks: 4 << 20, deadlines: 2 << 20 };
+/** The number of each purpose. It may add data while `reserve` in the script is not above that. */
+export const RESERVES: Readonly<Record<Purpose, number>> = {
+  data: 0,
+  work: 1,
+  locks: 2,
+  deadlines: 3,
+};
+
 export const CHECKS_LUA: string = `
+-- Returns the number of the first reserve that has room, or a higher one if none has.
+local function openReserve()
+  for i, bytes in ipairs({${Object.values(RESERVE_BYTES).join(", ")}}) do
+    if meta.bytes < meta['reserveFrom' .. i] + bytes then return i end
+  end
+  return ${RESERVES.deadlines} + 1
+end
+local reserve = request.isFull and openReserve() or ${RESERVES.data}
+
 local function sign(a, b) return a < b and -1 or a > b and 1 or 0 end
 
 -- Lease ids need 64 bits, so they are compared as decimal text.
@@ -91,9 +115,10 @@ local function sizeOf(key)
   return row and #key + #row - #withoutValue(row) or 0
 end
 
--- Returns the bytes that a step adds to a full Redis. Leases and their keys may use the reserve.
+-- Returns the bytes that a step adds to a full Redis. Leases and their keys may use the reserve of locks.
 local function growth(step)
-  local bytes = step['do'] == 'grant' and not request.hasReserve and 1 or 0
+  local hasReserve = reserve <= ${RESERVES.locks}
+  local bytes = step['do'] == 'grant' and not hasReserve and 1 or 0
   local cleared = step['do'] == 'clear' and listKeys(step.key, given(step['end']), -1) or {}
   fetch(cleared)
   for _, key in ipairs(cleared) do bytes = bytes - sizeOf(key) end
@@ -101,7 +126,7 @@ local function growth(step)
     local verb, key, _, value, lease = unpack(write)
     if verb == 'delete' then
       bytes = bytes - sizeOf(key)
-    elseif given(value) and not (request.hasReserve and (given(lease) or '0') ~= '0') then
+    elseif given(value) and not (hasReserve and (given(lease) or '0') ~= '0') then
       bytes = bytes + #key + #value - sizeOf(key)
     end
   end

@@ -89,6 +89,8 @@ local function holds(expected)
 end
 
 local function mayCommit(shift)
+  -- Another client has used up a reserve that the calls were allowed to use.
+  if request.isFull and request.reserve < reserve then return false end
   if now > request['until'] or shift < 0 or (shift > 0 and not (request.reads and holds(request.reads))) then return false end
   if request.guesses and not holds(request.guesses) then return false end
   for _, answer in ipairs(request.answers) do

@@ -10,7 +10,7 @@
  * - I4 Redis refuses the whole script on a replica, because it is not marked `no-writes`.
  */
 import { CALLERS_LUA } from "./callers.ts";
-import { CHECKS_LUA } from "./checks.ts";
+import { CHECKS_LUA, RESERVES } from "./checks.ts";
 import { COMMANDS_LUA } from "./commands.ts";
 import { MOVES_LUA } from "./moves.ts";
 import { ROUNDS_LUA } from "./rounds.ts";
@@ -21,8 +21,6 @@ import { LAYOUT, STATE_LUA } from "./state.ts";
 export const CLOCK_BEHIND_MS_MAX = 10_000;
 /** A store gives out fewer revisions than this in `CLOCK_BEHIND_MS_MAX`. */
 const SKIP_MIN = 1_000_000;
-/** In a full Redis, sessions, locks and running work may add this much. */
-const RESERVE_BYTES = 16 << 20;
 const TIDY_MS = 100;
 
 /**
@@ -83,12 +81,12 @@ end
 `;
 
 const MAIN_LUA = `
--- Frees memory. Reports whether the reserve of a full Redis has room left, and whether the newest
+-- Frees memory. Returns the first reserve of a full Redis that has room, and whether the newest
 -- commit was trimmed too.
 function operations.trim()
   trimHistory(true)
   local hasNewest = request.includesNewest and isServing() and trimNewestEntry()
-  return {meta.bytes < meta.bytesWithRoom + ${RESERVE_BYTES}, hasNewest or false}
+  return {openReserve(), hasNewest or false}
 end
 
 local function forbiddenCommand()
@@ -136,7 +134,8 @@ local function main(op)
   else
     result = operations[op]() or false
     if request.needsLock and not request.takesLock then operations.unlock() end
-    if isCommit and not request.isFull then set('bytesWithRoom', meta.bytes) end
+    local mayGrow = isCommit or request['do'] == 'load'
+    if mayGrow and reserve < ${RESERVES.deadlines} then set('reserveFrom' .. reserve + 1, meta.bytes) end
     if isCommit or notice then tidy() end
   end
   saveMeta()

@@ -51,7 +51,7 @@ const META = {
     "lead", // of the store's time over the server's clock, at `leadSince`
     "leadSince",
     "bytes",
-    "bytesWithRoom", // `bytes` after the last commit for which Redis had room
+    ...["reserveFrom1", "reserveFrom2", "reserveFrom3"], // `bytes` at the start of each reserve
     "historyBytes",
     "lockUntil",
     "renewed", // the time at which the executor last renewed its term
