@@ -19,11 +19,12 @@ import { driverError } from "./driver-error.ts";
 /** Options of `ioredis` that say where a server is and how to log in. */
 export type NodeOptions = Readonly<Record<string, unknown>>;
 
-/** Connects and logs in. Rejects with a `RedisError`, at the latest after `limitMs`. */
+/** Connects and logs in. Rejects with a `RedisError`, at the latest after `limitMs` or an abort. */
 export type OpenNode = (
   options: NodeOptions,
   events: RedisEvents,
   limitMs?: number,
+  signal?: AbortSignal,
 ) => Promise<RedisConnection>;
 
 /** The subset of `ioredis.Redis` that Quorate uses. */
@@ -80,10 +81,10 @@ async function loadIoredis() {
 export async function loadRedisDriver(): Promise<OpenNode> {
   const { default: Redis } = await loadIoredis();
   const create = Redis as unknown as new (options: NodeOptions) => Client;
-  return (options, events, limitMs = CONNECT_MS) => {
+  return (options, events, limitMs = CONNECT_MS, signal) => {
     const connectionName = options["connectionName"] ?? "quorate";
     const client = new create({ ...options, ...PLAIN, connectionName });
-    return open(client, Number(options["db"] ?? 0), events, limitMs);
+    return open(client, Number(options["db"] ?? 0), events, limitMs, signal);
   };
 }
 
@@ -92,12 +93,15 @@ async function open(
   db: number,
   events: RedisEvents,
   limitMs: number,
+  signal: AbortSignal | undefined,
 ): Promise<RedisConnection> {
   let timer: NodeJS.Timeout | undefined;
   try {
+    signal?.throwIfAborted();
     await new Promise<void>((resolve, reject) => {
       // Only the event has the cause of a failure.
       client.on("error", reject);
+      signal?.addEventListener("abort", () => reject(new Error("the attempt was ended")));
       timer = setTimeout(() => reject(new Error(`no answer in ${limitMs} ms`)), limitMs);
       const select = (): unknown => db !== 0 && client.callBuffer("select", [db]);
       client

@@ -33,7 +33,7 @@ export function itemsOf(reply: RedisReply | undefined): readonly RedisReply[] {
   return Array.isArray(reply) ? (reply as readonly RedisReply[]) : [];
 }
 
-/** Cost: one round trip. Rejects with a `RedisError` if the connection or its login fails. */
+/** Cost: one round trip, or two without INFO. Rejects with a `RedisError` if the connection or its login fails. */
 export async function readFacts(connection: RedisConnection): Promise<ServerFacts> {
   const unlessHidden = (error: unknown): null => {
     if (error instanceof RedisError && /^(ERR|NOPERM)$/.test(error.code)) return null;
@@ -46,9 +46,19 @@ export async function readFacts(connection: RedisConnection): Promise<ServerFact
   const facts = new Map<string, string>();
   for (const [, name = "", value = ""] of textOf(info).matchAll(/^(\w+):(.*)$/gm))
     facts.set(name, value);
-  const words = itemsOf(config).map(textOf);
-  for (let at = 0; at + 1 < words.length; at += 2) facts.set(words[at] ?? "", words[at + 1] ?? "");
-  return facts;
+  // Every user may run HELLO.
+  const hello = new Map(
+    info ? [] : pairsOf(await connection.send("HELLO", []).catch(unlessHidden)),
+  );
+  if (hello.get("mode") === "cluster") facts.set("cluster_enabled", "1");
+  if (hello.get("mode") === "sentinel") facts.set("sentinel_masters", "");
+  if (hello.get("role") === "replica") facts.set("role", "slave");
+  return new Map([...facts, ...pairsOf(config)]);
+}
+
+function pairsOf(reply: RedisReply): (readonly [name: string, value: string])[] {
+  const words = itemsOf(reply).map(textOf);
+  return words.flatMap((name, at) => (at % 2 === 0 ? [[name, words[at + 1] ?? ""] as const] : []));
 }
 
 export function risksOf(facts: ServerFacts, hasSentinel: boolean): readonly Risk[] {

@@ -6,11 +6,12 @@
  * - I2 Several addresses are allowed only for Sentinel and for a Cluster. Otherwise two clients
  *   could use two unrelated servers as one store.
  * - I3 A connection through Sentinel breaks when a Sentinel announces another primary. The old
- *   primary may still accept writes then, which would be lost.
+ *   primary may still accept writes then, which would be lost. An attempt to reach it ends too.
  *
  * Source: the Redis manual, "Sentinel client spec" and "Redis cluster specification".
  */
 import { fail } from "../../base/errors.ts";
+import { onAbort } from "../../base/ports/on-abort.ts";
 import {
   RedisError,
   type RedisConnection,
@@ -45,6 +46,7 @@ const SEED_MS = 2_000;
 /** How many nodes one attempt asks. The next attempt goes on with the others. */
 const TRIES_MAX = 3;
 const LEARNED_MAX = 8;
+const SWITCHED = "Sentinel has announced another primary";
 
 export class Locator {
   readonly #openNode: OpenNode;
@@ -95,9 +97,17 @@ export class Locator {
     }
   }
 
-  async #inspect(node: NodeAddress, events: RedisEvents, limitMs: number): Promise<Primary> {
-    const connection = await this.#openNode(await this.#route.optionsOf(node), events, limitMs);
-    return { connection, facts: await orClose(connection, limitMs, () => readFacts(connection)) };
+  async #inspect(
+    node: NodeAddress,
+    events: RedisEvents,
+    limitMs: number,
+    signal?: AbortSignal,
+  ): Promise<Primary> {
+    const options = await this.#route.optionsOf(node);
+    const connection = await this.#openNode(options, events, limitMs, signal);
+    const stopListening = onAbort(signal, () => connection.close());
+    const asking = orClose(connection, limitMs, () => readFacts(connection));
+    return { connection, facts: await asking.finally(stopListening) };
   }
 
   async #direct(node: NodeAddress, events: RedisEvents, limitMs: number): Promise<Primary> {
@@ -145,10 +155,10 @@ export class Locator {
       watch.close();
       events.broken();
     };
-    const opening = this.#inspect(address, { ...events, broken }, limitMs);
+    const opening = this.#inspect(address, { ...events, broken }, limitMs, watch.signal);
     const { connection, facts } = await opening.catch((error: unknown) => {
       watch.close();
-      throw error;
+      throw watch.isStale ? new RedisError("unsent", SWITCHED) : error;
     });
     const close = (): void => {
       watch.close();
@@ -160,7 +170,7 @@ export class Locator {
     };
     if (!watch.isStale) return { facts, connection: { ...connection, close } };
     close();
-    throw new RedisError("unsent", "Sentinel has announced another primary");
+    throw new RedisError("unsent", SWITCHED);
   }
 
   async #subscribe(

@@ -38,6 +38,11 @@ export class SentinelWatch {
     this.#sentinels = sentinels;
   }
 
+  /** Aborts when the watch is closed, which a switch does too. */
+  get signal(): AbortSignal {
+    return this.#closing.signal;
+  }
+
   /** Returns the primary that `node` names. Rejects with a `RedisError`. */
   async ask(node: NodeAddress): Promise<NodeAddress> {
     let own: Subscription | undefined = undefined;

@@ -16,6 +16,7 @@ import { Authority, noOpenssl } from "../../server/authority.ts";
 import { freePort } from "../../support/free-ports.ts";
 import { DURABLE, redisMissing } from "./redis-process.ts";
 import { ACCEPT, refusal, Scene } from "./scene.ts";
+import { APP_USER, asApp } from "./store.ts";
 import { keysOf, startCluster, untilReplies, urlOf } from "./topologies.ts";
 
 /** Hands a lock over, which needs a notification, and runs a job. */
@@ -80,6 +81,15 @@ describe("reaching Redis", { skip: redisMissing, concurrency: 2 }, () => {
     assert.match(await refusal("INVALID", () => redis({ client })), /keyPrefix \{\}/);
     const q = await scene.client(urlOf(nodes));
     assert.match(await refusal("GUARANTEE", () => q.lock("a")), /part of a Cluster/);
+  });
+
+  test("[RDG-7] a user without INFO finds the store through any node of a Cluster", async (t) => {
+    const scene = new Scene(t);
+    const nodes = (await startCluster(2)).map((node) => scene.adopt(node));
+    for (const node of nodes) await node.command("ACL", "SETUSER", ...APP_USER.split(" ").slice(1));
+    for (const url of [urlOf(nodes), ...nodes.map((node) => node.url)])
+      await (await scene.client(asApp({ url }), ACCEPT)).counter("n").add(1);
+    assert.equal(await (await scene.client(urlOf(nodes), ACCEPT)).counter("n").get(), 3);
   });
 
   test("[RDG-9] the rights that the guide lists are enough for the full guarantee", async (t) => {

@@ -1,10 +1,10 @@
-/** A Sentinel goes away while its clients stay connected to the primary. */
+/** A Sentinel goes away, or names another primary, while its clients use the old one. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { until } from "../../support/until.ts";
 import { programMissing, startRedis } from "./redis-process.ts";
 import { ACCEPT, Scene } from "./scene.ts";
-import { PRIMARY_NAME, untilReplies, urlOf, VOLATILE } from "./topologies.ts";
+import { announce, PRIMARY_NAME, untilReplies, urlOf, VOLATILE } from "./topologies.ts";
 
 describe("a Sentinel that goes away", { skip: programMissing("redis-sentinel") }, () => {
   test("[RDG-6] a client keeps working, and leaves the old primary when a Sentinel names another", async (t) => {
@@ -32,5 +32,21 @@ describe("a Sentinel that goes away", { skip: programMissing("redis-sentinel") }
     );
     await q.counter("n").add(100);
     assert.equal(await (await scene.client(next.url, ACCEPT)).counter("n").get(), 111);
+  });
+});
+
+describe("one address for all Sentinels", { skip: programMissing("redis-sentinel") }, () => {
+  test("[RDG-6] an announced switch ends the attempt to reach the old primary", async (t) => {
+    const scene = new Scene(t);
+    const [old, next] = [await scene.server(VOLATILE), await scene.server(VOLATILE)];
+    const config = [`sentinel monitor ${PRIMARY_NAME} 127.0.0.1 ${old.port} 1`];
+    const sentinel = scene.adopt(await startRedis({ program: "redis-sentinel", config }));
+    old.signal("SIGSTOP");
+    // An attempt that waits for the old primary outlasts the time in which `connect` retries.
+    const connecting = scene.client(`${sentinel.url}?sentinel=${PRIMARY_NAME}`, ACCEPT);
+    await untilReplies(sentinel, / sub=1 /, "CLIENT", "LIST");
+    await announce(sentinel, next);
+    await (await connecting).counter("n").add(1);
+    assert.equal(await (await scene.client(next.url, ACCEPT)).counter("n").get(), 1);
   });
 });

@@ -38,6 +38,12 @@ export async function startSentinel(primary: RedisProcess): Promise<RedisProcess
   return sentinel;
 }
 
+/** Tells `sentinel` of a new primary, as another Sentinel does after its failover. */
+export async function announce(sentinel: RedisProcess, primary: RedisProcess): Promise<void> {
+  const hello = ["127.0.0.1", 1, "a".repeat(40), 1, PRIMARY_NAME, "127.0.0.1", primary.port, 1];
+  await sentinel.command("PUBLISH", "__sentinel__:hello", hello.join());
+}
+
 /** Starts a Cluster whose `primaries` share the slots. The `spares` are members without slots. */
 export async function startCluster(primaries = 3, spares = 0): Promise<readonly RedisProcess[]> {
   const buses = await freePorts(primaries + spares);
