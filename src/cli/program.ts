@@ -9,6 +9,7 @@
 import { Command, CommanderError, Help, Option } from "commander";
 import { fail, type QuorateError } from "../base/errors.ts";
 import { missingUrlError, redactQuoted, redactUrl } from "../sdk/address.ts";
+import { requireUsed } from "../sdk/backend-options.ts";
 import {
   type CommandSpec,
   FIXED_COMMANDS,
@@ -139,8 +140,10 @@ async function runCommand(
       // A getter, so that a missing URL is an error only for commands that open a connection.
       get url() {
         const { url } = flags;
-        if (typeof url === "string" && url !== "") return url;
-        throw missingUrlError("Give --url or set QUORATE_URL");
+        if (typeof url !== "string" || url === "")
+          throw missingUrlError("Give --url or set QUORATE_URL");
+        requireUsed(url, context);
+        return url;
       },
       tls: tlsOf(flags),
       credentials: credentialsOf(flags["user"] ?? environment["QUORATE_USER"]),

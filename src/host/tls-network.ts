@@ -88,6 +88,11 @@ export async function loadTlsOptions(
   host: string,
 ): Promise<Readonly<Record<string, string>>> {
   const name = options.serverName ?? host;
+  // Node would ignore either in silence.
+  if ((options.cert === undefined) !== (options.key === undefined))
+    throw tlsConfigError(new Error("it has only one of cert and key"));
+  if (name !== host && isIP(name) !== 0)
+    throw tlsConfigError(new Error("serverName is an address"), "Give a host name.");
   const [ca, cert, key] = await Promise.all(
     [options.ca, options.cert, options.key].map(loadPem),
   ).catch((error: unknown) => Promise.reject(tlsConfigError(error)));
@@ -129,8 +134,10 @@ function translateTlsError<E>(peer: string, error: E): E | QuorateError {
   return fail("UNAVAILABLE", { ...about, outcome: "definite" }, error);
 }
 
-function tlsConfigError(cause: unknown): Error {
+function tlsConfigError(
+  cause: unknown,
+  remedy = "Set ca, cert and key to PEM text or the path of a PEM file.",
+): Error {
   const what = cause instanceof Error ? cause.message : String(cause);
-  const remedy = "Set ca, cert and key to PEM text or the path of a PEM file.";
   return fail("CONFIG", { object: "option tls", what: `cannot be used: ${what}`, remedy }, cause);
 }

@@ -44,11 +44,23 @@ export function acceptedIn(url: string): Guarantee["consistency"] | undefined {
 
 /** Returns the members that an `etcd://host:port,host:port` URL names. */
 export function etcdEndpointsIn(url: string): string[] {
-  requireEncodedPassword(url);
-  const authority = url.slice("etcd://".length).replace(/\/.*$/, "");
-  return authority
+  return authorityOf(url)
     .split(",")
     .map((each) => (/:\d+$/.test(each) ? each : `${each}:${DEFAULT_PORT}`));
+}
+
+/** Returns what follows the scheme. Throws CONFIG for a path or a parameter. */
+function authorityOf(url: string): string {
+  requireEncodedPassword(url);
+  const authority = /^(?:(?:quorates?|etcd):\/\/)?([^/?#]*)\/?$/.exec(url)?.[1];
+  if (authority !== undefined) return authority;
+  const remedy =
+    "End the URL after its last port. For a namespace, use q.namespace or --namespace.";
+  throw fail("CONFIG", {
+    object: `url ${redactUrl(url)}`,
+    what: "has a path or a parameter",
+    remedy,
+  });
 }
 
 const HIDDEN = "***";
@@ -107,8 +119,7 @@ export function parseServerUrl(url: string): {
   readonly addresses: readonly Address[];
   readonly credentials: UserCredentials | undefined;
 } {
-  requireEncodedPassword(url);
-  const authority = url.replace(/^quorates?:\/\//, "").replace(/\/.*$/, "");
+  const authority = authorityOf(url);
   const at = authority.lastIndexOf("@");
   const addresses = authority
     .slice(at + 1)

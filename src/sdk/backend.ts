@@ -3,6 +3,7 @@ import type { Guarantee } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { Join } from "../contract/sql.ts";
+import type { ConnectOptions } from "./connect.ts";
 
 export interface Backend {
   /** The backend's URL, for use in messages. */
@@ -37,6 +38,11 @@ export interface Backend {
    * @internal
    */
   readonly mayHaveSql?: boolean;
+  /**
+   * Set for Redis. Returns the same backend with these options of `connect`.
+   * @internal
+   */
+  readonly withLogin?: (login: Pick<ConnectOptions, "tls" | "credentials">) => Backend;
 }
 
 export type JoinEarly = (lazy: Pick<Keyspace, "label" | "call" | "run">) => Join;

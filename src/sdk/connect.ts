@@ -5,22 +5,24 @@
  * scope.
  */
 import { fail } from "../base/errors.ts";
+import { connectAbortedError } from "../contract/await-reply.ts";
 import type { Tracer } from "../contract/diagnostics.ts";
 import { unmetRequirements, type Guarantee, type Requirement } from "../contract/guarantee.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import { hostChannels } from "../host/diagnostics.ts";
 import type { TlsConnectOptions } from "../host/tls-network.ts";
 import { requireGuarantee } from "../mechanisms/kit/object.ts";
-import { acceptedIn, isHttpUrl, missingUrlError, type UserCredentials } from "./address.ts";
+import { acceptedIn, missingUrlError, type UserCredentials } from "./address.ts";
 import type { Backend } from "./backend.ts";
+import { requireUsed } from "./backend-options.ts";
 import { lazyKeyspace, type LazyKeyspace } from "./lazy.ts";
 import { logOutages } from "./log-outages.ts";
-import { requireOptions, requireTarget } from "./options.ts";
+import { requireOptions, requireSameOptions, requireTarget } from "./options.ts";
 import { platform } from "./platform.ts";
 import { Quorate } from "./quorate.ts";
 import { safeLogger } from "./user-code.ts";
 
-/** Options for `connect`. */
+/** Options for `connect`. A backend that cannot use an option refuses it with CONFIG. */
 export interface ConnectOptions {
   /**
    * The name that other processes see when this process is a holder or waiter. Default: the
@@ -51,9 +53,13 @@ export interface ConnectOptions {
   /**
    * The user and password for a server that has authentication enabled. Requests without valid
    * credentials fail with UNAUTHENTICATED. You can also put them in the URL, percent-encoded:
-   * `quorate://user:password@host:2379`.
+   * `quorate://user:password@host:2379`. Redis also takes a function, for a token that expires.
+   * It is called for each new connection, and must return within 5 s.
    */
-  readonly credentials?: UserCredentials | undefined;
+  readonly credentials?:
+    | UserCredentials
+    | (() => UserCredentials | Promise<UserCredentials>)
+    | undefined;
   /**
    * The bearer token for `https://` or `http://`. You can also put it in the URL, percent-encoded:
    * `https://TOKEN@example.com/quorate`.
@@ -108,6 +114,7 @@ export class LazyQuorate extends Quorate {
  * reloads. There is one connection per URL and user.
  */
 const LAZY = Symbol.for("quorate.lazy");
+type LazyCache = { [LAZY]?: Map<string, readonly [LazyQuorate, ConnectOptions]> };
 
 const SESSION_TTL_MS = 10_000;
 
@@ -146,6 +153,7 @@ async function openChecked(
   options: ConnectOptions,
   ofPrimitives: Requirement = {},
 ): Promise<Keyspace> {
+  if (options.signal?.aborted) throw connectAbortedError(backend.label, options.signal.reason);
   const logger = safeLogger(options.logger);
   const keyspace = await backend.open(options.signal, logger, quorateOptions(options).identity);
   try {
@@ -163,15 +171,19 @@ async function openChecked(
 function connectLazily(...args: ConnectArgs): LazyQuorate {
   const url = targetOf(args);
   const { backend, options } = resolve(args);
-  const global = globalThis as { [LAZY]?: Map<string, LazyQuorate> };
-  const connections = (global[LAZY] ??= new Map<string, LazyQuorate>());
+  const { credentials, token, tls } = options;
+  // Only its identity tells one function from another, so each has its own cache.
+  const owner = (typeof credentials === "function" ? credentials : globalThis) as LazyCache;
+  const connections = (owner[LAZY] ??= new Map());
   // The cache key includes the credentials, so that a caller never gets another user's permissions.
-  const { user, password } = options.credentials ?? {};
+  const { user, password } = typeof credentials === "object" ? credentials : {};
   const target = typeof url === "string" ? url : (backend.id ?? backend.label);
-  const { token, tls } = options;
-  const name = JSON.stringify([target, user, password, token, tls?.cert, tls?.key]);
-  const found = connections.get(name);
-  if (found !== undefined && !found.commitment.closing.aborted) return found;
+  const name = JSON.stringify([target, user, password, token, tls]);
+  const [found, first] = connections.get(name) ?? [];
+  if (found !== undefined && !found.commitment.closing.aborted) {
+    requireSameOptions(backend.label, first, options);
+    return found;
+  }
   // Primitives created before the backend opens are checked against `ASSUMED_GUARANTEE`. The real
   // backend must therefore be as strong, unless its level is accepted.
   const { consistency, fencing } = ASSUMED_GUARANTEE;
@@ -188,7 +200,7 @@ function connectLazily(...args: ConnectArgs): LazyQuorate {
     },
   );
   const made = installListeners(new LazyQuorate(keyspace, quorateOptions(options)), options);
-  connections.set(name, made);
+  connections.set(name, [made, options]);
   return made;
 }
 
@@ -210,7 +222,7 @@ const ASSUMED_GUARANTEE: Guarantee = {
  * give each host its own store.
  *
  * Throws these errors, all definite:
- * - CONFIG if the URL is undefined, empty or has an unknown form.
+ * - CONFIG if the URL is undefined, empty or has an unknown form, or its backend cannot use an option.
  * - INVALID for an invalid argument or option.
  * - UNAVAILABLE if the backend does not reply.
  * - GUARANTEE if the backend is too weak.
@@ -218,6 +230,7 @@ const ASSUMED_GUARANTEE: Guarantee = {
  *
  * `connect.lazy` takes the same arguments and returns immediately. It connects on the first call,
  * and that call throws any connection error. A process has one lazy connection per URL and user.
+ * A later call may leave options out, but throws CONFIG if it adds or changes one.
  * The workers of a module that is evaluated again keep running: see docs/guide/nextjs.md.
  * In an edge runtime, requests may share a lazy connection, and no other: see docs/guide/edge.md.
  */
@@ -269,15 +282,12 @@ function requireLevels(keyspace: Keyspace, needed: Requirement): void {
 function backendOf(url: string | Backend, options: ConnectOptions): Backend {
   requireOptions(options);
   requireTarget(url);
-  if (options.token !== undefined && url !== "" && !(typeof url === "string" && isHttpUrl(url))) {
-    const what = "has the option token, which only http:// and https:// use";
-    throw fail("CONFIG", { object: "connection", what, remedy: "Give credentials instead." });
-  }
-  if (typeof url !== "string") return url;
   if (url === "") {
     const how =
       "Give one, such as process.env.QUORATE_URL, or set QUORATE_URL and call connect() without an argument";
     return { label: "", foreign: false, open: () => Promise.reject(missingUrlError(how)) };
   }
-  return platform.backendOf(url, options);
+  const backend = typeof url === "string" ? platform.backendOf(url, options) : url;
+  requireUsed(url, options);
+  return ((options.tls ?? options.credentials) && backend.withLogin?.(options)) ?? backend;
 }

@@ -11,6 +11,7 @@ import type { EtcdTls } from "../host/grpc-client.ts";
 import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
 import { describeInvalidAddress, redactUrl } from "./address.ts";
 import type { Backend } from "./backend.ts";
+import { requireOptions } from "./options.ts";
 
 export type { Backend } from "./backend.ts";
 export type { EtcdTls } from "../host/grpc-client.ts";
@@ -36,12 +37,19 @@ export interface EtcdOptions {
  */
 export function etcd(options: EtcdOptions = {}): Backend {
   requireKnownOptions("backend etcd", options, { endpoints: true, tls: true });
+  const { tls = {} } = options;
+  requireOptions({ tls });
+  requireKnownOptions("option tls", tls, { ca: true, cert: true, key: true });
+  if ((tls.cert === undefined) !== (tls.key === undefined)) {
+    const what = "has only one of cert and key";
+    throw fail("CONFIG", { object: "option tls", what, remedy: "Give both." });
+  }
   const endpoints = options.endpoints ?? ["127.0.0.1:2379"];
   const label = redactUrl(`etcd://${endpoints.join(",")}`);
   for (const each of endpoints) checkEndpoint(label, each);
   return {
     label,
-    id: fingerprint([endpoints, options.tls?.cert ?? ""], hostSha256),
+    id: fingerprint([endpoints, JSON.stringify(options.tls) ?? ""], hostSha256),
     foreign: true,
     open: async (signal, logger) => {
       const [{ grpcClient }, { openEtcd }, { warnIfNeverCompacted }] = await Promise.all([

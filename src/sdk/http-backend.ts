@@ -8,7 +8,12 @@ import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
 import { fetchPost } from "../host/fetch.ts";
 import { KEYSPACE_PATH } from "../wire/http/messages.ts";
-import { parseCredentials, redactUrl, requireEncodedPassword } from "./address.ts";
+import {
+  parseCredentials,
+  redactUrl,
+  requireEncodedPassword,
+  type UserCredentials,
+} from "./address.ts";
 import type { ConnectOptions } from "./connect.ts";
 
 /** Throws CONFIG for an invalid URL, and the errors of `openHttp`. */
@@ -25,8 +30,6 @@ export async function openOverHttp(
   const parsed = URL.canParse(url) ? new URL(url) : undefined;
   if (parsed === undefined || !/^(\?accept=[\w-]+)?$/.test(parsed.search) || parsed.hash !== "")
     throw invalid("is not a host with a path", "Give a URL such as https://example.com/quorate.");
-  if (options.tls !== undefined)
-    throw invalid("cannot use the option tls", "Name your authority in NODE_EXTRA_CA_CERTS.");
   const address = parsed.origin + parsed.pathname.replace(/\/+$/, "") + KEYSPACE_PATH;
   const post = fetchPost(address, authorizationOf(parsed, options, invalid));
   return await openHttp({ post, clock: hostClock, entropy: hostEntropy, label, callsMax }, signal);
@@ -38,7 +41,7 @@ function authorizationOf(
   options: ConnectOptions,
   invalid: (what: string, remedy: string) => Error,
 ): string | undefined {
-  let { token, credentials } = options;
+  let { token, credentials } = options as { token?: string; credentials?: UserCredentials };
   if (token !== undefined && credentials !== undefined)
     throw invalid("has both a token and credentials", "Give one of the two.");
   if (token === undefined && credentials === undefined && username !== "") {

@@ -13,31 +13,52 @@ interface OptionRule {
   /** Describes the accepted values in error messages. */
   readonly values: string;
   readonly accepts: (value: unknown) => boolean;
+  /** If set, messages do not quote the value. */
+  readonly isSecret?: true;
+  /** The rules of a nested object. */
+  readonly fields?: Rules;
 }
+type Rules = Readonly<Record<string, OptionRule>>;
 
 const flag: OptionRule = {
   values: "true or false",
   accepts: (value) => typeof value === "boolean",
 };
 
+const secret: OptionRule = { values: "a string", accepts: isString, isSecret: true };
+const pem: OptionRule = {
+  values: "PEM text, or the path of a PEM file",
+  accepts: (value) => isString(value) || ArrayBuffer.isView(value),
+  isSecret: true,
+};
+
+function oneOf(levels: readonly unknown[]): OptionRule {
+  return { values: levels.join(", "), accepts: (value) => levels.includes(value) };
+}
+
 const OPTIONS: Readonly<Record<keyof ConnectOptions, OptionRule>> = {
   service: { values: "a string", accepts: isString },
-  atLeast: { values: 'an object, such as { consistency: "linearizable" }', accepts: isObject },
+  atLeast: {
+    values: 'an object, such as { consistency: "linearizable" }',
+    accepts: isObject,
+    fields: Object.fromEntries(Object.entries(LEVELS).map(([name, all]) => [name, oneOf(all)])),
+  },
   sessionTtlMs: {
     values: "milliseconds above 0",
     accepts: (value) => typeof value === "number" && value > 0,
   },
   strict: flag,
   signal: { values: "an AbortSignal", accepts: isAbortSignal },
-  accept: {
-    values: CONSISTENCY.join(", "),
-    accepts: (value) => (CONSISTENCY as readonly unknown[]).includes(value),
-  },
+  accept: oneOf(CONSISTENCY),
   credentials: {
     values: "{ user, password }, both strings",
-    accepts: (value) => isObject(value) && isString(value["user"]) && isString(value["password"]),
+    accepts: (value) =>
+      typeof value === "function" ||
+      (isObject(value) && isString(value["user"]) && isString(value["password"])),
+    isSecret: true,
+    fields: { user: secret, password: secret },
   },
-  token: { values: "a string", accepts: isString },
+  token: secret,
   logger: {
     values: "an object with the method warn, such as console",
     accepts: (value) => isObject(value) && typeof value["warn"] === "function",
@@ -46,7 +67,12 @@ const OPTIONS: Readonly<Record<keyof ConnectOptions, OptionRule>> = {
     values: "openTelemetry() from quorate/otel",
     accepts: (value) => isObject(value) && typeof value["traceparent"] === "function",
   },
-  tls: { values: "an object, such as { ca: FILE }", accepts: isObject },
+  tls: {
+    values: "an object, such as { ca: FILE }",
+    accepts: isObject,
+    isSecret: true,
+    fields: { ca: pem, cert: pem, key: pem, serverName: secret },
+  },
   closeOn: {
     values: 'an array of signals that can be caught, such as ["SIGTERM"]',
     accepts: (value) => Array.isArray(value) && value.every(canBeCaught),
@@ -59,27 +85,42 @@ export function requireOptions(options: unknown): asserts options is ConnectOpti
     const remedy = 'Give an object, such as { service: "billing" }, or leave it out.';
     throw invalid(`its options are ${formatValue(options)}`, remedy);
   }
-  const known: Readonly<Record<string, OptionRule>> = OPTIONS;
-  for (const [name, value] of Object.entries(options)) {
+  requireFields(options, OPTIONS, "");
+}
+
+function requireFields(given: object, known: Rules, path: string): void {
+  for (const [name, value] of Object.entries(given) as [string, unknown][]) {
     if (value === undefined) continue;
     const rule = Object.hasOwn(known, name) ? known[name] : undefined;
     if (rule === undefined)
-      throw invalid(`has no option ${name}`, `Use ${Object.keys(known).join(", ")}.`);
+      throw invalid(`has no option ${path}${name}`, `Use ${Object.keys(known).join(", ")}.`);
     if (!rule.accepts(value))
-      throw invalid(`${name} is ${formatValue(value)}`, `Give ${rule.values}.`);
+      throw invalid(
+        `${path}${name} is ${rule.isSecret ? "invalid" : formatValue(value)}`,
+        `Give ${rule.values}.`,
+      );
+    if (rule.fields !== undefined && isObject(value)) requireFields(value, rule.fields, `${name}.`);
   }
-  if (isObject(options["atLeast"])) requireKnownLevels(options["atLeast"]);
 }
 
-function requireKnownLevels(atLeast: Readonly<Record<string, unknown>>): void {
-  const known: Readonly<Record<string, readonly unknown[]>> = LEVELS;
-  for (const [aspect, level] of Object.entries(atLeast)) {
-    if (level === undefined) continue;
-    const levels = Object.hasOwn(known, aspect) ? known[aspect] : undefined;
-    if (levels === undefined)
-      throw invalid(`has no option atLeast.${aspect}`, `Use ${Object.keys(known).join(", ")}.`);
-    if (!levels.includes(level))
-      throw invalid(`atLeast.${aspect} is ${formatValue(level)}`, `Give ${levels.join(", ")}.`);
+/**
+ * Throws CONFIG if a lazy connection that has the options `first` would ignore one of `later`. A
+ * module that is evaluated again makes a new logger, tracer and signal, so these count as equal.
+ */
+export function requireSameOptions(
+  object: string,
+  first: ConnectOptions = {},
+  later: ConnectOptions,
+): void {
+  for (const name of Object.keys(later) as (keyof ConnectOptions)[]) {
+    const [was, is] = [first[name], later[name]];
+    const isSame = /^(logger|tracer|signal|credentials)$/.test(name)
+      ? was !== undefined
+      : JSON.stringify(was) === JSON.stringify(is);
+    if (is === undefined || isSame) continue;
+    const what = `already has a lazy connection, whose option ${name} differs`;
+    const remedy = "Give the same options in each call, or use connect. After an edit, restart.";
+    throw fail("CONFIG", { object, what, remedy });
   }
 }
 

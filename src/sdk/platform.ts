@@ -9,7 +9,13 @@ import type { Keyspace } from "../contract/keyspace.ts";
 import type { Identity } from "../contract/layer.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostEntropy } from "../host/entropy.ts";
-import { etcdEndpointsIn, parseServerUrl, redactUrl, URL_FORMS } from "./address.ts";
+import {
+  etcdEndpointsIn,
+  parseServerUrl,
+  redactUrl,
+  URL_FORMS,
+  type UserCredentials,
+} from "./address.ts";
 import type { Backend } from "./backend.ts";
 import { closeOn } from "./close-on.ts";
 import type { ConnectOptions } from "./connect.ts";
@@ -60,10 +66,12 @@ function backendOf(url: string, options: ConnectOptions): Backend {
   });
   switch (/^(memory:|file:|[a-z]+:\/\/)/.exec(url)?.[1]) {
     case "memory:":
+      if (url !== "memory:") throw noParametersError("memory:");
       return native(async () =>
         (await import("./embedded.ts")).openMemory(localOptions("memory:", options)),
       );
     case "file:": {
+      if (/\?\w+=/.test(url)) throw noParametersError(url.replace(/\?\w+=.*/s, ""));
       // A lazy connection opens its backend again, and must then find the same store.
       let identity: StoreIdentity | undefined;
       return native(async (signal) => {
@@ -126,6 +134,11 @@ function backendOf(url: string, options: ConnectOptions): Backend {
   }
 }
 
+function noParametersError(start: string): Error {
+  const remedy = `Give only ${start}`;
+  return fail("CONFIG", { object: `url ${start}`, what: "takes no parameters", remedy });
+}
+
 /** Returns the data directory of a `file:` URL. */
 export function filePath(url: string): string {
   const path = url.slice("file:".length).replace(/^\/\//, "");
@@ -159,7 +172,7 @@ async function openOverWire(
       clock: hostClock,
       entropy: hostEntropy,
       label: redactUrl(url),
-      credentials: options.credentials ?? credentials,
+      credentials: (options.credentials as UserCredentials | undefined) ?? credentials,
       guarantee: REMOTE_GUARANTEE,
       program: options.service ?? programName(),
     },

@@ -33,6 +33,13 @@ export interface PostgresTarget {
 
 const OBJECT = "backend postgres";
 const CONNECTIONS = 3;
+/** The parameters of a URL that have an effect. `pg` ignores all others in silence. */
+const PARAMETERS = [
+  ...["quorate_schema", "host", "port", "user", "password", "options", "application_name"],
+  ...["ssl", "sslmode", "sslrootcert", "sslcert", "sslkey", "sslnegotiation", "uselibpqcompat"],
+  ...["statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "query_timeout"],
+  ...["fallback_application_name", "client_encoding"],
+];
 
 /**
  * Resolves the options to a connection target. Throws INVALID for an invalid option, and CONFIG if
@@ -43,7 +50,8 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
   const { pool, url } = options;
   if (pool === undefined && typeof url === "string" && isPostgresUrl(url)) {
     requireEncodedPassword(url);
-    const schema = schemaName(options.schema ?? /[?&]quorate_schema=([^&]*)/.exec(url)?.[1]);
+    requireKnownParameters(url);
+    const schema = schemaName(options.schema ?? schemaIn(url));
     return { ...namesOf(url, schema), schema, driver: () => fromUrl(url) };
   }
   if (url !== undefined || typeof pool?.totalCount !== "number") {
@@ -56,11 +64,27 @@ export function postgresTarget(options: PostgresOptions = {}): PostgresTarget {
     const remedy = `Set max to ${CONNECTIONS + 1} or more, so that your own queries get one.`;
     throw fail("CONFIG", { object: OBJECT, what, remedy });
   }
-  const schema = schemaName(options.schema);
+  const schema = schemaName(options.schema ?? schemaIn(urlOf(pool)));
   const driver: PostgresTarget["driver"] = (where) =>
     Promise.resolve(where === undefined ? fromPool(pool) : besidePool(pool));
   const { user } = (pool.options ?? {}) as { readonly user?: unknown };
   return { ...namesOf(urlOf(pool), schema, user), schema, driver };
+}
+
+function schemaIn(url: string): string | undefined {
+  return /[?&]quorate_schema=([^&]*)/.exec(url)?.[1];
+}
+
+function requireKnownParameters(url: string): void {
+  const query = /\?(.*)/s.exec(url)?.[1] ?? "";
+  const names = [...new URLSearchParams(query).keys()];
+  const name = names.find((each, at) => !PARAMETERS.includes(each) || names.indexOf(each) < at);
+  if (name === undefined) return;
+  // Before an @, the name may be part of a password.
+  const shown = query.includes("@") ? "parameter" : `parameter ${name}`;
+  const what = `has the ${shown}, which pg would ignore because it is unknown or repeated`;
+  const remedy = `Remove the ${shown} from the URL that you give to Quorate. To keep the URL, use connect(postgres({ pool })). Quorate's schema is set with quorate_schema, and TLS with sslmode.`;
+  throw fail("CONFIG", { object: `url ${redactUrl(url)}`, what, remedy });
 }
 
 export function isPostgresUrl(url: string): boolean {

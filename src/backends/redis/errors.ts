@@ -21,7 +21,7 @@ const KNOWN: Readonly<Record<string, readonly [code: ErrorCode, remedy: string]>
   NOAUTH: ["UNAUTHENTICATED", "Add the password to the URL."],
   NOPERM: [
     "PERMISSION_DENIED",
-    "Give the user the keys and channels of the prefix, and +@all -@dangerous.",
+    "Give the user the keys and channels of the prefix, and +@all -@dangerous +info.",
   ],
   READONLY: ["CONFIG", "Connect to the primary."],
   CROSSSLOT: ["CONFIG", "Put a hash tag into the prefix, such as {quorate}."],
@@ -53,14 +53,18 @@ export function failureOf(error: unknown, object: string, outcome: Outcome): Fai
   const known = knownFailure(error, object);
   if (known !== undefined && outcome === "definite") return known;
   const isReply = error instanceof RedisError && error.fate === "refused";
+  // The dialer makes a refused login transient, because it may work again.
+  const login = knownFailure((error as Error | undefined)?.cause, object);
   const what =
-    known?.what ?? `${isReply ? "reported an error" : "cannot be reached"}: ${reasonOf(error)}`;
+    (known ?? login)?.what ??
+    `${isReply ? "reported an error" : "cannot be reached"}: ${reasonOf(error)}`;
   // A script that fails keeps what it has written.
   if (outcome === "indefinite" || (isReply && !isTransient(error) && / script: /.test(what))) {
     const remedy = "Check whether the operation took effect before you retry it.";
     return failure("UNAVAILABLE", { object, what, remedy, outcome: "indefinite" });
   }
-  const remedy = "Check that Redis 7 or later is running at this address, and check its log.";
+  const remedy =
+    login?.remedy ?? "Check that Redis 7 or later is running at this address, and check its log.";
   return failure("UNAVAILABLE", { object, what, remedy, outcome });
 }
 

@@ -3,6 +3,7 @@ import { fail } from "../../base/errors.ts";
 import { type Case, CASES } from "../../protocol/conformance/cases.ts";
 import { runCase, type Subject } from "../../protocol/conformance/run.ts";
 import { redactUrl } from "../../sdk/address.ts";
+import { requireUsed } from "../../sdk/backend-options.ts";
 import { connect, type Quorate } from "../../sdk/index.ts";
 import type { Context } from "../context.ts";
 import { EXIT, type ExitCode } from "../exit-codes.ts";
@@ -66,7 +67,8 @@ function baseOf(url = ""): string {
   });
 }
 
-function sender({ credentials, environment }: Context, base: string): Subject["send"] {
+function sender({ credentials, tls, environment }: Context, base: string): Subject["send"] {
+  requireUsed(base, { tls });
   const token = environment["QUORATE_TOKEN"];
   const basic = credentials && Buffer.from(`${credentials.user}:${credentials.password}`);
   const authorization = basic ? `Basic ${basic.toString("base64")}` : token && `Bearer ${token}`;

@@ -33,7 +33,7 @@ export const migrate: CommandHandler = async (context, _operands, flags) => {
 };
 
 export const exportFile: CommandHandler = async (context, [file = ""], flags) => {
-  await using stores = new Stores(context);
+  await using stores = new Stores(context, context.url);
   const source = await stores.source(context.url);
   const target = new ExportTarget(file);
   if (flags.on("cancel")) {
@@ -48,7 +48,7 @@ export const exportFile: CommandHandler = async (context, [file = ""], flags) =>
 
 export const importFile: CommandHandler = async (context, [file = ""], flags) => {
   requireLoadable(context.url);
-  await using stores = new Stores(context);
+  await using stores = new Stores(context, context.url);
   const sides: OpenSides = async (creates) => {
     const target = await stores.target(context.url, creates);
     return { source: await exportSource(file, target), target };

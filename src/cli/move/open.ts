@@ -5,6 +5,7 @@ import { NO_MOVE } from "../../contract/move.ts";
 import { FILE_GUARANTEE } from "../../backends/embedded/embedded.ts";
 import { hostClock } from "../../host/clock.ts";
 import { redactUrl } from "../../sdk/address.ts";
+import { unusedOptionError, usesOption } from "../../sdk/backend-options.ts";
 import { filePath, platform } from "../../sdk/platform.ts";
 import { QUOTA_BYTES } from "../../store/driver/driver.ts";
 import { callOptions, type Context, targetOf } from "../context.ts";
@@ -27,6 +28,11 @@ export class Stores implements AsyncDisposable {
   constructor(context: Context, ...urls: readonly string[]) {
     this.#context = context;
     this.#urls = urls;
+    for (const name of ["tls", "credentials"] as const) {
+      const isUsed = urls.some((url) => usesOption(url, name) && this.#loginOf(url)[name]);
+      if (context[name] !== undefined && !isUsed)
+        throw unusedOptionError(urls.map(redactUrl).join(" and "), name);
+    }
   }
 
   source(url: string): Promise<Source> {

@@ -29,6 +29,7 @@ export function redisBackend(
     id,
     accept,
     foreign: true,
+    withLogin: (given) => redisBackend(options, given, { creates, policy }),
     open: async (signal, logger, identity) => {
       const [openNode, { openRedis }, { allProcedures }, { pollerProcedures }] = await Promise.all([
         loadRedisDriver(),

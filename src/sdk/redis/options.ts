@@ -17,6 +17,7 @@ import { loadTlsOptions } from "../../host/tls-network.ts";
 import { fingerprint } from "../../mechanisms/kit/fingerprint.ts";
 import { acceptedIn, redactUrl } from "../address.ts";
 import type { ConnectOptions } from "../connect.ts";
+import { loginOf } from "./credentials.ts";
 import type { Route } from "./locator.ts";
 import { isRedisUrl, parseRedisUrl, REDIS_PORT, SENTINEL_PORT, type NodeAddress } from "./url.ts";
 
@@ -45,7 +46,7 @@ export interface RedisOptions {
   readonly acceptEviction?: string | undefined;
 }
 
-/** The options of `connect` that apply to a URL. */
+/** The options of `connect` that say how to reach Redis. */
 export type Login = Pick<ConnectOptions, "tls" | "credentials">;
 
 export interface RedisTarget {
@@ -93,17 +94,22 @@ export function redisTarget(options: RedisOptions = {}, login: Login = {}): Redi
     throw invalid(`store is ${formatValue(store)}`, "Give up to 64 letters, digits, _, . and -.");
   if (!/^(allkeys|volatile)-[a-z]+$/.test(acceptEviction ?? "allkeys-lru"))
     throw invalid(`acceptEviction is ${formatValue(acceptEviction)}`, "Name a maxmemory-policy.");
-  const { url, keyPrefix = "", route } = source;
+  const { url, keyPrefix = "" } = source;
   // If the first braces of a key are empty, a Cluster hashes the whole key.
   if (/^[^{]*\{\}/.test(keyPrefix))
     throw invalid(`keyPrefix ${keyPrefix} has an empty hash tag`, "Remove the braces.");
   const query = Object.entries({
-    sentinel: route.sentinel?.name,
+    sentinel: source.route.sentinel?.name,
     keyPrefix,
     store: store === DEFAULT_STORE ? "" : store,
   }).flatMap(([name, value]) => (value ? [`${name}=${value}`] : []));
   const label = redactUrl(url) + (query.length === 0 ? "" : `?${query.join("&")}`);
-  const id = fingerprint([url, label], hostSha256);
+  const id = fingerprint([url, label, acceptEviction ?? ""], hostSha256);
+  const optionsOf: Route["optionsOf"] = async (node) => ({
+    ...(await source.route.optionsOf(node)),
+    ...(login.credentials && (await loginOf(login.credentials, label))),
+  });
+  const route = { ...source.route, optionsOf };
   const prefix = `${keyPrefix}{${store}}:`;
   return { label, id, prefix, route, accept: acceptedIn(url), acceptEviction };
 }
@@ -119,15 +125,20 @@ function requireNoMisplacedValue(options: unknown): void {
 
 function sourceOf({ client, url }: RedisOptions, login: Login): Source {
   if (client === undefined && typeof url === "string" && isRedisUrl(url)) return ofUrl(url, login);
+  if (client !== undefined && login.tls !== undefined)
+    throw invalid(
+      "takes its TLS options from the client",
+      "Give tls to the client, not to connect.",
+    );
   if (url === undefined && typeof client?.isCluster === "boolean") return ofClient(client);
   const remedy = 'Give { client } with a client of ioredis, or { url: "redis://HOST:PORT" }.';
   throw invalid("needs either a client or a url", remedy);
 }
 
 function ofUrl(url: string, login: Login): Source {
-  const { isTls, nodes, credentials: inUrl, db, parameters } = parseRedisUrl(url);
+  const { isTls, nodes, credentials, db, parameters } = parseRedisUrl(url);
   const { sentinel: name, sentinelPassword, family, keyPrefix, store, acceptEviction } = parameters;
-  const { user, password } = login.credentials ?? inUrl ?? {};
+  const { user, password } = credentials ?? {};
   const reach = async (node: NodeAddress): Promise<NodeOptions> => {
     const usesTls = isTls || login.tls !== undefined;
     const tls = usesTls ? await loadTlsOptions(login.tls ?? {}, node.host) : undefined;

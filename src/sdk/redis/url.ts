@@ -61,6 +61,8 @@ export function parseRedisUrl(url: string): RedisUrl {
     throw invalid("has an unknown or repeated parameter", `Use ${PARAMETERS.join(", ")}.`);
   if (!/^[046]$/.test(parameters.family ?? "0"))
     throw invalid("has no such family", "Give 4 or 6.");
+  if (parameters.sentinelPassword !== undefined && parameters.sentinel === undefined)
+    throw invalid("has sentinelPassword without sentinel", "Add sentinel=NAME, or leave it out.");
   const defaultPort = parameters.sentinel === undefined ? REDIS_PORT : SENTINEL_PORT;
   const nodes = hosts.split(",").map((each) => {
     const { host, port } = parseAddress(each, label, defaultPort, form);

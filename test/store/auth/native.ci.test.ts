@@ -14,7 +14,7 @@ import { hostClock } from "../../../src/host/clock.ts";
 import { hostNetwork } from "../../../src/host/network.ts";
 import { hostPasswords } from "../../../src/host/passwords.ts";
 import { connect, type ConnectOptions, type Quorate } from "../../../src/sdk/index.ts";
-import { parseServerUrl, redactUrl } from "../../../src/sdk/address.ts";
+import { parseServerUrl, redactUrl, type UserCredentials } from "../../../src/sdk/address.ts";
 import { startServer, type RunningServer } from "../../../src/server/index.ts";
 
 const b = (text: string): Bytes => text as Bytes;
@@ -135,7 +135,7 @@ describe("authentication over the native protocol", { timeout: 240_000 }, () => 
   test("[AUTH-17] any user may list the members, but only root may change them", async () => {
     const { addresses } = parseServerUrl(server.url);
     const at = (
-      credentials: ConnectOptions["credentials"],
+      credentials: UserCredentials | undefined,
       wanted: ClusterCommand,
     ): Promise<string> =>
       code(
