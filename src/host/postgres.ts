@@ -3,7 +3,7 @@
  * connecting by URL. The required types are declared here instead of being imported from `pg`.
  */
 import { driverError } from "./driver-error.ts";
-import type { SqlConnect, SqlEvents, SqlRow, SqlSession } from "../base/ports/sql.ts";
+import type { SqlConnect, SqlEvents, SqlRow, SqlSession, SqlStatement } from "../base/ports/sql.ts";
 
 /** The subset of `pg.Pool` that Quorate uses. */
 export interface PgPool {
@@ -114,10 +114,10 @@ function sessionOf(client: PgClient, events: SqlEvents, end: () => void): SqlSes
   );
   client.unref?.();
   return {
-    query: async (text, values) => {
+    query: async (text, before) => {
       client.ref?.();
       try {
-        const answer = await client.query(text, values as unknown[] | undefined);
+        const answer = await (before ? queryAfter(client, before, text) : client.query(text));
         const results = [answer].flat() as { readonly rows: readonly SqlRow[] }[];
         return results.findLast(({ rows }) => rows.length > 0)?.rows ?? [];
       } finally {
@@ -126,4 +126,63 @@ function sessionOf(client: PgClient, events: SqlEvents, end: () => void): SqlSes
     },
     close: end,
   };
+}
+
+/** The methods with which a query object of `pg` writes messages. `pg-cursor` uses them too. */
+interface Wire {
+  readonly stream: { cork?(): void; uncork?(): void };
+  parse(message: { text: string }): void;
+  bind(message: { values: string[] | undefined }): void;
+  execute(message: object): void;
+  sync(): void;
+  query(text: string): void;
+}
+
+type Done = (error: Error | null | undefined, answer?: unknown) => void;
+
+interface WiredClient {
+  readonly connection?: Partial<Wire>;
+  readonly constructor: { readonly Query?: new (text: string, done: Done) => object };
+  query(query: object): unknown;
+}
+
+/**
+ * `pg` waits for each reply before it sends the next query. So the first query object writes all
+ * messages, and the second only receives the reply to `text`.
+ */
+async function queryAfter(
+  client: PgClient,
+  before: readonly SqlStatement[],
+  text: string,
+): Promise<unknown> {
+  const wired = client as unknown as WiredClient;
+  const { Query } = wired.constructor;
+  if (Query === undefined || wired.connection?.parse === undefined) {
+    // Such a client, for example that of pg-native, needs a round trip for each statement.
+    for (const each of before) await client.query(each.text, each.values);
+    return await client.query(text);
+  }
+  const run = (shown: string, submit: (wire: Wire) => void): Promise<unknown> =>
+    new Promise((resolve, reject) => {
+      const done: Done = (error, answer) => (error ? reject(error) : resolve(answer));
+      wired.query(Object.assign(new Query(shown, done), { submit }));
+    });
+  let onWritten: () => void;
+  // The second object is queued before a reply can arrive, and in the async context of the caller.
+  const second = new Promise<void>((resolve) => (onWritten = resolve)).then(() =>
+    run(text, () => {}),
+  );
+  const first = run(before.map((each) => each.text).join("; "), (wire) => {
+    wire.stream.cork?.();
+    for (const each of before) {
+      wire.parse({ text: each.text });
+      wire.bind({ values: each.values });
+      wire.execute({});
+    }
+    wire.sync();
+    wire.query(text);
+    wire.stream.uncork?.();
+    onWritten();
+  });
+  return (await Promise.all([first, second]))[1];
 }

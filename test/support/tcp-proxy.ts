@@ -83,6 +83,11 @@ export class TcpProxy {
   /** Lets a subclass follow the state of a connection. */
   protected inspect(_link: Link, _text: string): void {}
 
+  /** Reports whether the server sends `reply` before it has executed the whole request. */
+  protected isInterim(_reply: Buffer): boolean {
+    return false;
+  }
+
   #accept(client: Socket): void {
     this.attempts++;
     if (this.#state === "away") return void client.destroy();
@@ -102,6 +107,7 @@ export class TcpProxy {
       else server.write(bytes);
     });
     server.on("data", (bytes: Buffer) => {
+      if (cut !== undefined && this.isInterim(bytes)) return;
       if (cut !== undefined) client.destroy();
       else if (!link.swallows) client.write(bytes);
     });

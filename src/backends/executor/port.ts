@@ -42,7 +42,7 @@ export interface ExecutorBackend {
  * definite `QuorateError` if another attempt would fail too.
  */
 export interface Link {
-  /** With `takesLock`, no other client commits until this link commits or ends. */
+  /** With `takesLock`, other clients wait until this link commits or ends. One may still get ahead. */
   sync(request: SyncRequest, takesLock: boolean): Promise<Snapshot>;
   /** The snapshot shows the state before the round's writes, but the posts that remain after it. */
   commit(request: SyncRequest, round: Round): Promise<Snapshot & { readonly verdict: Verdict }>;

@@ -10,6 +10,11 @@
  * - I4 Expired leases are revoked before any command runs.
  * - I5 No lock or setting outlives its transaction.
  * - I6 A command whose deadline has passed is skipped, and its result is null.
+ * - I7 The commit lock is taken and released within one simple query. Between two queries, a client
+ *   holds at most its turn.
+ *
+ * A turn decides who takes the commit lock next, and affects only speed. It is an advisory lock whose
+ * key changes every `TURN_MS`. So a turn ends by itself, even if nobody may disconnect its holder.
  */
 import { RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
@@ -21,6 +26,8 @@ import { settingsSql } from "./read-sql.ts";
  */
 const CLEANUP_ROWS_MAX = 5_000;
 const NOTICE_KEYS_MAX = 100;
+/** A client keeps its turn for this long after each query. If it is idle then, PostgreSQL disconnects it. */
+export const TURN_MS = 500;
 /** After this wait for the commit lock, a client checks whether the holder is stuck. */
 const LOCK_PATIENCE_MS = 400;
 /** A statement counts as stuck if it is this old, and its client does not accept more of the reply. */
@@ -37,14 +44,22 @@ const REWRITE_FROM_BYTES = 64 << 10;
 export const FLUSH_SQL =
   "if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;";
 
-/** Returns the SQL expression that takes the commit lock of `schema`, or tries to. */
-export function lockSql(schema: string, verb: "pg" | "pg_try" = "pg"): string {
-  return `${verb}_advisory_xact_lock(${lockKeySql(schema)})`;
+/** Returns the SQL expression that takes the commit lock of `schema`, without a turn. */
+export function lockSql(schema: string): string {
+  return `pg_advisory_xact_lock(${lockKeySql(schema)})`;
 }
 
 /** Returns an SQL condition that selects the commit lock of `schema` from `pg_locks`. */
 export function isCommitLockSql(schema: string): string {
-  return `(locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = ${lockKeySql(schema)})`;
+  return isLockSql(lockKeySql(schema));
+}
+
+function isLockSql(key: string): string {
+  return `(locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = ${key})`;
+}
+
+function turnKeySql(schema: string, time = "now()"): string {
+  return `hashtextextended('quorate turn ${schema}', floor(date_part('epoch', ${time}) * 1000 / ${TURN_MS})::bigint)`;
 }
 
 function lockKeySql(schema: string): string {
@@ -244,7 +259,7 @@ end $$;
 `;
 
 const takeLockSql = (schema: string): string => `
--- Disconnects a client that does not read its reply while it holds the commit lock or the term's row.
+-- Disconnects a client that does not read its reply while it holds the commit lock, the turn or the term's row.
 -- PostgreSQL sends a reply before it commits, and no timeout interrupts that.
 create or replace function ${schema}.evict_stuck() returns void language plpgsql as $$
 declare
@@ -255,7 +270,8 @@ begin
     and query_start < clock_timestamp() - interval '${STUCK_MS} ms'
   loop
     if exists (select from pg_locks where pid = stuck and granted
-      and (${isCommitLockSql(schema)} or (relation = 'executor'::regclass and mode = 'RowExclusiveLock'))) then
+      and (${isCommitLockSql(schema)} or ${isLockSql(turnKeySql(schema))}
+        or (relation = 'executor'::regclass and mode = 'RowExclusiveLock'))) then
       perform pg_terminate_backend(stuck);
     end if;
   end loop;
@@ -263,24 +279,42 @@ exception when insufficient_privilege then
   return;
 end $$;
 
--- Takes the commit lock. Returns true if another transaction held it.
-create or replace function ${schema}.take_lock() returns boolean language plpgsql as $$
+-- Takes an advisory lock. Returns true if another transaction held it.
+create or replace function ${schema}.wait_for(key bigint) returns boolean language plpgsql as $$
 declare
   usual text; usual_ms bigint;
 begin
-  if ${lockSql(schema, "pg_try")} then return false; end if;
+  if pg_try_advisory_xact_lock(key) then return false; end if;
   usual := current_setting('lock_timeout');
   usual_ms := date_part('epoch', usual::interval) * 1000;
   begin
     set local lock_timeout = ${LOCK_PATIENCE_MS};
-    perform ${lockSql(schema)};
+    perform pg_advisory_xact_lock(key);
   exception when lock_not_available then
     perform evict_stuck();
     if usual_ms > 0 then perform set_config('lock_timeout', greatest(1, usual_ms - ${LOCK_PATIENCE_MS})::text, true); end if;
-    perform ${lockSql(schema)};
+    perform pg_advisory_xact_lock(key);
   end;
   perform set_config('lock_timeout', usual, true);
   return true;
+end $$;
+
+-- Takes the turn, and then the commit lock. Returns true if it had to wait.
+create or replace function ${schema}.take_lock() returns boolean language plpgsql as $$
+declare
+  has_waited boolean := wait_for(${turnKeySql(schema)});
+begin
+  return wait_for(${lockKeySql(schema)}) or has_waited;
+end $$;
+
+-- Takes the turn, and keeps it until the client's next query is due. Returns true if it had to wait.
+create or replace function ${schema}.keep_turn() returns boolean language plpgsql as $$
+declare
+  has_waited boolean := wait_for(${turnKeySql(schema)});
+begin
+  perform pg_try_advisory_xact_lock(${turnKeySql(schema, "clock_timestamp()")}),
+    pg_try_advisory_xact_lock(${turnKeySql(schema, `clock_timestamp() + '${TURN_MS} ms'`)});
+  return has_waited;
 end $$;
 `;
 

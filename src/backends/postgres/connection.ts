@@ -6,6 +6,10 @@
  * - I2 PostgreSQL cancels a statement at its time limit, before the client gives up on the
  *   connection. A server process that waits for a lock does not notice a closed socket, and would
  *   keep its connection slot.
+ * - I3 Keys and values are never part of the SQL text, which logs, traces and other sessions show.
+ * - I4 A statement with a parameter takes no lock. It only stores the data for the SQL text, which
+ *   follows as one simple query and commits. No timeout interrupts PostgreSQL while it waits for the
+ *   rest of an extended query, so a client that stalled there would keep its locks.
  *
  * The client sends no cancel requests. One that arrives during a wait for a synchronous standby
  * would make an unreplicated commit look successful.
@@ -20,10 +24,18 @@ const CONNECT_MS = 10_000;
 /** The default time limit of a statement. */
 export const LIMIT_MS = 2_000;
 const NETWORK_MS = 500;
+/**
+ * Overrides the database's default isolation level. A statement must see the changes that were
+ * committed while its transaction waited for a lock.
+ */
+export const ISOLATION = "transaction isolation level read committed";
+/** The SQL expression for the `json` of `Connection.query`. Its type is `text`. */
+export const DATA = "current_setting('quorate.data')";
+const SET_DATA = "select where set_config('quorate.data', $1, true) is null";
 
 export class Connection {
-  /** Set by the caller that begins a transaction. Reset when the connection is dropped. */
-  inTransaction = false;
+  /** While this is set, a query with data does not commit. An error or `release` resets it. */
+  keepsTransaction = false;
   readonly #connect: SqlConnect;
   readonly #clock: Clock;
   readonly #events: SqlEvents | undefined;
@@ -31,6 +43,7 @@ export class Connection {
   #opening: Promise<SqlSession> | undefined;
   #last: Promise<unknown> = Promise.resolve();
   #isClosed = false;
+  #inTransaction = false;
 
   constructor(connect: SqlConnect, clock: Clock, events?: SqlEvents) {
     this.#connect = connect;
@@ -54,13 +67,12 @@ export class Connection {
 
   /**
    * Runs a statement without retrying. Rejects with the driver's error. The statement may take
-   * `limitMs`, and wait for a lock for half as long. With `values`, only the client has a limit.
+   * `limitMs`, and wait for a lock for half as long.
+   *
+   * `json` travels as a parameter, and `text` reads it as `DATA`. The transaction is then "read
+   * committed". `text` must cast `DATA` to JSON, which fails if the parameter was not stored.
    */
-  query(
-    text: string,
-    values?: readonly unknown[],
-    limitMs: number = LIMIT_MS,
-  ): Promise<readonly SqlRow[]> {
+  query(text: string, json?: string, limitMs: number = LIMIT_MS): Promise<readonly SqlRow[]> {
     const lockMs = Math.ceil(limitMs / 2);
     const limits = `set local statement_timeout = ${Math.ceil(limitMs)}; set local lock_timeout = ${lockMs};`;
     // One statement of the message may wait for a lock, and the next may use its whole limit.
@@ -68,15 +80,23 @@ export class Connection {
     const rows = this.#last.then(async () => {
       const session = await this.open();
       try {
-        const sql = values === undefined ? limits + text : text;
-        return await withTimeout(this.#clock, session.query(sql, values), timeoutMs);
+        if (json === undefined)
+          return await withTimeout(this.#clock, session.query(limits + text), timeoutMs);
+        const begin = this.#inTransaction ? [] : [{ text: `begin ${ISOLATION}` }];
+        const before = [...begin, { text: SET_DATA, values: [json] }];
+        const end = this.keepsTransaction ? "" : "; commit";
+        this.#inTransaction = true;
+        const sent = session.query(limits + text + end, before);
+        const found = await withTimeout(this.#clock, sent, timeoutMs);
+        if (end !== "") this.#inTransaction = false;
+        return found;
       } catch (error) {
         if (isTransient(error) && !isCancelled(error)) this.drop();
-        else if (this.inTransaction)
+        else if (this.#inTransaction)
           await withTimeout(this.#clock, session.query("rollback"), SILENCE_MS).catch(() =>
             this.drop(),
           );
-        this.inTransaction = false;
+        this.#inTransaction = this.keepsTransaction = false;
         throw error;
       }
     });
@@ -86,15 +106,15 @@ export class Connection {
 
   /** Rolls back an open transaction. Never rejects. */
   async release(): Promise<void> {
-    if (this.inTransaction) await this.query("rollback").catch(() => {});
-    this.inTransaction = false;
+    if (this.#inTransaction) await this.query("rollback").catch(() => {});
+    this.#inTransaction = this.keepsTransaction = false;
   }
 
   /** Closes the current session. The next statement reconnects. */
   drop(): void {
     const session = this.#session;
     this.#session = undefined;
-    this.inTransaction = false;
+    this.#inTransaction = this.keepsTransaction = false;
     session?.close();
     if (session !== undefined) this.#events?.broken();
   }
@@ -125,8 +145,8 @@ export class Connection {
 export function dialing(connect: SqlConnect, dialer: Dialer): SqlConnect {
   return async (events) => {
     const session = await dialer.dial(() => connect(events));
-    const query: typeof session.query = (text, values) =>
-      session.query(text, values).catch((error: unknown) => {
+    const query: typeof session.query = (text, before) =>
+      session.query(text, before).catch((error: unknown) => {
         // A standby or a pooler accepts the login, and then fails each statement.
         if (isTransient(error) && !isCancelled(error)) dialer.noteFailure(error);
         throw error;

@@ -11,15 +11,14 @@ import type * as port from "../executor/port.ts";
 import { Interrupted } from "../executor/port.ts";
 import { pageOf } from "../executor/read-ahead.ts";
 import type { Access } from "./access.ts";
-import type { Connection } from "./connection.ts";
+import { TURN_MS } from "./commit-sql.ts";
+import { type Connection, DATA, ISOLATION } from "./connection.ts";
 import { failureOf, isTransient, sqlState, FAULTS } from "./errors.ts";
-import { ISOLATION, type Messages } from "./messages.ts";
+import type { Messages } from "./messages.ts";
 import { KEY_BYTES_MAX } from "./read-sql.ts";
 import { DIALECT } from "./rows.ts";
 import { STAGED } from "./transactions/staged.ts";
 
-/** PostgreSQL disconnects a client that is idle for this long while it holds the commit lock. */
-const LOCK_IDLE_TIMEOUT_MS = 500;
 /** A withdrawal has won the race for the row of an answer. The round was rolled back. */
 const UNIQUE_VIOLATION = "23505";
 
@@ -94,13 +93,11 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
 
   async sync(request: port.SyncRequest, takesLock: boolean): Promise<port.Snapshot> {
     const { connection, messages } = this.#options;
-    const begin = takesLock
-      ? `begin ${ISOLATION}; set local idle_in_transaction_session_timeout = ${LOCK_IDLE_TIMEOUT_MS};`
-      : `set ${ISOLATION};`;
-    const call = messages.call("sync", { ...this.#encode(request), takesLock });
-    const text = connection.inTransaction ? call : begin + call;
-    connection.inTransaction ||= takesLock;
-    const send = (limitMs: number): Promise<SyncReply> => messages.send(connection, text, limitMs);
+    const limit = takesLock ? `set local idle_in_transaction_session_timeout = ${TURN_MS};` : "";
+    const data = { ...this.#encode(request), takesLock };
+    connection.keepsTransaction ||= takesLock;
+    const send = (limitMs: number): Promise<SyncReply> =>
+      messages.send(connection, limit + messages.call("sync"), data, limitMs);
     const reply = await this.#attempt(send, false);
     this.tokenBase = reply.tokenBase;
     return snapshotOf(request, reply);
@@ -109,46 +106,39 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   async commit(request: port.SyncRequest, round: port.Round): ReturnType<port.Link["commit"]> {
     const { connection, messages } = this.#options;
     const fields = { ...this.#encode(request), ...encodeRound(round, request.since) };
-    const call = messages.call("commit_round", {
+    const data = {
       ...fields,
       ...messages.upkeep(),
       tokenBase: this.tokenBase,
-    });
-    const text = connection.inTransaction ? `${call}; commit` : `set ${ISOLATION};${call}`;
-    const send = (limitMs: number): Promise<RoundReply> => messages.send(connection, text, limitMs);
+    };
+    connection.keepsTransaction = false;
+    const send = (limitMs: number): Promise<RoundReply> =>
+      messages.send(connection, messages.call("commit_round"), data, limitMs);
     const reply = await this.#attempt(send, true);
     this.tokenBase = reply.tokenBase;
     this.#options.lane.noteWritten();
-    connection.inTransaction = false;
     return { ...snapshotOf(request, reply), verdict: verdictOf(round, reply) };
   }
 
   async post(post: port.Post): Promise<port.Term | undefined> {
-    // A `$` occurs only inside a JSON string, where the escape means the same.
-    const calls = `$$${post.calls.replaceAll("$", "\\u0024")}$$`;
-    const term = await this.#select<port.Term>(
-      "post",
-      post.sequence,
-      post.until,
-      this.now(),
-      calls,
-    );
+    const args = [post.sequence, post.until, this.now(), `${DATA}::json::text`];
+    const term = await this.#select<port.Term>("post", args, post.calls);
     this.#options.lane.noteWritten();
     return term ?? undefined;
   }
 
   async inquire({ sequence, until }: port.Message): Promise<port.Inquiry> {
-    const found = await this.#select<port.Inquiry>("inquire", sequence, until);
+    const found = await this.#select<port.Inquiry>("inquire", [sequence, until]);
     const { answer, isWaiting = false, term } = found ?? {};
     return { answer: answer ?? undefined, isWaiting, term: term ?? undefined };
   }
 
   async withdraw({ sequence, until }: port.Message): Promise<string | undefined> {
-    return (await this.#select<string>("withdraw", sequence, until)) ?? undefined;
+    return (await this.#select<string>("withdraw", [sequence, until])) ?? undefined;
   }
 
   async resign(): Promise<void> {
-    await this.#select("resign");
+    await this.#select("resign", []);
   }
 
   #encode({ since, scans, rescans, claim }: port.SyncRequest): object {
@@ -162,13 +152,14 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 
   /** Calls an SQL function whose first argument is this client, and which returns JSON or nothing. */
-  async #select<R>(name: string, ...args: readonly (string | number)[]): Promise<R | null> {
+  async #select<R>(
+    name: string,
+    args: readonly (string | number)[],
+    json?: string,
+  ): Promise<R | null> {
     const { connection, schema } = this.#options;
     const text = `set ${ISOLATION}; select ${schema}.${name}(${[this.caller, ...args].join()}) as reply`;
-    const [row] = await this.#attempt(
-      (limitMs) => connection.query(text, undefined, limitMs),
-      true,
-    );
+    const [row] = await this.#attempt((limitMs) => connection.query(text, json, limitMs), true);
     return JSON.parse((row?.["reply"] as string | null) || "null") as R | null;
   }
 

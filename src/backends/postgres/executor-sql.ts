@@ -185,8 +185,8 @@ declare
   has_waited boolean := false; seen record; term json;
 begin
   ${REFUSE_STANDBY}
-  if (request->'takesLock')::boolean then has_waited := take_lock(); end if;
-  perform claim(request);
+  -- A claim locks the term's row, which a client must not keep between two queries.
+  if (request->'takesLock')::boolean then has_waited := keep_turn(); else perform claim(request); end if;
   -- The lock must precede the snapshot (see rewrite_keys).
   lock table keys in access share mode;
   select * into seen from snapshot(request);

@@ -118,7 +118,7 @@ ${schemaSql(schema, migrations)}`;
  * an unknown lineage, and therefore assumes that commits were lost.
  */
 export async function raiseTokens(connection: Connection, schema: string): Promise<void> {
-  const script = `${BEGIN} select ${lockSql(schema)}; update ${schema}.meta set lineage = 'restored';
+  const script = `${BEGIN} set local search_path = ${schema}, pg_temp; select take_lock(); update ${schema}.meta set lineage = 'restored';
 select ${schema}.commit('{"caller": 0, "sequence": 0, "commands": []}')`;
   await connection.query(script, undefined, INSTALL_MS);
 }

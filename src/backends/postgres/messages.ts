@@ -7,19 +7,13 @@ import type { Reply } from "../commands/client.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
 import type { Entry, Results, Send } from "../commands/lane.ts";
 import type { StoreTime } from "../commands/store-time.ts";
-import type { Connection } from "./connection.ts";
-import { jsonLiteral } from "./rows.ts";
+import { type Connection, DATA } from "./connection.ts";
 
 /**
  * The minimum interval between a client's requests to delete old history. The deletion runs as part
  * of a commit.
  */
 const TIDY_MS = 100;
-/**
- * Overrides the database's default isolation level. A statement must see the changes that were
- * committed while its transaction waited for a lock.
- */
-export const ISOLATION = "transaction isolation level read committed";
 
 interface Batch extends Reply {
   readonly results: Results;
@@ -50,9 +44,8 @@ export class Messages {
 
   async read(connection: Connection, entries: readonly Entry[], limitMs: number): Promise<Results> {
     const commands = entries.map(({ command }) => command);
-    const begin = `set ${ISOLATION}; lock table ${this.#schema}.keys in access share mode;`;
-    return (await this.send<Batch>(connection, begin + this.call("read", commands), limitMs))
-      .results;
+    const text = `lock table ${this.#schema}.keys in access share mode;${this.call("read")}`;
+    return (await this.send<Batch>(connection, text, commands, limitMs)).results;
   }
 
   commit(connection: Connection, entries: readonly Entry[]): Send {
@@ -65,8 +58,8 @@ export class Messages {
       // JSON turns an infinite deadline into null, which never passes.
       const deadlines = entries.map((entry) => (entry.isWanted ? this.time.at(entry.deadline) : 0));
       const attempt = { deadlines, ...this.upkeep(), ...(isRepeated && { repeatUntil }) };
-      const text = `set ${ISOLATION};${this.call("commit", { ...message, ...attempt })}`;
-      return (await this.send<Batch>(connection, text, limitMs)).results;
+      const data = { ...message, ...attempt };
+      return (await this.send<Batch>(connection, this.call("commit"), data, limitMs)).results;
     };
   }
 
@@ -78,14 +71,19 @@ export class Messages {
     return { earliest: this.time.earliest(), tidy };
   }
 
-  /** Returns the statement that calls the SQL function `name`. */
-  call(name: string, argument: unknown): string {
-    return ` select ${this.#schema}.${name}(${jsonLiteral(argument)}) as reply`;
+  /** Returns the statement that calls the SQL function `name` with the data of `send`. */
+  call(name: string): string {
+    return ` select ${this.#schema}.${name}(${DATA}::jsonb) as reply`;
   }
 
-  async send<R extends Reply>(connection: Connection, text: string, limitMs: number): Promise<R> {
+  async send<R extends Reply>(
+    connection: Connection,
+    text: string,
+    data: object,
+    limitMs: number,
+  ): Promise<R> {
     const noteTime = this.time.measure();
-    const [row] = await connection.query(text, undefined, limitMs);
+    const [row] = await connection.query(text, JSON.stringify(data), limitMs);
     const reply = JSON.parse(row?.["reply"] as string) as R;
     noteTime(reply.time);
     this.#onReply(reply);

@@ -1,9 +1,7 @@
 /** Implements `MoveLink` with the functions of `move-sql.ts`, on the commit connection. */
 import type { Lane } from "../commands/lane.ts";
 import type { MoveLink } from "../commands/moves.ts";
-import type { Connection } from "./connection.ts";
-import { ISOLATION } from "./messages.ts";
-import { jsonLiteral } from "./rows.ts";
+import { type Connection, DATA } from "./connection.ts";
 
 /** An attempt waits half as long for a lock. Users' new transactions queue behind it meanwhile. */
 const LIMIT_MS = 8_000;
@@ -11,8 +9,8 @@ const LIMIT_MS = 8_000;
 /** `lane` owns `connection`. */
 export function moveLink(schema: string, lane: Lane, connection: Connection): MoveLink {
   const select = async <R>(before: string, name: string, request: object): Promise<R> => {
-    const text = `set ${ISOLATION}; ${before} select ${schema}.${name}(${jsonLiteral(request)}) as reply`;
-    const [row] = await lane.lend(() => connection.query(text, undefined, LIMIT_MS));
+    const text = `${before} select ${schema}.${name}(${DATA}::jsonb) as reply`;
+    const [row] = await lane.lend(() => connection.query(text, JSON.stringify(request), LIMIT_MS));
     return JSON.parse(row?.["reply"] as string) as R;
   };
   return {

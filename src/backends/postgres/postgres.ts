@@ -240,8 +240,8 @@ class Postgres extends CommandClient {
   }
 
   /** Runs a short statement on the read connection, without retrying. Rejects with the driver's error. */
-  query(text: string): Promise<readonly SqlRow[]> {
-    return this.#readConnection.query(text);
+  query(text: string, json?: string): Promise<readonly SqlRow[]> {
+    return this.#readConnection.query(text, json);
   }
 
   sql(): Promise<SqlSupport> {

@@ -9,11 +9,3 @@ export const DIALECT: Dialect = {
   encode: escapeBytes,
   decode: unescapeBytes,
 };
-
-/**
- * Formats `data` as a dollar-quoted JSON literal, because a multi-statement query cannot have
- * parameters. Every `$` is escaped, so the data cannot end the literal.
- */
-export function jsonLiteral(data: unknown): string {
-  return `$$${JSON.stringify(data).replaceAll("$", "\\u0024")}$$`;
-}

@@ -2,13 +2,20 @@
 
 export type SqlRow = Readonly<Record<string, unknown>>;
 
+/** One statement with parameters, which returns no rows. */
+export interface SqlStatement {
+  readonly text: string;
+  readonly values?: string[];
+}
+
 /** One connection. It keeps the process alive only while a statement is in flight. */
 export interface SqlSession {
   /**
-   * Runs a query. Without `values`, `text` may contain several statements. Resolves with the last
-   * non-empty result set.
+   * Runs the statements `before` and then those of `text`, in one round trip. Resolves with the last
+   * non-empty result set, or rejects with the first error. The server receives all of `text` before
+   * it runs any of it. It may run `text` even if one of `before` has failed.
    */
-  query(text: string, values?: readonly unknown[]): Promise<readonly SqlRow[]>;
+  query(text: string, before?: readonly SqlStatement[]): Promise<readonly SqlRow[]>;
   /** Closes the connection at once. */
   close(): void;
 }

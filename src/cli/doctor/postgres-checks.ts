@@ -55,6 +55,16 @@ const SERVER_CHECKS: readonly (readonly [
     "Turn it on. Without it the tables grow without limit.",
   ],
   [
+    "logged payloads",
+    "warn",
+    `settings is null, coalesce('through ' || settings, 'none') from (select string_agg(name, ', ') settings from pg_settings
+      where setting <> '0' and (name = 'log_parameter_max_length_on_error' or name = 'log_parameter_max_length' and exists (
+        select from pg_settings where name = 'log_statement' and setting in ('mod', 'all')
+          or name in ('log_min_duration_statement', 'log_min_duration_sample') and setting <> '-1'
+          or name = 'log_transaction_sample_rate' and setting <> '0'))) logging`,
+    "PostgreSQL writes parameters to its log, and they hold your payloads. Set log_parameter_max_length and log_parameter_max_length_on_error to 0.",
+  ],
+  [
     "standbys",
     "warn",
     "count(*) = 0 or current_setting('synchronous_standby_names') <> '', count(*)::text from pg_stat_replication",
@@ -166,11 +176,10 @@ async function checkOldestStagedRow({ connection, schema }: Database): Promise<C
 async function checkSchema({ connection, schema, label }: Database): Promise<Check> {
   const { layout } = await requireStore(connection, schema, label);
   const rows = await connection.query(
-    `select proname as name, has_function_privilege(oid, 'execute') as allowed from pg_proc where pronamespace = $1::regnamespace
+    `select proname as name, has_function_privilege(oid, 'execute') as allowed from pg_proc where pronamespace = '${schema}'::regnamespace
     union all
     select relname, relkind <> 'r' or (select bool_and(has_table_privilege(oid, needed))
-      from unnest('{select,insert,update,delete,truncate}'::text[]) needed) from pg_class where relnamespace = $1::regnamespace`,
-    [schema],
+      from unnest('{select,insert,update,delete,truncate}'::text[]) needed) from pg_class where relnamespace = '${schema}'::regnamespace`,
   );
   const allowed = new Map(rows.map((row) => [row["name"], row["allowed"]]));
   const created = /^create (?:or replace \w+|(?:unlogged )?table|index) (?:\w+\.)?(\w+)/gm;

@@ -8,11 +8,10 @@
  *   has rolled back gets the row that undoes it. In a closed store, all those transactions have ended.
  */
 import { FLUSH_SQL, lockSql } from "../../backends/postgres/commit-sql.ts";
-import { Connection } from "../../backends/postgres/connection.ts";
+import { Connection, DATA } from "../../backends/postgres/connection.ts";
 import { failureOf } from "../../backends/postgres/errors.ts";
 import { findStore, requireStore } from "../../backends/postgres/install.ts";
 import { GUARANTEE } from "../../backends/postgres/postgres.ts";
-import { jsonLiteral } from "../../backends/postgres/rows.ts";
 import { NOW_MS } from "../../backends/postgres/transactions/sql.ts";
 import { PENDING, PENDING_END } from "../../backends/postgres/transactions/staged.ts";
 import { QuorateError } from "../../base/errors.ts";
@@ -77,7 +76,7 @@ export class Tables {
   async *read(): AsyncGenerator<Batch> {
     for (const table of TABLES)
       for (let last: Row | undefined; ;) {
-        const page = await this.#query(pageSql(this.#schema, table, last));
+        const page = await this.#query(...pageSql(this.#schema, table, last));
         const rows = page.map(({ json }) => JSON.parse(json as string) as Row);
         if (rows.length === 0) break;
         yield { kind: "rows", table, rows };
@@ -89,24 +88,24 @@ export class Tables {
     const schema = this.#schema;
     const name = `${schema}.${table}`;
     const nextId = `perform setval(pg_get_serial_sequence('${name}', 'id'), max(id)) from ${name};`;
-    // A literal from jsonLiteral has no $ inside, so it cannot end the block.
-    await this.#query(`set transaction isolation level read committed; do $load$ begin
+    const text = `do $load$ declare given json := ${DATA}::json; begin
       perform ${lockSql(schema)};
       ${FLUSH_SQL}
-      perform from ${schema}.meta where move_phase = 'loading' and move_id = ${jsonLiteral(id)}::json #>> '{}';
+      perform from ${schema}.meta where move_phase = 'loading' and move_id = given->>'id';
       if not found then return; end if;
       insert into ${name} overriding system value
-        select * from json_populate_recordset(null::${name}, ${jsonLiteral(rows)}) on conflict do nothing;
+        select * from json_populate_recordset(null::${name}, given->'rows') on conflict do nothing;
       ${table === "staged" ? nextId : ""}
-    end $load$`);
+    end $load$`;
+    await this.#query(text, JSON.stringify({ id, rows }));
   }
 
   close(): void {
     this.#connection.close();
   }
 
-  #query(text: string): Promise<readonly Row[]> {
-    return this.#use((connection) => connection.query(text, undefined, this.#timeoutMs));
+  #query(text: string, json?: string): Promise<readonly Row[]> {
+    return this.#use((connection) => connection.query(text, json, this.#timeoutMs));
   }
 
   async #use<R>(
@@ -122,14 +121,19 @@ export class Tables {
   }
 }
 
-function pageSql(schema: string, table: Table, last: Row | undefined): string {
+function pageSql(
+  schema: string,
+  table: Table,
+  last: Row | undefined,
+): [text: string, json: string] {
   const key = table === "staged" ? "id" : "key";
-  const bound = `(json_populate_record(null::${schema}.${table}, ${jsonLiteral({ [key]: last?.[key] })})).${key}`;
-  return `select json from (
+  const bound = `(json_populate_record(null::${schema}.${table}, ${DATA}::json)).${key}`;
+  const text = `select json from (
     select *, sum(octet_length(json)) over (order by ${key}) - octet_length(json) as bytes_before from (
       select ${key}, to_json(each)::text as json from (${rowsSql(schema)[table]}) each
       where ${last === undefined ? "true" : `${key} > ${bound}`} order by ${key} limit ${MOVE_PAGE_KEYS}
     ) page) sized where bytes_before < ${PAGE_BYTES} order by ${key}`;
+  return [text, JSON.stringify({ [key]: last?.[key] })];
 }
 
 function rowsSql(schema: string): Record<Table, string> {

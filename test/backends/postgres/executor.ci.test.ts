@@ -69,7 +69,7 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
       await inFewTries(async () => {
         await untilPosted(proxy, [executor, caller]);
         proxy.onSent = (text) =>
-          proxy.cuts === at && /\.post\(.*cut/.test(text) ? cut : undefined;
+          proxy.cuts === at && /cut.*\.post\(/s.test(text) ? cut : undefined;
         assert.equal((await caller.counter("cut").add(1, PATIENT)).value, ++added);
         return proxy.cuts > at;
       }, "no post was cut");

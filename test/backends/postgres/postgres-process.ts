@@ -93,6 +93,7 @@ export async function startPostgres({
   walLevel = "replica",
   maxConnections = 300,
   maxPreparedTransactions = 0,
+  more = [] as readonly string[],
 } = {}): Promise<PostgresProcess> {
   const directory = ownedDirectory();
   const data = join(directory, "data");
@@ -104,6 +105,7 @@ export async function startPostgres({
     `max_connections=${maxConnections}`,
     `max_prepared_transactions=${maxPreparedTransactions}`,
     `wal_level=${walLevel}`,
+    ...more,
   ];
   const args = [
     "-D",

@@ -19,6 +19,11 @@ export class PostgresProxy extends TcpProxy {
     for (const link of this.links) link.swallows ||= which === "all" || this.#listening.has(link);
   }
 
+  /** PostgreSQL confirms the parameter with the row count 0, before it runs the SQL text. */
+  protected override isInterim(reply: Buffer): boolean {
+    return reply.toString("latin1").endsWith("SELECT 0\0Z\0\0\0\x05T");
+  }
+
   protected override inspect(link: Link, text: string): void {
     const [, verb] = /(listen|unlisten) "quorate (?!caller)/.exec(text) ?? [];
     if (verb === "listen") this.#listening.add(link);

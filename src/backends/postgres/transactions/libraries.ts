@@ -11,7 +11,8 @@ type PgQuery = { readonly text?: string } | null;
 type Result = Promise<readonly UserRow[] | { readonly rows: readonly UserRow[] }>;
 
 /**
- * Runs one statement with parameters `$1`, `$2`, …. The library's errors pass through unchanged.
+ * Runs one statement with parameters `$1`, `$2`, …. The library's errors pass through, without
+ * the parameters.
  */
 export type Execute = (sql: string, values: Values) => Promise<readonly UserRow[]>;
 
@@ -118,9 +119,21 @@ const LIBRARIES: readonly Library[] = [
 export function executeOn(object: string, given: unknown): Execute {
   const library = libraryOf(object, given);
   return async (sql, values) => {
-    const result = await library.send(given as Handle, sql, values);
-    return "rows" in result ? result.rows : result;
+    try {
+      const result = await library.send(given as Handle, sql, values);
+      return "rows" in result ? result.rows : result;
+    } catch (error) {
+      throw withoutParameters(error);
+    }
   };
+}
+
+/** Drizzle puts the parameters into its error, and so the payloads would reach the user's log. */
+function withoutParameters(error: unknown): unknown {
+  if (!(error instanceof Error && "params" in error)) return error;
+  const [message = ""] = error.message.split("\nparams: ");
+  const stack = error.stack?.replace(error.message, () => message);
+  return Object.assign(error, { message, stack, params: [] });
 }
 
 /** The start time, in microseconds, tells the transactions of one connection apart. */

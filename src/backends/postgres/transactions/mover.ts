@@ -27,8 +27,8 @@ import { Backoff } from "../../../base/ports/backoff.ts";
 import { idle, sleep, type Clock } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
 import type { SqlRow } from "../../../base/ports/sql.ts";
+import { DATA } from "../connection.ts";
 import { failureOf, isCancelled, isTransient } from "../errors.ts";
-import { jsonLiteral } from "../rows.ts";
 import { isMovableSql, NOW_MS } from "./sql.ts";
 import { createMoveProcedure, PENDING, PENDING_END, type StagedRow } from "./staged.ts";
 
@@ -59,7 +59,7 @@ const SETTINGS = `set transaction isolation level read committed;
 /** The backend methods needed to read and run the calls in the table `staged`. */
 interface SqlKeyspace extends Pick<Keyspace, "label" | "run" | "connectionError"> {
   readonly schema: string;
-  query(text: string): Promise<readonly SqlRow[]>;
+  query(text: string, json?: string): Promise<readonly SqlRow[]>;
 }
 
 interface PageRow extends StagedRow {
@@ -186,8 +186,10 @@ export class Mover {
    */
   #readPage(): Promise<readonly SqlRow[]> {
     const { schema } = this.#keyspace;
+    const page = pageSql(schema, this.release, this.#after !== undefined);
+    const after = this.#after === undefined ? undefined : JSON.stringify(this.#after);
     const read = (cleanup = ""): Promise<readonly SqlRow[]> =>
-      this.#keyspace.query(`${SETTINGS} ${cleanup} ${pageSql(schema, this.release, this.#after)}`);
+      this.#keyspace.query(`${SETTINGS} ${cleanup} ${page}`, after);
     const now = this.#clock.monotonicMs();
     if (now < this.#cleanupAt) return read();
     this.#cleanupAt = now + IDLE_POLL_MS;
@@ -215,9 +217,9 @@ export class Mover {
       const isKnown = this.#options.procedures.has(rows[0]?.procedure ?? "");
       const isFinal = isKnown && error.details["cause"] !== "LAYOUT";
       const refusedBy = isFinal ? "null" : `refused_by || ${this.release}::bigint`;
-      await this.#keyspace.query(`update ${this.#keyspace.schema}.staged
-        set error = ${jsonLiteral(asciiJson(error.message))}::json #>> '{}', refused_by = ${refusedBy}
-        where id = ${rows[0]?.id}`);
+      const update = `update ${this.#keyspace.schema}.staged
+        set error = ${DATA}::json #>> '{}', refused_by = ${refusedBy} where id = ${rows[0]?.id}`;
+      await this.#keyspace.query(update, JSON.stringify(asciiJson(error.message)));
       this.#warn(`staged row ${rows[0]?.id} is set aside`, error);
     }
   }
@@ -232,9 +234,9 @@ function isCausedByRow(error: unknown): error is QuorateError {
  * Selects the first row of each object, then the second of each, and so on. The recursion skips
  * through the index from one object to the next, so the cost does not grow with the backlog.
  */
-function pageSql(schema: string, release: number, after: string | undefined): string {
+function pageSql(schema: string, release: number, isAfterData: boolean): string {
   const movable = `${schema}.staged where ${isMovableSql(`${release}`)}`;
-  const start = after === undefined ? "" : `and object > (${jsonLiteral(after)}::json #>> '{}')`;
+  const start = isAfterData ? `and object > (${DATA}::json #>> '{}')` : "";
   return `with recursive walk (name) as (
     (select object from ${movable} ${start} order by object limit 1) union all
     select (select object from ${movable} and object > name order by object limit 1) from walk where name is not null

@@ -335,7 +335,7 @@ describe(
       const counts = { inside: 0, outside: 0 };
       const { query } = pg.Client.prototype as { query: (...args: unknown[]) => unknown };
       t.mock.method(pg.Client.prototype, "query", function (this: unknown, ...args: unknown[]) {
-        if (String(args[0]).includes("traced."))
+        if (((args[0] as { text?: string }).text ?? String(args[0])).includes("traced."))
           counts[request.getStore() ? "inside" : "outside"]++;
         return query.apply(this, args);
       });
