@@ -57,7 +57,11 @@ const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string]
     "Another session holds a lock. Run quorate postgres doctor to find it.",
   ],
   [/^53100/, "QUOTA", "Free some space on the disk of PostgreSQL."],
-  [/^XX001/, "DAMAGED", "Restore the schema from another backup."],
+  [
+    /^XX001/,
+    "DAMAGED",
+    `Restore the schema from a complete backup. For a new store instead, truncate all its tables and run ${INIT}.`,
+  ],
 ];
 
 /** Returns MOVED for the error of a store that is not serving. */

@@ -8,7 +8,14 @@
 import { fail } from "../../base/errors.ts";
 import { lockSql } from "./commit-sql.ts";
 import type { Connection } from "./connection.ts";
-import { existsSql, LAYOUT, type Migration, MIGRATIONS, schemaSql } from "./schema.ts";
+import {
+  canCheckRowsSql,
+  existsSql,
+  LAYOUT,
+  type Migration,
+  MIGRATIONS,
+  schemaSql,
+} from "./schema.ts";
 
 const INSTALL_MS = 60_000;
 /** While a migration waits for a table, commits and users' transactions queue behind it. */
@@ -32,8 +39,8 @@ export interface Store {
 }
 
 /**
- * Returns the store in `schema`, or undefined if there is none. Throws CONFIG for a standby server
- * or a reserved schema name. Driver errors pass through.
+ * Returns the store in `schema`, or undefined if there is none or its tables are empty. Throws CONFIG
+ * for a standby server or a reserved schema name. Driver errors pass through, such as that for missing rows.
  */
 export async function findStore(
   connection: Connection,
@@ -42,6 +49,7 @@ export async function findStore(
 ): Promise<Store | undefined> {
   const [server] = await connection.query(
     `select pg_is_in_recovery()::text as standby, current_database() as database, (${existsSql(schema)})::text as found,
+      ${canCheckRowsSql(schema)}::text as checks,
       exists (select from pg_get_keywords() where word = '${schema}' and catcode in ('R', 'T'))::text as reserved`,
   );
   if (server?.["reserved"] === "true") {
@@ -53,8 +61,12 @@ export async function findStore(
     throw fail("CONFIG", { object: label, what, remedy: "Connect to the primary." });
   }
   if (server?.["found"] !== "true") return undefined;
-  const [row] = await connection.query(`select to_json(m)::text as meta from ${schema}.meta m`);
-  const text = (row?.["meta"] ?? "{}") as string;
+  const isUsed = server["checks"] === "true" ? `${schema}.has_store()` : "true";
+  const [row] = await connection.query(
+    `${BEGIN} select (select to_json(m)::text from ${schema}.meta m limit 1) as meta where ${isUsed}`,
+  );
+  if (row === undefined) return undefined;
+  const text = (row["meta"] ?? "{}") as string;
   const meta = JSON.parse(text) as Partial<Meta>;
   const { id, layout, oldest_client: oldestClient, token_base: tokenBase } = meta;
   if (
@@ -83,7 +95,7 @@ export async function requireStore(
   const object = nameOf(schema, label);
   if (store !== undefined) return requireLayout(store, object, layout);
   const remedy = "Check the name of the database. To create the schema, run quorate postgres init.";
-  throw fail("CONFIG", { object, what: "does not exist", remedy });
+  throw fail("CONFIG", { object, what: "does not exist, or its tables are empty", remedy });
 }
 
 /** Like `requireStore`, but creates the store if it is missing. It never upgrades a store. */
@@ -96,7 +108,8 @@ export async function ensureStore(
   if (store !== undefined) return requireLayout(store, nameOf(schema, label), LAYOUT);
   const script = `${BEGIN} select ${lockSql(schema)};
 do $install$ begin
-  if not ${existsSql(schema)} then execute $script$${schemaSql(schema)}$script$; end if;
+  if not ${existsSql(schema)} then execute $script$${schemaSql(schema)}$script$;
+  else perform ${schema}.create_store(); end if;
 end $install$`;
   await connection.query(script, undefined, INSTALL_MS);
   return await requireStore(connection, schema, label);

@@ -7,6 +7,8 @@
  * - I2 The newest history row holds the current revision. That row is never deleted.
  * - I3 The history contains every change from revision `meta.compacted` onward.
  * - I4 A released migration never changes. Any change to a table or function adds a migration.
+ * - I5 A copy of the schema may lack its rows. So only the function `create_store` inserts the first
+ *   rows, and it knows the layout of its schema.
  */
 import { commitSql, lockSql } from "./commit-sql.ts";
 import { executorSql, executorTablesSql } from "./executor-sql.ts";
@@ -32,15 +34,20 @@ export const MIGRATIONS: readonly Migration[] = [
 /** The version of the tables and functions that this release needs. */
 export const LAYOUT: number = MIGRATIONS.length;
 
-/** Returns an SQL condition that is true if `schema` holds a store. */
+/** Returns an SQL condition that is true if `schema` has the tables of a store. */
 export function existsSql(schema: string): string {
   return `exists (select from pg_tables where schemaname = '${schema}' and tablename = 'meta')`;
+}
+
+/** Returns an SQL condition that is true if `schema` has the functions of `firstRowsSql`. */
+export function canCheckRowsSql(schema: string): string {
+  return `(to_regproc('${schema}.has_store') is not null and to_regproc('${schema}.create_store') is not null)`;
 }
 
 /**
  * Returns the script that creates `schema`, or applies the migrations that it lacks. The name must
  * be a valid SQL identifier without quotes. The script is one statement. It changes nothing in a
- * newer schema, and a second run changes no data.
+ * newer schema, and a second run changes no data. If all tables are empty, it makes them a new store.
  */
 export function schemaSql(schema: string, migrations: readonly Migration[] = MIGRATIONS): string {
   const steps = migrations.map(
@@ -61,12 +68,51 @@ perform ${lockSql(schema)};
 -- "create schema if not exists" needs the CREATE privilege even if the schema exists.
 if not exists (select from pg_namespace where nspname = '${schema}') then create schema ${schema}; end if;
 if ${existsSql(schema)} then
-  installed := (select layout from ${schema}.meta);
+  if ${canCheckRowsSql(schema)} then perform ${schema}.create_store(); end if;
+  select layout into strict installed from ${schema}.meta;
 end if;
 if installed > ${migrations.length} then return; end if;
 ${steps.join("")}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}${executorSql(schema)}${moveSql(schema)}
+${firstRowsSql(schema, migrations)}
+perform ${schema}.create_store();
 end $quorate$;
 `;
+}
+
+function firstRowsSql(schema: string, migrations: readonly Migration[]): string {
+  const hasRows = ["meta", "keys", "history", "leases", "staged", "once", "guards"]
+    .map((table) => `exists (select from ${schema}.${table})`)
+    .join("\n    or ");
+  return `-- Returns false if all tables are empty. Fails if only some of the first rows are missing.
+create or replace function ${schema}.has_store() returns boolean language plpgsql as $$
+declare
+  lacking text;
+begin
+  -- The lock must precede the snapshot (see rewrite_keys).
+  lock table ${schema}.keys in access share mode;
+  lacking := concat_ws(', ', case when not exists (select from ${schema}.meta) then 'meta' end,
+    case when not exists (select from ${schema}.keys where key = '') then 'keys' end,
+    case when not exists (select from ${schema}.history) then 'history' end);
+  if lacking = '' then return true; end if;
+  if ${hasRows} then
+    raise data_corrupted using message = 'the schema ${schema} is incomplete: it has data, but rows are missing in ' || lacking;
+  end if;
+  -- pg_restore creates the triggers after it has loaded the rows.
+  if not exists (select from pg_trigger where tgrelid = '${schema}.staged'::regclass and tgname = 'staged_order') then
+    raise data_corrupted using message = 'the schema ${schema} is incomplete: its restore has not finished';
+  end if;
+  return false;
+end $$;
+
+-- Inserts the first rows, if all tables are empty. The caller holds the commit lock.
+create or replace function ${schema}.create_store() returns void language plpgsql as $$
+begin
+  if ${schema}.has_store() then return; end if;
+  insert into ${schema}.meta (layout, oldest_client) values (${migrations.length}, ${migrations.at(-1)?.oldestClient});
+  -- The empty key is a marker that clients cannot use. A copy of the table without it is incomplete.
+  insert into ${schema}.keys values ('', '', 1, 1, 1, 0);
+  insert into ${schema}.history values (1, 0, 0, '');
+end $$;`;
 }
 
 function tablesSql(schema: string): string {
@@ -127,10 +173,5 @@ create table ${schema}.replies (
   primary key (caller, sequence)
 );
 create index replies_at on ${schema}.replies (at);
-
-insert into ${schema}.meta default values;
--- The empty key is a marker that clients cannot use. A copy of the table without it is incomplete.
-insert into ${schema}.keys values ('', '', 1, 1, 1, 0);
-insert into ${schema}.history values (1, 0, 0, '');
 `;
 }

@@ -104,9 +104,10 @@ export async function postgresChecks(database: Database): Promise<readonly Check
       : failureOf(error, database.label, "definite");
     return badSchema(what, remedy);
   });
-  checks.push(schema);
+  // The holder of the commit lock may be the reason why the schema could not be read.
+  checks.push(schema, await checkCommitLock(database));
   if (schema.verdict === "ok")
-    for (const check of [checkCommitLock, checkStoreTime, checkStagedRows, checkOldestStagedRow])
+    for (const check of [checkStoreTime, checkStagedRows, checkOldestStagedRow])
       checks.push(await check(database));
   return [...checks, await checkNotifications(database)];
 }
