@@ -423,6 +423,22 @@ end $$;
 
 
 --
+-- Name: create_store(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.create_store() RETURNS void
+    LANGUAGE plpgsql
+    AS $$
+begin
+  if quorate.has_store() then return; end if;
+  insert into quorate.meta (layout, oldest_client) values (1, 1);
+  -- The empty key is a marker that clients cannot use. A copy of the table without it is incomplete.
+  insert into quorate.keys values ('', '', 1, 1, 1, 0);
+  insert into quorate.history values (1, 0, 0, '');
+end $$;
+
+
+--
 -- Name: decide(jsonb); Type: FUNCTION; Schema: quorate; Owner: -
 --
 
@@ -497,7 +513,8 @@ begin
     and query_start < clock_timestamp() - interval '250 ms'
   loop
     if exists (select from pg_locks where pid = stuck and granted
-      and ((locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = hashtextextended('quorate quorate', 0)) or (relation = 'executor'::regclass and mode = 'RowExclusiveLock'))) then
+      and ((locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = hashtextextended('quorate quorate', 0)) or (locktype = 'advisory' and objsubid = 1 and (classid::bigint << 32 | objid::bigint) = hashtextextended('quorate turn quorate', floor(date_part('epoch', now()) * 1000 / 500)::bigint))
+        or (relation = 'executor'::regclass and mode = 'RowExclusiveLock'))) then
       perform pg_terminate_backend(stuck);
     end if;
   end loop;
@@ -543,6 +560,39 @@ CREATE FUNCTION quorate.has_data() RETURNS boolean
 begin
   return exists (select from keys where key > '') or exists (select from staged) or exists (select from guards)
     or exists (select from once where expires > now_ms());
+end $$;
+
+
+--
+-- Name: has_store(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.has_store() RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+declare
+  lacking text;
+begin
+  -- The lock must precede the snapshot (see rewrite_keys).
+  lock table quorate.keys in access share mode;
+  lacking := concat_ws(', ', case when not exists (select from quorate.meta) then 'meta' end,
+    case when not exists (select from quorate.keys where key = '') then 'keys' end,
+    case when not exists (select from quorate.history) then 'history' end);
+  if lacking = '' then return true; end if;
+  if exists (select from quorate.meta)
+    or exists (select from quorate.keys)
+    or exists (select from quorate.history)
+    or exists (select from quorate.leases)
+    or exists (select from quorate.staged)
+    or exists (select from quorate.once)
+    or exists (select from quorate.guards) then
+    raise data_corrupted using message = 'the schema quorate is incomplete: it has data, but rows are missing in ' || lacking;
+  end if;
+  -- pg_restore creates the triggers after it has loaded the rows.
+  if not exists (select from pg_trigger where tgrelid = 'quorate.staged'::regclass and tgname = 'staged_order') then
+    raise data_corrupted using message = 'the schema quorate is incomplete: its restore has not finished';
+  end if;
+  return false;
 end $$;
 
 
@@ -641,6 +691,22 @@ begin
   if earliest > (select wall + lead + 1000 from clock) then
     update meta set lead_ms = earliest - wall_ms(), lead_since = wall_ms();
   end if;
+end $$;
+
+
+--
+-- Name: keep_turn(); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.keep_turn() RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+declare
+  has_waited boolean := wait_for(hashtextextended('quorate turn quorate', floor(date_part('epoch', now()) * 1000 / 500)::bigint));
+begin
+  perform pg_try_advisory_xact_lock(hashtextextended('quorate turn quorate', floor(date_part('epoch', clock_timestamp()) * 1000 / 500)::bigint)),
+    pg_try_advisory_xact_lock(hashtextextended('quorate turn quorate', floor(date_part('epoch', clock_timestamp() + '500 ms') * 1000 / 500)::bigint));
+  return has_waited;
 end $$;
 
 
@@ -1347,8 +1413,8 @@ declare
   has_waited boolean := false; seen record; term json;
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
-  if (request->'takesLock')::boolean then has_waited := take_lock(); end if;
-  perform claim(request);
+  -- A claim locks the term's row, which a client must not keep between two queries.
+  if (request->'takesLock')::boolean then has_waited := keep_turn(); else perform claim(request); end if;
   -- The lock must precede the snapshot (see rewrite_keys).
   lock table keys in access share mode;
   select * into seen from snapshot(request);
@@ -1368,21 +1434,9 @@ CREATE FUNCTION quorate.take_lock() RETURNS boolean
     LANGUAGE plpgsql
     AS $$
 declare
-  usual text; usual_ms bigint;
+  has_waited boolean := wait_for(hashtextextended('quorate turn quorate', floor(date_part('epoch', now()) * 1000 / 500)::bigint));
 begin
-  if pg_try_advisory_xact_lock(hashtextextended('quorate quorate', 0)) then return false; end if;
-  usual := current_setting('lock_timeout');
-  usual_ms := date_part('epoch', usual::interval) * 1000;
-  begin
-    set local lock_timeout = 400;
-    perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
-  exception when lock_not_available then
-    perform evict_stuck();
-    if usual_ms > 0 then perform set_config('lock_timeout', greatest(1, usual_ms - 400)::text, true); end if;
-    perform pg_advisory_xact_lock(hashtextextended('quorate quorate', 0));
-  end;
-  perform set_config('lock_timeout', usual, true);
-  return true;
+  return wait_for(hashtextextended('quorate quorate', 0)) or has_waited;
 end $$;
 
 
@@ -1474,6 +1528,32 @@ begin
     end;
   end loop;
   return now_ms || ' ' || to_json(every)::text;
+end $$;
+
+
+--
+-- Name: wait_for(bigint); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.wait_for(key bigint) RETURNS boolean
+    LANGUAGE plpgsql
+    AS $$
+declare
+  usual text; usual_ms bigint;
+begin
+  if pg_try_advisory_xact_lock(key) then return false; end if;
+  usual := current_setting('lock_timeout');
+  usual_ms := date_part('epoch', usual::interval) * 1000;
+  begin
+    set local lock_timeout = 400;
+    perform pg_advisory_xact_lock(key);
+  exception when lock_not_available then
+    perform evict_stuck();
+    if usual_ms > 0 then perform set_config('lock_timeout', greatest(1, usual_ms - 400)::text, true); end if;
+    perform pg_advisory_xact_lock(key);
+  end;
+  perform set_config('lock_timeout', usual, true);
+  return true;
 end $$;
 
 
@@ -1763,12 +1843,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798446517931	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798446517997	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798446517997	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383434363531373937367d",3,3,1,0)
-3	3	1798446517997	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798446517997	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798446517997	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798503765164	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798503765321	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798503765321	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530333736353237317d",3,3,1,0)
+3	3	1798503765321	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798503765321	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798503765321	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1780,7 +1860,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383434363531373937367d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530333736353237317d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1800,7 +1880,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	5ad30774-b5ea-4b89-bf71-2cb1b926159a	1798446517744251	1	2026-12-28 08:28:31.616854+00	16771/00000001/7724207576604584927	0	0	0	none		
+1	1	fefe1265-ec34-42a3-ac8e-77118f3745b9	1798503764882296	1	2026-12-29 00:22:44.120562+00	16405/00000001/7724497256872829025	0	0	0	none		
 \.
 
 
@@ -1809,7 +1889,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1h9yqw9un433o17bm65hxgx9eo","salt":"dcfede5ef9774dec41183cf491589ad6","attempt":1,"until":1798446518075,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"mkpzic76hw6a1hliqq8zhv5nk","salt":"01e6175af3bbc1f4ac087b4d43ddc847","attempt":1,"until":1798503765439,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1826,9 +1906,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-4950443185558867244	1	1798446517896	[]
-4950443185558867244	2	1798446517931	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-2341001802953222159	1	1798446517997	"2"
+4906192822624229144	1	1798503764971	[]
+4906192822624229144	2	1798503765164	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+7725300505342916432	1	1798503765321	"2"
 \.
 
 
@@ -1837,8 +1917,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798446518082	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1h9yqw9un433o17bm65hxgx9eo","state":{"print":"","claim":"1h9yqw9un433o17bm65hxgx9eo","salt":"dcfede5ef9774dec41183cf491589ad6","attempt":1,"until":1798446518075,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798446518092	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"i8wxntzlza5211vm8fc5240b7","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798503765444	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"mkpzic76hw6a1hliqq8zhv5nk","state":{"print":"","claim":"mkpzic76hw6a1hliqq8zhv5nk","salt":"01e6175af3bbc1f4ac087b4d43ddc847","attempt":1,"until":1798503765439,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798503765459	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1aigyx7ytlab31j1lxz19temi2","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
