@@ -263,10 +263,10 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   DAMAGED: {
     cause:
-      "A file in the data directory is damaged. A crash alone does not cause this. Or fromBytes() was given damaged bytes, or an erasure code was given too few intact fragments. Or the snapshot of a replicated object is damaged. Or Redis has lost keys of the store.",
+      "A file in the data directory is damaged. A crash alone does not cause this. Or fromBytes() was given damaged bytes, or an erasure code was given too few intact fragments. Or the snapshot of a replicated object is damaged. Or Redis has lost keys of the store. Or a new store has taken its place on Redis or PostgreSQL.",
     effect: "The directory was not opened and not changed.",
     remedy:
-      "Copy the directory and run quorate log inspect DIR. Check the disk, then restore a backup into a new directory. For Redis, run quorate redis doctor.",
+      "Copy the directory and run quorate log inspect DIR. Check the disk, then restore a backup into a new directory. For Redis, run quorate redis doctor. To use a new store, restart the program.",
   },
   DISK: {
     cause: "A write or a flush to the data directory failed, or the disk is full.",

@@ -154,6 +154,7 @@ export function withKeyPrefix(tx: Tx, prefix: Bytes): Tx {
     get tokenBase() {
       return tx.tokenBase;
     },
+    skips: tx.skips,
     writeBytesMax: tx.writeBytesMax,
     may: (access, key) => tx.may(access, within(key)),
     setDeadline: (atMs, object, target, args, below = "" as Bytes) =>

@@ -126,8 +126,14 @@ export interface Keyspace {
    */
   setPolling?(isOn: boolean): Promise<void>;
   /**
-   * Calls `listener` with the connection state, immediately and after each change. Returns a
-   * function that removes the listener.
+   * Counts how often this client has found that the store lacks writes which it had seen. The number
+   * grows before a read returns the new state. All watches then end with COMPACTED. Absent if the
+   * backend cannot lose writes under an open connection.
+   */
+  epoch?(): number;
+  /**
+   * Calls `listener` with the connection state: immediately, after each change, and when `epoch`
+   * grows. Returns a function that removes the listener.
    */
   observe(listener: (state: WireState) => void): () => void;
   /**

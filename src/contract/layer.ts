@@ -44,6 +44,16 @@ export interface Session {
    * that the lease does not exist.
    */
   markExpired(): void;
+  /**
+   * Registers work that runs under this session. Call the returned function when it has ended. A lost
+   * session revokes its lease as soon as no work runs under it.
+   */
+  retain(): () => void;
+  /**
+   * Hands a lost session the removal of one entry. It repeats `attempt` until that succeeds or the
+   * lease is gone. `attempt` must remove the entry only if it is still this session's.
+   */
+  removeLater(attempt: () => Promise<unknown>): void;
 }
 
 export interface CommitmentLayer {

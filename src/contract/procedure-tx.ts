@@ -40,6 +40,8 @@ import { requireBytes } from "./validate.ts";
 export interface ReadSource {
   /** The offset that is added to a revision to form a fencing token. */
   readonly tokenBase: number;
+  /** Absent if the store gets a new token base instead. */
+  readonly skips?: Tx["skips"];
   /** Set if the backend accepts less than `WRITE_BYTES_MAX`. */
   readonly writeBytesMax?: number;
   /** Absent if every caller may use every key. */
@@ -113,6 +115,10 @@ export class ProcedureTx implements Tx {
 
   get tokenBase(): number {
     return this.#source.tokenBase;
+  }
+
+  get skips(): Tx["skips"] {
+    return this.#source.skips ?? [];
   }
 
   get writeBytesMax(): number {

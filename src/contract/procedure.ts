@@ -13,6 +13,7 @@
  *   `lease`. A handler checks that argument before it runs the procedure for one namespace.
  */
 import type { Bytes } from "../base/bytes.ts";
+import type { Skips } from "./epoch.ts";
 import type { KeyValue } from "./requests.ts";
 
 /** The maximum number of reads in a procedure, and also the maximum number of writes. */
@@ -77,6 +78,8 @@ export interface Tx {
    * offset.
    */
   readonly tokenBase: number;
+  /** The revisions that the store has skipped, because it may have lost them. See `hasLost`. */
+  readonly skips: Skips;
   /** The size of the keys and values that this backend accepts in one transaction. */
   readonly writeBytesMax: number;
   /** Reports whether the caller may use `key`. A denied access fails the run, even if it is caught. */

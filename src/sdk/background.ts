@@ -68,6 +68,7 @@ export async function withBackgroundWork(
       ),
     ...(keyspace.sql !== undefined && { sql }),
     observe: (listener) => keyspace.observe(listener),
+    epoch: () => keyspace.epoch?.() ?? 0,
     connectionError: () => keyspace.connectionError?.(),
     isReadOnly: () => keyspace.isReadOnly?.() ?? false,
     endsUnusedSessions: () => keyspace.endsUnusedSessions?.() ?? false,

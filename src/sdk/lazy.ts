@@ -89,6 +89,7 @@ export function lazyKeyspace(
       opened?.watch(request, options) ??
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
     observe: (listener) => observeEach(opened, onOpen, listener),
+    epoch: () => opened?.epoch?.() ?? 0,
     connectionError: () => opened?.connectionError?.(),
     isReadOnly: () => opened?.isReadOnly?.() ?? false,
     endsUnusedSessions: () => opened?.endsUnusedSessions?.() ?? false,

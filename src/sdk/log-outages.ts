@@ -1,12 +1,16 @@
-/** Logs and publishes when the backend stops replying, and when it replies again. */
+/** Logs and publishes when the backend stops replying, and when it replies again. Logs lost writes. */
 import { causeSuffix } from "../contract/await-reply.ts";
 import type { Channels } from "../contract/diagnostics.ts";
+import { epochOf } from "../contract/epoch.ts";
 import type { Keyspace } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { idleClock } from "../host/clock.ts";
 
 /** A shorter interruption, such as a reconnect or a change of leader, is not logged. */
 const OUTAGE_MS = 1_000;
+
+const LOST_WRITES =
+  "has lost acknowledged writes in a failover or a restore. The newest jobs may be missing, finished work may run again, and a lock may have had two holders.";
 
 /** `logger` must not throw: see `safeLogger`. */
 export function logOutages(
@@ -22,7 +26,10 @@ export function logOutages(
     publish(false);
     warn(`is unavailable, so calls wait for it${causeSuffix(keyspace.connectionError?.())}`);
   };
+  let epoch = epochOf({ keyspace });
   keyspace.observe((state) => {
+    if (epoch !== epochOf({ keyspace })) warn(LOST_WRITES);
+    epoch = epochOf({ keyspace });
     const now = idleClock.monotonicMs();
     if (state === "suspended") {
       outage ??= { since: now, cancel: idleClock.after(OUTAGE_MS, onOutage) };

@@ -1,5 +1,5 @@
 /** Merges changes of the network connection and of the session into one stream of states. */
-import type { Keyspace } from "../contract/keyspace.ts";
+import type { Keyspace, WireState } from "../contract/keyspace.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 
 /**
@@ -19,6 +19,7 @@ export async function* states(
 ): AsyncGenerator<ConnectionState, void> {
   const queue: (ConnectionState | "closed")[] = [];
   let last: ConnectionState | "closed" | undefined;
+  let lastWire: WireState | undefined;
   let wake = (): void => {};
   const push = (state: ConnectionState | "closed"): void => {
     if (state === last) return;
@@ -27,9 +28,10 @@ export async function* states(
     wake();
   };
   const stops = [
-    keyspace.observe((wire) =>
-      push(wire === "connected" && last === "suspended" ? "resumed" : wire),
-    ),
+    keyspace.observe((wire) => {
+      if (wire !== lastWire) push(wire === "connected" && last === "suspended" ? "resumed" : wire);
+      lastWire = wire;
+    }),
     onLost(() => push("lost")),
     onAbort(signal, () => wake()),
   ];

@@ -99,6 +99,7 @@ function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
       }),
     watch: (request, options) => remote.watch(request, options),
     observe: (listener) => remote.observe(listener),
+    epoch: () => remote.epoch?.() ?? 0,
     connectionError: () => remote.connectionError?.(),
     close: () => (closed ??= close()),
   };

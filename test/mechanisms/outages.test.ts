@@ -1,28 +1,10 @@
 /** Checks that every watch and every call that waits outlasts the faults of its backend. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { apis } from "../../src/mechanisms/apis.ts";
 import { virtual } from "../../src/testing/index.ts";
 import { leaveWaiting } from "../support/shorthands.ts";
 import { faultyConnection } from "./faulty-connection.ts";
-import type { Stream } from "./outages.ts";
-import { PROFILES } from "./profiles.ts";
-
-const streams = apis.flatMap(({ descriptor, streams: own = {} }) => {
-  const { name: kind, handle, inspectOptions = {} } = descriptor;
-  const { change, streams: rows } = PROFILES[kind] ?? {};
-  const watch: Stream = (q) =>
-    (
-      handle(q, "a" as never, inspectOptions as never) as { watch: () => ReturnType<Stream> }
-    ).watch();
-  return Object.keys(own).map((method) => {
-    const name = `${kind} ${method}`;
-    return {
-      name,
-      row: method === "watch" ? ([() => {}, watch, change] as const) : rows?.[method],
-    };
-  });
-});
+import { callsOf, streams } from "./registered.ts";
 
 for (const { name, row } of streams)
   for (const code of ["COMPACTED", "LEADER_CHANGED"] as const)
@@ -48,13 +30,6 @@ for (const { name, row } of streams)
       assert.notDeepEqual(second.value, first.value);
       await stream.return();
     });
-
-const callsOf = (field: "waits" | "loops") =>
-  Object.entries(PROFILES).flatMap(([kind, profile]) =>
-    Object.entries(profile[field] ?? {}).map(
-      ([method, row]) => [`${kind} ${method}`, row] as const,
-    ),
-  );
 
 for (const [name, [block, wait]] of [...callsOf("waits"), ...callsOf("loops")])
   for (const [code, forMs] of [

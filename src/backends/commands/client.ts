@@ -15,6 +15,8 @@ import { asFailure, failure, QuorateError, type Failure } from "../../base/error
 import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply, changesState, closedError } from "../../contract/await-reply.ts";
+import { lostEventsFailure } from "../../contract/epoch.ts";
+import { isStoreGone } from "../../contract/gone.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
 import { TIMEOUT_MS } from "../../contract/keyspace.ts";
@@ -27,6 +29,7 @@ import type { Runner } from "../executor/runner.ts";
 import { addPage, Command, type Executed, type Reader, type Result } from "./commands.ts";
 import type { Dialect, Faults } from "./dialect.ts";
 import type { Dialer } from "./dialer.ts";
+import { Epoch } from "./epoch.ts";
 import { Lane, type Entry, type LaneOptions } from "./lane.ts";
 import { type MoveLink, performMove } from "./moves.ts";
 import { parseNotice, type Notice } from "./notices.ts";
@@ -82,6 +85,10 @@ export abstract class CommandClient implements keyspace.Keyspace {
   protected abstract readonly moves: MoveLink;
   protected readonly watches: Watches;
   protected readonly time: StoreTime;
+  protected readonly losses: Epoch = new Epoch(() => {
+    this.watches.restart(lostEventsFailure(this.label));
+    for (const observer of this.#observers) observer(this.#state);
+  });
   protected readonly closing: AbortController = new AbortController();
   readonly #options: ClientOptions;
   readonly #lanes: Lane[] = [];
@@ -113,6 +120,10 @@ export abstract class CommandClient implements keyspace.Keyspace {
 
   isReadOnly(): boolean {
     return false;
+  }
+
+  epoch(): number {
+    return this.losses.number;
   }
 
   endsUnusedSessions(): boolean {
@@ -192,7 +203,11 @@ export abstract class CommandClient implements keyspace.Keyspace {
     options?: keyspace.RunOptions,
   ): Promise<keyspace.ProcedureResult<R>> {
     if (this.#state === "closed") return Promise.reject(closedError(this.label));
-    return this.runner.run(procedure, args, options);
+    // The executor's answer can arrive as a notification, which no reply has shown.
+    return this.runner.run(procedure, args, options).then((done) => {
+      this.losses.saw(done.revision);
+      return done;
+    });
   }
 
   watch(request: keyspace.WatchRequest, options?: keyspace.CallOptions): keyspace.Watch {
@@ -292,7 +307,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
           await this.#submitInBackground(this.commits, new Command(this.#options.dialect));
       } catch (error) {
         // The application's own calls report any other error.
-        if (QuorateError.is(error, "MOVED")) this.watches.end(error.failure);
+        if (isStoreGone(error)) this.watches.end(error.failure);
         this.#nextExpiry = Infinity;
       }
       onPolled();
@@ -320,7 +335,9 @@ export abstract class CommandClient implements keyspace.Keyspace {
   protected onNotice(payload: string | undefined): void {
     if (payload === undefined) return this.#pause.abort();
     const notice = parseNotice(payload);
-    if (notice !== undefined) this.watches.handleNotice(notice);
+    if (notice === undefined) return;
+    this.losses.saw(notice[1]);
+    this.watches.handleNotice(notice);
   }
 
   /** Handles a notification on the own channel. Without `payload`, looks for an answer and posts. */

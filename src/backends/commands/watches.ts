@@ -125,6 +125,13 @@ export class Watches {
     this.#watchers.clear();
   }
 
+  /** Ends all watches, and forgets the revisions of a store that has gone back. */
+  restart(reason: Failure): void {
+    this.forgetNotices();
+    this.#head = 0;
+    this.end(reason);
+  }
+
   async #start(watcher: Watcher): Promise<void> {
     const { startRevision = 0 } = watcher.request;
     const known = Promise.resolve({ revision: this.#head });

@@ -15,6 +15,7 @@
  * Not supported: request deduplication, and alarm kinds that etcd does not have.
  */
 import { asFailure, fail, QuorateError, type Failure } from "../../base/errors.ts";
+import { lostEventsFailure } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
@@ -46,7 +47,7 @@ import { failureOf, decodeReply } from "./errors.ts";
 import { GrpcStatus, type GrpcClient } from "../../base/ports/grpc.ts";
 import { CLOSED_KEY, Gate } from "./gate.ts";
 import { performMove, type Send } from "./moves.ts";
-import { readTokenBase } from "./token-base.ts";
+import { isAboutTokenBase, readTokenBase } from "./token-base.ts";
 import { EtcdWatch } from "./watch.ts";
 
 /**
@@ -64,6 +65,8 @@ export const ETCD_GUARANTEE: Guarantee = {
 const CONNECT_MS = 5_000;
 const PAUSES = { minMs: 20, maxMs: 1_000 };
 const UNAVAILABLE = 14;
+/** How long a client relies on the token base that it has read. An operator may raise it. */
+const TOKEN_BASE_MS = 5_000;
 /** How often a client with watches asks whether a move has closed the store. */
 const GATE_POLL_MS = 1_000;
 
@@ -99,7 +102,7 @@ class Etcd implements Keyspace {
   readonly batchesCalls = true;
   readonly label: string;
   readonly #options: EtcdOptions;
-  readonly #evaluate: Evaluate;
+  #evaluate: Evaluate;
   readonly #gate: Gate;
   #isPollingGate = false;
   readonly #watches = new Set<EtcdWatch>();
@@ -110,17 +113,28 @@ class Etcd implements Keyspace {
   /** The offset that is added to a revision to form a fencing token. 0 until it has been loaded. */
   #tokenBase = 0;
   #loadingTokenBase: Promise<void> | undefined;
+  /** The monotonic time at which the last read of the token base began. */
+  #tokenBaseAskedAt = Infinity;
+  /** True from a broken connection until the token base was read. etcd may have been restored. */
+  #wasAway = false;
+  #epoch = 0;
 
   constructor(options: EtcdOptions) {
     this.label = options.label;
     this.#options = options;
-    const { clock, entropy } = options;
     this.#gate = new Gate((request, signal) => this.#send(request, signal), this.label);
-    this.#evaluate = optimistic(this, {
+    this.#evaluate = this.#newEvaluator();
+  }
+
+  /** It caches what it has read, so each epoch needs a new one. */
+  #newEvaluator(): Evaluate {
+    const { clock, entropy } = this.#options;
+    return optimistic(this, {
       clock,
       entropy,
       now: async () => {
-        if (this.#tokenBase === 0) await this.loadTokenBase();
+        if (this.#tokenBase === 0 || this.#tokenBaseAgeMs > TOKEN_BASE_MS)
+          await this.loadTokenBase();
         return clock.wallMs();
       },
       tokenBase: () => this.#tokenBase,
@@ -133,10 +147,31 @@ class Etcd implements Keyspace {
    * missing. Concurrent calls share one attempt.
    */
   loadTokenBase(): Promise<void> {
-    this.#loadingTokenBase ??= readTokenBase(this, this.#options.clock.wallMs())
-      .then((base) => void (this.#tokenBase = base))
-      .finally(() => (this.#loadingTokenBase = undefined));
-    return this.#loadingTokenBase;
+    if (this.#loadingTokenBase !== undefined) return this.#loadingTokenBase;
+    const { clock } = this.#options;
+    this.#tokenBaseAskedAt = clock.monotonicMs();
+    return (this.#loadingTokenBase = readTokenBase(this, clock.wallMs())
+      .then((base) => this.#adoptTokenBase(base))
+      .finally(() => (this.#loadingTokenBase = undefined)));
+  }
+
+  get #tokenBaseAgeMs(): number {
+    return this.#options.clock.monotonicMs() - this.#tokenBaseAskedAt;
+  }
+
+  #adoptTokenBase(base: number): void {
+    const before = this.#tokenBase;
+    // A user who may no longer read the key keeps the base that it knows.
+    [this.#tokenBase, this.#wasAway] = [base || before, false];
+    if (before === 0 || before === this.#tokenBase) return;
+    this.#epoch++;
+    this.#evaluate = this.#newEvaluator();
+    for (const watch of [...this.#watches]) watch.end(lostEventsFailure(this.label));
+    for (const listener of this.#listeners) listener(this.#state);
+  }
+
+  epoch(): number {
+    return this.#epoch;
   }
 
   call<R extends contract.Request>(
@@ -153,6 +188,9 @@ class Etcd implements Keyspace {
     deadline = (): number => Infinity,
   ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(closedError(this.label));
+    // A busy client reads the token base early, so that no procedure has to wait for it.
+    if (this.#tokenBase !== 0 && this.#tokenBaseAgeMs > TOKEN_BASE_MS / 2)
+      this.loadTokenBase().catch(() => {});
     const abandoned = new AbortController();
     return awaitReply(
       this.#options.clock,
@@ -176,8 +214,14 @@ class Etcd implements Keyspace {
         clock.soon(() => sink.ended(reason));
         return { resume: () => {}, cancel: () => {} };
       }
-      const opened: EtcdWatch = new EtcdWatch(this.#options, request, sink, () =>
-        this.#watches.delete(opened),
+      const beforeReopen = async (): Promise<void> => {
+        if (this.#tokenBase !== 0) await this.loadTokenBase();
+      };
+      const opened: EtcdWatch = new EtcdWatch(
+        { ...this.#options, beforeReopen },
+        request,
+        sink,
+        () => this.#watches.delete(opened),
       );
       this.#watches.add(opened);
       if (!this.#isPollingGate) void this.#pollGate();
@@ -243,7 +287,20 @@ class Etcd implements Keyspace {
   ): Promise<contract.Reply> {
     const backoff = new Backoff(this.#options, PAUSES);
     const wanted = (): boolean => !signal.aborted && this.#state !== "closed";
+    const epoch = this.#epoch;
     for (;;) {
+      if (this.#wasAway && !isAboutTokenBase(request)) {
+        await this.loadTokenBase().catch(() => {});
+        // A write may rest on what this client has read before the restore.
+        const isOutdated = epoch !== this.#epoch && changesState(request);
+        if (isOutdated || !wanted() || this.#options.clock.monotonicMs() >= deadline()) {
+          const reason = isOutdated ? "it was restored meanwhile" : "it was away for too long";
+          return {
+            ok: false,
+            failure: this.#failure(request, new GrpcStatus(UNAVAILABLE, reason, true)),
+          };
+        }
+      }
       state.sent = true;
       try {
         const response = await this.#gate.pass(request, signal);
@@ -254,6 +311,7 @@ class Etcd implements Keyspace {
         if (!(error instanceof GrpcStatus))
           return { ok: false, failure: asFailure(error, `${request.kind} at ${this.label}`) };
         if (error.code === UNAVAILABLE) {
+          this.#wasAway = this.#tokenBase !== 0;
           this.#setState("suspended");
           this.#connectionError = new QuorateError(failureOf(error, this.label), error);
         }

@@ -2,12 +2,17 @@
  * Stores the token base, the offset of all fencing tokens, in an etcd key.
  *
  * A fencing token is the base plus a revision. The base is a timestamp, so a new store issues
- * higher tokens than an older store did.
+ * higher tokens than an older store did. After a restore, an operator raises it. That is how the
+ * epoch changes on etcd.
+ *
+ * Each revision takes an entry of etcd's log, so the log's lead over the revision never shrinks. A
+ * restore keeps the revision and starts a new log. The key has the lead at the last raise, after a
+ * space, so that a later restore shows.
  */
 import { utf8, type Bytes } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { Keyspace } from "../../contract/keyspace.ts";
-import type { KeyValue } from "../../contract/requests.ts";
+import type { KeyValue, Request } from "../../contract/requests.ts";
 
 export const TOKEN_BASE_KEY: Bytes = utf8("quorate/token-base");
 
@@ -40,7 +45,31 @@ export async function readTokenBase(keyspace: Keyspace, wallMs: number): Promise
   }
 }
 
+/** Reports whether `readTokenBase` may have sent `request`. */
+export function isAboutTokenBase(request: Request): boolean {
+  const [first] = request.kind === "txn" ? request.compare : [request];
+  return first !== undefined && "key" in first && first.key === TOKEN_BASE_KEY;
+}
+
+/** Makes new tokens start from `wallMs`. Connected clients take that as lost writes. */
+export async function raiseTokenBase(keyspace: Keyspace, wallMs: number): Promise<void> {
+  const base = Math.max(Math.round(wallMs * 1_000), (await readTokenBase(keyspace, wallMs)) + 1);
+  const value = utf8(`${base} ${await logLead(keyspace)}`);
+  await keyspace.call({ kind: "put", key: TOKEN_BASE_KEY, value });
+}
+
+/** Reports whether etcd was restored since the base was last raised. It can miss an old restore. */
+export async function needsRaise(keyspace: Keyspace): Promise<boolean> {
+  const [stored] = (await keyspace.call({ kind: "range", key: TOKEN_BASE_KEY })).kvs;
+  return (await logLead(keyspace)) < Number(stored?.value.split(" ")[1] ?? 0);
+}
+
+async function logLead(keyspace: Keyspace): Promise<number> {
+  const { commitIndex, revision } = await keyspace.call({ kind: "status" });
+  return commitIndex - revision;
+}
+
 export function parseBase(kv: KeyValue | undefined): number {
-  const base = Number(kv?.value);
+  const base = Number(kv?.value.split(" ")[0]);
   return Number.isSafeInteger(base) ? base : 0;
 }

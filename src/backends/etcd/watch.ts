@@ -30,6 +30,8 @@ export class EtcdWatch implements WatchHandle {
   readonly #request: WatchRequest;
   readonly #sink: WatchSink;
   readonly #onClose: () => void;
+  /** Ends this watch if etcd was restored while it was away. */
+  readonly #beforeReopen: () => Promise<void>;
   readonly #backoff: Backoff;
   #stream: GrpcStream | undefined;
   #cancelReopen: Cancel = () => {};
@@ -42,7 +44,12 @@ export class EtcdWatch implements WatchHandle {
   #skip = 0;
 
   constructor(
-    ports: { readonly client: GrpcClient; readonly clock: Clock; readonly entropy: Entropy },
+    ports: {
+      readonly client: GrpcClient;
+      readonly clock: Clock;
+      readonly entropy: Entropy;
+      readonly beforeReopen: () => Promise<void>;
+    },
     request: WatchRequest,
     sink: WatchSink,
     onClose: () => void,
@@ -50,6 +57,7 @@ export class EtcdWatch implements WatchHandle {
     this.#client = ports.client;
     this.#clock = ports.clock;
     this.#backoff = new Backoff(ports);
+    this.#beforeReopen = ports.beforeReopen;
     this.#request = request;
     this.#sink = sink;
     this.#onClose = onClose;
@@ -96,7 +104,9 @@ export class EtcdWatch implements WatchHandle {
     this.#stream = undefined;
     if (!TRANSIENT.has(status.code)) return this.end(failureOf(status, OBJECT));
     const delayMs = this.#backoff.nextMs();
-    this.#cancelReopen = this.#clock.after(delayMs, () => this.#open(), { idle: true });
+    const open = (): void => (this.#ended ? undefined : this.#open());
+    const reopen = (): void => void this.#beforeReopen().then(open, open);
+    this.#cancelReopen = this.#clock.after(delayMs, reopen, { idle: true });
   }
 
   #onData(bytes: Uint8Array): void {

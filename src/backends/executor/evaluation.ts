@@ -53,6 +53,7 @@ export interface Read {
 
 export class Evaluation implements ReadSource {
   readonly tokenBase: number;
+  readonly skips: ExecutorBackend["skips"];
   readonly outcomes: Outcome[] = [];
   readonly reads: Read[] = [];
   readonly misses: Read[] = [];
@@ -73,6 +74,7 @@ export class Evaluation implements ReadSource {
 
   constructor(mirror: Mirror, backend: ExecutorBackend, now: number) {
     this.tokenBase = backend.tokenBase;
+    this.skips = backend.skips;
     this.#mirror = mirror;
     this.#backend = backend;
     this.#now = now;

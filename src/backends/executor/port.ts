@@ -13,6 +13,7 @@
  */
 import type { Bytes } from "../../base/bytes.ts";
 import type { Purpose } from "../../contract/quota-tx.ts";
+import type { Skips } from "../../contract/epoch.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 
 /** A backend ignores a term that has not been renewed for this long. */
@@ -24,6 +25,8 @@ export interface ExecutorBackend {
   /** False while notifications do not reach this client. It then commits directly. */
   readonly isNotified: boolean;
   readonly tokenBase: number;
+  /** A round is refused if the store has skipped revisions since. */
+  readonly skips: Skips;
   readonly keyBytesMax: number;
   /** Estimates the store's time, in ms since 1970. */
   now(): number;

@@ -11,6 +11,7 @@
  * - I5 No lock or setting outlives its transaction.
  * - I6 A command whose deadline has passed is skipped, and its result is null.
  */
+import { SKIPS_MAX } from "../../contract/epoch.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
 import { settingsSql } from "./read-sql.ts";
@@ -32,6 +33,9 @@ const STUCK_MS = 250;
 const REWRITTEN_ROWS_MAX = 20_000;
 const REWRITTEN_BYTES_MAX = 8 << 20;
 const REWRITE_FROM_BYTES = 64 << 10;
+
+/** The SQLSTATE with which a store refuses the clients of another. */
+export const REPLACED = "QR010";
 
 /** Makes the current transaction wait for its flush, whatever the server's default is. */
 export const FLUSH_SQL =
@@ -143,10 +147,19 @@ end $$;
 `;
 
 const recoverSql = (schema: string): string => `
+-- Every message calls this. It fails if the schema now holds another store than the client's.
+create or replace function ${schema}.skips_of(store uuid) returns text language plpgsql as $$
+declare
+  known text := (select skips from ${schema}.meta where id = store);
+begin
+  if known is null then raise sqlstate '${REPLACED}' using message = 'the store was replaced'; end if;
+  return known;
+end $$;
+
 -- Runs in the first commit after a restart, a failover or a restore.
 create or replace function ${schema}.recover() returns void language plpgsql as $$
 declare
-  head bigint; now_ms bigint;
+  kept bigint; head bigint; now_ms bigint;
   seen text := 'keys'::regclass::oid || '/';
 begin
   if not exists (select from keys where key = '') then
@@ -159,16 +172,17 @@ begin
     -- The timeline is not readable, so assume that it changes with every server start.
     seen := seen || date_part('epoch', pg_postmaster_start_time());
   end;
-  select revision, at into head, now_ms from present;
+  select revision, at into kept, now_ms from present;
   -- Extend the leases, because clients could not renew them while the server was down.
   update leases set expires = greatest(expires,
     ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock));
-  if seen <> (select lineage from meta) then
-    -- Commits may have been lost. Their tokens are below the current time in microseconds,
-    -- so new tokens start from that time.
-    head := greatest(head + 1, now_ms * 1000 - (select token_base from meta));
+  if (select lineage from meta) is not null then
+    -- Commits may have been lost, because a restored copy of the files looks like a restart. Their
+    -- tokens are below the current time in microseconds, so new tokens start from that time.
+    head := greatest(kept + 1, now_ms * 1000 - (select token_base from meta));
     insert into history values (head, 0, now_ms, '');
-    perform compact(head);
+    update meta set skips = (jsonb_build_array(jsonb_build_array(kept, head)) || skips) - ${SKIPS_MAX};
+    if seen <> (select lineage from meta) then perform compact(head); end if;
   end if;
   update meta set server_started = pg_postmaster_start_time(), lineage = seen;
 end $$;

@@ -4,9 +4,11 @@
  * Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
  */
 import { failure, type ErrorCode, type Failure, type Outcome } from "../../base/errors.ts";
+import { replacedFailure } from "../../contract/gone.ts";
 import { movedFailure, type MovePhase } from "../../contract/move.ts";
 import type { Faults } from "../commands/dialect.ts";
 import { reasonOf } from "../commands/dialer.ts";
+import { REPLACED } from "./commit-sql.ts";
 import { NOT_SERVING, NOT_SERVING_MESSAGE } from "./move-sql.ts";
 
 export const FAULTS: Faults = { isTransient, isCancelled, isTooSlow, failureOf };
@@ -72,6 +74,8 @@ export function notServing(error: unknown, object: string): Failure {
 export function failureOf(error: unknown, object: string, outcome: Outcome): Failure {
   const state = sqlState(error);
   if (state === NOT_SERVING && outcome === "definite") return notServing(error, object);
+  if (state === REPLACED)
+    return { ...replacedFailure(object, "its schema was dropped and created again"), outcome };
   const reason = reasonOf(error);
   const what =
     state === undefined

@@ -67,6 +67,10 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     this.#options = options;
   }
 
+  get skips(): port.ExecutorBackend["skips"] {
+    return this.#options.messages.skips;
+  }
+
   /** A read-only client says no, so that it neither posts nor claims the role. */
   get isNotified(): boolean {
     return !this.#options.access.isReadOnly && this.#options.isNotified();
@@ -113,6 +117,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
       ...fields,
       ...messages.upkeep(),
       tokenBase: this.tokenBase,
+      skips: this.skips,
     });
     const text = connection.inTransaction ? `${call}; commit` : `set ${ISOLATION};${call}`;
     const send = (limitMs: number): Promise<RoundReply> => messages.send(connection, text, limitMs);

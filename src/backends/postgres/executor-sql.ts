@@ -288,9 +288,9 @@ begin
   if head > begun.since then perform announce(begun.since, head); end if;
   perform claim(request);
   select * into seen from snapshot(request);
-  -- A move changes the token base.
-  select token_base into base from meta;
-  is_valid := now_ms <= (request->'until')::bigint and base = (request->'tokenBase')::bigint;
+  -- A move changes the token base, and a new server skips revisions.
+  select token_base, skips = request->'skips' into base, is_valid from meta;
+  is_valid := is_valid and now_ms <= (request->'until')::bigint and base = (request->'tokenBase')::bigint;
   if is_valid and head <> (request->'since')::bigint then
     is_valid := request ? 'reads' and head > (request->'since')::bigint and holds(request->'reads');
   end if;

@@ -3,8 +3,10 @@
  * takes one round trip and leaves no session state behind.
  */
 import type { Clock } from "../../base/ports/clock.ts";
+import type { Skips } from "../../contract/epoch.ts";
 import type { Reply } from "../commands/client.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
+import type { Epoch } from "../commands/epoch.ts";
 import type { Entry, Results, Send } from "../commands/lane.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import type { Connection } from "./connection.ts";
@@ -27,6 +29,9 @@ interface Batch extends Reply {
 
 export class Messages {
   readonly time: StoreTime;
+  /** Those of the latest reply. */
+  skips: Skips = [];
+  readonly #store: { readonly id: string; readonly epoch: Epoch };
   readonly #schema: string;
   readonly #caller: string;
   readonly #clock: Clock;
@@ -40,7 +45,9 @@ export class Messages {
     clock: Clock,
     time: StoreTime,
     onReply: (reply: Reply) => void,
+    store: { readonly id: string; readonly epoch: Epoch },
   ) {
+    this.#store = store;
     this.time = time;
     this.#schema = schema;
     this.#caller = String(caller);
@@ -80,14 +87,18 @@ export class Messages {
 
   /** Returns the statement that calls the SQL function `name`. */
   call(name: string, argument: unknown): string {
-    return ` select ${this.#schema}.${name}(${jsonLiteral(argument)}) as reply`;
+    const skips = `${this.#schema}.skips_of('${this.#store.id}') as skips`;
+    return ` select ${this.#schema}.${name}(${jsonLiteral(argument)}) as reply, ${skips}`;
   }
 
   async send<R extends Reply>(connection: Connection, text: string, limitMs: number): Promise<R> {
     const noteTime = this.time.measure();
+    const checkEpoch = this.#store.epoch.expectReply();
     const [row] = await connection.query(text, undefined, limitMs);
     const reply = JSON.parse(row?.["reply"] as string) as R;
     noteTime(reply.time);
+    this.skips = JSON.parse(row?.["skips"] as string) as Skips;
+    checkEpoch(reply.revision, this.skips);
     this.#onReply(reply);
     return reply;
   }

@@ -165,7 +165,14 @@ class Postgres extends CommandClient {
     this.#sql = Promise.resolve(this.#createSqlSupport());
     this.#readConnection = reading;
     this.#commitConnection = new Connection(connect, clock);
-    this.#messages = new Messages(schema, caller, clock, this.time, (reply) => this.onReply(reply));
+    this.#messages = new Messages(
+      schema,
+      caller,
+      clock,
+      this.time,
+      (reply) => this.onReply(reply),
+      { id: store.id, epoch: this.losses },
+    );
     this.listener = new Listener({
       connect,
       clock,

@@ -91,6 +91,7 @@ returns json language plpgsql stable as $$
 declare
   need jsonb;
   met boolean;
+  oldest bigint;
 begin
   for i in 0 .. jsonb_array_length(needs) - 1 loop
     need := needs->i;
@@ -99,12 +100,16 @@ begin
       when 'lease' then met := exists (select from leases where id = (need->>'id')::bigint);
       when 'no lease' then met := not exists (select from leases where id = (need->>'id')::bigint);
       when 'key' then met := exists (select from keys where key = bytes(need->>'key'));
-      when 'revision' then met := (need->>'at')::bigint between (select compacted from meta) and head;
+      when 'revision' then
+        -- A skipped revision counts as compacted. But a watch at the last kept one needs the next.
+        select greatest(compacted, (select max((skip->1)::bigint) from jsonb_array_elements(skips) skip
+          where (need->>'at')::bigint between (skip->0)::bigint + 2 and (skip->1)::bigint)) into oldest from meta;
+        met := (need->>'at')::bigint between oldest and head;
       when 'few keys' then met := not exists (
         select from keys where key >= bytes(need->>'key') and key < bound(need->>'end') offset ${DELETED_MAX});
     end case;
     if not met then
-      return json_build_object('revision', head, 'unmet', i, 'compacted', (select compacted from meta));
+      return json_build_object('revision', head, 'unmet', i, 'compacted', oldest);
     end if;
   end loop;
   return null;

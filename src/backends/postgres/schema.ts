@@ -80,6 +80,7 @@ create table ${schema}.meta (
   compacted bigint not null default 0,
   server_started timestamptz,
   lineage text,
+  skips jsonb not null default '[]',
   rewrite_at_bytes bigint not null default 0,
   lead_ms bigint not null default 0,
   lead_since bigint not null default 0,

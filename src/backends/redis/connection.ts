@@ -10,9 +10,11 @@ import { isAscii, toArray, type Bytes } from "../../base/bytes.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { RedisConnect, RedisConnection, RedisReply } from "../../base/ports/redis.ts";
+import type { Skips } from "../../contract/epoch.ts";
 import type { Reply } from "../commands/client.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
 import { withTimeout, type Dialer } from "../commands/dialer.ts";
+import type { Epoch } from "../commands/epoch.ts";
 import { parseNotice } from "../commands/notices.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { codeOf, isTransient, Postponed } from "./errors.ts";
@@ -40,6 +42,9 @@ export interface Store {
   readonly tokenBase: number;
   /** True if the script can read the server's replication id. */
   readonly hasInfo: boolean;
+  readonly skips: Skips;
+  /** `skips` as the script stores them. It refuses a request that has other ones. */
+  readonly skipsText: string;
 }
 
 export interface ConnectionOptions {
@@ -55,8 +60,7 @@ export interface ConnectionOptions {
   readonly usesNotices: () => boolean;
   /** Called when the next request may reach another server. */
   readonly onChange: () => void;
-  /** Called when the store lacks writes that this client has seen. */
-  readonly onLoss: () => void;
+  readonly epoch: Epoch;
   /** Called with each error which says that the store has lost keys. */
   readonly onGone: (error: unknown) => void;
 }
@@ -67,6 +71,14 @@ type Envelope = [
   nextExpiry: number | null,
   notice: Uint8Array | null,
   result: RedisReply,
+];
+
+type Hello = [
+  id: Uint8Array,
+  tokenBase: number,
+  hasInfo: 1 | null,
+  hasLost: 1 | null,
+  skips: Uint8Array,
 ];
 
 /** Rejects with the reason why a new client could not use the store. Changes nothing. */
@@ -91,8 +103,6 @@ export class Connection {
   #opening: Promise<void> | undefined;
   #hasOpened = false;
   #isClosed = false;
-  /** The highest revision of any reply. */
-  #seen = 0;
 
   constructor(options: ConnectionOptions) {
     this.client = String(id63(options.entropy));
@@ -148,25 +158,36 @@ export class Connection {
     this.#hashes = Object.fromEntries(hashes.map((hash, at) => [variants[at], bytesOf(hash)]));
     const { creates, entropy } = this.#options;
     const hello = { op: "hello", newId: creates ? String(id63(entropy)) : undefined };
-    const reply = await this.#run(socket, hello, { variant: "hello" });
-    const [id, tokenBase, hasInfo, hasLost] = reply as [Uint8Array, number, 1 | null, (1 | null)?];
-    this.store = { id: bytesOf(id), tokenBase, hasInfo: hasInfo === 1 };
-    if (hasLost === 1) this.#options.onLoss();
+    await this.#run(socket, hello, { variant: "hello" });
+  }
+
+  /** Returns true if the script has found that it lacks a revision which this client has seen. */
+  #meet([id, tokenBase, hasInfo, hasLost, stored]: Hello): boolean {
+    const skipsText = bytesOf(stored);
+    const skips = JSON.parse(`[${skipsText}]`) as Skips;
+    this.store = { id: bytesOf(id), tokenBase, hasInfo: hasInfo === 1, skips, skipsText };
+    return hasLost === 1;
   }
 
   async #run(socket: RedisConnection, request: Request, options: SendOptions): Promise<RedisReply> {
-    const { time, onReply, usesNotices } = this.#options;
+    const { time, epoch, onReply, usesNotices } = this.#options;
     const { variant = "usual", text = "" } = options;
     const argsWith = (isUncached?: true): (string | number | Uint8Array)[] => {
       const { client, store } = this;
       const common = { client, store: store?.id, hasInfo: store?.hasInfo, isUncached };
-      const all = { ...common, seen: this.#seen, earliest: time.earliest(), ...request };
+      const all = {
+        ...common,
+        skips: store?.skipsText,
+        seen: epoch.seen,
+        earliest: time.earliest(),
+        ...request,
+      };
       // Redis decodes JSON byte by byte, so a byte string needs no other encoding.
       const json = JSON.stringify(all) as Bytes;
       // The driver writes a command faster if all its arguments are text.
       return [this.#keys.length, ...this.#keys, isAscii(json) ? json : toArray(json), text];
     };
-    const noteTime = time.measure();
+    const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
     const reply = await socket
       .send("EVALSHA", [this.#hashes[variant] as string, ...argsWith()])
       .catch((error: unknown) => {
@@ -176,7 +197,8 @@ export class Connection {
       });
     const [revision, now, nextExpiry, notice, result] = reply as Envelope;
     noteTime(now);
-    this.#seen = Math.max(this.#seen, revision);
+    const hasLost = variant === "hello" && this.#meet(result as Hello);
+    checkEpoch(revision, this.store?.skips ?? [], hasLost);
     this.hasEndedLease = nextExpiry === 0;
     const parsed = notice !== null && usesNotices() ? parseNotice(bytesOf(notice)) : undefined;
     onReply({ revision, time: now, nextExpiry, notice: parsed });

@@ -7,6 +7,7 @@ import {
   type Outcome,
 } from "../../base/errors.ts";
 import { RedisError } from "../../base/ports/redis.ts";
+import { replacedFailure } from "../../contract/gone.ts";
 import { movedFailure, type MovePhase } from "../../contract/move.ts";
 import type { Faults } from "../commands/dialect.ts";
 import { reasonOf } from "../commands/dialer.ts";
@@ -77,6 +78,11 @@ function knownFailure(error: unknown, object: string): Failure | undefined {
   if (QuorateError.is(error)) return error.failure;
   const code = codeOf(error);
   const detail = reasonOf(error).slice(code.length + 1);
+  if (code === "GONE" && detail === "replaced")
+    return replacedFailure(
+      object,
+      "Redis has lost all of its keys, and a client has created a new one",
+    );
   if (code === "GONE")
     return failure("DAMAGED", {
       object,

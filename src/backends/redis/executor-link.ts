@@ -49,6 +49,10 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     return must(this.#options.connection.store, "the store").tokenBase;
   }
 
+  get skips(): port.ExecutorBackend["skips"] {
+    return must(this.#options.connection.store, "the store").skips;
+  }
+
   get isNotified(): boolean {
     return this.#options.isNotified();
   }
@@ -135,6 +139,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
       op,
       caller: this.caller,
       tokenBase: this.tokenBase,
+      skips: this.#options.connection.store?.skipsText,
       since,
       scans: scans.map(encodeScan),
       rescans: rescans.map(encodeScan),

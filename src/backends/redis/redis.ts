@@ -49,9 +49,6 @@ const CONNECT_MS = 5_000;
 const NO_NOTIFICATIONS =
   "refuses SSUBSCRIBE on the channels of its prefix. This process polls instead, and cannot use the executor. Allow these channels to make it faster.";
 
-const LOST_WRITES =
-  "has lost acknowledged writes in a restart or a failover. The newest jobs may be missing, finished work may run again, and a lock may have two holders.";
-
 export interface RedisOptions {
   readonly connect: RedisConnect;
   /** The start of every key and channel, such as `{quorate}:`. On a Cluster it needs a hash tag. */
@@ -117,7 +114,7 @@ class Redis extends CommandClient {
       dialer,
       onReply: (reply) => this.onReply(reply),
       usesNotices: () => this.listener.isSubscribed || this.needsNotices(),
-      onLoss: () => logger?.warn(`${label} ${LOST_WRITES}`),
+      epoch: this.losses,
       onChange: () => {
         this.listener.drop();
         this.watches.forgetNotices();

@@ -80,6 +80,8 @@ type Hello = Extract<ServerMessage, { readonly kind: "hello" }>;
 
 export interface LinkEvents {
   connected(): void;
+  /** Called before `connected` if the server has another store, such as a restored one. */
+  replaced(): void;
   replied(id: number, reply: Reply): void;
   watch(message: WatchMessage): void;
   interrupted(): void;
@@ -364,6 +366,7 @@ export class Link {
     }
     this.#stream = stream;
     this.#current = address;
+    if (cluster !== (this.#cluster ?? cluster)) this.#events.replaced();
     this.#cluster = cluster;
     this.#backlog = 0;
     // The handshake does not show whether the login works again.

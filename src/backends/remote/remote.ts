@@ -22,6 +22,7 @@
  */
 import { fail, failure, type Failure, type QuorateError } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
+import { lostEventsFailure } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import {
   TIMEOUT_MS,
@@ -146,6 +147,7 @@ class Remote implements Keyspace {
   readonly #callers: CallerWindow;
   readonly #followerReads: FollowerReads;
   readonly #waiting = new Slots<PendingRequest>();
+  #epoch = 0;
   #wanted = 0;
   #places = 0;
   /** True if any request was resent. An earlier copy may then still reach the server. */
@@ -159,6 +161,10 @@ class Remote implements Keyspace {
     this.#callers = new CallerWindow(options.entropy);
     this.#link = new Link(options, {
       connected: () => this.#resend(),
+      replaced: () => {
+        this.#epoch++;
+        this.#watches.endAll(lostEventsFailure(this.label));
+      },
       replied: (id, reply) => this.#onReply(id, reply),
       watch: (message) => {
         if (message.kind === "watchBatch") this.#followerReads.saw(message.batch.revision);
@@ -182,6 +188,10 @@ class Remote implements Keyspace {
         openRemote({ ...options, addresses: first, cluster: this.#link.cluster }, signal),
       read: (request, limit) => this.#call(request, limit),
     });
+  }
+
+  epoch(): number {
+    return this.#epoch;
   }
 
   connect(signal: AbortSignal | undefined): Promise<void> {

@@ -10,7 +10,7 @@ const SECTIONS: Readonly<Record<string, string>> = {
   "Find services, make ids": "mesh membership ordering",
   "Read and write keys": "put get range watch del lease",
   "Run a server": "serve up etcd cluster auth postgres redis",
-  "Maintain a store": "snapshot migrate export import compact alarm log doctor",
+  "Maintain a store": "snapshot migrate export import compact alarm log raise-tokens doctor",
   "Test and learn": "advise conformance check sim lab",
   "About this program": "help completion version",
 };

@@ -248,11 +248,24 @@ standard input is read. Exit code 1 if any check fails, 6 if one reached the --s
       load: async () => (await import("../commands/check.ts")).run,
     },
     {
+      path: "raise-tokens",
+      operands: "",
+      summary: "Make new fencing tokens higher than those that a restore of etcd has lost",
+      details: `Run it after each restore, before clients connect. Connected clients notice it within 5 s, and lose their locks.
+The tokens of leases and claims that are held become invalid.`,
+      flags: [],
+      examples: [
+        "quorate raise-tokens --url etcd://127.0.0.1:2379",
+        "quorate raise-tokens --url etcd://127.0.0.1:2379 --output json",
+      ],
+      load: async () => (await import("../commands/etcd-restore.ts")).raise,
+    },
+    {
       path: "doctor",
       operands: "",
       summary: "Check whether this machine is fit to run a server",
-      details:
-        "It checks Node, memory, disk, clocks and the port. It deletes its test files. Exit code 1 if a check fails.",
+      details: `It checks Node, memory, disk, clocks and the port. It deletes its test files. Exit code 1 if a check fails.
+With the URL of etcd, it checks instead whether a restore needs raise-tokens.`,
       flags: [
         DATA_DIR,
         {

@@ -18,6 +18,7 @@ import { checkFilesystem, checkFlushLatency, nearestExisting } from "../doctor/s
 import type { Context } from "../context.ts";
 import type { ExitCode } from "../exit-codes.ts";
 import type { Flags } from "../flags.ts";
+import { doctor, isEtcd } from "./etcd-restore.ts";
 
 export async function run(
   context: Context,
@@ -25,6 +26,7 @@ export async function run(
   flags: Flags,
 ): Promise<ExitCode> {
   const { environment, terminal } = context;
+  if (isEtcd(context)) return await doctor(context);
   const directory = flags.text("data-dir") ?? environment["QUORATE_DATA_DIR"] ?? "./.quorate";
   const listen = flags.text("listen") ?? environment["QUORATE_LISTEN"] ?? "127.0.0.1:2379";
   const place = nearestExisting(directory);

@@ -31,7 +31,7 @@ function sessionPolicy(
 }
 
 /**
- * Retries a release in the background until the backend confirms it or the session ends. The
+ * Retries a release in the background until the backend confirms it or the lease is gone. The
  * returned promise resolves after the first attempt, or after 1 s if that is sooner. Never throws.
  */
 export function retryRelease(
@@ -40,7 +40,10 @@ export function retryRelease(
   attempt: () => Promise<unknown>,
 ): Promise<void> {
   const first = succeeds(attempt).then((isConfirmed) => {
-    if (!isConfirmed) void retryWithBackoff(sessionPolicy(layer, session), attempt);
+    if (isConfirmed) return;
+    void retryWithBackoff(sessionPolicy(layer, session), attempt).then(() => {
+      if (session.signal.aborted) session.removeLater(attempt);
+    });
   });
   return waitBounded(layer.clock, first);
 }
@@ -69,8 +72,9 @@ export function undoLateJoin(
   session: Session,
   attempt: () => Promise<unknown>,
 ): void {
-  // Retries stop when the session ends, because the backend then deletes the session's keys.
-  void undoLateRequest(sessionPolicy(layer, session), attempt);
+  void undoLateRequest(sessionPolicy(layer, session), attempt).then(() => {
+    if (session.signal.aborted) session.removeLater(attempt);
+  });
 }
 
 /**

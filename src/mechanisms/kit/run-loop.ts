@@ -9,6 +9,7 @@
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle } from "../../base/ports/clock.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
+import { isStoreGone } from "../../contract/gone.ts";
 import type { PrimitiveObject } from "./object.ts";
 
 /** How long aborted handlers may take to end before `done` resolves without them. */
@@ -23,6 +24,8 @@ interface Loop {
   /** Aborts when `stop` is called, or when the loop stops by itself. */
   readonly stopping: AbortSignal;
   run(): Promise<void>;
+  /** Called when a watch finds that the store is gone. A step gets the same error, and reports it. */
+  onGone(): void;
   stop(): void;
   /** Follows `stop` when the connection closes. Handlers should not finish what they have begun. */
   interrupt(): void;
@@ -52,7 +55,9 @@ export async function runLoop(
       ends.push(clock.after(drainMs + ABORT_MS, resolve));
     });
   });
-  for (const watch of loop.watches) void keepWatching(layer, watch, watching.signal);
+  const onError = (error: unknown): void => (isStoreGone(error) ? loop.onGone() : undefined);
+  for (const watch of loop.watches)
+    void keepWatching(layer, (until) => watch(until).catch(onError), watching.signal);
   const ended = loop.run().finally(() => {
     watching.abort();
     forgetSignal();

@@ -4,7 +4,7 @@
  * Invariants:
  * - I1 `signal` aborts before the release is sent.
  * - I2 Disposal is idempotent, takes bounded time and never throws.
- * - I3 A release is retried until the backend confirms it or the session ends.
+ * - I3 A release is retried until the backend confirms it or the lease is gone.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { fail, QuorateError } from "../../base/errors.ts";
@@ -47,6 +47,7 @@ export class Held implements AsyncDisposable {
   readonly created: number;
   readonly #init: HoldInit;
   readonly #done: () => void;
+  readonly #endWork: () => void;
   /** By the monotonic clock. Set only if the channel `release` has subscribers. */
   readonly #acquiredAt: number | undefined;
   #linked: LinkedSignal | undefined;
@@ -64,6 +65,7 @@ export class Held implements AsyncDisposable {
     this.keys = init.keys;
     this.created = init.created;
     this.#done = init.layer.keepProcessAlive();
+    this.#endWork = init.session.retain();
     const { channels, clock } = init.layer;
     if (channels?.release.hasSubscribers === true) this.#acquiredAt = clock.monotonicMs();
   }
@@ -136,7 +138,7 @@ export class Held implements AsyncDisposable {
 
   /**
    * Releases the hold. Idempotent. Waits at most a second for the backend, then keeps retrying in
-   * the background while the session lives. Cost: one round trip and one flush.
+   * the background. Cost: one round trip and one flush.
    */
   release(): Promise<void> {
     return this.end("was released");
@@ -232,6 +234,7 @@ export class Held implements AsyncDisposable {
     if (this.#acquiredAt !== undefined) this.#publishRelease(this.#acquiredAt);
     if (this.#linked !== undefined) this.#linked.abort(this.#endedError(what));
     this.#ending?.abort();
+    this.#endWork();
     try {
       await retryRelease(this.#init.layer, this.session, this.#init.release);
     } finally {

@@ -7,7 +7,6 @@
  * - I2 A watch that starts or restarts counts as a deletion, because it may have missed one.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { isStoreGone } from "../../contract/gone.ts";
 import { readAndWatch } from "./follow.ts";
 import { prefixEnd } from "./name.ts";
 import type { PrimitiveObject } from "./object.ts";
@@ -39,15 +38,9 @@ export class WakeUps {
     const range = { key, end: prefixEnd(key), without: "put" } as const;
     const read = (): Promise<{ readonly revision: number }> =>
       on.unordered.read(idleKey, { signal });
-    try {
-      for await (const update of readAndWatch(on, read, range, { signal }))
-        if (update.kind === "current") this.#deleted(update.revision);
-        else for (const { kv } of update.events) this.#deleted(kv.modRevision);
-    } catch (error) {
-      // The turn gets the same error, and reports it.
-      if (isStoreGone(error)) this.#wake();
-      throw error;
-    }
+    for await (const update of readAndWatch(on, read, range, { signal }))
+      if (update.kind === "current") this.#deleted(update.revision);
+      else for (const { kv } of update.events) this.#deleted(kv.modRevision);
   }
 
   #deleted(revision: number): void {

@@ -16,6 +16,7 @@ import {
   requireKnownOptions,
   type OptionNames,
 } from "../../contract/call-options.ts";
+import { isStoreReplaced } from "../../contract/gone.ts";
 import { Attempt, type AttemptContext, type ErrorListener } from "./attempt.ts";
 import { AttemptBatches, type Batching } from "./attempt-batches.ts";
 import { outageGraceMs } from "./attempt-history.ts";
@@ -191,6 +192,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     return runLoop(this.#on, signal, drainMs, {
       role: "worker",
       watches,
+      onGone: () => this.poll(),
       stopping: this.#stopping.signal,
       run: () =>
         this.#loop().finally(() => {
@@ -218,7 +220,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         backoff.reset();
         if (this.#ended.size === 0) warnOf(undefined);
       } catch (error) {
-        if (!QuorateError.is(error)) throw error;
+        if (!QuorateError.is(error) || isStoreReplaced(error)) throw error;
         // A stopped worker that holds nothing does not wait for the backend.
         if (error.code === "CLOSED" || (stopping.aborted && this.#attempts.size === 0)) return;
         this.flush();

@@ -15,7 +15,7 @@ import { asIndefinite } from "../../mechanisms/kit/retry-waiting.ts";
 import { Compactor } from "./compactor.ts";
 import { Gate } from "./gate.ts";
 import { applyLog, applyStored, FROM_LOG } from "./updates.ts";
-import { backlogError, deletedError, isDeletion, type Log, Writer } from "./writer.ts";
+import { backlogError, deletedError, isDeletion, type Log, lostError, Writer } from "./writer.ts";
 
 export class Replica {
   readonly log: Log;
@@ -141,7 +141,7 @@ export class Replica {
   async #follow(from: LoadedDocument): Promise<void> {
     const { on, handle } = this.log;
     for await (const change of handle.follow({ from, signal: this.unloaded })) {
-      if (change.kind === "deleted") throw deletedError(on);
+      if (!("position" in change)) throw change.kind === "lost" ? lostError(on) : deletedError(on);
       if (change.kind === "snapshot") this.#written.clear();
       const updates =
         change.kind === "snapshot"

@@ -114,6 +114,15 @@ export function deletedError({ object }: PrimitiveObject): QuorateError {
   return fail("CANCELLED", { object, what: DELETED, remedy });
 }
 
+export function lostError({ object }: PrimitiveObject): QuorateError {
+  const what = "may lack updates, because the store has lost writes in a failover or a restore";
+  return fail("LOST", {
+    object,
+    what,
+    remedy: "Editors send their changes again when they reconnect.",
+  });
+}
+
 export function isDeletion(error: unknown): boolean {
   return QuorateError.is(error, "CANCELLED") && error.failure.what === DELETED;
 }

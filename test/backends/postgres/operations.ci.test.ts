@@ -361,7 +361,7 @@ onPostgres(
         await Promise.all([q.close(), pool.end()]);
       }));
 
-    test("[PG-7] after a disk snapshot is restored, raise-tokens keeps tokens from repeating", async ({
+    test("[PG-7] after a disk snapshot is restored, tokens do not repeat, and raise-tokens raises them again", async ({
       client,
       server,
       url,
@@ -379,8 +379,10 @@ onPostgres(
         rmSync(data, { recursive: true });
         renameSync(`${data}.snapshot`, data);
       });
+      const restored = await token();
+      assert.ok(restored > lost);
       assert.equal((await quorate("postgres", "raise-tokens", "--url", url)).code, undefined);
-      assert.ok((await token()) > lost);
+      assert.ok((await token()) > restored + 1_000);
     });
   },
   { walLevel: "logical" },

@@ -122,7 +122,7 @@ export class Link {
   before: ((procedure?: string) => Promise<void>) | undefined;
   #resume = (): void => {};
 
-  constructor({ commitment: { keyspace, identity } }: Quorate, sessionTtlMs = 60_000) {
+  constructor({ commitment: { keyspace, identity, accept } }: Quorate, sessionTtlMs = 60_000) {
     const send = async <T>(request: () => Promise<T>, procedure?: string): Promise<T> => {
       this.requests++;
       await this.before?.(procedure);
@@ -135,11 +135,12 @@ export class Link {
       run: (procedure, args, options) =>
         send(() => keyspace.run(procedure, args, options), procedure.name),
       watch: (request, options) => keyspace.watch(request, options),
+      epoch: () => keyspace.epoch?.() ?? 0,
       observe: (listener) => keyspace.observe(listener),
       close: async () => {},
     };
     const logger = { warn: (line: string) => void this.warnings.push(line) };
-    this.q = new Quorate(linked, { identity, sessionTtlMs, logger });
+    this.q = new Quorate(linked, { identity, sessionTtlMs, logger, accept });
   }
 
   /** Holds requests back until the returned function is called. */

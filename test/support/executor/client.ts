@@ -19,6 +19,7 @@ const LOST_MS_MAX = 300;
 export class Client implements port.ExecutorBackend, port.Link {
   readonly caller: string;
   readonly tokenBase = 0;
+  readonly skips = [];
   readonly keyBytesMax = 100;
   readonly machine: Machine;
   readonly runner: Runner;

@@ -343,7 +343,7 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
     "where false",
   ]),
   inSql("SQL4", "a request for a compacted revision is accepted", [
-    "between (select compacted from meta) and head",
+    "between oldest and head",
     "<= head",
   ]),
   inLua("LUA1", "a retry of the latest commit is executed again", [

@@ -9,6 +9,7 @@
  *   No revision is then used twice, and tokens grow.
  * - I4 Redis refuses the whole script on a replica, because it is not marked `no-writes`.
  */
+import { SKIPS_MAX } from "../../../contract/epoch.ts";
 import { CALLERS_LUA } from "./callers.ts";
 import { CHECKS_LUA } from "./checks.ts";
 import { COMMANDS_LUA } from "./commands.ts";
@@ -63,7 +64,7 @@ end
 function operations.hello()
   if meta.id == '' then
     create()
-    return {meta.id, meta.tokenBase, meta.lineage ~= ''}
+    return {meta.id, meta.tokenBase, meta.lineage ~= '', false, ''}
   end
   local current, byClock = lineage(), now * 1000 - meta.tokenBase
   local isNew = request.isUncached
@@ -71,14 +72,17 @@ function operations.hello()
   local hasLost = request.seen > meta.head or oldestFor(request.seen) > meta.compacted
   if current and meta.lineage ~= '' then isNew = current ~= meta.lineage end
   if isNew or request.seen > meta.head then
+    local kept, earlier = meta.head, {}
     skipTo(math.max(math.max(meta.head, request.seen) + ${SKIP_MIN}, byClock))
+    for skip in string.gmatch(',' .. meta.skips, ',%b[]') do if #earlier < ${SKIPS_MAX - 1} then append(earlier, skip) end end
+    set('skips', '[' .. digits(kept) .. ',' .. digits(meta.head) .. ']' .. table.concat(earlier))
     set('started', now)
   elseif not current and byClock - ${CLOCK_BEHIND_MS_MAX * 1_000} >= meta.head + ${SKIP_MIN} then
     -- The server may have changed without a sign. A skip is harmless if it has not.
     skipTo(byClock - ${CLOCK_BEHIND_MS_MAX * 1_000})
   end
   if current then set('lineage', current) end
-  return {meta.id, meta.tokenBase, current and true or false, hasLost}
+  return {meta.id, meta.tokenBase, current and true or false, hasLost, meta.skips}
 end
 `;
 
@@ -104,13 +108,15 @@ local function objection(op, isCommit)
   local forbidden = isFirst and forbiddenCommand()
   if forbidden then return 'NOPERM this user may not run ' .. forbidden end
   if present == 0 and not request.store then return not request.newId and 'NOSTORE missing' end
-  if present == 0 or (request.store and meta.id ~= '' and meta.id ~= request.store) then return 'GONE all of its keys' end
+  if present == 0 then return 'GONE all of its keys' end
+  if request.store and meta.id ~= '' and meta.id ~= request.store then return 'GONE replaced' end
   if meta.id ~= '' and meta.layout ~= ${LAYOUT} then return 'LAYOUT ' .. meta.layout end
   if present < LASTING or meta.id == '' then return 'GONE some of its keys' end
   if isFirst then return end
   if request.seen > meta.head or (isCommit and request.hasInfo and (lineage() or meta.lineage) ~= meta.lineage) then
     return 'CHANGED the server has changed'
   end
+  if request.skips ~= meta.skips then return 'CHANGED revisions were skipped' end
   if op ~= 'commit' and op ~= 'round' and op ~= 'read' and op ~= 'sync' then return end
   if not isServing() then return table.concat({'NOTSERVING', meta.movePhase, meta.moveId, meta.moveOther}, ' ') end
   if (request.tokenBase or meta.tokenBase) ~= meta.tokenBase then return 'CHANGED a move has loaded the store' end

@@ -38,7 +38,17 @@ export const KEY_NAMES: readonly string[] = [
 
 /** The fields of `meta`. A missing one is empty or 0. */
 const META = {
-  texts: ["id", "lineage", "lock", "executor", "executorName", "movePhase", "moveId", "moveOther"],
+  texts: [
+    "id",
+    "lineage",
+    "skips",
+    "lock",
+    "executor",
+    "executorName",
+    "movePhase",
+    "moveId",
+    "moveOther",
+  ],
   numbers: [
     "layout",
     "tokenBase",

@@ -9,6 +9,7 @@
  */
 import { type Bytes, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
+import { hasLost } from "../../../contract/epoch.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { canonicalJson } from "../../kit/fingerprint.ts";
 import { prefixEnd } from "../../kit/name.ts";
@@ -89,6 +90,8 @@ const commitArgs = is.shape({
   group: groupFields.group,
   /** The id of the request to flush that this commit completes. */
   flushed: is.optional(is.count),
+  /** The revision of the poll whose events the checkpoint includes. */
+  readAt: is.optional(is.count),
 });
 export type CommitArgs = is.Read<typeof commitArgs>;
 
@@ -96,11 +99,11 @@ export type CommitArgs = is.Read<typeof commitArgs>;
 export const commit: Procedure<CommitArgs, void> = procedure(
   "aggregation/windows/commit@1",
   commitArgs,
-  (tx, { checkpoint, page, outputs, group, flushed, ...fence }) => {
+  (tx, { checkpoint, page, outputs, group, flushed, readAt, ...fence }) => {
     const { prefix, sequence } = fence;
     const job = fenced(tx, fence);
     if (sequence === job.run.sequence) return;
-    if (sequence !== job.run.sequence + 1) throw staleToken();
+    if (sequence !== job.run.sequence + 1 || hasLost(tx, readAt)) throw staleToken();
     requireSource(tx, job.form, job.run);
     const { first, next } = checkpoint.pages;
     const dropFrom = Math.max(job.run.checkpoint.pages.first, first - DROPS_MAX);

@@ -18,7 +18,7 @@ import { STEP_ASIDE } from "../../assignment/group/call.ts";
 import { REFUSED_RETRY_MS } from "../../kit/attempt-history.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import { follow, followRange } from "../../kit/follow.ts";
-import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
+import { objectOf, type PrimitiveObject, runProcedure } from "../../kit/object.ts";
 import { readPages } from "../../kit/pages.ts";
 import { isTemporaryForMember } from "../../kit/retry-waiting.ts";
 import { TOPIC, topicRefOf } from "../../ordering/topic/definition.ts";
@@ -103,13 +103,16 @@ export class Processor {
       this.#news = new AbortController();
       const [positions, wanted] = [computation.positions, computation.wanted()];
       const { form } = this.#definition;
-      const polled = await this.#call(poll, { prefix, form, sourceCreated, positions, wanted });
+      const args = { prefix, form, sourceCreated, positions, wanted };
+      const { result: polled, revision } = await this.#retry(() =>
+        runProcedure(this.#on, poll, args, { signal: this.#signal }),
+      );
       const polledAt = layer.clock.monotonicMs();
       const input = await this.#unlessStopped(inputOf(this.#definition, positions, polled));
       if (input === undefined) break;
       const done = computation.run(input);
       if (done !== undefined)
-        await this.#store({ prefix, token, epoch, sequence: ++sequence }, done);
+        await this.#store({ prefix, token, epoch, sequence: ++sequence }, done, revision);
       const { refusal } = computation;
       if (refusal !== undefined) {
         const logger = layer.logger ?? layer.standardError;
@@ -167,7 +170,11 @@ export class Processor {
     }
   }
 
-  async #store(fence: Fence, { checkpoint, pages, outputs, flushed }: Commit): Promise<void> {
+  async #store(
+    fence: Fence,
+    { checkpoint, pages, outputs, flushed }: Commit,
+    readAt: number,
+  ): Promise<void> {
     const firstNew = checkpoint.pages.next - pages.length;
     for (const [at, page] of pages.slice(0, -1).entries())
       await this.#call(stage, { ...fence, number: firstNew + at, page });
@@ -180,6 +187,7 @@ export class Processor {
       }),
       group: groupName(this.#on.name),
       flushed,
+      readAt,
     });
     if (outputs.lastFailure !== undefined) this.#onFailure(outputs.lastFailure);
   }

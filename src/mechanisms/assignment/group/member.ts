@@ -12,6 +12,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
 import { type Clock, idle } from "../../../base/ports/clock.ts";
 import { requireKnownOptions, type OptionNames } from "../../../contract/call-options.ts";
+import { isStoreReplaced } from "../../../contract/gone.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { requireId } from "../../kit/arguments.ts";
 import { waitWarner } from "../../kit/error-text.ts";
@@ -102,6 +103,10 @@ class MemberLoop<J, R extends Stepped> {
     return runLoop(on, signal, drainMs, {
       role: "member",
       watches: [(until) => this.#follow(until)],
+      onGone: () => {
+        if (this.#membership !== undefined) this.#membership.needsStep = true;
+        this.#wake();
+      },
       stopping: this.#stopping.signal,
       run: () => this.#loop(),
       stop: () => this.#stop(),
@@ -131,6 +136,10 @@ class MemberLoop<J, R extends Stepped> {
         } catch (error) {
           if (!QuorateError.is(error)) throw error;
           if (error.code === "CLOSED") break;
+          if (isStoreReplaced(error)) {
+            this.#membership?.lose(error);
+            throw error;
+          }
           if (isOver() || this.#membership?.isLost === true) continue;
           if (!this.#hasWorked && !isTemporary(error)) throw error;
           // The connection logs an outage once for all of its workers.

@@ -55,6 +55,7 @@ export class Membership<J, R extends Stepped> {
   readonly #calls = new Map<string, Call<J>>();
   /** The calls that ended early and wait for the pause to end. */
   readonly #resting = new Set<Call<J>>();
+  readonly #runs = new Set<Promise<void>>();
   readonly #restarts: Backoff;
   readonly #pacer: Pacer;
   readonly #ended = new AbortController();
@@ -77,7 +78,7 @@ export class Membership<J, R extends Stepped> {
     const { signal } = session;
     this.isLost = signal.aborted;
     if (this.isLost) return;
-    const forget = onAbort(signal, () => this.#lose(signal.reason as QuorateError));
+    const forget = onAbort(signal, () => this.lose(signal.reason as QuorateError));
     onAbort(this.#ended.signal, forget);
     const { untilOutdated } = context.source;
     const watch = async (until: AbortSignal): Promise<void> => {
@@ -142,15 +143,18 @@ export class Membership<J, R extends Stepped> {
   async leave(): Promise<void> {
     const { layer } = this.#context.on;
     this.#end();
-    if (this.#session.signal.aborted) return;
     const attempt = (): Promise<unknown> => this.#send("leave", []);
+    // The units stay held while a callback of the lost session still runs.
+    if (this.#session.signal.aborted)
+      return void Promise.all(this.#runs).then(() => this.#session.removeLater(attempt));
     if (this.#isJoinInDoubt) undoLateJoin(layer, this.#session, attempt);
     await retryRelease(layer, this.#session, attempt);
   }
 
   #send(intent: MemberStep["intent"], ended: readonly Call<J>[]): Promise<R> {
     const { on, source } = this.#context;
-    const { lease, signal, ttlMs } = this.#session;
+    const { lease, ttlMs } = this.#session;
+    const signal = intent === "leave" ? undefined : this.#session.signal;
     const step: MemberStep = {
       prefix: on.prefix,
       id: this.#id,
@@ -199,7 +203,12 @@ export class Membership<J, R extends Stepped> {
       call.dispose();
       wake();
     };
-    void run();
+    const endWork = this.#session.retain();
+    const ran = run().then(() => {
+      endWork();
+      this.#runs.delete(ran);
+    });
+    this.#runs.add(ran);
     return call;
   }
 
@@ -235,10 +244,10 @@ export class Membership<J, R extends Stepped> {
 
   #rejoin(what: string): void {
     const remedy = "Stop the work. The member joins again by itself.";
-    this.#lose(fail("LOST", { object: this.#context.on.object, what, remedy }));
+    this.lose(fail("LOST", { object: this.#context.on.object, what, remedy }));
   }
 
-  #lose(reason: QuorateError): void {
+  lose(reason: QuorateError): void {
     this.isLost = true;
     this.#end();
     for (const call of this.#calls.values()) call.lose(reason);

@@ -13,6 +13,7 @@ import {
   requireCallOptions,
   requireKnownOptions,
 } from "../../../contract/call-options.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
@@ -353,16 +354,17 @@ export class Queue<K extends string> extends Claims<unknown> {
     if (keepMs === 0 && ending === undefined)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
     if (found === undefined) return this.#refusalOf(id, ending);
-    const end = await waitForKey(this.#on, this.#on.key(keys.job(found.name)), options, (kv) =>
-      kv === undefined ? "gone" : jobRecord.decode(kv).end,
-    );
+    const end = await waitForKey(this.#on, this.#on.key(keys.job(found.name)), options, (kv) => {
+      const job = kv && jobRecord.decode(kv);
+      return job?.addedAt === found.job.addedAt ? job.end : "gone";
+    });
     if (end === undefined) return { ok: false, reason: "timeout", why: `${id} has not ended` };
     if (end !== "gone" && end.is === "done") {
       const what = { item: `${this.#on.itemName} ${id}`, name: "its result" };
       const value = await readResult(this.#on, what, this.#definition.result, end.result);
       return { ok: true, value };
     }
-    const last = await this.#look(formatJobNumber(found.name), call);
+    const last = onlyOf(found.job.addedAt, await this.#look(formatJobNumber(found.name), call));
     const failure = { is: "failed", why: last.found?.tries.error } as const;
     return this.#refusalOf(id, last.ending ?? (end === "gone" ? undefined : failure));
   }
@@ -477,11 +479,13 @@ export class Queue<K extends string> extends Claims<unknown> {
   async *follow(id: string, options: CallOptions = {}): AsyncGenerator<FollowedJob, void> {
     const { clock } = this.#on.layer;
     let [last, seenAt]: [JobInfo | undefined, number] = [undefined, 0];
+    let [addedAt, epoch]: [number | undefined, number] = [undefined, 0];
     const read = async (): Promise<Looked> => {
       const sentAt = clock.wallMs();
       const looked = await this.#look(last?.number ?? id, options);
-      if (looked.found !== undefined) seenAt = sentAt;
-      return looked;
+      const own = onlyOf((addedAt ??= looked.found?.job.addedAt), looked);
+      if (own.found !== undefined) [seenAt, epoch] = [sentAt, epochOf(this.#on.layer)];
+      return own;
     };
     const fingerprint = ({ found }: Looked): string => JSON.stringify(found ? infoOf(found) : 0);
     for await (const { found, ending } of pollChanges(
@@ -496,6 +500,11 @@ export class Queue<K extends string> extends Claims<unknown> {
       if (last.endedAt !== undefined) return;
     }
     if (last === undefined || options.signal?.aborted === true) return;
+    if (epoch !== epochOf(this.#on.layer)) {
+      const what = `${this.#on.itemName} ${id} is gone, and the store has lost writes since it was last read`;
+      const remedy = "Check whether its work was done, and add it again if not.";
+      throw fail("LOST", { object: this.#on.object, what, remedy });
+    }
     // Only a job that is done leaves no ending.
     if (clock.wallMs() - seenAt < ENDING_MS)
       return yield asEnded(last, { state: "done", endedAt: dateOf(clock.wallMs()) });
@@ -590,6 +599,12 @@ function toAccepted(reply: QueueReply): Accepted {
 interface Looked {
   readonly found?: FoundJob;
   readonly ending?: (Ending & { readonly name: string }) | undefined;
+}
+
+/** Another job gets the same number if the store has lost this one, or its queue was deleted. */
+function onlyOf(addedAt: number | undefined, looked: Looked): Looked {
+  const other = looked.found?.job.addedAt ?? looked.ending?.addedAt;
+  return other === (addedAt ?? other) ? looked : {};
 }
 
 type StepOf<S> = S extends unknown ? Omit<S, "prefix"> : never;

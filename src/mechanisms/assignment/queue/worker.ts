@@ -12,6 +12,7 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { hasLostTooMany, processName } from "../../kit/attempt-history.ts";
 import { RENEW_SHARE } from "../../kit/claim.ts";
@@ -53,6 +54,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   #turn = 0;
   /** True if the backend may have applied a turn whose reply never arrived. */
   #isReplyLost = false;
+  /** The epoch of the last turn. A lost report leaves a claim that the worker no longer knows. */
+  #epoch: number;
   #restMs: number | undefined;
   readonly #endRest = (): void => this.#events.flush();
 
@@ -60,6 +63,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     [this.#on, this.claimMs, this.#events] = [on, claimMs, events];
     this.#id = `${id63(on.layer.entropy).toString(36)}.`;
     this.idleKey = on.key(keys.idle(this.#id));
+    this.#epoch = epochOf(on.layer);
     this.#rename();
   }
 
@@ -171,6 +175,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     for (const sent of progress)
       if (this.#progress.get(sent.claim + sent.job) === sent)
         this.#progress.delete(sent.claim + sent.job);
+    this.#isReplyLost ||= this.#epoch !== epochOf(on.layer);
+    this.#epoch = epochOf(on.layer);
     if (!this.#isReplyLost) return reply;
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
@@ -188,6 +194,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const { length } = this.#on.withNamespace(this.#on.key(ranges.cancelled));
     for await (const update of followRange(this.#on, ranges.cancelled, { signal })) {
       if (update.kind === "current") this.#cancelled.clear();
+      if (this.#epoch !== epochOf(this.#on.layer)) this.#events.flush();
       const events =
         update.kind === "changes" ? update.events : update.kvs.map((kv) => ({ kind: "put", kv }));
       for (const { kind, kv } of events) {

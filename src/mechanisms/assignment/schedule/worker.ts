@@ -12,6 +12,7 @@ import {
 } from "../../kit/attempt-history.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import { follow } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
@@ -61,6 +62,11 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   readonly #timeoutMs: number | undefined;
   /** The configuration, until it is stored. If another process changes it later, that applies. */
   #plan: Plan | undefined;
+  readonly #ownPlan: Plan;
+  /** The epoch in which the schedule was last seen. If it is missing in a later one, it was lost. */
+  #epoch = 0;
+  /** The claim of the last outcome. It is in the record again if the store has lost that outcome. */
+  #reported: string | undefined;
   /** The id of the next claim. It lets the worker recognise its claim after a lost reply. */
   #claim: string | undefined;
   /** The record on which the next turn acts, so that a lost reply repeats only the write. */
@@ -78,7 +84,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     { claimMs = CLAIM_MS, timeoutMs }: Pick<ScheduleOptions, "claimMs" | "timeoutMs">,
     events: kit.WorkerEvents,
   ) {
-    [this.#on, this.#plan, this.#events] = [on, plan, events];
+    [this.#on, this.#plan, this.#ownPlan, this.#events] = [on, plan, plan, events];
     [this.claimMs, this.#timeoutMs] = [claimMs, timeoutMs];
   }
 
@@ -108,6 +114,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       const how = outcome.is === "refused" ? "release" : outcome.is;
       const failure = outcome.is === "failed" ? outcome : {};
       await this.#step({ do: "end", claim: task.claim, ...failure, how });
+      this.#reported = task.claim;
       return waitFor(0);
     }
     if (running === undefined) return want === 0 ? waitFor(Infinity) : await this.#claimNext();
@@ -141,10 +148,13 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   }
 
   async #actOn({ state, now }: ScheduleReply): Promise<Reply> {
-    if (state === undefined) return waitFor(undefined);
+    const isLost = state === undefined && this.#epoch !== epochOf(this.#on.layer);
+    if (isLost) this.#plan = this.#ownPlan;
+    if (state === undefined) return waitFor(isLost ? 0 : undefined);
     const { run, last } = state;
     if (state.paused === true) return waitFor(Infinity);
     if (run !== undefined) {
+      if (run.claim === this.#reported) this.#claim = run.claim;
       const graceMs = run.claim === "" ? 0 : this.#graceUntil - this.#on.layer.clock.monotonicMs();
       const waitMs = run.claim === this.#claim ? 0 : Math.max(run.until - now, graceMs);
       return waitMs > 0 ? waitFor(waitMs) : await this.#take({ last });
@@ -207,6 +217,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     this.#hasFailed = true;
     const reply = await this.#on.step(scheduleSteps, given, { timeoutMs });
     [this.#hasFailed, this.#latest, this.#seenAt] = [false, reply, clock.monotonicMs()];
+    if (reply.state !== undefined) this.#epoch = epochOf(this.#on.layer);
     // A backend that is away may hold a request back instead of failing it.
     if (hadFailed || this.#seenAt - sentAt > OUTAGE_MS)
       this.#graceUntil = this.#seenAt + outageGraceMs(this.claimMs);

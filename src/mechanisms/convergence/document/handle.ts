@@ -52,7 +52,9 @@ export type DocumentChange =
   /** A snapshot has replaced updates that the follower had not read yet. */
   | ({ readonly kind: "snapshot" } & DocumentSnapshot)
   /** What the follower has is no longer stored. This is the last change. */
-  | { readonly kind: "deleted" };
+  | { readonly kind: "deleted" }
+  /** The store has lost writes, and may lack what the follower has. This is the last change. */
+  | { readonly kind: "lost" };
 
 /** Merges a stored snapshot and the updates after it into one value. */
 export type Build = (stored: LoadedDocument) => Uint8Array | Promise<Uint8Array>;

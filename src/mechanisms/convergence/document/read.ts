@@ -10,6 +10,7 @@
 import { type Bytes, toArray } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
 import { readAndWatch } from "../../kit/follow.ts";
@@ -80,6 +81,8 @@ class Tail {
   /** The size of the entries, and the blobs that they refer to. */
   bytes = 0;
   readonly blobs: layout.Blob[] = [];
+  /** The revision that stored the last entry. */
+  lastRevision = 0;
 
   constructor(position: number) {
     this.position = position;
@@ -95,6 +98,7 @@ class Tail {
     if (!(wanted >= 1 && wanted <= updates.length)) throw this.gap(on);
     for (const update of updates.slice(-wanted)) this.updates.push(update);
     this.position += wanted;
+    this.lastRevision = kv.modRevision;
     this.bytes += packed.length;
     if (blob !== undefined) this.blobs.push(blob);
   }
@@ -106,7 +110,7 @@ class Tail {
 
 export interface Log extends State {
   readonly loaded: LoadedDocument;
-  readonly tail: Pick<Tail, "bytes" | "blobs">;
+  readonly tail: Pick<Tail, "bytes" | "blobs" | "lastRevision">;
 }
 
 /** Repeats `read` if the backend has dropped the revision that it was reading. */
@@ -175,18 +179,21 @@ export async function* followLog(
   const range = { ...rangeOf(on, layout.ENTRIES), key: deletions, without: "delete" } as const;
   let [generation, position] = [from?.generation, from?.position ?? 0];
   const read = (): Promise<Log> => readLog(on, call, { after: position });
+  const epoch = epochOf(on.layer);
   while (!isStopped()) {
     try {
       for await (const update of readAndWatch(on, read, range, { signal })) {
         let tail: Pick<LoadedDocument, "position" | "updates">;
         let isDeleted = false;
+        if (epoch !== epochOf(on.layer)) return yield { kind: "lost" };
         if (update.kind === "current") {
           tail = update.loaded;
           const { snapshot } = update.loaded;
           generation ??= update.generation;
-          // A store that was restored from a backup has lost what the follower has seen.
-          if (update.generation !== generation || update.head.position < position)
-            return yield { kind: "deleted" };
+          if (update.generation > generation) return yield { kind: "deleted" };
+          // The follower's position is from before a loss that this connection has not seen.
+          if (update.generation < generation || update.head.position < position)
+            return yield { kind: "lost" };
           if (snapshot !== undefined) yield { kind: "snapshot", ...snapshot };
         } else {
           const deletion = update.events.find(({ kv }) => kv.key === deletions);

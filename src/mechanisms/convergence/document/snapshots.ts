@@ -74,6 +74,8 @@ async function replaceLog(
     equals(on, layout.DELETIONS, { kind: "version", value: generation - 1 }),
     equals(on, layout.SNAPSHOT, { kind: "mod", value: snapshotRevision }),
     equals(on, upload, { kind: "value", value: layout.completeUpload(blob) }),
+    // If the store has lost entries since they were read, others may be at their positions.
+    equals(on, layout.entryPart(position), { kind: "mod", value: tail.lastRevision }),
   ];
   const success: TxnOperation[] = [
     { kind: "deleteRange", ...entries },
@@ -81,15 +83,17 @@ async function replaceLog(
     ...[...tail.blobs, ...(snapshot ? [snapshot.blob] : [])].map((old) => deletePages(on, old)),
     { kind: "put", key, value: layout.snapshotRecord.encode({ position, logBytes, blob }) },
   ];
-  const failure = [keyOf(on, layout.DELETIONS), key].map(
+  const failure = [keyOf(on, layout.DELETIONS), key, keyOf(on, layout.entryPart(position))].map(
     (k) => ({ kind: "range", key: k }) as const,
   );
   const { succeeded, responses } = await commit(on, { compare, success, failure }, call);
   if (succeeded) return { ok: true, position, duplicate: false };
-  const [deletions, now] = responses.map((each) => ("kvs" in each ? each.kvs[0] : undefined));
+  const [deletions, now, last] = responses.map((each) => ("kvs" in each ? each.kvs[0] : undefined));
   if (layout.generationOf(deletions) !== generation) return DELETED;
-  if ((now?.modRevision ?? 0) === snapshotRevision) throw procedures.uploadEnded(on.object);
-  return { ok: false, reason: "conflict", why: "another process has compacted it" };
+  if ((now?.modRevision ?? 0) !== snapshotRevision)
+    return { ok: false, reason: "conflict", why: "another process has compacted it" };
+  if (last?.modRevision === tail.lastRevision) throw procedures.uploadEnded(on.object);
+  return { ok: false, reason: "conflict", why: "the store has lost updates that it had read" };
 }
 
 function versionPart(on: PrimitiveObject, name: unknown): string {

@@ -22,6 +22,7 @@ import { apply, isText, transform } from "../../../structures/convergence/ot/tex
 import { warn } from "../../kit/error-text.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject, type Refused } from "../../kit/object.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import { document } from "../document/document.ts";
 import type { DocumentHandle, LoadedDocument } from "../document/handle.ts";
 import { DOCUMENT } from "../document/layout.ts";
@@ -72,6 +73,8 @@ export class OtServer {
   /** The size of the updates that this server has loaded or written since it last compacted. */
   #logBytes = 0;
   #isCompacting = false;
+  /** The epoch of `#history`. */
+  #epoch = 0;
 
   constructor(on: OnCommitment, name: Name, options: OtServerOptions) {
     this.#on = objectOf(on, DOCUMENT, name);
@@ -126,7 +129,10 @@ export class OtServer {
         // One conflict only shows that the cache was old. More show a race with another server.
         if (attempt > 2) await backoff.pause(options.signal);
         const { generation, position } = this.#history;
-        const isBehind = generation !== checked.generation || position < checked.position;
+        const isBehind =
+          generation !== checked.generation ||
+          position < checked.position ||
+          this.#epoch !== epochOf(this.#on.layer);
         if (attempt > 0 || isBehind) await this.#refresh(options);
         const outcome = await this.#tryAppend(checked, options);
         if (outcome !== undefined) return outcome;
@@ -147,7 +153,8 @@ export class OtServer {
     const from = this.#requireVersion(options.from);
     let { position } = from;
     for await (const change of this.#document.follow({ ...options, from })) {
-      if (change.kind === "deleted") return yield change;
+      if (!("position" in change))
+        return yield { kind: change.kind === "lost" ? "too-old" : "deleted" };
       const entries =
         change.kind === "updates"
           ? change.updates.map((update) => decodeEntry(this.#on, update))
@@ -199,10 +206,11 @@ export class OtServer {
   async #refresh(call: CallOptions): Promise<History> {
     const known = this.#history;
     const { head, loaded } = await readLog(this.#on, call, { after: known.position });
-    if (loaded.generation === known.generation && head.position >= known.position)
-      return known.extend(this.#on, loaded);
+    const epoch = epochOf(this.#on.layer);
+    const isKept = epoch === this.#epoch && head.position >= known.position;
+    if (isKept && loaded.generation === known.generation) return known.extend(this.#on, loaded);
     const whole = known.position === 0 ? loaded : await this.#document.load(call);
-    this.#history = this.#historyOf(whole);
+    [this.#history, this.#epoch] = [this.#historyOf(whole), epoch];
     this.#logBytes = whole.updates.reduce((sum, { length }) => sum + length, 0);
     return this.#history;
   }

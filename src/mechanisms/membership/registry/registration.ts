@@ -88,6 +88,8 @@ export class OwnMember implements Registration {
   #updates: Promise<unknown> = Promise.resolve();
   /** The session of the last write. */
   #session: Session | undefined;
+  /** A member that still serves keeps its key in a lost session, until a new one has taken it. */
+  readonly #sessionUses: (() => void)[] = [];
   /** Makes the loop read the key again. */
   #reread = new AbortController();
   #left: Promise<void> | undefined;
@@ -116,6 +118,7 @@ export class OwnMember implements Registration {
       });
     await member.#write(call, true).catch((error: unknown) => {
       if (member.#unanswered > 0) void member.leave();
+      else for (const end of member.#sessionUses) end();
       throw error;
     });
     const { signal, stop } = on.layer.anySignal([on.layer.closing, member.#leaving.signal]);
@@ -161,6 +164,7 @@ export class OwnMember implements Registration {
 
   async #leave(): Promise<void> {
     this.#leaving.abort();
+    for (const end of this.#sessionUses.splice(0)) end();
     const [{ layer }, session] = [this.#on, this.#session];
     const remove = (): Promise<boolean> =>
       this.#on.run(leave, { ...this.#place, holder: this.#holder });
@@ -189,7 +193,10 @@ export class OwnMember implements Registration {
     const time = new CallTime(on.layer.clock, call, 0);
     const session = await withObjectName(on, on.layer.session(signal, time.requestTimeoutMs));
     if (this.#left !== undefined) return true;
-    if (session !== this.#session) this.#version++;
+    if (session !== this.#session) {
+      this.#version++;
+      this.#sessionUses.push(session.retain());
+    }
     this.#session = session;
     const args = {
       ...this.#place,
@@ -205,6 +212,8 @@ export class OwnMember implements Registration {
     try {
       const isOwn = await on.run(register, args, { signal, timeoutMs: time.requestTimeoutMs });
       this.#unanswered--;
+      if (session === this.#session)
+        for (const end of this.#sessionUses.splice(0, this.#sessionUses.length - 1)) end();
       return isOwn;
     } catch (error) {
       if (QuorateError.is(error) && error.outcome === "definite") this.#unanswered--;

@@ -7,6 +7,10 @@
  * - I2 `signal` aborts a safety margin before the lease can expire. If the process was paused past
  *   that point, `aborted` is true on the first read, even through a saved reference to the signal.
  * - I3 A lost session never recovers. The next call opens a new session.
+ * - I4 A session ends when the store has lost writes that its client had seen. Its keys may be
+ *   missing, and keys that it has released may be back.
+ * - I5 A lost session revokes its lease once no work runs under it. A backend that returns gives each
+ *   lease its full TTL again, so others would wait for a holder that has given up.
  *
  * Assumes: the drift between the client's and the backend's monotonic clocks is smaller than the
  * margin.
@@ -14,13 +18,15 @@
  * Source: Gray and Cheriton, "Leases" (SOSP 1989); Burrows, Chubby (OSDI 2006) §2.8.
  */
 import { fail, type QuorateError } from "../../../base/errors.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
-import type { Cancel, Clock } from "../../../base/ports/clock.ts";
+import { type Cancel, type Clock, idle } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
 import { liveSignal } from "../../kit/live-signal.ts";
+import { isTransient } from "../../kit/transient.ts";
 
 /** Fractions of the TTL: the interval between renewals, and the safety margin for clock drift. */
 const RENEW_SHARE = 1 / 3;
@@ -64,8 +70,10 @@ export async function openSession(
     granted.ttlMs,
     sentAt,
   );
+  const epoch = epochOf({ keyspace });
   const stopObserving = keyspace.observe((state) => {
     if (state === "closed") session.onBackendStopped();
+    else if (epochOf({ keyspace }) !== epoch) session.onWritesLost();
   });
   session.signal.addEventListener("abort", stopObserving, { once: true });
   return session;
@@ -76,6 +84,7 @@ class Heartbeat implements OwnedSession {
   readonly ttlMs: number;
   readonly #keyspace: Keyspace;
   readonly #clock: Clock;
+  readonly #entropy: Entropy;
   readonly #backoff: Backoff;
   readonly #controller = new AbortController();
   readonly signal: AbortSignal = liveSignal(this.#controller.signal, () => void this.#check());
@@ -86,6 +95,9 @@ class Heartbeat implements OwnedSession {
   #cancelExpiryTimer: Cancel = () => {};
   readonly #cancelTurns: Cancel | undefined;
   #renewing = false;
+  #retained = 0;
+  /** Set while a lost session's lease may still exist. It has the removals that are not confirmed. */
+  #removals: Set<() => Promise<unknown>> | undefined;
 
   constructor(
     keyspace: Keyspace,
@@ -97,6 +109,7 @@ class Heartbeat implements OwnedSession {
   ) {
     this.#keyspace = keyspace;
     this.#clock = clock;
+    this.#entropy = entropy;
     const pauses = { minMs: ttlMs * RETRY_SHARE_MIN, maxMs: ttlMs * RETRY_SHARE_MAX };
     this.#backoff = new Backoff({ clock, entropy }, pauses);
     this.lease = lease;
@@ -123,6 +136,25 @@ class Heartbeat implements OwnedSession {
     this.#lose(this.#expiredError());
   }
 
+  retain(): () => void {
+    this.#retained++;
+    let isRetained = true;
+    return () => {
+      if (isRetained) this.#retained--;
+      isRetained = false;
+    };
+  }
+
+  removeLater(attempt: () => Promise<unknown>): void {
+    this.#removals?.add(attempt);
+  }
+
+  onWritesLost(): void {
+    const what = "the store has gone back to an earlier state, in a failover or a restore";
+    const remedy = "Acquire again to get a new fencing token.";
+    this.#giveUp(fail("LOST", { object: this.#object(), what, remedy }));
+  }
+
   /**
    * Ends the session with LOST because the backend has stopped. Another process may now reopen or
    * replace the store.
@@ -138,7 +170,8 @@ class Heartbeat implements OwnedSession {
   }
 
   async end(): Promise<void> {
-    const held = !this.#hasEnded;
+    const held = !this.#hasEnded || this.#removals !== undefined;
+    this.#removals = undefined;
     this.#lose(
       fail("SHUTDOWN", {
         object: this.#object(),
@@ -184,7 +217,7 @@ class Heartbeat implements OwnedSession {
     if (this.#hasEnded) return true;
     const overMs = this.#clock.monotonicMs() - this.#endsAt;
     if (overMs < 0) return false;
-    this.#lose(this.#lostError(overMs + this.ttlMs * (1 - MARGIN_SHARE)));
+    this.#giveUp(this.#lostError(overMs + this.ttlMs * (1 - MARGIN_SHARE)));
     return true;
   }
 
@@ -239,6 +272,33 @@ class Heartbeat implements OwnedSession {
       what: "the backend no longer has its lease: it expired or was revoked",
       remedy: "Acquire again to get a new fencing token.",
     });
+  }
+
+  /** Ends a session whose lease the backend may still have. */
+  #giveUp(reason: QuorateError): void {
+    if (this.#hasEnded) return;
+    const removals = (this.#removals = new Set());
+    this.#lose(reason);
+    void this.#cleanUp(removals);
+  }
+
+  async #cleanUp(removals: Set<() => Promise<unknown>>): Promise<void> {
+    const backoff = new Backoff({ clock: idle(this.#clock), entropy: this.#entropy });
+    const [id, options] = [this.lease, { timeoutMs: Math.max(1, this.ttlMs * RENEW_SHARE) }];
+    for (await backoff.pause(); this.#removals !== undefined; await backoff.pause())
+      try {
+        if (this.#retained === 0) {
+          await this.#keyspace.call({ kind: "leaseRevoke", id }, options);
+          break;
+        }
+        if ((await this.#keyspace.call({ kind: "leaseTimeToLive", id }, options)).ttlMs < 0) break;
+        await Promise.allSettled(
+          [...removals].map((each) => each().then(() => removals.delete(each))),
+        );
+      } catch (error) {
+        if (!isTransient(error)) break;
+      }
+    this.#removals = undefined;
   }
 
   #lose(reason: QuorateError): void {

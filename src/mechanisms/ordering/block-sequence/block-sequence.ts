@@ -9,6 +9,7 @@
  * Rules: BLOCK-1 to BLOCK-3. Source: the hi/lo algorithm, and `CACHE` of PostgreSQL's sequences.
  */
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -92,17 +93,21 @@ export function blockSequence(
     (shared ??= lru(object.layer.keyspace, `block-sequence ${object.withNamespace(key)}`, {
       next: 1,
       last: 0,
+      epoch: 0,
       refill: new Refill(),
     }));
   const take = (): number | undefined => {
     const block = blockOf();
     block.next = Math.max(block.next, min);
+    // Another process can get the numbers of a reservation that the store has lost.
+    if (block.epoch !== epochOf(object.layer)) return undefined;
     return block.next <= block.last ? block.next++ : undefined;
   };
   const fill = async (call: CallOptions): Promise<void> => {
     const block = blockOf();
+    const epoch = epochOf(object.layer);
     const { first, last } = await reserveBlock(Math.max(blockSize, block.refill.waiting), call);
-    [block.next, block.last] = [first, last];
+    [block.next, block.last, block.epoch] = [first, last, epoch];
   };
   const explain = (kv: KeyValue | undefined): BlockSequenceExplanation => {
     const reserved = kv === undefined ? 0 : reservedRecord.decode(kv).last;
@@ -129,5 +134,6 @@ export function blockSequence(
 interface Block {
   next: number;
   last: number;
+  epoch: number;
   readonly refill: Refill;
 }

@@ -21,6 +21,8 @@ export class Generator {
   readonly #epochMs: number;
   /** Identifies this generator's leases. Set by the first request. */
   holder: string | undefined;
+  /** The store's epoch at the last lease. Another process can get a machine id whose lease was lost. */
+  storeEpoch = 0;
   #lease: Granted | undefined;
   /** The backend's time minus the monotonic time. */
   #offsetMs = 0;

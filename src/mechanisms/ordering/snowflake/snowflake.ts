@@ -11,6 +11,7 @@ import { randomId } from "../../../base/ports/entropy.ts";
 import { DEFAULT_EPOCH_MS, MACHINE_IDS, splitSnowflakeId } from "./id.ts";
 import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import { classOf } from "../../../contract/json-data.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { processName } from "../../kit/attempt-history.ts";
@@ -94,7 +95,10 @@ export function leasedSnowflake(
   const cacheKey = `snowflake ${epochMs} ${machines} ${object.withNamespace(object.prefix)}`;
   let shared: Generator | undefined;
   const generatorOf = (): Generator => (shared ??= lru(keyspace, cacheKey, new Generator(epochMs)));
-  const take = (): bigint | undefined => generatorOf().take(clock.monotonicMs());
+  const take = (): bigint | undefined =>
+    generatorOf().storeEpoch === epochOf(object.layer)
+      ? generatorOf().take(clock.monotonicMs())
+      : undefined;
   const fill = (call: CallOptions): Promise<void> => renew(object, settings, generatorOf(), call);
   return {
     name: object.name,
@@ -142,6 +146,7 @@ async function renew(
 ): Promise<void> {
   const { clock, entropy } = object.layer;
   const holder = (generator.holder ??= randomId(entropy));
+  const epoch = epochOf(object.layer);
   const sentAt = clock.monotonicMs();
   const reply = await object.run(
     lease,
@@ -156,6 +161,7 @@ async function renew(
       details: reply,
     });
   generator.accept(reply, sentAt, settings.ttlMs);
+  generator.storeEpoch = epoch;
   const { behindMs } = generator;
   if (behindMs === 0) return;
   throw fail("UNAVAILABLE", {

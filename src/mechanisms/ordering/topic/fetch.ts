@@ -6,10 +6,13 @@
  * - I1 The events of a partition come in the order of their positions, each at most once.
  * - I2 An event is skipped only if retention has removed it, or if it cannot be read.
  * - I3 Once its first read has succeeded, `fetchEvents` outlasts outages of the backend.
+ * - I4 If the store has lost events that a reader has passed, new events take their positions. The
+ *   reader then goes back to the first of these. This is the only exception to I1.
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail, type QuorateError } from "../../../base/errors.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions, WatchEvent } from "../../../contract/keyspace.ts";
 import type { KeyValue, RangeRequest } from "../../../contract/requests.ts";
 import type { CallTime } from "../../kit/call-time.ts";
@@ -44,6 +47,8 @@ export interface Fetched {
   readonly next: number;
   /** True if the partition had no further event when it was read. */
   readonly isAtEnd: boolean;
+  /** The revision at which the events were read. */
+  readonly revision: number;
 }
 
 export interface FetchOptions extends CallOptions {
@@ -112,7 +117,8 @@ export async function timeAt(
 
 /**
  * Returns the position of the first event that was appended at `atMs` or later, or else the next
- * position. Cost: a binary search, with one round trip per step.
+ * position. An event that was stored after the revision `storedAfter` counts as later, whatever its
+ * time is. Cost: a binary search, with one round trip per step.
  */
 export async function positionAt(
   on: PrimitiveObject,
@@ -120,18 +126,23 @@ export async function positionAt(
   head: layout.Head,
   atMs: number,
   options: CallOptions = {},
+  storedAfter = Infinity,
 ): Promise<number> {
   // All events before `low` are earlier. No event in [high, found) exists, and `found` is not earlier.
   let [low, high, found] = [head.first, head.next, head.next];
-  for (let middle = low; low < high && atMs <= head.lastMs; middle = Math.floor((low + high) / 2)) {
+  const mayExist = atMs <= head.lastMs || storedAfter < Infinity;
+  for (let middle = low; low < high && mayExist; middle = Math.floor((low + high) / 2)) {
     const [kv] = (await readSegments(on, partition, middle, 1, options)).kvs;
     const end = kv === undefined ? NaN : layout.endOfSegment(kv);
-    if (kv !== undefined && end > middle && lastTimeOf(kv.value) < atMs) {
+    const isNew = (kv?.createRevision ?? 0) > storedAfter;
+    if (kv !== undefined && end > middle && !isNew && lastTimeOf(kv.value) < atMs) {
       low = end;
       continue;
     }
     const events = decodeSegment(kv?.value ?? "", low, end);
-    const at = events.findIndex(({ timeMs }) => timeMs >= atMs);
+    let at = events.findIndex(({ timeMs }) => timeMs >= atMs);
+    // Only a merge puts earlier events into a new segment.
+    if (isNew && (kv?.version === 1 || at < 0)) at = 0;
     found = Math.min(found, events[at]?.position ?? found);
     if (at > 0) break;
     high = Math.min(middle, found);
@@ -207,11 +218,15 @@ class Reader {
   #created = 0;
   /** The revision of the latest page. The watch may repeat segments up to it. */
   #readAt = 0;
+  #epoch: number;
+  /** No event that the reader has passed is later than these. */
+  #seen = { revision: 0, timeMs: 0 };
 
   constructor(on: PrimitiveObject, options: FetchOptions) {
     this.#on = on;
     this.#options = options;
     this.#positions = new Map(options.positions);
+    this.#epoch = epochOf(on.layer);
   }
 
   get hasBegun(): boolean {
@@ -220,7 +235,11 @@ class Reader {
 
   /** Reads one page of each partition that has new events. */
   async *readPages(): AsyncGenerator<Fetched, { revision: number; isBehind: boolean }> {
+    const epoch = epochOf(this.#on.layer);
     const state = await readState(this.#on, this.#options);
+    if (epoch !== this.#epoch) await this.#goBack(state, epoch);
+    if (this.#isOutdated) return { revision: 0, isBehind: true };
+    for (const { lastMs } of state.heads.values()) this.#saw(state.revision, lastMs);
     if (this.#created !== 0 && this.#created !== state.created) throw this.#deleted();
     this.#created = state.created;
     this.#first ??= state;
@@ -230,8 +249,9 @@ class Reader {
       const from = this.#positions.get(partition) ?? 0;
       if (from >= head.next) continue;
       const page = await readSegments(this.#on, partition, from, SEGMENTS_PER_PAGE, this.#options);
+      if (this.#isOutdated) return { revision: 0, isBehind: true };
       this.#readAt = page.revision;
-      const fetched = this.#take(partition, page.kvs, isBounded ? head.next : Infinity);
+      const fetched = this.#take(partition, page, isBounded ? head.next : Infinity);
       // If the page is the last, the positions up to the head have no events.
       const hasMore = page.more && fetched.next > from;
       const next = hasMore ? fetched.next : Math.max(fetched.next, head.next);
@@ -258,9 +278,10 @@ class Reader {
         if (byPartition.get(number)?.push(kv) === undefined) byPartition.set(number, [kv]);
       }
       for (const [number, kvs] of byPartition) {
+        if (this.#isOutdated) return;
         // The changes of one revision come in any order.
         kvs.sort((a, b) => layout.endOfSegment(a) - layout.endOfSegment(b));
-        const fetched = this.#take(number, kvs, Infinity);
+        const fetched = this.#take(number, { kvs, revision: update.revision }, Infinity);
         this.#positions.set(number, fetched.next);
         if (fetched.next > fetched.from) yield fetched;
       }
@@ -278,7 +299,39 @@ class Reader {
     return kv.version === 1 && kv.modRevision > this.#readAt && startOf(kv) < position;
   }
 
-  #take(partition: number, kvs: readonly KeyValue[], endMax: number): Fetched {
+  get #isOutdated(): boolean {
+    return this.#epoch !== epochOf(this.#on.layer);
+  }
+
+  #saw(revision: number, timeMs = 0): void {
+    this.#seen.revision = Math.max(this.#seen.revision, revision);
+    this.#seen.timeMs = Math.max(this.#seen.timeMs, timeMs);
+  }
+
+  /** Moves each position back to the first event that the store has got since it lost writes. */
+  async #goBack(state: TopicState, epoch: number): Promise<void> {
+    const { revision, timeMs } = this.#seen;
+    for (const [partition, position] of this.hasBegun ? this.#positions : []) {
+      const head = state.heads.get(partition) ?? layout.EMPTY_HEAD;
+      const first = await positionAt(
+        this.#on,
+        partition,
+        head,
+        timeMs + 1,
+        this.#options,
+        revision,
+      );
+      this.#positions.set(partition, Math.min(position, first));
+    }
+    this.#first &&= state;
+    [this.#epoch, this.#created, this.#seen] = [epoch, 0, { revision: 0, timeMs: 0 }];
+  }
+
+  #take(
+    partition: number,
+    { kvs, revision }: { readonly kvs: readonly KeyValue[]; readonly revision: number },
+    endMax: number,
+  ): Fetched {
     const from = this.#positions.get(partition) ?? 0;
     const events: StoredEvent[] = [];
     let next = from;
@@ -288,7 +341,8 @@ class Reader {
       for (const event of decodeSegment(text(kv.value), next, end)) events.push(event);
       next = end;
     }
-    return { partition, events, from, next, isAtEnd: true };
+    this.#saw(revision, events.at(-1)?.timeMs);
+    return { partition, events, from, next, isAtEnd: true, revision };
   }
 
   #deleted(): QuorateError {

@@ -67,8 +67,8 @@ export async function* replay<Out>(
   // The position after the previous event of each partition.
   const expected = new Map(positions);
   const fetching = fetchEvents(on, { ...options, positions });
-  for await (const { partition, events } of keepingAlive(on.layer, fetching)) {
-    let next = expected.get(partition) ?? 0;
+  for await (const { partition, events, from: start } of keepingAlive(on.layer, fetching)) {
+    let next = Math.min(expected.get(partition) ?? 0, start);
     for (const stored of events) {
       if (isAborted()) return;
       const event = parseEvent(partition, stored, next);

@@ -5,6 +5,7 @@ import { requireKnownOptions } from "../../../contract/call-options.ts";
 import { encodeArgs, JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
 import { requireDuration, requireId } from "../../kit/arguments.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import { CallTime } from "../../kit/call-time.ts";
 import { waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
@@ -64,6 +65,7 @@ export async function offer(
   const start = (): Promise<JobReply> =>
     send(on, step, { signal, timeoutMs: time.requestTimeoutMs });
   let latest: Job | undefined;
+  let epoch = epochOf(layer);
   try {
     latest = (await retryWhileWaiting(on, time, signal, start)).job;
     while (latest !== undefined && isPending(latest) && time.waitMs > 0) {
@@ -76,6 +78,10 @@ export async function offer(
         latest = kv && jobRecord.decode(kv);
         return latest === undefined || !isPending(latest) ? true : undefined;
       });
+      if (latest !== undefined || epoch === epochOf(layer)) continue;
+      // The store has lost the offer.
+      epoch = epochOf(layer);
+      latest = (await retryWhileWaiting(on, time, signal, start)).job;
     }
   } catch (error) {
     if (layer.closing.aborted) throw stoppedWaitingError(on, job, "CLOSED", layer.closing.reason);

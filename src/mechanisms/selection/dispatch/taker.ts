@@ -1,5 +1,6 @@
 /** The taker's side of a dispatch: receives offers and responds to them. */
 import { type OptionNames, requireCallOptions } from "../../../contract/call-options.ts";
+import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { retry } from "../../../base/ports/backoff.ts";
@@ -188,11 +189,14 @@ export async function* offersFor<T>(
   requireId(on, "the taker", taker);
   const { signal, stop } = on.layer.anySignal([options?.signal, on.layer.closing]);
   let last: { readonly id: string; knowsAccepted: Promise<boolean> } | undefined;
+  let epoch = epochOf(on.layer);
   try {
     for await (const offer of watchOffers<T>(on, taker, {
       signal,
       timeoutMs: options?.timeoutMs,
     })) {
+      // The store may have lost an `accept`.
+      if (epoch !== epochOf(on.layer)) [last, epoch] = [undefined, epochOf(on.layer)];
       if (offer.id === last?.id && (!offer.accepted || (await last.knowsAccepted))) continue;
       const seen = { id: offer.id, knowsAccepted: Promise.resolve(offer.accepted) };
       last = seen;

@@ -103,7 +103,9 @@ export function doubleBarrier(
 function createEntry(on: BarrierObject, arrival: Arrival): BarrierEntry {
   const { session, generation } = arrival;
   let done: (() => void) | undefined = on.layer.keepProcessAlive();
+  const endWork = session.retain();
   const left = (): void => {
+    endWork();
     done?.();
     done = undefined;
   };

@@ -76,7 +76,7 @@ function serve(world: World, name: string, ledger: Ledger, wrap: Wrap | undefine
     const follow = async (): Promise<void> => {
       let text = "";
       for await (const change of notes.follow({ from: { generation: 1, position: 0 } })) {
-        assert.ok(change.kind !== "deleted", "a follower was told of a deletion");
+        assert.ok("position" in change, "a follower was told of a deletion or a loss");
         if (change.kind === "snapshot" && text !== "") tally.overtaken++;
         see(change.position, (text = applyChange(text, change).replaceAll(" ", "")));
         followed.set(name, change.position);

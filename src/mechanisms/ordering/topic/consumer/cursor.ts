@@ -6,11 +6,14 @@
  * - I1 The cursor starts at the stored position, whatever this process has read before.
  * - I2 It takes one step at a time, and sends a step until the backend answers.
  * - I3 Its own position goes back only in `open`, which the owner calls between two events.
+ * - I4 Its position counts in one epoch. After lost writes, other events may be at the same positions.
  */
 import { must } from "../../../../base/assert.ts";
 import { QuorateError } from "../../../../base/errors.ts";
 import { Backoff } from "../../../../base/ports/backoff.ts";
 import { idle } from "../../../../base/ports/clock.ts";
+import { epochOf } from "../../../../contract/epoch.ts";
+import { isStoreReplaced } from "../../../../contract/gone.ts";
 import { warn } from "../../../kit/error-text.ts";
 import { follow } from "../../../kit/follow.ts";
 import { isTemporary } from "../../../kit/retry-waiting.ts";
@@ -46,8 +49,6 @@ export async function followGroup(
 export class Cursor {
   /** The events before this position are done, or were yielded. */
   next = 0;
-  /** True until `open` has read the stored position, and again when an operator has changed it. */
-  needsOpen = true;
   /** True once a later owner has opened the partition. */
   isFenced = false;
   lost = 0;
@@ -58,6 +59,8 @@ export class Cursor {
   redriven: number | undefined;
   fence: Fence & { readonly token: FencingToken };
   readonly #subscription: Subscription;
+  #needsOpen = true;
+  #epoch = 0;
   #opened: Standing["opened"];
   #feed: Feed | undefined;
   #missedUntil = 0;
@@ -68,6 +71,15 @@ export class Cursor {
     const { on, group } = (this.#subscription = subscription);
     const owner = { partition, token: token as FencingToken };
     this.fence = { prefix: on.prefix, group, ...owner, generation: -1 };
+  }
+
+  /** True until `open` has read the stored position, and again when that may have gone back. */
+  get needsOpen(): boolean {
+    return this.#needsOpen || this.#isOutdated;
+  }
+
+  get #isOutdated(): boolean {
+    return this.#epoch !== epochOf(this.#subscription.on.layer);
   }
 
   /** True if the topic keeps the latest event of each key. Its gaps lose nothing. */
@@ -87,18 +99,25 @@ export class Cursor {
   /** Reads the stored position. Only the first call of a reader throws a temporary error. */
   async open(isWorker: boolean, signal: AbortSignal | undefined): Promise<void> {
     const subscription = this.#subscription;
+    let epoch = 0;
     const attempt = (): Promise<Standing | "stale-token"> => {
-      this.needsOpen = false;
+      [this.#needsOpen, epoch] = [false, epochOf(subscription.on.layer)];
       return openPartition(subscription, this.fence, isWorker, { signal });
     };
     await this.#steps;
     const reply = await (isWorker || this.isOpen ? this.#retry(attempt, signal) : attempt());
     if (reply === "stale-token") return void (this.isFenced = true);
-    if (reply.generation !== this.fence.generation) {
-      this.fence = { ...this.fence, generation: reply.generation };
+    const { generation, opened: { tokenBase } = {} } = reply;
+    const isSame = generation === this.fence.generation && tokenBase === this.fence.tokenBase;
+    if (!isSame || epoch !== this.#epoch) {
+      this.#epoch = epoch;
+      this.fence = { ...this.fence, generation, tokenBase, readAt: undefined };
       this.next = this.#missedUntil = reply.position;
       this.#feed?.close();
-      this.#feed = new Feed(subscription.on, this.fence.partition, this.next, () => this.wake());
+      this.#feed = new Feed(subscription.on, this.fence.partition, this.next, () => {
+        this.fence = { ...this.fence, readAt: this.#feed?.revision };
+        this.wake();
+      });
     }
     [this.#opened, this.redriven] = [reply.opened, reply.redriven];
     this.#adopt(reply);
@@ -106,9 +125,8 @@ export class Cursor {
 
   /** Requests an `open` if the group's version has changed. */
   notice(version: number | undefined): void {
-    if (version !== undefined && version === this.#opened?.version) return;
-    this.needsOpen = true;
-    this.wake();
+    if (version === undefined || version !== this.#opened?.version) this.#needsOpen = true;
+    if (this.needsOpen) this.wake();
   }
 
   /** Returns up to `size` of the next events, without waiting. Throws if they cannot be read. */
@@ -168,7 +186,7 @@ export class Cursor {
   /** Records why a commit with `fence` was refused. */
   refused(reason: string, { generation }: Fence): void {
     if (reason === "stale-token") this.isFenced = true;
-    else if (generation === this.fence.generation) this.needsOpen = true;
+    else if (generation === this.fence.generation) this.#needsOpen = true;
     this.wake();
   }
 
@@ -211,7 +229,8 @@ export class Cursor {
         return await attempt();
       } catch (error) {
         if (!QuorateError.is(error) || signal?.aborted === true) throw error;
-        if (error.code === "CLOSED" || error.code === "INVALID") throw error;
+        if (error.code === "CLOSED" || error.code === "INVALID" || isStoreReplaced(error))
+          throw error;
         // The connection logs an outage once for all of its workers.
         if ((!isTemporary(error) || error.code === "QUOTA") && warnedOf !== error.code)
           warn(on, `group ${group} is waiting for the backend`, error.message);

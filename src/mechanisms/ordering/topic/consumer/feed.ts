@@ -4,9 +4,11 @@
  * Invariants:
  * - I1 The next page is requested when half of the last one is left, or less than the reader wants.
  * - I2 A feed outlasts outages. It keeps any other error for its reader.
+ * - I3 A feed has the events of one epoch. It ends when the store has lost writes.
  */
 import { Backoff } from "../../../../base/ports/backoff.ts";
 import { idle } from "../../../../base/ports/clock.ts";
+import { epochOf } from "../../../../contract/epoch.ts";
 import type { PrimitiveObject } from "../../../kit/object.ts";
 import { isTemporary } from "../../../kit/retry-waiting.ts";
 import { fetchEvents } from "../fetch.ts";
@@ -17,6 +19,8 @@ export class Feed {
   end: number;
   /** The value of `end` when the feed first had all events that existed. */
   firstEnd: number = Infinity;
+  /** The revision at which the latest events were read. */
+  revision = 0;
   readonly #closing = new AbortController();
   #events: readonly StoredEvent[] = [];
   #index = 0;
@@ -55,10 +59,13 @@ export class Feed {
   async #read(on: PrimitiveObject, partition: number, wake: () => void): Promise<void> {
     const { signal } = this.#closing;
     const backoff = new Backoff({ clock: idle(on.layer.clock), entropy: on.layer.entropy });
-    while (!signal.aborted)
+    const epoch = epochOf(on.layer);
+    while (!signal.aborted && epoch === epochOf(on.layer))
       try {
         const positions = new Map([[partition, this.end]]);
         for await (const page of fetchEvents(on, { partition, positions, signal })) {
+          if (epoch !== epochOf(on.layer)) return wake();
+          this.revision = page.revision;
           this.#events = this.#events.slice(this.#index).concat(page.events);
           [this.#index, this.#lowMark, this.end] = [0, page.events.length / 2, page.next];
           if (page.isAtEnd) this.firstEnd = Math.min(this.firstEnd, page.next);

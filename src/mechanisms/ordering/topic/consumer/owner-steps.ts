@@ -16,6 +16,7 @@
  * - I2 An event becomes a dead letter in the step that moves the position past it.
  * - I3 A lost worker counts only against the event that it had marked as running alone.
  */
+import { storeEpoch } from "../../../../contract/epoch.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
 import {
   type AttemptRecord,
@@ -122,7 +123,14 @@ export interface Standing {
   /** The position of a dead letter that waits for an attempt. A commit does not look for one. */
   readonly redriven?: number | undefined;
   /** Only from `open`. */
-  readonly opened?: { readonly version: number; readonly isCompacted: boolean } | undefined;
+  readonly opened?:
+    | {
+        readonly version: number;
+        readonly isCompacted: boolean;
+        readonly tokenBase: number;
+        readonly epoch: number;
+      }
+    | undefined;
   /** Only from `take`. */
   readonly letter?: Letter | undefined;
 }
@@ -181,7 +189,10 @@ export function stepOwner(tx: Tx, step: OwnerStep): Standing | Fenced | "not-fou
   if (step.do === "settle") settle(tx, step);
   if (step.do === "survive") survive(tx, step);
   if (step.do === "stall") storeStall(tx, step);
-  const stored = checkFence(tx, step);
+  // The caller of `ack` keeps no revision, so its generation includes the store's epoch.
+  const fence =
+    step.do === "ack" ? { ...step, generation: step.generation - storeEpoch(tx) } : step;
+  const stored = checkFence(tx, fence);
   if (typeof stored === "string") return stored;
   if (step.do === "ack" && step.position > readHead(tx, step.prefix, step.partition).next)
     return "not-found";
@@ -207,7 +218,7 @@ function open(tx: Tx, step: Step<"open">): Standing | Fenced {
   return {
     ...standingOf(tx, stored, false),
     redriven: step.isWorker ? firstRedriven(tx, step) : undefined,
-    opened: { version: group.version, isCompacted },
+    opened: { version: group.version, isCompacted, tokenBase: tx.tokenBase, epoch: storeEpoch(tx) },
   };
 }
 

@@ -12,6 +12,7 @@
  * - I3 A position decreases only by a reset, which refuses every commit that was prepared before.
  */
 import { type Bytes, utf8 } from "../../../../base/bytes.ts";
+import { hasLost } from "../../../../contract/epoch.ts";
 import type { Tx } from "../../../../contract/procedure.ts";
 import { historySchema, LOST_BEFORE_ALONE } from "../../../kit/attempt-history.ts";
 import { keyPart } from "../../../kit/name.ts";
@@ -36,6 +37,9 @@ export const fenceFields = {
   partition: partitionNumber,
   token: is.positive,
   generation: is.count,
+  /** The revision at which the owner has read its events. If the store has lost it, it refuses. */
+  readAt: is.optional(is.count),
+  tokenBase: is.optional(is.count),
 };
 export type Fence = is.Shape<typeof fenceFields>;
 
@@ -113,7 +117,7 @@ export const positionRecord = record(
 );
 export type PositionRecord = RecordOf<typeof positionRecord>;
 
-/** Why a commit was refused. `reset` also stands for a group that was deleted. */
+/** Why a commit was refused. `reset` also stands for a deleted group, and for lost writes. */
 export type Fenced = "stale-token" | "reset";
 
 export const GROUPS = "g";
@@ -199,6 +203,7 @@ export function checkFence(tx: Tx, fence: Fence): PositionRecord | Fenced {
   if (group === undefined) return "reset";
   const stored = readPosition(tx, fence, group);
   if (fence.token < stored.token) return "stale-token";
+  if (hasLost(tx, fence.readAt, fence.tokenBase)) return "reset";
   return fence.token === stored.token && fence.generation === stored.generation ? stored : "reset";
 }
 

@@ -112,7 +112,7 @@ export interface ConsumeOptions extends OwnerOptions, WaitOptions {
 export type Consumed<T = unknown> =
   | {
       readonly ok: true;
-      /** Pass it to `ack`. It changes when the group is reset. */
+      /** Pass it to `ack`. It changes when the group is reset, or the store may have lost writes. */
       readonly generation: number;
       /** Empty if `waitMs` has passed. */
       readonly events: readonly TopicEvent<T>[];
@@ -162,7 +162,7 @@ export async function consumePage<T>(
     const fence = { prefix: on.prefix, group, partition, token, generation };
     await on.step(consume, { do: "miss", ...fence, position: 0, from, until }, { signal });
   }
-  return { ok: true, generation, events };
+  return { ok: true, generation: generation + (standing.opened?.epoch ?? 0), events };
 }
 
 /**

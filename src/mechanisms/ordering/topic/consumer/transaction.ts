@@ -30,7 +30,7 @@ const AFTER_ALL_KEYS = "\xff";
 export function fenceRefusal(reason: Fenced): FenceRefusal {
   const why =
     reason === "reset"
-      ? "the group was reset or deleted after the event was read"
+      ? "the group was reset or deleted after the event was read, or the store may have lost writes"
       : "a later owner has opened the partition";
   return { ok: false, reason, why };
 }
