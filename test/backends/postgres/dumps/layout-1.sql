@@ -371,9 +371,9 @@ begin
   if head > begun.since then perform announce(begun.since, head); end if;
   perform claim(request);
   select * into seen from snapshot(request);
-  -- A move changes the token base.
-  select token_base into base from meta;
-  is_valid := now_ms <= (request->'until')::bigint and base = (request->'tokenBase')::bigint;
+  -- A move changes the token base, and a new server skips revisions.
+  select token_base, skips = request->'skips' into base, is_valid from meta;
+  is_valid := is_valid and now_ms <= (request->'until')::bigint and base = (request->'tokenBase')::bigint;
   if is_valid and head <> (request->'since')::bigint then
     is_valid := request ? 'reads' and head > (request->'since')::bigint and holds(request->'reads');
   end if;
@@ -1008,7 +1008,7 @@ CREATE FUNCTION quorate.recover() RETURNS void
     LANGUAGE plpgsql
     AS $$
 declare
-  head bigint; now_ms bigint;
+  kept bigint; head bigint; now_ms bigint;
   seen text := 'keys'::regclass::oid || '/';
 begin
   if not exists (select from keys where key = '') then
@@ -1021,16 +1021,17 @@ begin
     -- The timeline is not readable, so assume that it changes with every server start.
     seen := seen || date_part('epoch', pg_postmaster_start_time());
   end;
-  select revision, at into head, now_ms from present;
+  select revision, at into kept, now_ms from present;
   -- Extend the leases, because clients could not renew them while the server was down.
   update leases set expires = greatest(expires,
     ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock));
-  if seen <> (select lineage from meta) then
-    -- Commits may have been lost. Their tokens are below the current time in microseconds,
-    -- so new tokens start from that time.
-    head := greatest(head + 1, now_ms * 1000 - (select token_base from meta));
+  if (select lineage from meta) is not null then
+    -- Commits may have been lost, because a restored copy of the files looks like a restart. Their
+    -- tokens are below the current time in microseconds, so new tokens start from that time.
+    head := greatest(kept + 1, now_ms * 1000 - (select token_base from meta));
     insert into history values (head, 0, now_ms, '');
-    perform compact(head);
+    update meta set skips = (jsonb_build_array(jsonb_build_array(kept, head)) || skips) - 4;
+    if seen <> (select lineage from meta) then perform compact(head); end if;
   end if;
   update meta set server_started = pg_postmaster_start_time(), lineage = seen;
 end $$;
@@ -1046,6 +1047,7 @@ CREATE FUNCTION quorate.refusal(needs jsonb, held jsonb, head bigint) RETURNS js
 declare
   need jsonb;
   met boolean;
+  oldest bigint;
 begin
   for i in 0 .. jsonb_array_length(needs) - 1 loop
     need := needs->i;
@@ -1054,12 +1056,16 @@ begin
       when 'lease' then met := exists (select from leases where id = (need->>'id')::bigint);
       when 'no lease' then met := not exists (select from leases where id = (need->>'id')::bigint);
       when 'key' then met := exists (select from keys where key = bytes(need->>'key'));
-      when 'revision' then met := (need->>'at')::bigint between (select compacted from meta) and head;
+      when 'revision' then
+        -- A skipped revision counts as compacted. But a watch at the last kept one needs the next.
+        select greatest(compacted, (select max((skip->1)::bigint) from jsonb_array_elements(skips) skip
+          where (need->>'at')::bigint between (skip->0)::bigint + 2 and (skip->1)::bigint)) into oldest from meta;
+        met := (need->>'at')::bigint between oldest and head;
       when 'few keys' then met := not exists (
         select from keys where key >= bytes(need->>'key') and key < bound(need->>'end') offset 10000);
     end case;
     if not met then
-      return json_build_object('revision', head, 'unmet', i, 'compacted', (select compacted from meta));
+      return json_build_object('revision', head, 'unmet', i, 'compacted', oldest);
     end if;
   end loop;
   return null;
@@ -1293,6 +1299,21 @@ CREATE FUNCTION quorate.shown(k quorate.keys, with_value boolean DEFAULT true) R
     encode(k.key, 'escape'), case when with_value then encode(k.value, 'escape') else '' end,
     k.created, k.modified, k.version, k.lease::text) end
 $$;
+
+
+--
+-- Name: skips_of(uuid); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.skips_of(store uuid) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare
+  known text := (select skips from quorate.meta where id = store);
+begin
+  if known is null then raise sqlstate 'QR010' using message = 'the store was replaced'; end if;
+  return known;
+end $$;
 
 
 --
@@ -1597,6 +1618,7 @@ CREATE TABLE quorate.meta (
     compacted bigint DEFAULT 0 NOT NULL,
     server_started timestamp with time zone,
     lineage text,
+    skips jsonb DEFAULT '[]'::jsonb NOT NULL,
     rewrite_at_bytes bigint DEFAULT 0 NOT NULL,
     lead_ms bigint DEFAULT 0 NOT NULL,
     lead_since bigint DEFAULT 0 NOT NULL,
@@ -1763,12 +1785,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798446517931	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798446517997	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798446517997	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383434363531373937367d",3,3,1,0)
-3	3	1798446517997	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798446517997	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798446517997	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798504337953	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798504338046	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798504338046	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530343333383030377d",3,3,1,0)
+3	3	1798504338046	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798504338046	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798504338046	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1780,7 +1802,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383434363531373937367d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530343333383030377d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1799,8 +1821,8 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 -- Data for Name: meta; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
-COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	5ad30774-b5ea-4b89-bf71-2cb1b926159a	1798446517744251	1	2026-12-28 08:28:31.616854+00	16771/00000001/7724207576604584927	0	0	0	none		
+COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
+1	1	f4fc580b-16dd-4919-bd47-244b496c6668	1798504337573813	1	2026-12-29 00:32:17.199406+00	16406/00000001/7724497256872829025	[]	0	0	0	none		
 \.
 
 
@@ -1809,7 +1831,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1h9yqw9un433o17bm65hxgx9eo","salt":"dcfede5ef9774dec41183cf491589ad6","attempt":1,"until":1798446518075,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1r487k5hyoebi1kkr0ltagav1d","salt":"51a5155c66fa1e8f70575167d90451c6","attempt":1,"until":1798504338156,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1826,9 +1848,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-4950443185558867244	1	1798446517896	[]
-4950443185558867244	2	1798446517931	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-2341001802953222159	1	1798446517997	"2"
+5145030240770093626	1	1798504337727	[]
+5145030240770093626	2	1798504337953	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+398826995646502422	1	1798504338046	"2"
 \.
 
 
@@ -1837,8 +1859,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798446518082	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1h9yqw9un433o17bm65hxgx9eo","state":{"print":"","claim":"1h9yqw9un433o17bm65hxgx9eo","salt":"dcfede5ef9774dec41183cf491589ad6","attempt":1,"until":1798446518075,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798446518092	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"i8wxntzlza5211vm8fc5240b7","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798504338163	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1r487k5hyoebi1kkr0ltagav1d","state":{"print":"","claim":"1r487k5hyoebi1kkr0ltagav1d","salt":"51a5155c66fa1e8f70575167d90451c6","attempt":1,"until":1798504338156,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798504338191	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1mlxo4jfpz0o91eoscdxwkcmk5","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
