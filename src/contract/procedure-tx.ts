@@ -49,6 +49,8 @@ import { requireBytes } from "./validate.ts";
 export interface ReadSource {
   /** The offset that is added to a revision to form a fencing token. */
   readonly tokenBase: number;
+  /** Absent if the store gets a new token base instead. */
+  readonly skips?: Tx["skips"];
   /** Set if the backend accepts less than `WRITE_BYTES_MAX`. */
   readonly writeBytesMax?: number;
   /** The name of the caller, if the backend has users. */
@@ -124,6 +126,10 @@ export class ProcedureTx implements Tx {
 
   get tokenBase(): number {
     return this.#source.tokenBase;
+  }
+
+  get skips(): Tx["skips"] {
+    return this.#source.skips ?? [];
   }
 
   get writeBytesMax(): number {

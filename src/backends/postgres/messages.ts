@@ -3,8 +3,10 @@
  * takes one round trip and leaves no session state behind.
  */
 import type { Clock } from "../../base/ports/clock.ts";
+import type { Skips } from "../../contract/epoch.ts";
 import type { Reply } from "../commands/client.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
+import type { Epoch } from "../commands/epoch.ts";
 import type { Entry, Results, Send } from "../commands/lane.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { type Connection, DATA } from "./connection.ts";
@@ -21,6 +23,9 @@ interface Batch extends Reply {
 
 export class Messages {
   readonly time: StoreTime;
+  /** Those of the latest reply. */
+  skips: Skips = [];
+  readonly #store: { readonly id: string; readonly epoch: Epoch };
   readonly #schema: string;
   readonly #caller: string;
   readonly #clock: Clock;
@@ -34,7 +39,9 @@ export class Messages {
     clock: Clock,
     time: StoreTime,
     onReply: (reply: Reply) => void,
+    store: { readonly id: string; readonly epoch: Epoch },
   ) {
+    this.#store = store;
     this.time = time;
     this.#schema = schema;
     this.#caller = String(caller);
@@ -73,7 +80,8 @@ export class Messages {
 
   /** Returns the statement that calls the SQL function `name` with the data of `send`. */
   call(name: string): string {
-    return ` select ${this.#schema}.${name}(${DATA}::jsonb) as reply`;
+    const skips = `${this.#schema}.skips_of('${this.#store.id}') as skips`;
+    return ` select ${this.#schema}.${name}(${DATA}::jsonb) as reply, ${skips}`;
   }
 
   async send<R extends Reply>(
@@ -83,9 +91,12 @@ export class Messages {
     limitMs: number,
   ): Promise<R> {
     const noteTime = this.time.measure();
+    const checkEpoch = this.#store.epoch.expectReply();
     const [row] = await connection.query(text, JSON.stringify(data), limitMs);
     const reply = JSON.parse(row?.["reply"] as string) as R;
     noteTime(reply.time);
+    this.skips = JSON.parse(row?.["skips"] as string) as Skips;
+    checkEpoch(reply.revision, this.skips);
     this.#onReply(reply);
     return reply;
   }
