@@ -15,7 +15,7 @@ import { hostEntropy } from "../../../src/host/entropy.ts";
 import { peerDialler } from "../../../src/server/cluster/peer-sockets.ts";
 import { Forwarder } from "../../../src/store/service/peers/forwarder.ts";
 import { wrapDriver } from "../../../src/store/driver/wrap.ts";
-import { unauthenticated } from "../../../src/store/keyspace/auth/errors.ts";
+import { rootRequired, unauthenticated } from "../../../src/store/keyspace/auth/errors.ts";
 import { withForwarding } from "../../../src/store/service/cluster/forwarding.ts";
 import { memoryDriver } from "../../server/cut-network.ts";
 import { CLUSTER, SocketMember } from "./socket-member.ts";
@@ -168,30 +168,40 @@ test("[FWD-5] a request that cannot be encoded fails alone, with and without an 
   });
 });
 
-test("[FWD-6] a request without credentials is forwarded only if the leader has disabled authentication", async (t) => {
-  const driver = await memoryDriver();
-  t.after(() => driver.close());
-  const denied = { ok: false, failure: unauthenticated("noUser") } as const;
-  const follower = wrapDriver(driver, {
-    submit: (_request, _caller, done) => done(notLeader),
-    authorize: () => denied.failure,
-  });
-  await inWorld(async (world) => {
-    world.setLeader(1);
-    const forwarding = withForwarding(follower, world.forwarder);
-    const put = () => new Promise((done) => forwarding.submit(PUT, undefined, done));
-    const refused = put();
-    (await world.waitForRequest(0, 1)).done(denied);
-    assert.deepEqual(await refused, denied);
-    assert.ok(world.received[0]?.every(({ request }) => request.kind !== "put"));
+const STRANGERS: readonly Identity[] = [
+  { kind: "nobody" },
+  { kind: "refused", reason: "badToken" },
+  { kind: "user", name: "unknown", revision: 1 },
+];
+for (const identity of STRANGERS)
+  test(`[FWD-6] a request without valid credentials is forwarded only if the leader accepts them (${identity.kind})`, async (t) => {
+    const driver = await memoryDriver();
+    t.after(() => driver.close());
+    const denied = { ok: false, failure: unauthenticated("noUser") } as const;
+    const follower = wrapDriver(driver, {
+      submit: (_request, _caller, done) => done(notLeader),
+      authorize: () => denied.failure,
+    });
+    await inWorld(async (world) => {
+      world.setLeader(1);
+      const forwarding = withForwarding(follower, world.forwarder);
+      const put = () => new Promise((done) => forwarding.submit(PUT, undefined, done, identity));
+      const refused = put();
+      (await world.waitForRequest(0, 1)).done(denied);
+      assert.deepEqual(await refused, denied);
+      assert.ok(world.received[0]?.every(({ request }) => request.kind !== "put"));
 
-    const served = put();
-    const disabled = { revision: 4, authRevision: 2, enabled: false, names: [], permissions: [] };
-    (await world.waitForRequest(0, 2)).done({ ok: true, response: disabled });
-    (await world.waitForRequest(0, 3)).done(ok);
-    assert.deepEqual(await served, ok);
+      const state = { revision: 4, authRevision: 2, enabled: false, names: [], permissions: [] };
+      const served = put();
+      (await world.waitForRequest(0, 2)).done(
+        identity.kind === "user"
+          ? { ok: false, failure: rootRequired(identity.name, "authShow") }
+          : { ok: true, response: state },
+      );
+      (await world.waitForRequest(0, 3)).done(ok);
+      assert.deepEqual(await served, ok);
+    });
   });
-});
 
 test("[CLS-16] a request reaches a leader whose recorded address changes while it leads", async () => {
   await inWorld(async (world) => {

@@ -15,12 +15,11 @@ export function withForwarding(driver: Driver, forwarder: Forwarder | undefined)
       const forward = (): void => forwarder.submit({ request, caller, identity }, done);
       const onLocalReply = (reply: Reply): void => {
         if (!shouldForward(reply)) return done(reply);
-        const refused = identity.kind === "nobody" && driver.authorize(request, identity);
-        if (!refused) return forward();
-        // The request lacks credentials, so it stays here. But this member may lag behind: ask the
-        // leader whether authentication is still enabled.
+        if (driver.authorize({ kind: "attend" }, identity) === undefined) return forward();
+        // The request lacks valid credentials, so it stays here. But this member may lag behind, so
+        // it asks the leader about them. PERMISSION_DENIED shows that the leader knows the user.
         forwarder.submit({ request: { kind: "authShow", of: "state" }, identity }, (state) =>
-          state.ok ? forward() : done({ ok: false, failure: refused }),
+          state.ok || state.failure.code === "PERMISSION_DENIED" ? forward() : done(state),
         );
       };
       driver.submit(request, caller, onLocalReply, identity);
