@@ -102,6 +102,7 @@ test("[CLI-1] every setting parses the same from a flag, a variable and the file
     peerKeyFile: ["m.key", "m.key"],
     peerTrustedCaFile: ["ca.pem", "ca.pem"],
     peerCrlFile: ["crl.pem", "crl.pem"],
+    peerCertAllowedCn: ["member", "member"],
   };
   for (const { key } of SETTINGS) {
     const [given, wanted] = sample[key] ?? assert.fail(`no sample for ${key}`);

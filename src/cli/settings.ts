@@ -59,6 +59,7 @@ export interface ServeSettings {
   readonly peerKeyFile?: string;
   readonly peerTrustedCaFile?: string;
   readonly peerCrlFile?: string;
+  readonly peerCertAllowedCn?: string;
 }
 
 /** The definition of one setting. */
@@ -209,8 +210,8 @@ export const SETTINGS: readonly Setting[] = [
   {
     key: "peerListen",
     operand: "HOST:PORT",
-    meaning: "Address for the other members; port 0 chooses a free port.",
-    defaultValue: "same as --listen",
+    meaning: "Address for the other members, which every member needs; port 0 chooses a free port.",
+    defaultValue: "none",
     read: parseAddress,
   },
   {
@@ -265,6 +266,14 @@ export const SETTINGS: readonly Setting[] = [
     "CA certificate, PEM. Members must present a certificate that it signed.",
   ),
   fileSetting("peerCrlFile", "Revocation list of that CA, PEM or DER."),
+  {
+    key: "peerCertAllowedCn",
+    operand: "NAME",
+    meaning:
+      "Common name that a member's certificate must have. Required if clients have the same CA.",
+    defaultValue: "none",
+    read: (value) => parseString(value, /\S/, "a name"),
+  },
 ];
 
 function fileSetting(key: Setting["key"], meaning: string): Setting {

@@ -29,7 +29,7 @@ import { Acceptor, DRAIN_MS } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
 import { Authenticator, type Credentials } from "../store/service/auth/authenticator.ts";
 import { sharedTokens } from "../store/service/auth/shared-tokens.ts";
-import { requireAuth } from "../store/service/auth/require-auth.ts";
+import { isJoining, requireAuth, requireUsers } from "../store/service/auth/require-auth.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
 import { EtcdContext, type EtcdSettings } from "./etcd/context.ts";
 import { etcdMethods } from "./etcd/services.ts";
@@ -47,7 +47,6 @@ import {
 } from "./net/addresses.ts";
 import { TOKEN_TTL_S, tokensFor } from "./auth-tokens.ts";
 import { Member, type MemberContext } from "./cluster/member.ts";
-import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { Http2Connection } from "./http/http2-connection.ts";
 import { refuseHttp2 } from "./http/http2-refusal.ts";
@@ -86,6 +85,7 @@ export interface RunningServer {
 const WATCH_PROGRESS_MS = 600_000;
 /** How long a client may take to read its last bytes at shutdown. */
 const LAST_WRITE_MS = 1_000;
+const JOIN_POLL_MS = 50;
 
 export type { ServerEvent } from "./operator-log.ts";
 export type { ServerOptions } from "./options.ts";
@@ -99,7 +99,8 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   const scheduler = new FairScheduler(hostClock);
   const tls = tlsGate(options, scheduler, options.warn ?? ((): void => {}));
   const isOpen = tls !== undefined && (options as VersionedOptions).allowsAnonymousTls === true;
-  const exposed = addressNeedingAuth(addresses, tls, isOpen || options.insecureBind === true);
+  const isTrusted = isOpen || options.insecureBind === true || tls?.mutual === true;
+  const exposed = addressNeedingAuth(addresses, tls, isTrusted);
   const meter = registry();
   const tokens = await tokensFor(options.authToken ?? "simple", options.authTokenTtlS);
   const bound = await bindAll(addresses);
@@ -117,7 +118,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
     const context = memberContext(options, bound, meter, scheduler);
     member = await Member.prepare(options, { ...context, needsUsers: exposed !== undefined });
     driver = await openDriver(driverOptions(options, meter, member.clusterOptions, log));
-    if (exposed !== undefined) driver = await enforceAuth(driver, exposed);
+    if (!isTrusted) driver = await enforceAuth(driver, exposed);
   } catch (error) {
     for (const listener of listeners) listener.close();
     for (const socket of early) socket.destroy();
@@ -133,6 +134,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   const authenticator = new Authenticator(driver, hostPasswords, provider);
   const running: Running = new Running(bound, {
     tls,
+    isExposed: exposed !== undefined,
     driver,
     member,
     meter,
@@ -161,13 +163,24 @@ function replicateTokens(
 }
 
 /**
- * Wraps `driver` so that authentication cannot be disabled. If authentication is currently
- * disabled, closes the driver and throws CONFIG.
+ * Wraps `driver` so that authentication cannot be disabled while this or another member is exposed.
+ * If this one is, and authentication is disabled, closes the driver and throws CONFIG.
  */
-async function enforceAuth(driver: Driver, exposed: Address): Promise<Driver> {
-  if (driver.users.state.enabled) return requireAuth(driver);
-  await driver.close();
-  throw authRequiredError(exposed);
+async function enforceAuth(driver: Driver, exposed: Address | undefined): Promise<Driver> {
+  if (exposed !== undefined && !driver.users.state.enabled) {
+    await driver.close();
+    throw authRequiredError(exposed);
+  }
+  const isExposed = (url: string): boolean => {
+    const host = /^(?:https|quorates):\/\/\[?(.+?)\]?:\d+$/.exec(url)?.[1];
+    return host !== undefined && !isLoopback(host);
+  };
+  const isNeeded = (): boolean =>
+    exposed !== undefined ||
+    driver
+      .members()
+      .some(({ id, clientUrls }) => id !== driver.memberState().id && clientUrls.some(isExposed));
+  return requireAuth(driver, isNeeded);
 }
 
 function memberContext(
@@ -176,14 +189,11 @@ function memberContext(
   meter: Registry,
   scheduler: FairScheduler,
 ): Omit<MemberContext, "needsUsers"> {
-  const isSecure = options.certFile !== undefined;
-  const scheme = isSecure ? "https" : "http";
+  const scheme = options.certFile === undefined ? "http" : "https";
   return {
     name: options.memberName ?? "default",
     dataDir: options.dataDir,
-    bound,
     clientUrls: options.advertise ?? bound.map(({ authority }) => `${scheme}://${authority}`),
-    isSecure,
     insecureBind: options.insecureBind === true,
     meter,
     scheduler,
@@ -195,6 +205,8 @@ function memberContext(
 /** The components of a running server. */
 interface Parts {
   readonly tls: TlsGate | undefined;
+  /** True if only users protect an address that other machines can reach. */
+  readonly isExposed: boolean;
   readonly driver: Driver;
   readonly member: Member;
   readonly meter: Registry;
@@ -246,7 +258,8 @@ class Running implements RunningServer {
     this.#cluster = cluster;
     this.#log = parts.log;
     this.#log?.follow(driver, cluster);
-    this.#forwarding = withForwarding(driver, forwarder);
+    const forClients = requireUsers(driver, parts.isExposed);
+    this.#forwarding = withForwarding(forClients, forwarder);
     const [scheme, own] = tls === undefined ? ["http", "quorate"] : ["https", "quorates"];
     this.url = `${own}://${bound[0]?.authority ?? ""}`;
     this.clientUrls = bound.map(({ authority }) => `${scheme}://${authority}`);
@@ -259,7 +272,7 @@ class Running implements RunningServer {
     };
     const shared = { clock: hostClock, meter, cluster, scheduler };
     this.#acceptor = new Acceptor(
-      { ...shared, driver, forwarding: this.#forwarding, authenticator },
+      { ...shared, driver: forClients, forwarding: this.#forwarding, authenticator },
       this.url,
     );
     const asSystem = (by: Driver): Driver => asUser(by, () => SYSTEM);
@@ -271,7 +284,7 @@ class Running implements RunningServer {
     this.#metrics = new ServerMetrics(meter);
     const warn = options.warn ?? ((): void => {});
     this.#loadObjectMetrics = onDemand("the metrics of objects", warn, async () =>
-      (await import("./object-metrics.ts")).objectMetrics(driver, authenticator),
+      (await import("./object-metrics.ts")).objectMetrics(forClients, authenticator),
     );
     const countLeaderChange = leaderChangeCounter(meter);
     countLeaderChange(driver.memberState());
@@ -367,11 +380,7 @@ class Running implements RunningServer {
     socket.on("error", () => socket.destroy());
     detectProtocol(socket, (protocol, first) => {
       if (protocol === "native") return this.#native(socket, first);
-      const { links, sharesClientPort: isShared } = this.#member;
-      if (protocol === "peer")
-        return links !== undefined && isShared
-          ? acceptPeer(socket, first, links)
-          : void socket.destroy();
+      if (protocol === "peer") return void socket.destroy();
       if (protocol === "http1") return this.#http.accept(socket, first);
       return this.#hasEtcdApi ? this.#http2(socket, first) : refuseHttp2(socket, first);
     });
@@ -435,6 +444,12 @@ class Running implements RunningServer {
   }
 
   #native(socket: Socket, first: Buffer): void {
+    if (socket.destroyed) return;
+    // Without a hello, the client tries the next member, and keeps its watches.
+    if (isJoining(this.driver)) {
+      socket.pause();
+      return void setTimeout(() => this.#native(socket.resume(), first), JOIN_POLL_MS).unref();
+    }
     let handler: StreamHandler | undefined;
     streamOf(socket, `${socket.remoteAddress ?? "?"}:${socket.remotePort ?? 0}`, (stream) => {
       handler = this.#acceptor.accept(stream, peerNameOf(socket));

@@ -34,7 +34,7 @@ export function objectMetrics(
   let page: ReturnType<typeof objectsPage> | undefined;
 
   const mayReadAll = async ({ authorization, peerName }: Caller): Promise<boolean> => {
-    if (!driver.users.state.enabled) return true;
+    if (!driver.users.state.enabled) return driver.authorize({ kind: "attend" }) === undefined;
     const identify = await identifier(authenticator, authorization, peerName);
     const request = { kind: "range", key: OPEN_END, end: OPEN_END } as const;
     return driver.authorize(request, identify()) === undefined;

@@ -4,19 +4,26 @@
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { request as httpsRequest } from "node:https";
 import type { IncomingMessage } from "node:http";
 import { connect as connectTcp } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
+import { utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import { SYSTEM, type AuthCommand, type Identity } from "../../src/contract/auth.ts";
 import type { Reply } from "../../src/contract/requests.ts";
+import { FORMATS } from "../../src/contract/formats.ts";
+import { hostClock } from "../../src/host/clock.ts";
+import { hostEntropy } from "../../src/host/entropy.ts";
 import { hostPasswords } from "../../src/host/passwords.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { startServer, type RunningServer, type ServerOptions } from "../../src/server/index.ts";
+import { peerDialler } from "../../src/server/cluster/peer-sockets.ts";
+import { discoverCluster } from "../../src/store/service/peers/discovery.ts";
+import { Forwarder } from "../../src/store/service/peers/forwarder.ts";
 import { Authority, noOpenssl } from "./authority.ts";
 import { freePort } from "../support/free-ports.ts";
 import { until } from "../support/until.ts";
@@ -174,6 +181,91 @@ describe("non-loopback addresses", { skip: noOpenssl(), timeout: 240_000 }, () =
     await joined.close();
     assert.ok((await start(exposed)).driver.users.state.enabled);
   });
+
+  test("[PEER-14] a member needs a peer address, and its client port serves no peer", async () => {
+    const first = await start({ peerListen: "127.0.0.1:0", dataDir: newData() });
+    const joining = { listen: "127.0.0.1:0", dataDir: newData(), join: first.url };
+    await assertRejected(joining, [/--peer-listen/]);
+    const [own, ...others] = first.driver.members();
+    assert.deepEqual(others, []);
+    await discoverCluster(own?.peerUrls[0] ?? "", peerDialler({}), hostClock);
+    await assert.rejects(discoverCluster(first.url, peerDialler({}), hostClock));
+  });
+
+  test("[PEER-TLS-4] clients and members can share a CA only with an allowed peer name", async () => {
+    const { cert: peerCertFile, key: peerKeyFile } = authority.issue("member");
+    const other = new Authority(join(directory, "other"));
+    const both = join(directory, "both.pem");
+    writeFileSync(both, Buffer.concat([readFileSync(other.cert), readFileSync(ca())]));
+    const addresses = { listen: "127.0.0.1:0", peerListen: "127.0.0.1:0", dataDir: newData() };
+    const member = { ...addresses, ...tls, trustedCaFile: ca(), peerCertFile, peerKeyFile };
+    for (const peerTrustedCaFile of [ca(), both])
+      await assertRejected({ ...member, peerTrustedCaFile }, [/--peer-cert-allowed-cn/]);
+    await start({ ...member, peerTrustedCaFile: ca(), peerCertAllowedCn: "member" });
+    await start({ ...member, peerTrustedCaFile: other.cert, dataDir: newData() });
+  });
+
+  test("[PEER-3] a peer that is not a member is logged", async () => {
+    const warnings: string[] = [];
+    const warn = (message: string): void => void warnings.push(message);
+    const { driver } = await start({ peerListen: "127.0.0.1:0", dataDir: newData(), warn });
+    const cluster = String(driver.status().clusterId);
+    const urls = { peerUrls: [], clientUrls: [] };
+    const forwarder = new Forwarder({
+      ...{ dial: peerDialler({}), clock: hostClock, entropy: hostEntropy, runLocally: () => {} },
+      self: { ...urls, cluster, id: 77, identity: "7", name: "", formats: FORMATS },
+      leader: () => driver.members()[0],
+    });
+    await new Promise((done) => forwarder.submitCommand({ kind: "list" }, done));
+    forwarder.close();
+    assert.match(warnings.join(), /member 77 connected from 127\.0\.0\.1:\d+/);
+  });
+
+  test("[SRV-8] a member that joins serves nothing before it knows the users", async () => {
+    const first = await start({ peerListen: "127.0.0.1:0", dataDir: await withUsers() });
+    const joiner = await start({
+      ...{ peerListen: "127.0.0.1:0", memberName: "m2", dataDir: newData() },
+      // The leader cannot reach it, so it receives no entries.
+      peerAdvertise: ["http://127.0.0.1:1"],
+      join: first.url.replace("://", "://root:p@"),
+    });
+    for (const [path, body] of [
+      ["kv/range", { key: "YQ==", serializable: true }],
+      ["maintenance/snapshot", {}],
+    ] as const) {
+      const request = { method: "POST", body: JSON.stringify(body) };
+      const { ok } = await fetch(`${joiner.clientUrls[0]}/v3/${path}`, request);
+      assert.equal(ok, false, path);
+    }
+    assert.equal((await fetch(`${joiner.clientUrls[0]}/v1`)).ok, false);
+  });
+
+  for (const host of ["example.com", "localhost"])
+    test(`[SRV-4] a leader on loopback cannot open a member that depends on users (advertised as ${host})`, async () => {
+      const first = await start({ peerListen: "127.0.0.1:0", dataDir: await withUsers() });
+      const advertise = [`https://${host}:1`];
+      const second = {
+        ...{ ...tls, peerListen: `127.0.0.1:${await freePort()}`, dataDir: newData(), advertise },
+        ...{ memberName: "m2", learner: true, join: first.url.replace("://", "://root:p@") },
+      };
+      const joined = await start(second);
+      await until(
+        () => joined.driver.members().some(({ clientUrls }) => clientUrls[0] === advertise[0]),
+        () => JSON.stringify(joined.driver.members()),
+      );
+      await joined.close();
+      const exposed = await start({ ...second, listen: EVERYWHERE });
+      const disabled = await submitAuth(first, { kind: "disable" });
+      if (host !== "localhost")
+        return assert.equal(disabled.ok || disabled.failure.code, "AUTH_REFUSED");
+      await until(
+        () => !exposed.driver.users.state.enabled,
+        () => "the member has not applied the command",
+      );
+      await using q = await connect(localUrl(exposed), { tls: { ca: ca() } });
+      const read = { kind: "range", key: utf8("a"), consistency: "serializable" } as const;
+      await assert.rejects(q.commitment.keyspace.call(read), /authentication is disabled/);
+    });
 
   test("[SRV-4] no API can disable authentication while a non-loopback address depends on it", async () => {
     const dataDir = await withUsers();

@@ -18,8 +18,8 @@ insecure: false
 
 # The default form: a StatefulSet whose members store the data.
 cluster:
-  # A Secret with tls.crt, tls.key and ca.crt for the traffic between members. Use another
-  # authority than for clients, or each client could act as a member.
+  # A Secret with tls.crt, tls.key and ca.crt for the traffic between members. It needs another
+  # authority than for clients. Otherwise the servers refuse to start.
   peerTlsSecret: ""
   # Set this after the first start. A member with an empty volume then joins the running cluster.
   join: false

@@ -58,8 +58,8 @@ writes are never lost. ${UNDER_SYSTEMD}
 
 The server logs to standard error: changes of the leader, lost sessions, slow disks, alarms. With --output json each line is JSON.
 
-To start a new cluster, give each member its --name and all members the same --initial-cluster. To add a member to a running
-cluster, start it with --join.
+To start a new cluster, give each member its --name and --peer-listen, and all members the same --initial-cluster. To add a member
+to a running cluster, start it with --join.
 
 With --backend, the server stores nothing. It serves the HTTP protocol over your PostgreSQL, Redis or etcd, and you can run several.`,
       flags: serveFlags,
@@ -67,7 +67,7 @@ With --backend, the server stores nothing. It serves the HTTP protocol over your
         "quorate serve",
         "quorate serve --listen 127.0.0.1:12378 --data-dir ./data --history-keep 1h",
         "quorate serve --backend postgres://app@127.0.0.1/app --token-file ./tokens.json",
-        "quorate serve --name m4 --learner --join quorate://127.0.0.1:2379 --listen 127.0.0.1:42379 --data-dir ./m4",
+        "quorate serve --name m4 --learner --join quorate://127.0.0.1:2379 --listen 127.0.0.1:42379 --peer-listen 127.0.0.1:42380 --data-dir ./m4",
       ],
       load: async () => (await import("../commands/serve.ts")).run,
     },

@@ -10,7 +10,6 @@ import type { ClusterOptions } from "../../store/driver/peers.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import type { Meter } from "../../base/ports/meter.ts";
-import { isLoopback } from "../../base/ports/network.ts";
 import { startMemberRuntime } from "../../store/service/cluster/member-runtime.ts";
 import { Cluster } from "../../store/service/cluster/cluster.ts";
 import type { Forwarder } from "../../store/service/peers/forwarder.ts";
@@ -18,7 +17,8 @@ import type { Self } from "../../store/service/peers/handshake.ts";
 import { PeerLinks } from "../../store/service/peers/peer-links.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import type { Refusal } from "../../store/service/peers/peer-handshake.ts";
-import { parseListen, type Bound } from "../net/addresses.ts";
+import { parseListen } from "../net/addresses.ts";
+import type { TlsOptions } from "../net/tls.ts";
 import { isMember, resolveMembership, type MemberOptions, type Membership } from "./membership.ts";
 import { peerDialler, PeerListener } from "./peer-sockets.ts";
 
@@ -28,9 +28,7 @@ const RECONCILE_MS = 500;
 export interface MemberContext {
   readonly name: string;
   readonly dataDir: string | undefined;
-  readonly bound: readonly Bound[];
   readonly clientUrls: readonly string[];
-  readonly isSecure: boolean;
   readonly insecureBind: boolean;
   readonly needsUsers: boolean;
   readonly meter: Meter;
@@ -56,25 +54,26 @@ export class Member {
    * if the options are invalid, and ADDRESS_IN_USE if the peer port is taken. Errors from joining a
    * cluster pass through.
    */
-  static async prepare(options: MemberOptions, context: MemberContext): Promise<Member> {
+  static async prepare(
+    options: MemberOptions & TlsOptions,
+    context: MemberContext,
+  ): Promise<Member> {
     const { insecureBind, scheduler, warn, dataDir } = context;
     if (!(await isMember(options, dataDir)))
       return new Member(options, context, undefined, undefined);
     const wanted = [options.peerListen ?? []].flat().map(parseListen);
-    const listener =
-      wanted.length === 0
-        ? undefined
-        : await PeerListener.open(wanted, options, { insecureBind, scheduler, warn });
+    if (wanted.length === 0) throw noPeerAddressError();
+    const listener = await PeerListener.open(wanted, options, { insecureBind, scheduler, warn });
     try {
       const dial = peerDialler(options);
-      const peerUrls = urlsOf(listener, options, context);
+      const scheme = options.peerCertFile === undefined ? "http" : "https";
+      const peerUrls = listener.authorities.map((authority) => `${scheme}://${authority}`);
       const membership = await resolveMembership(options, { ...context, peerUrls, dial });
-      if (listener === undefined) checkSharedPort(context);
       rejectWildcard(membership.peerUrls, "--peer-advertise");
       rejectWildcard(context.clientUrls, "--advertise");
       return new Member(options, context, membership, listener);
     } catch (error) {
-      await listener?.close();
+      await listener.close();
       throw error;
     }
   }
@@ -101,17 +100,14 @@ export class Member {
       // in this event-loop turn.
       onMembers: () => hostClock.soon(() => this.#cluster?.changed()),
       onRefused: (member, refusal, by) => this.#handleRefusal(member, refusal, by, warn),
+      onUnknown: (member, address) =>
+        warn(`member ${member} connected from ${address}, but is not in this member's list`),
     });
   }
 
   #selfOf({ id, clusterId, peerUrls }: Membership): Omit<Self, "identity"> {
     const { name, clientUrls, formats } = this.#context;
     return { id, cluster: clusterId.toString(), name, peerUrls, clientUrls, formats };
-  }
-
-  /** Whether peers connect to the client port. */
-  get sharesClientPort(): boolean {
-    return this.links !== undefined && this.#listener === undefined;
   }
 
   /** The driver's cluster options. Undefined for a standalone server. */
@@ -244,18 +240,6 @@ export class Member {
   }
 }
 
-function urlsOf(
-  listener: PeerListener | undefined,
-  { peerCertFile }: MemberOptions,
-  { bound, isSecure }: MemberContext,
-): readonly string[] {
-  if (listener !== undefined) {
-    const scheme = peerCertFile === undefined ? "http" : "https";
-    return listener.authorities.map((authority) => `${scheme}://${authority}`);
-  }
-  return bound.map(({ authority }) => `${isSecure ? "https" : "http"}://${authority}`);
-}
-
 /** Throws CONFIG for a wildcard address, because other machines cannot connect to it. */
 function rejectWildcard(urls: readonly string[], flag: string): void {
   const wildcard = urls.find((url) => /\/\/(0\.0\.0\.0|\[::\]):/.test(url));
@@ -267,19 +251,10 @@ function rejectWildcard(urls: readonly string[], flag: string): void {
   });
 }
 
-/**
- * Throws CONFIG if it is unsafe for peers to share the client port. The risk is that this port does
- * not check peer certificates.
- */
-function checkSharedPort({ bound, insecureBind, isSecure }: MemberContext): void {
-  const isLocal = bound.every(({ authority }) => isLoopback(parseListen(authority).host));
-  if ((isLocal || insecureBind) && !isSecure) return;
-  throw fail("CONFIG", {
+function noPeerAddressError(): Error {
+  return fail("CONFIG", {
     object: "cluster",
-    what: isSecure
-      ? "members cannot share a client port that uses TLS"
-      : "members would connect without authentication to a port that other machines can reach",
-    remedy:
-      "Set --peer-listen with --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --insecure-bind if the network is trusted.",
+    what: "a member needs a separate address for its peers, because a peer can change all data",
+    remedy: "Set --peer-listen, for example to 127.0.0.1:2380.",
   });
 }

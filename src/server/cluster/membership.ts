@@ -38,7 +38,7 @@ export interface InitialMember {
 
 /** Cluster options of a server. Without them, the server is standalone. */
 export interface MemberOptions extends PeerTlsOptions {
-  /** The `HOST:PORT` addresses on which to listen for peers. Default: the client addresses. */
+  /** The `HOST:PORT` addresses on which to listen for peers. Every member needs one. */
   readonly peerListen?: string | readonly string[] | undefined;
   /**
    * If true, setting `peerListen` without any other cluster option leaves the server standalone.

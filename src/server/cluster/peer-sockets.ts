@@ -5,7 +5,10 @@
  * - I1 A peer can change any data. On a non-loopback address, peers must therefore present a
  *   certificate from the trusted CA. `insecureBind` disables this requirement.
  * - I2 A peer listener serves only the peer protocol.
+ * - I3 A client's certificate never passes as that of a peer.
  */
+import { X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
 import type { Server, Socket } from "node:net";
 import { fail } from "../../base/errors.ts";
 import { hostNetwork, streamOf } from "../../host/network.ts";
@@ -16,7 +19,7 @@ import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { bindAll, type Address } from "../net/addresses.ts";
 import { detectProtocol } from "../net/detect-protocol.ts";
-import { peerNameOf, tlsGate, type TlsGate } from "../net/tls.ts";
+import { peerNameOf, tlsGate, type TlsGate, type TlsOptions } from "../net/tls.ts";
 
 /**
  * TLS options for peer connections, with the same meaning as etcd's flags. Files are in PEM format.
@@ -27,7 +30,7 @@ export interface PeerTlsOptions {
   /** Peers must present a certificate signed by this CA. */
   readonly peerTrustedCaFile?: string | undefined;
   readonly peerCrlFile?: string | undefined;
-  /** The common name that a peer's certificate must have. */
+  /** The common name that a peer's certificate must have. Required if clients have the same CA. */
   readonly peerCertAllowedCn?: string | undefined;
 }
 
@@ -78,7 +81,7 @@ export class PeerListener {
    */
   static async open(
     addresses: readonly Address[],
-    tls: PeerTlsOptions,
+    tls: PeerTlsOptions & Pick<TlsOptions, "trustedCaFile">,
     options: {
       readonly insecureBind: boolean;
       readonly scheduler: FairScheduler;
@@ -95,6 +98,8 @@ export class PeerListener {
       options.scheduler,
       options.warn,
     );
+    if (tls.peerCertAllowedCn === undefined)
+      requireSeparateAuthorities(tls.trustedCaFile, tls.peerTrustedCaFile);
     const isMutual = gate !== undefined && tls.peerTrustedCaFile !== undefined;
     for (const { host, port } of addresses)
       if (!isLoopback(host) && !isMutual && !options.insecureBind)
@@ -155,13 +160,34 @@ export class PeerListener {
 }
 
 /** Passes a socket to `links`. `first` holds the bytes already read from it. */
-export function acceptPeer(socket: Socket, first: Uint8Array, links: PeerLinks): void {
+function acceptPeer(socket: Socket, first: Uint8Array, links: PeerLinks): void {
   let handler: StreamHandler | undefined;
   streamOf(socket, `${socket.remoteAddress ?? "?"}:${socket.remotePort ?? 0}`, (stream) => {
     handler = links.accept(stream);
     return handler;
   });
   handler?.received(first);
+}
+
+/** Throws CONFIG if the files share a CA, or if a CA in one has signed a CA in the other. */
+function requireSeparateAuthorities(clients: string | undefined, peers: string | undefined): void {
+  if (clients === undefined || peers === undefined) return;
+  const read = (path: string): X509Certificate[] =>
+    (
+      readFileSync(path, "latin1").match(
+        /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g,
+      ) ?? []
+    ).map((pem) => new X509Certificate(pem));
+  const areRelated = (a: X509Certificate, b: X509Certificate): boolean =>
+    a.publicKey.equals(b.publicKey) || a.verify(b.publicKey) || b.verify(a.publicKey);
+  const ofPeers = read(peers);
+  if (!read(clients).some((a) => ofPeers.some((b) => areRelated(a, b)))) return;
+  throw fail("CONFIG", {
+    object: "--peer-trusted-ca-file",
+    what: "shares a CA with --trusted-ca-file, so every client could act as a member",
+    remedy:
+      "Use a separate CA for the members, or set --peer-cert-allowed-cn to a name that only their certificates have.",
+  });
 }
 
 function exposedAddressError(host: string, port: number): Error {

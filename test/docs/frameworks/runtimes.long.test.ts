@@ -205,10 +205,19 @@ describe("Bun and Deno", { timeout: 900_000 }, () => {
 
   test("[FRW-7] three runtimes form a cluster, which outlives its member on Node", async () => {
     const ports = await freePorts(3);
-    const members = ALL.map((name, i) => `${name}=http://127.0.0.1:${ports[i]}`).join();
+    const peers = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+    const members = ALL.map((name, i) => `${name}=http://${peers[i]}`).join();
     const servers = await Promise.all(
       ALL.map((name, i) =>
-        serve(name, ports[i] ?? 0, "--name", name, "--initial-cluster", members),
+        serve(
+          name,
+          ports[i] ?? 0,
+          "--name",
+          name,
+          `--peer-listen=${peers[i]}`,
+          "--initial-cluster",
+          members,
+        ),
       ),
     );
     await kill(servers[2] ?? assert.fail());

@@ -36,6 +36,12 @@ test(
     await using pods = new Pods();
     for (const values of ["tlsSecret=clients", "stateless.backendSecret=url,tlsSecret=clients"])
       assert.throws(() => pods.render(values), /or insecure=true/);
+    assert.throws(() => pods.render("tlsSecret=a,insecure=true"), /needs cluster.peerTlsSecret/);
+    assert.throws(() => pods.render("tlsSecret=a,cluster.peerTlsSecret=a"), /must differ/);
+    assert.match(
+      String(execFileSync("helm", ["template", CHART, "--set", "insecure=true"])),
+      /kind: NetworkPolicy[^]*- ports: \[\{ port: 2380 \}\]\s+from: \[\{ podSelector/,
+    );
     for (const values of ["replica=5", "cluster.joins=true", "cluster.quotaMiB=2Gi", "insecure=no"])
       assert.throws(() => pods.render(`${CLUSTER},${values}`), /schema/, values);
     // Helm reads a stored number as a float, and would print this tag as 2.0261227e+07.

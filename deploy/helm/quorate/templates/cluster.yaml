@@ -9,6 +9,28 @@
 {{- if not (or .Values.insecure (and .Values.tlsSecret $cluster.peerTlsSecret)) }}
 {{- fail "Set tlsSecret and cluster.peerTlsSecret, or insecure=true if the network is trusted" }}
 {{- end }}
+{{- if and .Values.tlsSecret (not $cluster.peerTlsSecret) }}
+{{- fail "tlsSecret needs cluster.peerTlsSecret, or the peer port would bypass the clients' certificates" }}
+{{- end }}
+{{- if and .Values.tlsSecret (eq .Values.tlsSecret $cluster.peerTlsSecret) }}
+{{- fail "tlsSecret and cluster.peerTlsSecret must differ, or every client could act as a member" }}
+{{- end }}
+# A member can change all data, so only members may reach the peer port.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- include "quorate.labels" . | nindent 4 }}
+spec:
+  {{- $pods := dict "matchLabels" (include "quorate.selector" . | fromYaml) | toJson }}
+  podSelector: {{ $pods }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{ port: {{ $ports.client }} }, { port: {{ $ports.probe }} }]
+    - ports: [{ port: {{ $ports.peer }} }]
+      from: [{ podSelector: {{ $pods }} }]
+---
 # Members must find each other before they are ready, because only a majority makes them ready.
 apiVersion: v1
 kind: Service

@@ -1,18 +1,73 @@
-/** Prevents any caller from disabling authentication. */
+/**
+ * Keeps a server closed to clients while it lacks the users that should protect it.
+ *
+ * Invariants:
+ * - I1 Authentication cannot be disabled while an address depends on it.
+ * - I2 A member serves no client from a state in which the users are missing. That is the state of a
+ *   member that joins, or of one whose leader did not know about its address.
+ */
+import { type Failure, failure } from "../../../base/errors.ts";
+import type { Identity } from "../../../contract/auth.ts";
 import { wrapDriver } from "../../driver/wrap.ts";
 import type { Driver } from "../../driver/api.ts";
+import type { Operation } from "../../keyspace/auth/authority.ts";
 import { authRefused } from "../../keyspace/auth/errors.ts";
+import { endedWatch } from "../watch-limit.ts";
 
-/** Wraps `driver` so that disabling authentication fails with AUTH_REFUSED. */
-export function requireAuth(driver: Driver): Driver {
+/** Wraps `driver` so that disabling authentication fails with AUTH_REFUSED while `isNeeded`. */
+export function requireAuth(driver: Driver, isNeeded: () => boolean): Driver {
   return wrapDriver(driver, {
     submit: (request, caller, done, identity) => {
       const disabling = request.kind === "auth" && request.order.kind === "disable";
-      if (!disabling) return driver.submit(request, caller, done, identity);
+      if (!disabling || !isNeeded()) return driver.submit(request, caller, done, identity);
       // An unauthorized caller gets only the permission error. The reply is deferred until `submit`
       // has returned.
-      const failure = driver.authorize(request, identity) ?? authRefused("guarding", "users");
-      void Promise.resolve().then(() => done({ ok: false, failure }));
+      const refused = driver.authorize(request, identity) ?? authRefused("guarding", "users");
+      void Promise.resolve().then(() => done({ ok: false, failure: refused }));
     },
   });
 }
+
+/** Reports whether the member has yet to apply the entry that added it to the cluster. */
+export function isJoining(driver: Driver): boolean {
+  const { id } = driver.memberState();
+  return !driver.members().some((each) => each.id === id);
+}
+
+/** Returns the driver for clients. `isExposed` is true if only users protect the server's address. */
+export function requireUsers(driver: Driver, isExposed: boolean): Driver {
+  let hasJoined = false;
+  const refusal = (kind: Operation["kind"], identity?: Identity): Failure | undefined => {
+    if (driver.users.state.enabled || identity?.kind === "system") return undefined;
+    if (isExposed) return USERS_DISABLED;
+    hasJoined ||= !isJoining(driver);
+    return hasJoined || kind === "status" ? undefined : JOINING;
+  };
+  return wrapDriver(driver, {
+    submit: (request, caller, done, identity) => {
+      const refused = refusal(request.kind, identity);
+      if (refused === undefined) driver.submit(request, caller, done, identity);
+      else done({ ok: false, failure: refused });
+    },
+    watch: (request, sink, identity) => {
+      const refused = refusal("watch", identity);
+      return refused ? endedWatch(sink, refused) : driver.watch(request, sink, identity);
+    },
+    authorize: (operation, identity) =>
+      refusal(operation.kind, identity) ?? driver.authorize(operation, identity),
+  });
+}
+
+/** With this code, a request goes to the leader instead. */
+const JOINING = failure("NOT_LEADER", {
+  object: "member",
+  what: "has not copied the users and data of the cluster yet",
+  remedy: "Use another member, or wait until /readyz passes.",
+});
+
+const USERS_DISABLED = failure("UNAVAILABLE", {
+  object: "member",
+  what: "serves no clients, because other machines can reach it and authentication is disabled",
+  remedy: "Run quorate auth enable on another member.",
+  outcome: "definite",
+});

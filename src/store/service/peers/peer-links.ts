@@ -39,6 +39,8 @@ export interface PeerLinksOptions extends PeerPorts {
   readonly meter: Meter;
   /** Called when the members or their addresses change. */
   readonly onMembers?: (() => void) | undefined;
+  /** Called when a peer is accepted that the member list lacks. It may have joined recently. */
+  readonly onUnknown?: ((member: MemberId, address: string) => void) | undefined;
   /** Called when either side rejects a handshake. */
   readonly onRefused?:
     | ((member: MemberId, refusal: Refusal, by: "us" | "them") => void)
@@ -272,6 +274,7 @@ export class PeerLinks implements Peers, KnownPeers {
     this.#recordIdentity(from, identity);
     const newest = formatOf(hello.newest);
     this.#handler?.identified(from, { identity, name, clientUrls, newest });
+    if (!this.#peers.has(from)) this.#options.onUnknown?.(from, stream.peer);
     const peer = this.#peers.get(from) ?? this.#add(addressFromHello(hello));
     // Add the URLs from the hello, because the recorded URLs may be stale or missing.
     const newUrls = hello.peerUrls.filter((url) => !peer.address.peerUrls.includes(url));
