@@ -23,10 +23,10 @@ jobs:
       # The nightly run and a run that is started by hand take the long tier.
       TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'long' || 'ci' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@34e114876b0b11c390a56381ad16ebd13914f8d5 # v4.3.1
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
         with:
           node-version: 20
           cache: npm
@@ -34,3 +34,6 @@ jobs:
       - name: Keep apt from starting services
         run: printf '#!/bin/sh\nexit 101\n' | sudo install -m 755 /dev/stdin /usr/sbin/policy-rc.d
       - run: .ci/run "$TIER"
+      # A new advisory must not fail a pull request, so only the long tier audits.
+      - run: .ci/audit
+        if: ${{ !cancelled() && env.TIER == 'long' }}
