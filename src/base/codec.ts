@@ -19,6 +19,12 @@ export class Malformed extends Error {
 }
 
 /**
+ * A server decodes at most this many list items or nested messages of one request. An item can take
+ * two bytes on the wire, and a hundred in memory. No valid request comes near the limit.
+ */
+export const REQUEST_ITEMS_MAX = 65_536;
+
+/**
  * Caches the last 64-bit integer that was converted, with its two 32-bit halves. Consecutive
  * messages often carry the same id, and bigint arithmetic is slow.
  */
@@ -39,6 +45,9 @@ export class ByteWriter {
   }
   get length(): number {
     return this.#length;
+  }
+  get capacity(): number {
+    return this.#array.length;
   }
   /**
    * Returns the written bytes without copying. The view is valid until the next write or `reset`.
@@ -121,6 +130,8 @@ export class ByteReader {
   readonly #array: Uint8Array;
   readonly #end: number;
   #at: number;
+  /** How many more list items may be decoded. */
+  itemsLeft: number = Infinity;
 
   constructor(array: Uint8Array, start = 0, end: number = array.length) {
     this.#array = array;
@@ -281,6 +292,7 @@ export function listOf<T>(item: Codec<T>): Codec<readonly T[]> {
     },
     decode: (reader) => {
       const length = reader.uint();
+      if ((reader.itemsLeft -= length) < 0) throw new Malformed("too many list items");
       const values: T[] = [];
       for (let at = 0; at < length; at++) values.push(item.decode(reader));
       return values;

@@ -5,7 +5,9 @@
  * - I1 The files contain no data of the store, so they need no permission.
  * - I2 The page may load and call only its own origin, and no other page may frame it.
  * - I3 Nothing redirects, because only the browser knows the prefix that a proxy has removed.
+ * - I4 Each file is decoded once, and all its responses share those bytes.
  */
+import { type Bytes, toArray } from "../base/bytes.ts";
 import type { App } from "../protocol/app.ts";
 import { acceptsGzip, gzipResponse } from "../protocol/compression.ts";
 import { HEADERS } from "../protocol/problem.ts";
@@ -47,7 +49,24 @@ async function respond(name: string, encodings: string | undefined): Promise<Res
     // A shared cache that ignores the query would take a file for the page.
     ...(name !== PAGE && { "cache-control": "private, max-age=31536000, immutable" }),
   };
-  const gzip = new Blob([Uint8Array.from(atob(asset.gzip), (char) => char.charCodeAt(0))]);
-  if (acceptsGzip(encodings)) return gzipResponse(gzip, headers);
-  return new Response(gzip.stream().pipeThrough(new DecompressionStream("gzip")), { headers });
+  const isCompressed = acceptsGzip(encodings);
+  const bytes = await bytesOf(name, asset.gzip, isCompressed);
+  // A response would copy the bytes, but not a stream of them.
+  const body = new ReadableStream({ start: (stream) => (stream.enqueue(bytes), stream.close()) });
+  return isCompressed ? gzipResponse(body, headers) : new Response(body, { headers });
+}
+
+const decoded = new Map<string, Promise<Uint8Array>>();
+
+function bytesOf(name: string, base64: string, isCompressed: boolean): Promise<Uint8Array> {
+  const decode = async (): Promise<Uint8Array> => {
+    const gzip = toArray(atob(base64) as Bytes);
+    if (isCompressed) return gzip;
+    const plain = new Blob([gzip]).stream().pipeThrough(new DecompressionStream("gzip"));
+    return new Uint8Array(await new Response(plain).arrayBuffer());
+  };
+  const key = `${isCompressed} ${name}`;
+  const bytes = decoded.get(key) ?? decode();
+  decoded.set(key, bytes);
+  return bytes;
 }

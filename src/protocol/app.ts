@@ -9,6 +9,7 @@
 import { type Context, Hono } from "hono";
 import { cors } from "hono/cors";
 import { fail, failure } from "../base/errors.ts";
+import { type Client, STRANGER_MESSAGE_BYTES_MAX } from "../base/ports/network.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
 import { KEYSPACE_PATH } from "../wire/http/messages.ts";
 import { type Grant, inNamespace } from "./access.ts";
@@ -50,7 +51,9 @@ export interface AppOptions extends SharedOptions {
   /** Throws UNAUTHENTICATED or PERMISSION_DENIED. */
   readonly grant: (request: RequestHead, transport: Transport) => Promise<Grant>;
   /** Returns a bearer token. Throws UNAUTHENTICATED. */
-  readonly login?: ((user: string, password: string) => Promise<string>) | undefined;
+  readonly login?:
+    | ((user: string, password: string, client?: Client) => Promise<string>)
+    | undefined;
   /** Ends long polls and streams when it aborts. */
   readonly stopping: AbortSignal;
   readonly logger: CommitmentLayer["logger"];
@@ -132,8 +135,10 @@ export function createApp(options: AppOptions): App {
     );
   if (login !== undefined)
     app.post("/v1/login", async (c) => {
-      const { user, password } = validate("login", loginInput, await json(c));
-      return c.env.jsonResponse(JSON.stringify({ ok: true, token: await login(user, password) }));
+      const body = await c.env.body(STRANGER_MESSAGE_BYTES_MAX);
+      const { user, password } = validate("login", loginInput, parseJson(body));
+      const token = await login(user, password, c.env.client);
+      return c.env.jsonResponse(JSON.stringify({ ok: true, token }));
     });
   app.notFound(({ req }) => noRoute(req.method, req.path));
   app.onError((error) => problemResponse(failureOf(error, options.logger)));

@@ -10,25 +10,29 @@ const ISSUES_SHOWN = 3;
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-export function bodyTooLarge(): QuorateError {
-  const what = `has a body of more than ${BODY_BYTES_MAX >> 20} MiB`;
+export function bodyTooLarge(bytesMax: number): QuorateError {
+  const size = bytesMax >> 20 > 0 ? `${bytesMax >> 20} MiB` : `${bytesMax >> 10} KiB`;
+  const what = `has a body of more than ${size}`;
   const remedy = "Store large data elsewhere, and send a reference to it.";
   return fail("TOO_LARGE", { object: "request", what, remedy });
 }
 
 /** Reads a body. Throws TOO_LARGE, or INVALID if it ends early. */
-export async function readBody(body: AsyncIterable<Uint8Array> | null): Promise<Uint8Array> {
+export async function readBody(
+  body: AsyncIterable<Uint8Array> | null,
+  bytesMax: number = BODY_BYTES_MAX,
+): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   let length = 0;
   try {
     for await (const part of body ?? []) {
-      if ((length += part.length) > BODY_BYTES_MAX) break;
+      if ((length += part.length) > bytesMax) break;
       parts.push(part);
     }
   } catch {
     throw invalidBody("cannot be read", "Send it again. No middleware may read it first.");
   }
-  if (length > BODY_BYTES_MAX) throw bodyTooLarge();
+  if (length > bytesMax) throw bodyTooLarge(bytesMax);
   const whole = new Uint8Array(length);
   parts.reduce((at, part) => (whole.set(part, at), at + part.length), 0);
   return whole;

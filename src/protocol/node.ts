@@ -6,6 +6,7 @@
  * only for a user's function, and JSON is sent without a stream, in one write.
  */
 import { fail, failure, QuorateError } from "../base/errors.ts";
+import type { Client } from "../base/ports/network.ts";
 import type { App } from "./app.ts";
 import type { RequestHead } from "./exchange.ts";
 import { BODY_BYTES_MAX, bodyTooLarge } from "./input.ts";
@@ -40,18 +41,18 @@ export async function serveNode(
   app: App,
   incoming: NodeRequest,
   outgoing: NodeResponse,
-  peerName?: string,
+  client?: Client,
 ): Promise<void> {
   const head = headOf(incoming);
   if (head === undefined) return await sendStream(problemResponse(MALFORMED), outgoing);
   let json: string | undefined;
   const response = await app.fetch(head as Request, {
     request: () => requestOf(head, incoming),
-    body: () => bodyOf(incoming),
+    body: (bytesMax) => bodyOf(incoming, bytesMax),
     signal: () => signalOf(outgoing),
     // The empty response collects the headers that middleware adds.
     jsonResponse: (given) => ((json = given), new Response()),
-    peerName,
+    client,
   });
   if (json === undefined || response.body !== null) return await sendStream(response, outgoing);
   if (outgoing.destroyed) return;
@@ -94,7 +95,7 @@ function signalOf(outgoing: NodeResponse): AbortSignal {
   return gone.signal;
 }
 
-function bodyOf(incoming: NodeRequest): Promise<Uint8Array> {
+function bodyOf(incoming: NodeRequest, bytesMax = BODY_BYTES_MAX): Promise<Uint8Array> {
   const { body } = incoming;
   if (incoming.readableEnded) {
     if (body instanceof Uint8Array) return Promise.resolve(body);
@@ -113,8 +114,8 @@ function bodyOf(incoming: NodeRequest): Promise<Uint8Array> {
     };
     const timer = setTimeout(refuse, BODY_TIMEOUT_MS);
     incoming.on("data", (part) => {
-      if ((length += part.length) <= BODY_BYTES_MAX) return void parts.push(part);
-      if (parts.splice(0).length > 0 || length === part.length) reject(bodyTooLarge());
+      if ((length += part.length) <= bytesMax) return void parts.push(part);
+      if (parts.splice(0).length > 0 || length === part.length) reject(bodyTooLarge(bytesMax));
     });
     incoming.once("end", () => (clearTimeout(timer), resolve(Buffer.concat(parts))));
     incoming.once("close", refuse);

@@ -1,4 +1,5 @@
 /** What the routes need from a transport: the Fetch API, or Node's request and response objects. */
+import type { Client } from "../base/ports/network.ts";
 import { readBody } from "./input.ts";
 import { JSON_HEADERS } from "./problem.ts";
 
@@ -7,19 +8,19 @@ export interface Transport {
   /** Returns the request, for a user's function. It may lack the body. */
   readonly request: () => Request;
   /** Reads the body, once. Throws INVALID or TOO_LARGE. */
-  readonly body: () => Promise<Uint8Array>;
+  readonly body: (bytesMax?: number) => Promise<Uint8Array>;
   /** Returns a signal that aborts when the caller disconnects. */
   readonly signal: () => AbortSignal;
   /** Returns the response with status 200 that this transport sends fastest. */
   readonly jsonResponse: (json: string) => Response;
-  /** The common name in the client's certificate. */
-  readonly peerName?: string | undefined;
+  /** Known only to our own servers. */
+  readonly client?: Client | undefined;
 }
 
 export function fetchTransport(request: Request): Transport {
   return {
     request: () => request,
-    body: () => readBody(request.body),
+    body: (bytesMax) => readBody(request.body, bytesMax),
     signal: () => request.signal,
     jsonResponse: (json) => new Response(json, { headers: JSON_HEADERS }),
   };

@@ -8,28 +8,31 @@
  * - I3 A new connection gets the certificate that is in the files now, unless they are invalid.
  */
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
-import { createServer, type RequestListener, type Server } from "node:http";
-import { createServer as createSecureServer } from "node:https";
 import type { Socket } from "node:net";
-import type { SecureContextOptions } from "node:tls";
 import { utf8 } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { isLoopback } from "../base/ports/network.ts";
 import { must } from "../base/assert.ts";
 import { withPages } from "../console/pages.ts";
 import type { OnCommitment } from "../contract/layer.ts";
+import { hostClock } from "../host/clock.ts";
+import { hostHeapBytes } from "../host/heap.ts";
 import { grantOf, type Permission } from "../protocol/access.ts";
 import { createApp, type SharedOptions } from "../protocol/app.ts";
 import { refuseForeignName } from "../protocol/browsers.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 import { serveNode } from "../protocol/node.ts";
 import { collectMetrics } from "../sdk/metrics/index.ts";
-import { objectsPage } from "../sdk/metrics/objects.ts";
 import { requireGuarantee } from "../mechanisms/kit/object.ts";
 import { DRAIN_MS } from "../store/service/acceptor.ts";
+import { FairScheduler } from "../store/service/fair-scheduler.ts";
+import { Http1Server } from "./http/http1.ts";
+import { loggingIn } from "./http/identify.ts";
 import { addressNeedingAuth, bindAll, parseListen } from "./net/addresses.ts";
-import { authorizeByFile, versionOf } from "./token-file.ts";
+import { Clients } from "./net/clients.ts";
+import { tlsGate } from "./net/tls.ts";
+import { coalescedPage } from "./object-metrics.ts";
+import { authorizeByFile } from "./token-file.ts";
 
 export interface GatewayOptions extends Omit<SharedOptions, "basePath"> {
   /** `HOST:PORT`. Port 0 picks a free port. */
@@ -57,9 +60,10 @@ export async function startGateway(
   on: OnCommitment,
   options: GatewayOptions,
 ): Promise<RunningGateway> {
-  const { tokenFile, certFile, allowOrigins = [], warn } = options;
+  const { tokenFile, certFile, keyFile, allowOrigins = [], warn } = options;
   const address = parseListen(options.listen);
-  const tls = certFile === undefined ? undefined : { mutual: false };
+  const scheduler = new FairScheduler(hostClock);
+  const tls = tlsGate({ certFile, keyFile }, scheduler, warn);
   const exposed = addressNeedingAuth([address], tls, options.insecureBind === true);
   if (exposed !== undefined && tokenFile === undefined)
     throw fail("CONFIG", {
@@ -78,7 +82,7 @@ export async function startGateway(
   const stopping = new AbortController();
   const app = createApp({
     ...options,
-    grant: (request) => grantOf(on, authorize, request, options.meshes),
+    grant: loggingIn((request) => grantOf(on, authorize, request, options.meshes)),
     stopping: stopping.signal,
     logger: { warn },
   });
@@ -87,13 +91,16 @@ export async function startGateway(
   app.get("/readyz", async (c) => ((await isReady(on)) ? c.text("ok") : c.text("not ready", 503)));
 
   const running = new Set<Promise<unknown>>();
-  const server = httpServer(options, (request, response) => {
-    const served = Promise.all([serveNode(app, request, response), once(response, "close")]);
+  const server = new Http1Server(scheduler, KEEP_ALIVE_MS, (request, response, client) => {
+    const served = Promise.all([
+      serveNode(app, request, response, client),
+      once(response, "close"),
+    ]);
     running.add(served);
     void served.finally(() => running.delete(served)).catch(() => {});
   });
   const { listener, authority } = must((await bindAll([address]))[0], "one address");
-  const [objects, own] = [objectsPage(on.commitment), collectMetrics()];
+  const [objects, own] = [coalescedPage(on.commitment), collectMetrics()];
   app.get("/metrics", async (c) => {
     // The page is public, so it has names only for a caller who may read the whole store.
     const grant = await grantOf(on, authorize, c.req.raw).catch((error: unknown) => {
@@ -103,15 +110,10 @@ export async function startGateway(
     const text = (await objects(showsNames)) + (showsNames ? await own.text() : "");
     return c.body(text, 200, { "content-type": own.contentType });
   });
-  const sockets = new Set<Socket>();
-  listener.on("connection", (socket) => {
-    sockets.add(socket.once("close", () => sockets.delete(socket)));
-    server.emit("connection", socket);
-  });
-  // A server that does not listen itself arms its timeouts only on this event.
-  server.emit("listening");
-  // Deno destroys each connection after one response, unless its server seems to listen.
-  Object.defineProperty(server, "listening", { value: true });
+  const clients = new Clients(hostHeapBytes() / 4, () => tokenFile !== undefined, warn);
+  const accept = (socket: Socket): void => server.accept(clients.admit(socket), Buffer.alloc(0));
+  if (tls !== undefined) tls.onSecure = accept;
+  listener.on("connection", (socket) => (tls === undefined ? accept(socket) : tls.admit(socket)));
   return {
     url: `${tls === undefined ? "http" : "https"}://${authority}`,
     async close() {
@@ -120,39 +122,10 @@ export async function startGateway(
       own.stop();
       const late = once(AbortSignal.timeout(DRAIN_MS), "abort");
       await Promise.race([Promise.allSettled(running), late]);
-      server.close();
-      for (const socket of sockets) socket.destroySoon();
+      tls?.close();
+      for (const { socket } of clients.all) socket.destroySoon();
     },
   };
-}
-
-function httpServer({ certFile, keyFile, warn }: GatewayOptions, serve: RequestListener): Server {
-  const settings = { keepAliveTimeout: KEEP_ALIVE_MS };
-  if (certFile === undefined && keyFile === undefined) return createServer(settings, serve);
-  const paths = [certFile ?? "", keyFile ?? ""] as const;
-  const read = (): SecureContextOptions => ({
-    cert: readFileSync(paths[0]),
-    key: readFileSync(paths[1]),
-  });
-  let version = paths.map(versionOf).join();
-  try {
-    const server = createSecureServer({ ...settings, ...read() }, serve);
-    return server.prependListener("connection", () => {
-      const before = version;
-      version = paths.map(versionOf).join();
-      try {
-        if (version !== before) server.setSecureContext(read());
-      } catch (error) {
-        warn(
-          `certificates not renewed, still using the previous ones: ${(error as Error).message}`,
-        );
-      }
-    });
-  } catch (error) {
-    const what = `the certificate or its key cannot be used: ${(error as Error).message}`;
-    const remedy = "Give --cert-file and --key-file, both in PEM format.";
-    throw fail("CONFIG", { object: "TLS", what, remedy }, error);
-  }
 }
 
 /** Reads a key, because `status` also works on a store that a move has closed. */

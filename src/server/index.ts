@@ -9,6 +9,7 @@
  *   lifts these requirements.
  * - I3 `close` stops accepting requests, completes those in flight, then closes the replica with a
  *   snapshot.
+ * - I4 Connections may buffer a quarter of the heap's size, and watches may take an eighth.
  */
 import type { Server, Socket } from "node:net";
 import type { Failure } from "../base/errors.ts";
@@ -19,11 +20,12 @@ import { openDriver } from "../store/driver/driver.ts";
 import type { Driver } from "../store/driver/api.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
+import { hostHeapBytes } from "../host/heap.ts";
 import { registry, type Registry } from "../host/meter.ts";
 import { streamOf } from "../host/network.ts";
 import { hostPasswords } from "../host/passwords.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
-import { isLoopback, type StreamHandler } from "../base/ports/network.ts";
+import { isLoopback } from "../base/ports/network.ts";
 import { requireOrigins } from "../protocol/browsers.ts";
 import { Acceptor, DRAIN_MS } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
@@ -36,6 +38,8 @@ import { etcdMethods } from "./etcd/services.ts";
 import { withForwarding } from "../store/service/cluster/forwarding.ts";
 import type { Methods, MethodsFor } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
+import { limitWatches } from "../store/service/watch-limit.ts";
+import { coalesce } from "./coalesce.ts";
 import { ResetLimiter } from "./http/reset-limiter.ts";
 import {
   bindAll,
@@ -47,6 +51,7 @@ import {
 } from "./net/addresses.ts";
 import { TOKEN_TTL_S, tokensFor } from "./auth-tokens.ts";
 import { Member, type MemberContext } from "./cluster/member.ts";
+import { type ClientConnection, Clients } from "./net/clients.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { Http2Connection } from "./http/http2-connection.ts";
 import { refuseHttp2 } from "./http/http2-refusal.ts";
@@ -62,7 +67,7 @@ import {
   type VersionedOptions,
 } from "./options.ts";
 import { RpcMetrics } from "./grpc/metrics.ts";
-import { peerNameOf, tlsGate, type TlsGate } from "./net/tls.ts";
+import { tlsGate, type TlsGate } from "./net/tls.ts";
 
 export interface RunningServer {
   /** The URL to pass to `connect()`. */
@@ -238,7 +243,7 @@ class Running implements RunningServer {
   readonly #forwarding: Driver;
   readonly #hasEtcdApi: boolean;
   readonly #settings: EtcdSettings;
-  readonly #sockets = new Set<Socket>();
+  readonly #clients: Clients;
   readonly #metrics: ServerMetrics;
   readonly #loadObjectMetrics: () => Promise<(caller: Caller) => Promise<string>>;
   readonly #rpcs: RpcMetrics;
@@ -258,7 +263,7 @@ class Running implements RunningServer {
     this.#cluster = cluster;
     this.#log = parts.log;
     this.#log?.follow(driver, cluster);
-    const forClients = requireUsers(driver, parts.isExposed);
+    const forClients = requireUsers(limitWatches(driver, hostHeapBytes() / 8), parts.isExposed);
     this.#forwarding = withForwarding(forClients, forwarder);
     const [scheme, own] = tls === undefined ? ["http", "quorate"] : ["https", "quorates"];
     this.url = `${own}://${bound[0]?.authority ?? ""}`;
@@ -283,6 +288,8 @@ class Running implements RunningServer {
     const context = this.#contextOf(system.forwarding);
     this.#metrics = new ServerMetrics(meter);
     const warn = options.warn ?? ((): void => {});
+    const needsLogin = (): boolean => parts.isExposed || driver.users.state.enabled;
+    this.#clients = new Clients(hostHeapBytes() / 4, needsLogin, warn);
     this.#loadObjectMetrics = onDemand("the metrics of objects", warn, async () =>
       (await import("./object-metrics.ts")).objectMetrics(forClients, authenticator),
     );
@@ -367,7 +374,7 @@ class Running implements RunningServer {
 
   #destroyAll(): void {
     this.#tls?.close();
-    for (const socket of this.#sockets) {
+    for (const { socket } of this.#clients.all) {
       socket.destroySoon();
       // A client that has stopped reading would keep its socket open forever.
       setTimeout(() => socket.destroy(), LAST_WRITE_MS).unref();
@@ -375,14 +382,12 @@ class Running implements RunningServer {
   }
 
   #accept(socket: Socket): void {
-    this.#sockets.add(socket);
-    socket.on("close", () => this.#sockets.delete(socket));
-    socket.on("error", () => socket.destroy());
+    const client = this.#clients.admit(socket);
     detectProtocol(socket, (protocol, first) => {
-      if (protocol === "native") return this.#native(socket, first);
+      if (protocol === "native") return this.#native(client, first);
       if (protocol === "peer") return void socket.destroy();
-      if (protocol === "http1") return this.#http.accept(socket, first);
-      return this.#hasEtcdApi ? this.#http2(socket, first) : refuseHttp2(socket, first);
+      if (protocol === "http1") return this.#http.http1.accept(client, first);
+      return this.#hasEtcdApi ? this.#http2(client, first) : refuseHttp2(socket, first);
     });
   }
 
@@ -390,28 +395,31 @@ class Running implements RunningServer {
    * Serves an HTTP/2 connection. Waits first if the client's address has recently reset too many
    * streams.
    */
-  #http2(socket: Socket, first: Buffer): void {
+  #http2(client: ClientConnection, first: Buffer): void {
+    const { socket } = client;
     const penaltyMs = this.#resetLimiter.penaltyMs(
       socket.remoteAddress ?? "",
       hostClock.monotonicMs(),
     );
-    if (penaltyMs === 0) return this.#grpc(socket, first);
+    if (penaltyMs === 0) return this.#grpc(client, first);
     socket.pause();
     const over = setTimeout(() => {
       socket.resume();
-      this.#grpc(socket, first);
+      this.#grpc(client, first);
     }, penaltyMs);
     socket.once("close", () => clearTimeout(over));
   }
 
-  #grpc(socket: Socket, first: Buffer): void {
+  #grpc(client: ClientConnection, first: Buffer): void {
+    const { socket } = client;
     if (this.#draining) return void socket.destroy();
-    const connection = new Http2Connection(socket, first, {
-      methodsFor: this.#etcdApi(peerNameOf(socket)),
+    const connection = new Http2Connection(client, first, {
+      methodsFor: this.#etcdApi(client.peerName),
+      authenticator: this.#authenticator,
       metrics: this.#rpcs,
       scheduler: this.#scheduler,
       resetLimiter: this.#resetLimiter,
-      serveHttp: (request, response) => this.#http.serve(request, response, socket),
+      serveHttp: (request, response) => this.#http.serve(request, response, client),
     });
     this.#grpcConnections.set(connection, socket);
     socket.once("close", () => {
@@ -443,25 +451,38 @@ class Running implements RunningServer {
     });
   }
 
-  #native(socket: Socket, first: Buffer): void {
+  #native(client: ClientConnection, first: Buffer): void {
+    const { socket } = client;
     if (socket.destroyed) return;
     // Without a hello, the client tries the next member, and keeps its watches.
     if (isJoining(this.driver)) {
       socket.pause();
-      return void setTimeout(() => this.#native(socket.resume(), first), JOIN_POLL_MS).unref();
+      return void setTimeout(
+        () => (socket.resume(), this.#native(client, first)),
+        JOIN_POLL_MS,
+      ).unref();
     }
-    let handler: StreamHandler | undefined;
+    let handler: ReturnType<Acceptor["accept"]> | undefined;
     streamOf(socket, `${socket.remoteAddress ?? "?"}:${socket.remotePort ?? 0}`, (stream) => {
-      handler = this.#acceptor.accept(stream, peerNameOf(socket));
+      // One event-loop turn can release the replies of all connections.
+      const write = (bytes: Uint8Array): boolean => {
+        this.#clients.addTraffic(bytes.length);
+        return stream.write(bytes);
+      };
+      handler = this.#acceptor.accept({ ...stream, write }, client);
+      client.heldBytes = handler.heldBytes;
       return handler;
     });
     handler?.received(first);
   }
 
+  readonly #renderOwnMetrics = coalesce(() =>
+    this.#metrics.render(this.driver.status(), this.#connectionStats()),
+  );
+
   async #renderMetrics(caller: Caller): Promise<string> {
     const renderObjects = await this.#loadObjectMetrics();
-    const own = await this.#metrics.render(this.driver.status(), this.#connectionStats());
-    return own + (await renderObjects(caller));
+    return (await Promise.all([this.#renderOwnMetrics(), renderObjects(caller)])).join("");
   }
 
   #connectionStats(): Connections {

@@ -8,6 +8,7 @@
 import { embeddedKeyspace } from "../backends/embedded/embedded.ts";
 import { REMOTE_GUARANTEE } from "../backends/remote/remote.ts";
 import { SYSTEM } from "../contract/auth.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
 import { OPEN_END } from "../contract/requests.ts";
 import { hostClock } from "../host/clock.ts";
 import { commitmentLayer } from "../sdk/layer.ts";
@@ -15,8 +16,16 @@ import { objectsPage } from "../sdk/metrics/objects.ts";
 import type { Driver } from "../store/driver/api.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
 import type { Authenticator } from "../store/service/auth/authenticator.ts";
+import { coalesce } from "./coalesce.ts";
 import { identifier } from "./http/identify.ts";
 import type { Caller } from "./http/status-pages.ts";
+
+/** Like `objectsPage`, but concurrent callers with the same rights share one rendering. */
+export function coalescedPage(layer: CommitmentLayer): (showsNames: boolean) => Promise<string> {
+  const page = objectsPage(layer);
+  const [named, unnamed] = [coalesce(() => page(true)), coalesce(() => page(false))];
+  return (showsNames) => (showsNames ? named() : unnamed());
+}
 
 export function objectMetrics(
   driver: Driver,
@@ -31,18 +40,18 @@ export function objectMetrics(
   // Explanations open no session, so nobody sees this identity.
   const identity = { service: "metrics", host: "", pid: 0 };
   const commitment = commitmentLayer(keyspace, { identity, sessionTtlMs: 10_000 });
-  let page: ReturnType<typeof objectsPage> | undefined;
+  let page: ReturnType<typeof coalescedPage> | undefined;
 
-  const mayReadAll = async ({ authorization, peerName }: Caller): Promise<boolean> => {
+  const mayReadAll = async ({ authorization, client }: Caller): Promise<boolean> => {
     if (!driver.users.state.enabled) return driver.authorize({ kind: "attend" }) === undefined;
-    const identify = await identifier(authenticator, authorization, peerName);
+    const identify = await identifier(authenticator, authorization, client);
     const request = { kind: "range", key: OPEN_END, end: OPEN_END } as const;
     return driver.authorize(request, identify()) === undefined;
   };
   return async (caller) => {
     const { leader, memberId } = driver.status();
     // A member that leads again must not show the values of its earlier term.
-    page = leader === memberId ? (page ?? objectsPage(commitment)) : undefined;
+    page = leader === memberId ? (page ?? coalescedPage(commitment)) : undefined;
     const render = page;
     return (await render?.(await mayReadAll(caller).catch(() => false))) ?? "";
   };

@@ -55,7 +55,7 @@ export function authorizeByFile(
 }
 
 /** Returns a string that changes when the file is modified, replaced or removed. */
-export function versionOf(path: string): string {
+function versionOf(path: string): string {
   try {
     const { ino, size, ctimeMs } = statSync(path);
     return `${ino} ${size} ${ctimeMs}`;

@@ -48,9 +48,9 @@ export interface Message<T extends object> {
   encode(value: Init<T>): Uint8Array;
   /**
    * Decodes a message. `saturate` clamps integers to the safe range, for input from other
-   * implementations.
+   * implementations. `itemsMax` limits the nested messages.
    */
-  decode(bytes: Uint8Array, saturate?: boolean): T;
+  decode(bytes: Uint8Array, saturate?: boolean, itemsMax?: number): T;
   write(writer: ProtoWriter, value: Init<T>): void;
   read(reader: ProtoReader): T;
 }
@@ -163,8 +163,10 @@ export class ProtoReader {
   #at: number;
   #end: number;
   #depth = 0;
+  #itemsLeft: number;
 
-  constructor(array: Uint8Array, saturate = false) {
+  constructor(array: Uint8Array, saturate = false, itemsMax: number = Infinity) {
+    this.#itemsLeft = itemsMax;
     this.#array = array;
     this.#saturate = saturate;
     this.#at = 0;
@@ -201,6 +203,7 @@ export class ProtoReader {
   /** Reads a length prefix, then runs `body` on that many bytes. */
   delimited<T>(body: () => T): T {
     if (++this.#depth > DEPTH_MAX) throw new Malformed("messages nested too deeply");
+    if (--this.#itemsLeft < 0) throw new Malformed("too many nested messages");
     const outer = this.#end;
     this.#end = this.#size() + this.#at;
     const value = body();
@@ -277,7 +280,7 @@ export function message<T extends object>(fields: Fields<T>): Message<Readonly<T
       write(sharedWriter, value);
       return sharedWriter.take();
     },
-    decode: (bytes, saturate) => read(new ProtoReader(bytes, saturate)),
+    decode: (bytes, saturate, itemsMax) => read(new ProtoReader(bytes, saturate, itemsMax)),
   };
 }
 

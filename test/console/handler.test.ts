@@ -35,6 +35,19 @@ for (const [basePath, path] of [
     assert.equal((await get(`${basePath ?? ""}/v1/objects`, "gzip")).status, 401);
   });
 
+test("[PRE-8] all responses with a file share its bytes, so a flood costs little", async () => {
+  await using q = await connect("memory:");
+  const { fetch } = consoleHandler(q, { authorize: () => undefined });
+  for (const encoding of ["gzip", "identity"]) {
+    const read = async (): Promise<unknown> => {
+      const headers = { "accept-encoding": encoding };
+      const { body } = await fetch(new Request("http://localhost/", { headers }));
+      return (await body?.getReader().read())?.value;
+    };
+    assert.ok((await read()) === ((await read()) ?? assert.fail()), encoding);
+  }
+});
+
 for (const [title, start] of SECURED)
   test(`[CONSOLE-8] on ${title}, the status tells a tenant nothing of other namespaces`, async () => {
     await using secured = await start();

@@ -34,7 +34,7 @@ export function sendMemberCommand(
 
 /**
  * Returns the members' client URLs from the first server that knows any, or an empty list. It needs
- * neither a leader nor authentication. Throws ABORTED.
+ * no leader. Throws ABORTED.
  */
 export function memberUrls(options: ExchangeOptions): Promise<readonly string[]> {
   return runExchange(options, {

@@ -33,6 +33,23 @@ export interface ByteStream {
   end(): void;
 }
 
+/** The client of one of a server's connections. */
+export interface Client {
+  /** Its IPv4 address, or the /64 prefix of its IPv6 address. */
+  readonly address: string;
+  /** The common name in its certificate. */
+  readonly peerName: string | undefined;
+  /** True while the server needs credentials, and the connection has not shown valid ones. */
+  readonly isStranger: boolean;
+  /** Whose share of the server it uses: that of its user, or of its address if it is a stranger. */
+  readonly owner: string;
+  readonly isClosed: boolean;
+  logIn(user: string): void;
+}
+
+/** A longer message is neither buffered nor decoded unless its credentials are valid. */
+export const STRANGER_MESSAGE_BYTES_MAX: number = 16 << 10;
+
 /** The address of a server. */
 export type Address =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }

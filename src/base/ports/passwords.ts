@@ -6,6 +6,7 @@
  * The salt and the hash are unpadded base64. A client that adds a user can supply the hash. The
  * cost parameter is therefore capped, so that the client cannot make logins arbitrarily expensive.
  */
+import type { Client } from "./network.ts";
 
 /** Hashes and verifies passwords. Both methods throw OVERLOADED if too many calls are queued. */
 export interface Passwords {
@@ -13,9 +14,15 @@ export interface Passwords {
   hash(password: string): Promise<string>;
   /**
    * Reports whether `password` matches `hash`. If `hash` is undefined, the check takes as long as
-   * it would with a real hash.
+   * it would with a real hash. Repeated failures of one `login` slow down its checks.
    */
-  matches(password: string, hash: string | undefined): Promise<boolean>;
+  matches(password: string, hash: string | undefined, login?: Login): Promise<boolean>;
+}
+
+/** The client that a password comes from, and the user that it is for. */
+export interface Login {
+  readonly client: Pick<Client, "address" | "isClosed">;
+  readonly name: string;
 }
 
 /** A parsed password hash. */

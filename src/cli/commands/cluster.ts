@@ -126,11 +126,7 @@ async function fetchRows(
  */
 async function fetchRowsWithoutLeader(context: Context): Promise<readonly Row[]> {
   const servers = await serversOf(context);
-  const discovered = await memberUrls({
-    ...servers,
-    credentials: undefined,
-    timeoutMs: STATUS_TIMEOUT_MS,
-  });
+  const discovered = await memberUrls({ ...servers, timeoutMs: STATUS_TIMEOUT_MS });
   const given = servers.addresses.flatMap(urlOf);
   const rows = (discovered.length > 0 ? discovered : given).map(async (at): Promise<Row> => {
     const shown = { name: "", clientUrls: [at] };

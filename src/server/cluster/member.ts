@@ -9,6 +9,7 @@ import type { ClusterCommand } from "../../contract/cluster.ts";
 import type { ClusterOptions } from "../../store/driver/peers.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
+import { hostHeapBytes } from "../../host/heap.ts";
 import type { Meter } from "../../base/ports/meter.ts";
 import { startMemberRuntime } from "../../store/service/cluster/member-runtime.ts";
 import { Cluster } from "../../store/service/cluster/cluster.ts";
@@ -89,13 +90,14 @@ export class Member {
     this.#membership = membership;
     this.#listener = listener;
     if (membership === undefined) return;
-    const { meter, warn } = context;
+    const { meter, scheduler, warn } = context;
     this.links = new PeerLinks({
       self: this.#selfOf(membership),
       dial: peerDialler(options),
       clock: hostClock,
       entropy: hostEntropy,
       meter,
+      scheduler,
       // Notify the cluster asynchronously, because the driver applies the membership change later
       // in this event-loop turn.
       onMembers: () => hostClock.soon(() => this.#cluster?.changed()),
@@ -146,6 +148,7 @@ export class Member {
     const { cluster, forwarder } = startMemberRuntime(driver, links, self, {
       ...ports,
       dial: peerDialler(this.#options),
+      bytesMax: hostHeapBytes() / 4,
     });
     this.#cluster = cluster;
     this.#reportRepair(driver);

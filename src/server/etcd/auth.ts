@@ -47,8 +47,8 @@ export function authMethods(context: EtcdContext): readonly (readonly [string, U
     commandMethod(AUTH.enable, () => ({ kind: "enable" })),
     commandMethod(AUTH.disable, () => ({ kind: "disable" })),
     unary(AUTH.status, () => query("state")),
-    unary(AUTH.authenticate, async ({ name, password }) => {
-      const token = await authenticator.login(name, password);
+    unary(AUTH.authenticate, async ({ name, password }, { client }) => {
+      const token = await authenticator.login(name, password, client);
       return { header: context.header(context.driver.status().revision), token };
     }),
     commandMethod(AUTH.userAdd, async ({ name, password, options }) => {

@@ -6,6 +6,8 @@
  *   parser must validate it.
  * - I2 A value over the size limit throws `RpcStatus` before the excess is buffered.
  */
+import { ByteWriter, REQUEST_ITEMS_MAX } from "../../base/codec.ts";
+import { STRANGER_MESSAGE_BYTES_MAX } from "../../base/ports/network.ts";
 import { GRPC, RpcStatus } from "../grpc/status.ts";
 
 const [QUOTE, BACKSLASH, OPEN, CLOSE, OPEN_LIST, CLOSE_LIST] = [34, 92, 123, 125, 91, 93] as const;
@@ -13,13 +15,17 @@ const [QUOTE, BACKSLASH, OPEN, CLOSE, OPEN_LIST, CLOSE_LIST] = [34, 92, 123, 125
 export class JsonValues {
   readonly #bytesMax: number;
   readonly #decoder = new TextDecoder("utf-8", { fatal: true });
-  #parts: Uint8Array[] = [];
-  #bufferedBytes = 0;
+  readonly #onLong: (() => void) | undefined;
+  #value = new ByteWriter();
+  /** The objects and lists in the value. */
+  #items = 0;
   #depth = 0;
   #inString = false;
   #escaped = false;
 
-  constructor(bytesMax: number) {
+  /** `onLong` is called when a value becomes too long for a stranger, and may throw. */
+  constructor(bytesMax: number, onLong?: () => void) {
+    this.#onLong = onLong;
     this.#bytesMax = bytesMax;
   }
 
@@ -52,26 +58,30 @@ export class JsonValues {
       return false;
     }
     if (code === QUOTE) this.#inString = true;
-    else if (code === OPEN || code === OPEN_LIST) this.#depth++;
-    else if (code === CLOSE || code === CLOSE_LIST) return --this.#depth <= 0;
+    else if (code === OPEN || code === OPEN_LIST) {
+      this.#depth++;
+      this.#items++;
+    } else if (code === CLOSE || code === CLOSE_LIST) return --this.#depth <= 0;
     return this.#depth === 0 && isSpace(code);
   }
 
   #buffer(part: Uint8Array): void {
     if (part.length === 0) return;
-    this.#bufferedBytes += part.length;
-    if (this.#bufferedBytes > this.#bytesMax)
+    const [before, after] = [this.#value.length, this.#value.length + part.length];
+    if (before <= STRANGER_MESSAGE_BYTES_MAX && after > STRANGER_MESSAGE_BYTES_MAX)
+      this.#onLong?.();
+    if (after > this.#bytesMax || this.#items > REQUEST_ITEMS_MAX)
       throw new RpcStatus(
         GRPC.resourceExhausted,
-        `quorate: the JSON request is longer than ${this.#bytesMax} bytes`,
+        `quorate: the JSON request is longer than ${this.#bytesMax} bytes or ${REQUEST_ITEMS_MAX} objects`,
       );
-    this.#parts.push(part.slice());
+    this.#value.array(part);
   }
 
   #emit(each: (text: string, bytes: number) => void): void {
-    const bytes = concat(this.#parts, this.#bufferedBytes);
-    this.#parts = [];
-    this.#bufferedBytes = 0;
+    const bytes = this.#value.view();
+    if (bytes.length > 0) this.#value = new ByteWriter();
+    this.#items = 0;
     this.#depth = 0;
     const text = this.#decode(bytes);
     if (text.trim() !== "") each(text, bytes.length);
@@ -88,15 +98,4 @@ export class JsonValues {
 
 function isSpace(code: number): boolean {
   return code === 32 || (code >= 9 && code <= 13);
-}
-
-function concat(parts: readonly Uint8Array[], length: number): Uint8Array {
-  if (parts.length === 1) return parts[0] as Uint8Array;
-  const result = new Uint8Array(length);
-  let at = 0;
-  for (const part of parts) {
-    result.set(part, at);
-    at += part.length;
-  }
-  return result;
 }

@@ -251,7 +251,7 @@ class WatchStream implements Incoming<WatchRequest> {
     if (compactRevision > 0)
       return this.#send(watch.id, this.#currentRevision(), { canceled: true, compactRevision });
     const status = statusOf(new QuorateError(reason));
-    if (!AUTH_ERRORS.has(reason.code)) return this.#outgoing.end(status);
+    if (!CANCELS_ONE.has(reason.code)) return this.#outgoing.end(status);
     this.#send(watch.id, this.#currentRevision(), {
       canceled: true,
       cancelReason: formatStatus(status),
@@ -298,10 +298,11 @@ class EventCache {
 }
 
 /** Errors that cancel one watch but leave its stream open. */
-const AUTH_ERRORS: ReadonlySet<ErrorCode> = new Set([
+const CANCELS_ONE: ReadonlySet<ErrorCode> = new Set([
   "PERMISSION_DENIED",
   "UNAUTHENTICATED",
   "AUTH_STALE",
+  "OVERLOADED",
 ]);
 
 /** Formats a status as grpc-go does. */
@@ -311,6 +312,7 @@ function formatStatus({ code, message }: RpcStatus): string {
 const CODE_NAMES: Readonly<Record<number, string>> = {
   [GRPC.invalidArgument]: "InvalidArgument",
   [GRPC.permissionDenied]: "PermissionDenied",
+  [GRPC.resourceExhausted]: "ResourceExhausted",
   [GRPC.unauthenticated]: "Unauthenticated",
 };
 

@@ -8,7 +8,9 @@
  *
  * The methods are in `../etcd`, and the connection limits in `../http/http2-limits.ts`.
  */
-import type { Call, Incoming, Outgoing, UnaryMethod } from "./method.ts";
+import { REQUEST_ITEMS_MAX } from "../../base/codec.ts";
+import type { Client } from "../../base/ports/network.ts";
+import type { Call, Incoming, Outgoing, Sender, UnaryMethod } from "./method.ts";
 import { statusOf } from "./etcd-statuses.ts";
 import { frame, frameHead, MessageReader, writeFrame } from "./framing.ts";
 import { encodeStatusMessage, GRPC, RpcStatus } from "./status.ts";
@@ -49,7 +51,8 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   readonly #stream: Http2Stream;
   readonly #route: Route;
   readonly #owner: CallOwner;
-  readonly #reader = new MessageReader(REQUEST_BYTES_MAX);
+  readonly #reader: MessageReader;
+  readonly client: Client;
   #incoming: Incoming<object> | undefined;
   /** Input that waits for its slice of time, or for the client to read its responses. */
   #input: (Uint8Array | "end")[] = [];
@@ -63,7 +66,9 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
   #aborting: AbortController | undefined;
   requestBytes = 0;
 
-  constructor(stream: Http2Stream, route: Route, owner: CallOwner) {
+  constructor(stream: Http2Stream, route: Route, owner: CallOwner, sender: Sender) {
+    this.#reader = new MessageReader(REQUEST_BYTES_MAX, sender.requireLogin);
+    this.client = sender.client;
     this.#stream = stream;
     this.#route = route;
     this.#owner = owner;
@@ -203,12 +208,12 @@ export class GrpcCall implements Call, Outgoing<object>, StreamEvents {
     const { method } = this.#route;
     if (this.#ended || method instanceof RpcStatus) return;
     if (this.#incoming !== undefined)
-      return this.#incoming.received(method.request.decode(bytes, true));
+      return this.#incoming.received(method.request.decode(bytes, true, REQUEST_ITEMS_MAX));
     if (this.#started)
       throw new RpcStatus(GRPC.internal, "grpc: a unary call with more than one message");
     this.#started = true;
     this.requestBytes = bytes.length;
-    this.#run(method as UnaryMethod, method.request.decode(bytes, true));
+    this.#run(method as UnaryMethod, method.request.decode(bytes, true, REQUEST_ITEMS_MAX));
   }
 
   #run(method: UnaryMethod, request: object): void {

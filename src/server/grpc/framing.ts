@@ -8,6 +8,7 @@
  * - I3 The buffer for an incomplete message grows with the bytes received, not with the declared
  *   length.
  */
+import { STRANGER_MESSAGE_BYTES_MAX } from "../../base/ports/network.ts";
 import { ProtoWriter, type Init, type Message } from "../../wire/protobuf.ts";
 import { GRPC, RpcStatus } from "./status.ts";
 
@@ -56,8 +57,11 @@ export class MessageReader {
    */
   #partial: Uint8Array = NOTHING;
   #filled = 0;
+  readonly #onLong: (() => void) | undefined;
 
-  constructor(bytesMax: number) {
+  /** `onLong` is called before a message that is too long for a stranger, and may throw. */
+  constructor(bytesMax: number, onLong?: () => void) {
+    this.#onLong = onLong;
     this.#bytesMax = bytesMax;
   }
 
@@ -106,6 +110,7 @@ export class MessageReader {
   #checkHeader(): void {
     if (this.#compressed !== 0)
       throw new RpcStatus(GRPC.unimplemented, "grpc: compressed messages are not supported");
+    if (this.#messageLength > STRANGER_MESSAGE_BYTES_MAX) this.#onLong?.();
     if (this.#messageLength <= this.#bytesMax) return;
     throw new RpcStatus(
       GRPC.resourceExhausted,

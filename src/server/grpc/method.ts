@@ -5,6 +5,7 @@
  * - I1 If a handler throws or rejects, the call ends with `statusOf(error)`.
  * - I2 A stream's `closed` is called exactly once, and nothing is sent afterwards.
  */
+import type { Client } from "../../base/ports/network.ts";
 import type { Init, Message } from "../../wire/protobuf.ts";
 import type { RpcStatus } from "./status.ts";
 
@@ -14,6 +15,14 @@ export interface Call {
   readonly signal: AbortSignal;
   /** Size of the encoded request. */
   readonly requestBytes: number;
+  readonly client?: Client | undefined;
+}
+
+/** The sender of a call. */
+export interface Sender {
+  readonly client: Client;
+  /** Throws UNAUTHENTICATED unless the call's credentials are valid. */
+  readonly requireLogin: () => void;
 }
 
 /** The server's half of a stream. */

@@ -11,7 +11,15 @@
 import { STATUS_CODES } from "node:http";
 import { REQUEST_BYTES_MAX } from "../../contract/validate.ts";
 import { errorBody, errorLine, httpStatus, JSON_BYTES_MAX } from "../etcd/gateway-routes.ts";
-import type { Call, Incoming, Outgoing, StreamMethod, UnaryMethod } from "../grpc/method.ts";
+import type { Client } from "../../base/ports/network.ts";
+import type {
+  Call,
+  Incoming,
+  Outgoing,
+  Sender,
+  StreamMethod,
+  UnaryMethod,
+} from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { jsonChunks, parseJson, toJson } from "../etcd/json.ts";
 import { statusOf } from "../grpc/etcd-statuses.ts";
@@ -39,9 +47,10 @@ export function serveJson(
   response: HttpResponse,
   method: UnaryMethod | StreamMethod,
   scheduler: FairScheduler,
+  sender: Sender,
 ): JsonCall {
-  if (method.kind === "unary") return new UnaryCall(request, response, method, scheduler);
-  return new StreamCall(request, response, method);
+  if (method.kind === "unary") return new UnaryCall(request, response, method, scheduler, sender);
+  return new StreamCall(request, response, method, sender);
 }
 
 /** Sends the response of a failed call. */
@@ -75,7 +84,8 @@ class UnaryCall implements JsonCall, Call {
   readonly #response: HttpResponse;
   readonly #method: UnaryMethod;
   readonly #scheduler: FairScheduler;
-  readonly #values = new JsonValues(JSON_BYTES_MAX);
+  readonly #values: JsonValues;
+  readonly client: Client;
   readonly #aborting = new AbortController();
   readonly #bodyTimer: ReturnType<typeof setTimeout>;
   #cancelDeadline: () => void = () => {};
@@ -87,7 +97,10 @@ class UnaryCall implements JsonCall, Call {
     response: HttpResponse,
     method: UnaryMethod,
     scheduler: FairScheduler,
+    sender: Sender,
   ) {
+    this.#values = new JsonValues(JSON_BYTES_MAX, sender.requireLogin);
+    this.client = sender.client;
     this.#scheduler = scheduler;
     this.#request = request;
     this.#response = response;
@@ -189,12 +202,13 @@ class StreamCall implements JsonCall, Outgoing<object> {
   readonly #request: HttpRequest;
   readonly #response: HttpResponse;
   readonly #method: StreamMethod;
-  readonly #values = new JsonValues(JSON_BYTES_MAX);
+  readonly #values: JsonValues;
   #incoming: Incoming<object> | undefined;
   #cancelDeadline: () => void = () => {};
   #ended = false;
 
-  constructor(request: HttpRequest, response: HttpResponse, method: StreamMethod) {
+  constructor(request: HttpRequest, response: HttpResponse, method: StreamMethod, sender: Sender) {
+    this.#values = new JsonValues(JSON_BYTES_MAX, sender.requireLogin);
     this.#request = request;
     this.#response = response;
     this.#method = method;

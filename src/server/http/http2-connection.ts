@@ -15,7 +15,6 @@ import {
   type ServerHttp2Session,
   type ServerHttp2Stream,
 } from "node:http2";
-import type { Socket } from "node:net";
 import { must } from "../../base/assert.ts";
 import {
   DEFERRED_COST_MS,
@@ -23,11 +22,13 @@ import {
   SerialQueue,
   type Task,
 } from "../../store/service/fair-scheduler.ts";
+import type { Authenticator } from "../../store/service/auth/authenticator.ts";
 import { type CallOwner, GrpcCall, type LargeResponse } from "../grpc/call.ts";
 import { etcdError } from "../grpc/etcd-statuses.ts";
-import type { Methods, MethodsFor } from "../grpc/method.ts";
+import type { Methods, MethodsFor, Sender } from "../grpc/method.ts";
 import type { RpcMetrics } from "../grpc/metrics.ts";
-import { httpRefusal, isGrpc, type Route, routeOf } from "../grpc/route.ts";
+import { httpRefusal, isGrpc, routeOf } from "../grpc/route.ts";
+import { type ClientConnection, OPEN_REQUEST_BYTES } from "../net/clients.ts";
 import { type ServeHttp, serveStream } from "./exchange.ts";
 import {
   CONNECTION_WINDOW,
@@ -35,20 +36,26 @@ import {
   type Guarded,
   HEADER_BYTES_MAX,
   SESSION_OPTIONS,
+  STRANGER_STREAMS_MAX,
   UNSENT_BYTES_FULL,
 } from "./http2-limits.ts";
 import { Http2Socket } from "./http2-socket.ts";
 import { Http2Stream, type StreamOwner } from "./http2-stream.ts";
+import { senderOf } from "./identify.ts";
 import type { ResetLimiter } from "./reset-limiter.ts";
+import { SLICE_BYTES } from "./sliced-socket.ts";
 
 /** A peer that has not sent SETTINGS within this time is disconnected. */
 const SETTINGS_TIMEOUT_MS = 10_000;
 /** How long GOAWAY may wait behind output that the peer does not read. */
 const GOAWAY_TIMEOUT_MS = 1_000;
+/** An estimate of the memory of an idle session. */
+const SESSION_BYTES: number = 48 << 10;
 
 /** What a connection needs from its server. */
 export interface Http2Parts {
   readonly methodsFor: MethodsFor;
+  readonly authenticator: Authenticator;
   readonly metrics: RpcMetrics;
   readonly scheduler: FairScheduler;
   readonly resetLimiter: ResetLimiter;
@@ -59,7 +66,7 @@ export interface Http2Parts {
 export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   readonly usage: StreamOwner["usage"] = { heldBytes: 0, unsentBytes: 0 };
   readonly #parts: Http2Parts;
-  readonly #address: string;
+  readonly #client: ClientConnection;
   readonly #socket: Http2Socket;
   readonly #session: ServerHttp2Session;
   readonly #task: Task;
@@ -75,12 +82,19 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   #hasFailed = false;
   #onIdle: () => void = () => {};
 
-  /** Takes over `socket`. `first` holds the bytes already read from it. */
-  constructor(socket: Socket, first: Buffer, parts: Http2Parts) {
+  /** Takes over the client's socket. `first` holds the bytes already read from it. */
+  constructor(client: ClientConnection, first: Buffer, parts: Http2Parts) {
+    const { socket } = client;
     const guard = new FloodGuard(this);
     this.#parts = parts;
-    this.#address = socket.remoteAddress ?? "";
-    this.#task = parts.scheduler.task(() => this.#work());
+    this.#client = client;
+    client.heldBytes = () =>
+      SESSION_BYTES +
+      this.#socket.heldBytes +
+      this.#openStreams * OPEN_REQUEST_BYTES +
+      this.usage.heldBytes +
+      this.usage.unsentBytes;
+    this.#task = parts.scheduler.task(() => this.#work(), client);
     this.#socket = new Http2Socket(socket, first, guard, () => this.#work());
     this.#session = openSession(this.#socket);
     this.#session.on("stream", (stream, headers) => this.#accept(stream, headers));
@@ -120,7 +134,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
 
   countReset(nowMs: number): boolean {
     this.charge(DEFERRED_COST_MS.reset);
-    return this.#parts.resetLimiter.countReset(this.#address, nowMs);
+    return this.#parts.resetLimiter.countReset(this.#client.socket.remoteAddress ?? "", nowMs);
   }
 
   charge(ms: number): void {
@@ -157,7 +171,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   #step(): boolean {
     if (this.#hasFailed) return false;
     const [call] = this.#ready;
-    if (call === undefined) return this.#socket.feed();
+    if (call === undefined) return this.#socket.feed(SLICE_BYTES);
     this.#ready.delete(call);
     call.step();
     return true;
@@ -167,7 +181,12 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     // The event `close` follows each error.
     stream.on("error", () => {});
     if (stream.closed || stream.destroyed) return;
-    if (this.#hasFailed || this.#isDraining || this.usage.unsentBytes > UNSENT_BYTES_FULL)
+    const token = headers["token"]?.toString() ?? headers.authorization;
+    const sender = senderOf(this.#parts.authenticator, this.#client, token);
+    const isFull =
+      this.usage.unsentBytes > UNSENT_BYTES_FULL ||
+      (this.#client.isStranger && this.#openStreams >= STRANGER_STREAMS_MAX);
+    if (this.#hasFailed || this.#isDraining || isFull)
       return stream.close(constants.NGHTTP2_REFUSED_STREAM);
     // Node applies this limit only after the client has acknowledged the server's settings.
     if (sizeOf(headers) > HEADER_BYTES_MAX)
@@ -176,24 +195,24 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     stream.on("close", () => {
       if (--this.#openStreams === 0) this.#onIdle();
     });
-    this.#serve(new Http2Stream(stream, this), headers);
+    this.#serve(new Http2Stream(stream, this), headers, token, sender);
   }
 
-  #serve(stream: Http2Stream, headers: IncomingHttpHeaders): void {
+  #serve(
+    stream: Http2Stream,
+    headers: IncomingHttpHeaders,
+    token: string | undefined,
+    sender: Sender,
+  ): void {
     if (!isGrpc(headers)) return serveStream(stream, headers, this.#parts.serveHttp);
     const status = httpRefusal(headers);
     if (status !== undefined) return stream.respondOnly({ ":status": status });
-    const call = new GrpcCall(stream, this.#routeOf(headers), this);
-    this.#calls.add(call);
-    call.start();
-  }
-
-  #routeOf(headers: IncomingHttpHeaders): Route {
     const { methodsFor, metrics } = this.#parts;
-    const token = headers["token"]?.toString() ?? headers.authorization;
     if (this.#methods === undefined || this.#methods.token !== token)
       this.#methods = { token, of: methodsFor(token) };
-    return routeOf(headers, this.#methods.of, metrics);
+    const call = new GrpcCall(stream, routeOf(headers, this.#methods.of, metrics), this, sender);
+    this.#calls.add(call);
+    call.start();
   }
 }
 

@@ -14,6 +14,8 @@ import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { FRAME, type FrameHead } from "./http2-frames.ts";
 
 const STREAMS_MAX = 10_000;
+/** The open streams of a connection that has not logged in. RFC 9113 recommends no fewer. */
+export const STRANGER_STREAMS_MAX = 100;
 /** A legitimate client may cancel all its calls at once. */
 const RESET_BURST = STREAMS_MAX;
 const RESETS_PER_SECOND = 1_000;

@@ -14,6 +14,8 @@ import { FLAG, FRAME, FrameScanner, PREFACE_BYTES } from "./http2-frames.ts";
 
 /** How long a client may take to send its request and read the reply. */
 const LIFETIME_MS = 10_000;
+/** Further input is not read, because reading it would take time outside the fair scheduler. */
+const INPUT_BYTES_MAX: number = 64 << 10;
 
 /** Takes over `socket`. `first` holds the bytes already read from it. */
 export function refuseHttp2(socket: Socket, first: Buffer): void {
@@ -24,6 +26,7 @@ export function refuseHttp2(socket: Socket, first: Buffer): void {
   });
   const onData = (chunk: Buffer): void => {
     if (!socket.writableEnded) scanner.scan(chunk);
+    if (socket.bytesRead > INPUT_BYTES_MAX) socket.pause();
   };
   socket.write(frame(FRAME.settings, 0, 0, Buffer.alloc(0)));
   socket.on("data", onData);

@@ -9,6 +9,7 @@ import { hostname } from "node:os";
 import { embeddedKeyspace } from "../../backends/embedded/embedded.ts";
 import { REMOTE_GUARANTEE } from "../../backends/remote/remote.ts";
 import { QuorateError } from "../../base/errors.ts";
+import type { Client } from "../../base/ports/network.ts";
 import { withPages } from "../../console/pages.ts";
 import { type Identity, ROOT } from "../../contract/auth.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
@@ -25,7 +26,7 @@ import { asUser } from "../../store/service/auth/as-user.ts";
 import type { Authenticator } from "../../store/service/auth/authenticator.ts";
 import { digestOf } from "../token-file.ts";
 import type { HttpRequest, HttpResponse } from "./exchange.ts";
-import { identifier } from "./identify.ts";
+import { identifier, loggingIn } from "./identify.ts";
 
 export interface ProtocolParts {
   /** Forwards requests to the leader. */
@@ -40,7 +41,7 @@ export interface ProtocolParts {
 export type ServeProtocol = (
   request: HttpRequest,
   response: HttpResponse,
-  peerName: string | undefined,
+  client: Client,
 ) => Promise<void>;
 
 /** The requests of one caller share a layer, so that they are batched and check a password once. */
@@ -55,12 +56,12 @@ const SESSION_TTL_MS = 10_000;
 export function protocolServer(parts: ProtocolParts): ServeProtocol {
   const { driver, authenticator, allowOrigins, stopping, warn } = parts;
   const callers = new Map<string, Caller>();
-  const grant = async ({ headers }: RequestHead, { peerName }: Transport): Promise<Grant> => {
+  const grant = async ({ headers }: RequestHead, { client }: Transport): Promise<Grant> => {
     const isOpen = !driver.users.state.enabled;
     const header = isOpen ? undefined : (headers.get("authorization") ?? undefined);
-    const key = header === undefined ? `peer ${peerName ?? ""}` : digestOf(header);
+    const key = header === undefined ? `peer ${client?.peerName ?? ""}` : digestOf(header);
     const caller =
-      callers.get(key) ?? callerOf(parts, await identifier(authenticator, header, peerName));
+      callers.get(key) ?? callerOf(parts, await identifier(authenticator, header, client));
     const check = (): Promise<void> => {
       const refused = driver.authorize({ kind: "attend" }, caller.identify());
       return refused === undefined ? Promise.resolve() : Promise.reject(new QuorateError(refused));
@@ -75,10 +76,12 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
     const user = identity.kind === "user" ? identity.name : undefined;
     return { commitment: caller.commitment, access, user, check, members: parts.members };
   };
-  const login = (user: string, password: string): Promise<string> =>
-    authenticator.login(user, password);
-  const app = withPages(createApp({ grant, login, allowOrigins, stopping, logger: { warn } }));
-  return (request, response, peerName) => serveNode(app, request, response, peerName);
+  const login = (user: string, password: string, client?: Client): Promise<string> =>
+    authenticator.login(user, password, client);
+  const app = withPages(
+    createApp({ grant: loggingIn(grant), login, allowOrigins, stopping, logger: { warn } }),
+  );
+  return (request, response, client) => serveNode(app, request, response, client);
 }
 
 function callerOf({ driver, warn }: ProtocolParts, identify: () => Identity): Caller {

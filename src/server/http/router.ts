@@ -2,14 +2,13 @@
  * Routes HTTP/1 and HTTP/2 requests to the protocol, the status pages and the JSON gateway.
  *
  * Invariants:
- * - I1 An idle connection is closed after a timeout.
- * - I2 Cross-site browser requests are refused, so a web page cannot use its visitor's network
+ * - I1 Cross-site browser requests are refused, so a web page cannot use its visitor's network
  *   access.
- * - I3 `drain` stops accepting requests, ends streaming calls, and resolves when the remaining
+ * - I2 `drain` stops accepting requests, ends streaming calls, and resolves when the remaining
  *   calls have completed.
  */
-import { createServer, STATUS_CODES, type Server, type ServerResponse } from "node:http";
-import type { Socket } from "node:net";
+import { STATUS_CODES } from "node:http";
+import type { Client } from "../../base/ports/network.ts";
 import { gatewayRoutes, isGateway } from "../etcd/gateway-routes.ts";
 import type { MethodsFor, StreamMethod, UnaryMethod } from "../grpc/method.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
@@ -18,26 +17,19 @@ import type { HttpRequest, HttpResponse } from "./exchange.ts";
 import { sendError, serveJson, type JsonCall } from "./gateway.ts";
 import type { ProtocolParts, ServeProtocol } from "./protocol.ts";
 import { onDemand } from "../on-demand.ts";
-import { peerNameOf } from "../net/tls.ts";
+import { Http1Server } from "./http1.ts";
+import { senderOf } from "./identify.ts";
 import { asFailure, type Failure, QuorateError } from "../../base/errors.ts";
 import { refuseForeignName } from "../../protocol/browsers.ts";
 import { HEADERS, PROBLEM_TYPE, problemOf, STATUSES } from "../../protocol/problem.ts";
 import { pageAt, type PageSource } from "./status-pages.ts";
 
-/** Timeout for receiving the headers of the next request, including idle time. */
 const IDLE_TIMEOUT_MS = 10_000;
 /** Matches the paths of the protocol, and the root, where the console is. */
 const PROTOCOL_PATH = /^\/($|v1(\/|$))/;
-const HEAD_BYTES_MAX: number = 16 << 10;
 
 /** Methods keyed by gateway path. */
 type Routes = ReadonlyMap<string, UnaryMethod | StreamMethod>;
-
-/** A connection's unfinished responses, and its idle timer. */
-interface Pending {
-  readonly responses: Set<ServerResponse>;
-  idleTimer: ReturnType<typeof setTimeout>;
-}
 
 /** What the protocol needs. `isLoopback` is true if no other machine can reach the server. */
 type Protocol = Omit<ProtocolParts, "stopping"> & { readonly isLoopback: boolean };
@@ -46,14 +38,13 @@ export class HttpRouter {
   readonly #protocol: Protocol;
   readonly #loadProtocol: () => Promise<ServeProtocol>;
   readonly #stopping = new AbortController();
-  readonly #server: Server;
+  readonly http1: Http1Server;
   readonly #methodsFor: MethodsFor | undefined;
   /** The cached routes for the most recently used auth token. */
   #routes: { readonly token: string | undefined; readonly of: Routes } | undefined;
   readonly #source: PageSource;
   readonly #scheduler: FairScheduler;
   readonly #calls = new Set<Pick<JsonCall, "drain">>();
-  readonly #pending = new WeakMap<Socket, Pending>();
   #draining = false;
   #onIdle: () => void = () => {};
 
@@ -72,30 +63,10 @@ export class HttpRouter {
     this.#scheduler = scheduler;
     this.#methodsFor = methodsFor;
     this.#source = source;
-    const options = { maxHeaderSize: HEAD_BYTES_MAX, keepAliveTimeout: IDLE_TIMEOUT_MS };
-    this.#server = createServer(options, (request, response) => {
-      this.#trackRequest(request.socket, response);
+    this.http1 = new Http1Server(scheduler, IDLE_TIMEOUT_MS, (request, response, client) => {
       if (this.#draining) response.setHeader("Connection", "close");
-      this.serve(request, response, request.socket);
+      this.serve(request, response, client);
     });
-    // Deno destroys each connection after one response, unless its server seems to listen.
-    Object.defineProperty(this.#server, "listening", { value: true });
-  }
-
-  /** Takes over `socket`. `first` holds the bytes already read from it. */
-  accept(socket: Socket, first: Buffer): void {
-    const idleTimer = setTimeout(() => socket.destroy(), IDLE_TIMEOUT_MS);
-    const pending: Pending = { responses: new Set(), idleTimer };
-    this.#pending.set(socket, pending);
-    socket.once("close", () => {
-      clearTimeout(pending.idleTimer);
-      // Node closes only the current response, and not those of pipelined requests behind it.
-      setImmediate(() => pending.responses.forEach((each) => each.destroy().emit("close")));
-    });
-    socket.pause();
-    socket.unshift(first);
-    this.#server.emit("connection", socket);
-    socket.resume();
   }
 
   async drain(): Promise<void> {
@@ -107,23 +78,7 @@ export class HttpRouter {
     await idle;
   }
 
-  /**
-   * Stops the idle timer until all of the connection's requests have completed. Requests may be
-   * pipelined.
-   */
-  #trackRequest(socket: Socket, response: ServerResponse): void {
-    const pending = this.#pending.get(socket);
-    if (pending === undefined) return;
-    pending.responses.add(response);
-    clearTimeout(pending.idleTimer);
-    response.once("close", () => {
-      pending.responses.delete(response);
-      if (pending.responses.size > 0 || socket.destroyed) return;
-      pending.idleTimer = setTimeout(() => socket.destroy(), IDLE_TIMEOUT_MS);
-    });
-  }
-
-  serve(request: HttpRequest, response: HttpResponse, socket: Socket): void {
+  serve(request: HttpRequest, response: HttpResponse, client: Client): void {
     const [path = "", search = ""] = (request.url ?? "").split("?", 2);
     if (this.#refuseForeignName(request, response)) return;
     // An unhandled rejection would end the process.
@@ -132,10 +87,10 @@ export class HttpRouter {
         ? sendProblem(response, error.failure)
         : void response.destroy();
     if (PROTOCOL_PATH.test(path))
-      return void this.#toProtocol(request, response, socket).catch(onError);
+      return void this.#toProtocol(request, response, client).catch(onError);
     if (isCrossSite(request)) return sendStatus(response, 403);
-    if (isGateway(path)) return this.#gateway(path, request, response);
-    this.#page(path, search, request, response, socket).catch(onError);
+    if (isGateway(path)) return this.#gateway(path, request, response, client);
+    this.#page(path, search, request, response, client).catch(onError);
   }
 
   /** Reports whether it has refused the request. */
@@ -152,10 +107,10 @@ export class HttpRouter {
     }
   }
 
-  async #toProtocol(request: HttpRequest, response: HttpResponse, socket: Socket): Promise<void> {
+  async #toProtocol(request: HttpRequest, response: HttpResponse, client: Client): Promise<void> {
     this.#track({ drain: () => {} }, response);
     const serveProtocol = await this.#loadProtocol();
-    await serveProtocol(request, response, peerNameOf(socket));
+    await serveProtocol(request, response, client);
   }
 
   #routesOf(methodsFor: MethodsFor, token: string | undefined): Routes {
@@ -164,12 +119,13 @@ export class HttpRouter {
     return this.#routes.of;
   }
 
-  #gateway(path: string, request: HttpRequest, response: HttpResponse): void {
+  #gateway(path: string, request: HttpRequest, response: HttpResponse, client: Client): void {
     if (this.#methodsFor === undefined) return sendError(response, ETCD_API_OFF);
     const method = this.#routesOf(this.#methodsFor, request.headers.authorization).get(path);
     if (method === undefined) return sendStatus(response, 404);
     if (request.method !== "POST") return sendStatus(response, 405, { Allow: "POST" });
-    this.#track(serveJson(request, response, method, this.#scheduler), response);
+    const sender = senderOf(this.#protocol.authenticator, client, request.headers.authorization);
+    this.#track(serveJson(request, response, method, this.#scheduler, sender), response);
   }
 
   #track(call: Pick<JsonCall, "drain">, response: HttpResponse): void {
@@ -185,11 +141,11 @@ export class HttpRouter {
     search: string,
     { method, headers }: HttpRequest,
     response: HttpResponse,
-    socket: Socket,
+    client: Client,
   ): Promise<void> {
     if (method !== "GET" && method !== "HEAD")
       return sendStatus(response, 405, { Allow: "GET, HEAD" });
-    const caller = { authorization: headers.authorization, peerName: peerNameOf(socket) };
+    const caller = { authorization: headers.authorization, client };
     const page = await pageAt(path, new URLSearchParams(search), this.#source, caller);
     if (page === undefined) return sendStatus(response, 404);
     const { status, type, body } = page;

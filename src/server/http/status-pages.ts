@@ -4,13 +4,14 @@
  *
  * Source of the check names and output format: etcd `server/etcdserver/api/etcdhttp/health.go`.
  */
+import type { Client } from "../../base/ports/network.ts";
 import type { StatusResponse } from "../../contract/requests.ts";
 import { VERSION } from "../../store/driver/version.ts";
 
 /** The credentials of a request. Every page is public, but `/metrics` shows more to some users. */
 export interface Caller {
   readonly authorization: string | undefined;
-  readonly peerName: string | undefined;
+  readonly client: Client;
 }
 
 /** Supplies the data for the status pages. */

@@ -14,11 +14,13 @@ import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
 import { createServer, TLSSocket, type SecureContextOptions, type Server } from "node:tls";
 import { fail } from "../../base/errors.ts";
+import { RoundRobin } from "../../base/round-robin.ts";
 import {
   DEFERRED_COST_MS,
   type Task,
   type FairScheduler,
 } from "../../store/service/fair-scheduler.ts";
+import { subnetOf } from "../http/reset-limiter.ts";
 import { waitForClientHello } from "./client-hello.ts";
 import { isRevoked, readRevocations, type Revocations } from "./crl.ts";
 
@@ -87,8 +89,8 @@ export class TlsGate {
    * because Node does not expose the TCP socket behind a TLS socket.
    */
   readonly #begun = new Map<string, Socket>();
-  /** Connections whose ClientHello has arrived, waiting for their handshake to start. */
-  readonly #ready = new Set<Socket>();
+  /** Connections whose ClientHello has arrived, waiting for their handshake. Addresses take turns. */
+  readonly #ready = new RoundRobin<Socket>();
   readonly #task: Task;
   /**
    * The fingerprint of the TLS files at the last check for changes. It is recorded even if the
@@ -147,20 +149,21 @@ export class TlsGate {
     }, HANDSHAKE_TIMEOUT_MS);
     timer.unref();
     socket.on("error", () => socket.destroy());
+    const address = subnetOf(socket.remoteAddress ?? "");
     socket.once("close", () => {
       clearTimeout(timer);
+      this.#ready.delete(address, socket);
       this.#unfinished.delete(socket);
     });
     waitForClientHello(socket, () => {
-      this.#ready.add(socket);
+      this.#ready.add(address, socket);
       this.#begin();
     });
   }
 
   #begin(): void {
     if (!this.#task.begin()) return;
-    const [socket] = this.#ready;
-    if (socket !== undefined) this.#ready.delete(socket);
+    const socket = this.#ready.take();
     if (socket?.destroyed === false) {
       this.#refresh();
       const ends = addressPairOf(socket);
@@ -172,7 +175,7 @@ export class TlsGate {
     }
     this.#task.charge(DEFERRED_COST_MS.handshake);
     this.#task.end();
-    if (this.#ready.size > 0) this.#task.wait();
+    if (!this.#ready.isEmpty) this.#task.wait();
   }
 
   /** Closes the connections that have not completed their handshake. */

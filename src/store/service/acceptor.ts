@@ -8,7 +8,7 @@
  */
 import { failure } from "../../base/errors.ts";
 import { sleep } from "../../base/ports/clock.ts";
-import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
+import type { ByteStream, Client, StreamHandler } from "../../base/ports/network.ts";
 import { ServiceConnection, type ServiceContext } from "./connection.ts";
 import { FairScheduler } from "./fair-scheduler.ts";
 
@@ -34,22 +34,22 @@ export class Acceptor {
     return this.#open.size;
   }
 
-  /**
-   * Serves `stream`, starting with the protocol's magic bytes. `peerName` is the common name in the
-   * client's certificate.
-   */
-  readonly accept = (stream: ByteStream, peerName?: string | undefined): StreamHandler => {
+  /** Serves `stream`, starting with the protocol's magic bytes. */
+  readonly accept = (
+    stream: ByteStream,
+    client?: Client,
+  ): StreamHandler & { readonly heldBytes: () => number } => {
     if (this.#draining) {
       // Close without a reply. The client then reconnects to the next server.
       this.#context.clock.soon(() => stream.destroy());
-      return { received: () => {}, drained: () => {}, closed: () => {} };
+      return { received: () => {}, drained: () => {}, closed: () => {}, heldBytes: () => 0 };
     }
-    const context = peerName === undefined ? this.#context : { ...this.#context, peerName };
-    const connection = new ServiceConnection(context, stream);
+    const connection = new ServiceConnection({ ...this.#context, client }, stream);
     this.#open.set(connection, stream);
     return {
       received: (bytes) => connection.received(bytes),
       drained: () => connection.drained(),
+      heldBytes: () => connection.heldBytes,
       closed: () => {
         this.#open.delete(connection);
         connection.closed();

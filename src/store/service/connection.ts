@@ -11,9 +11,12 @@
  * - I4 After `drain`, new requests are refused, and requests in flight get their replies.
  * - I5 Connections share the thread (`fair-scheduler.ts`), so a burst does not delay other clients.
  * - I6 A request is not submitted if its client is known to have given up.
+ * - I7 Without valid credentials, a client gets short frames, few requests in flight and one login.
+ *   It learns nothing about the members.
+ * - I8 While `CONGESTED_BYTES` of output are unread, no reply or watch event is encoded.
  */
 import { fromArray } from "../../base/bytes.ts";
-import { Malformed } from "../../base/codec.ts";
+import { Malformed, type ByteReader } from "../../base/codec.ts";
 import { QuorateError, asFailure, failure, type Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { ClusterCommand } from "../../contract/cluster.ts";
@@ -21,7 +24,7 @@ import type { Reply } from "../../contract/requests.ts";
 import type { Driver } from "../driver/api.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Meter } from "../../base/ports/meter.ts";
-import type { ByteStream, StreamHandler } from "../../base/ports/network.ts";
+import type { ByteStream, Client, StreamHandler } from "../../base/ports/network.ts";
 import type { ClusterReply } from "../../wire/native/member-commands.ts";
 import { FrameReader, FrameWriter } from "../../wire/native/framing.ts";
 import { ClientClock } from "./client-clock.ts";
@@ -32,12 +35,13 @@ import type { Cluster } from "./cluster/cluster.ts";
 import { withLeaderUrls, type ClusterView } from "./cluster/cluster-view.ts";
 import { OpenWatch, type WatchOwner } from "./open-watch.ts";
 import { replyTooLarge } from "./reply-too-large.ts";
-import { watchCostMs, FairScheduler, type Task } from "./fair-scheduler.ts";
+import { DEFERRED_COST_MS, watchCostMs, FairScheduler, type Task } from "./fair-scheduler.ts";
 import {
   clientCodec,
   MAGIC,
   PROTOCOL,
   PROTOCOL_AT,
+  refusalOf,
   REPLY_FRAME_BYTES_MAX,
   REQUEST_FRAME_BYTES_MAX,
   serverCodec,
@@ -46,6 +50,10 @@ import {
 } from "../../wire/native/messages.ts";
 
 const IN_FLIGHT_MAX = 8_192;
+const STRANGER_IN_FLIGHT_MAX = 4;
+const CONGESTED_BYTES: number = 2 << 20;
+/** Pings are not read during a login, so the server shows by itself that it is alive (REM-12). */
+const LOGIN_PONG_MS = 300;
 /** Maximum open watches per connection. */
 const WATCHES_MAX = 65_536;
 
@@ -57,8 +65,8 @@ export interface ServiceContext {
   readonly scheduler?: FairScheduler | undefined;
   /** Authenticates clients. If absent, requests go to `driver` without an identity. */
   readonly authenticator?: Authenticator | undefined;
-  /** The common name in the client's certificate. */
-  readonly peerName?: string | undefined;
+  /** Absent for a local connection. */
+  readonly client?: Client | undefined;
   /**
    * Like `driver`, but forwards requests to the leader when necessary. Absent if there are no other
    * members.
@@ -86,7 +94,9 @@ export class ServiceConnection implements StreamHandler {
   /** True while a password is being checked. Later messages wait for the result. */
   #authenticating = false;
   readonly #stream: ByteStream;
-  readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX);
+  readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX, (head) =>
+    this.#refuseLongFrame(head),
+  );
   readonly #writer = new FrameWriter<ServerMessage>(serverCodec, REPLY_FRAME_BYTES_MAX);
   readonly #watches = new Map<number, OpenWatch>();
   readonly #clientClock = new ClientClock();
@@ -95,8 +105,14 @@ export class ServiceConnection implements StreamHandler {
   #magicRead = 0;
   #inFlight = 0;
   #blocked = false;
+  /** The bytes written since the send buffer was last empty. */
+  #unsentBytes = 0;
+  /** Sends the replies that arrived while the connection was congested. */
+  readonly #deferred: (() => void)[] = [];
   #paused = false;
   #reading = false;
+  /** Set when a stranger has sent input. Reading it takes a turn, even if it is discarded. */
+  #owesTurn = false;
   readonly #task: Task;
   #flushScheduled = false;
   #closed = false;
@@ -106,6 +122,7 @@ export class ServiceConnection implements StreamHandler {
   #onWritable: (() => void) | undefined;
   #onDrained: () => void = () => {};
   #stopObserving: () => void = () => {};
+  #sendMembers: () => void = () => {};
   /** The member list last sent to the client, as JSON. */
   #lastMembers = "";
 
@@ -118,18 +135,33 @@ export class ServiceConnection implements StreamHandler {
     this.#forwarding = bindIdentity(forwarding);
     this.#stream = stream;
     this.#owner = this.#ownerOfWatches();
-    this.#task = (context.scheduler ?? new FairScheduler(context.clock)).task(() => this.#resume());
+    this.#task = (context.scheduler ?? new FairScheduler(context.clock)).task(
+      () => this.#resume(),
+      context.client,
+    );
     this.#requests = context.meter.counter(
       "quorate_requests_total",
       "Requests received over the native protocol.",
     );
   }
 
+  get heldBytes(): number {
+    return this.#reader.bufferedBytes + this.#unsentBytes;
+  }
+
+  get #isStranger(): boolean {
+    return this.#context.client?.isStranger === true;
+  }
+
   #ownerOfWatches(): WatchOwner {
     const blocked = (): boolean => this.#blocked;
+    const isCongested = (): boolean => this.#unsentBytes > CONGESTED_BYTES;
     return {
       get blocked() {
         return blocked();
+      },
+      get isCongested() {
+        return isCongested();
       },
       send: (message) => this.#send(message),
       forget: (id) => void this.#watches.delete(id),
@@ -142,6 +174,7 @@ export class ServiceConnection implements StreamHandler {
       const rest = this.#readMagic(bytes);
       if (rest === undefined) return;
       this.#reader.push(rest);
+      this.#owesTurn = this.#isStranger;
       this.#processInput();
     });
   }
@@ -158,8 +191,10 @@ export class ServiceConnection implements StreamHandler {
 
   /** Processes buffered messages until a limit is reached or this connection's time slice ends. */
   #processInput(): void {
-    if (this.#reading || this.#full() || !this.#reader.ready) return;
+    if (this.#reading || this.#full() || !(this.#reader.ready || this.#owesTurn)) return;
     if (!this.#task.begin()) return this.#updateBackpressure();
+    if (this.#owesTurn) this.#task.charge(DEFERRED_COST_MS.read);
+    this.#owesTurn = false;
     this.#reading = true;
     try {
       this.#reader.take((message) => this.#handleMessage(message));
@@ -177,11 +212,21 @@ export class ServiceConnection implements StreamHandler {
 
   #full(): boolean {
     const busy = this.#blocked || this.#authenticating || this.#task.waits;
-    return busy || this.#closed || this.#inFlight >= IN_FLIGHT_MAX;
+    const inFlightMax = this.#isStranger ? STRANGER_IN_FLIGHT_MAX : IN_FLIGHT_MAX;
+    return busy || this.#closed || this.#inFlight >= inFlightMax;
+  }
+
+  /** Refuses a long frame unless the client's credentials are valid. Returns true if it did. */
+  #refuseLongFrame(head: ByteReader): boolean {
+    const refused = this.#driver.authorize({ kind: "attend" });
+    if (refused !== undefined) this.#send(refusalOf(head, refused));
+    return refused !== undefined;
   }
 
   drained(): void {
     this.#blocked = false;
+    this.#unsentBytes = 0;
+    for (const send of this.#deferred.splice(0)) send();
     for (const watch of this.#watches.values()) watch.resume();
     this.#onWritable?.();
     this.#updateBackpressure();
@@ -278,7 +323,8 @@ export class ServiceConnection implements StreamHandler {
   #handleHello(version: string): void {
     const { cluster } = this.#context;
     if (cluster === undefined || !(Number(version) >= 2)) return;
-    const sendMembers = (): void => {
+    this.#sendMembers = (): void => {
+      if (this.#isStranger) return;
       const payload = { urls: cluster.urls(), leaderUrls: cluster.leaderUrls() };
       const text = JSON.stringify(payload);
       if (text === this.#lastMembers) return;
@@ -286,8 +332,8 @@ export class ServiceConnection implements StreamHandler {
       this.#send({ kind: "members", ...payload });
     };
     this.#stopObserving();
-    this.#stopObserving = cluster.observe(sendMembers);
-    sendMembers();
+    this.#stopObserving = cluster.observe(this.#sendMembers);
+    this.#sendMembers();
   }
 
   /**
@@ -295,21 +341,30 @@ export class ServiceConnection implements StreamHandler {
    */
   #identity(authenticator: Authenticator): Identity {
     const known = this.#authenticated;
-    if (known === undefined) return authenticator.identify({ peerName: this.#context.peerName });
+    if (known === undefined)
+      return authenticator.identify({ peerName: this.#context.client?.peerName });
     return known.kind === "user" ? authenticator.revalidate(known) : known;
   }
 
   #authenticate(user: string, password: string): void {
-    const { authenticator } = this.#context;
-    if (authenticator === undefined || this.#authenticating) return;
+    const { authenticator, client, clock } = this.#context;
+    if (authenticator === undefined) return;
+    if (this.#authenticated !== undefined) throw new Malformed("a second login");
     this.#authenticating = true;
     this.#updateBackpressure();
+    const pong = (): void => {
+      if (!this.#authenticating || this.#closed) return;
+      this.#send({ kind: "pong" });
+      clock.after(LOGIN_PONG_MS, pong, { idle: true });
+    };
+    clock.after(LOGIN_PONG_MS, pong, { idle: true });
     const done = (identity: Identity): void => {
       this.#authenticated = identity;
       this.#authenticating = false;
+      this.#sendMembers();
       this.#updateBackpressure();
     };
-    authenticator.authenticate(user, password).then(done, (error: unknown) => {
+    authenticator.authenticate(user, password, client).then(done, (error: unknown) => {
       const reason = asFailure(error, `connection from ${this.#stream.peer}`);
       if (reason.code === "UNAUTHENTICATED")
         return done({ kind: "refused", reason: "badPassword" });
@@ -332,17 +387,20 @@ export class ServiceConnection implements StreamHandler {
         reply: { ok: false, failure: refused },
       });
     this.#inFlight++;
-    const driver = forward === true ? this.#forwarding : this.#driver;
-    driver.submit(request, caller, (reply) => {
+    // A redirect would name the leader. A follower that forwards refuses a stranger itself.
+    const driver = forward === true || this.#isStranger ? this.#forwarding : this.#driver;
+    const respond = (reply: Reply): void => {
+      if (this.#owner.isCongested) return void this.#deferred.push(() => respond(reply));
       this.#inFlight--;
-      const { cluster } = this.#context;
+      const cluster = this.#isStranger ? undefined : this.#context.cluster;
       const payload: Reply = reply.ok
         ? reply
         : { ok: false, failure: withLeaderUrls(reply.failure, cluster) };
       this.#send({ kind: "reply", id, of: request.kind, reply: payload });
       this.#updateBackpressure();
       if (this.#draining !== undefined) this.#onDrained();
-    });
+    };
+    driver.submit(request, caller, respond);
     this.#updateBackpressure();
   }
 
@@ -450,7 +508,10 @@ export class ServiceConnection implements StreamHandler {
 
   #flush(): void {
     if (this.#closed || this.#writer.length === 0) return;
-    this.#blocked = !this.#stream.write(this.#writer.take());
+    const bytes = this.#writer.take();
+    this.#unsentBytes += bytes.length;
+    this.#blocked = !this.#stream.write(bytes);
+    if (!this.#blocked) this.#unsentBytes = 0;
     this.#updateBackpressure();
   }
 

@@ -8,13 +8,15 @@
  * - I1 In each event-loop turn, heavy tasks share a budget of `TURN_MS`, and light tasks share
  *   another. A task that starts within the budget runs for at most `TURN_MS`.
  * - I2 A task is queued if it has work left or the budget is spent. Light tasks go first. A heavy
- *   task never overtakes queued heavy tasks.
+ *   task never starts while heavy tasks are queued.
  * - I3 After a turn that serves queued heavy tasks, the next turn serves only light tasks. This
  *   gives the light tasks' requests time to reach the disk and complete.
  * - I4 No task starves. While heavy tasks are queued, at least one runs in every second turn.
  * - I5 Tasks report the later work that they cause, such as GC (`DEFERRED_COST_MS`). These deferred
  *   costs add up to a shared delay of at most `DEBT_MAX_MS`. Heavy tasks that added to the delay
  *   wait until it has passed.
+ * - I6 Clients that have not logged in share a third budget, which is served with the heavy tasks.
+ * - I7 In each queue, the tasks' owners take turns, so more connections do not give a larger share.
  *
  * Deferred costs that a task does not report are not counted.
  *
@@ -24,6 +26,8 @@
 import { LeakyBucket } from "../../base/leaky-bucket.ts";
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/ports/clock.ts";
+import type { Client } from "../../base/ports/network.ts";
+import { RoundRobin } from "../../base/round-robin.ts";
 
 /**
  * The time budget per event-loop turn. Light (mostly idle) tasks share one such budget, and heavy
@@ -53,6 +57,8 @@ export const DEFERRED_COST_MS = {
   handshake: 2,
   /** The cost of resetting or refusing an HTTP/2 stream. */
   reset: 0.02,
+  /** The cost of reading a chunk from a socket. */
+  read: 0.05,
 } as const;
 /**
  * Once a connection or stream has this many watches, its rate limit for new watches drops from
@@ -82,6 +88,7 @@ export class FairScheduler {
   readonly #clock: Clock;
   readonly #light = new RunQueue();
   readonly #heavy = new RunQueue();
+  readonly #strangers = new RunQueue();
   /**
    * Busy tasks that are delayed because they caused later work, such as GC. They join the heavy
    * queue at `#paidMs`.
@@ -101,8 +108,8 @@ export class FairScheduler {
   /**
    * Creates the handle for a task. `resume` is called when the task may run again after waiting.
    */
-  task(resume: () => void): Task {
-    return new Task(this, resume);
+  task(resume: () => void, client?: TaskClient): Task {
+    return new Task(this, resume, client);
   }
 
   /**
@@ -138,36 +145,43 @@ export class FairScheduler {
   }
 
   /** Returns whether a task may start immediately. Used only by `Task`. */
-  admits({ isLight, hasDebt }: Priority, nowMs: number): boolean {
+  admits({ isLight, isStranger, hasDebt }: Priority, nowMs: number): boolean {
+    if (isStranger) return this.#strangers.hasTime && this.#strangers.waiting.isEmpty;
     if (isLight) return this.#light.hasTime;
     if (hasDebt && nowMs < this.#paidMs) return false;
-    return this.#heavy.hasTime && this.#heavy.waiting.size === 0;
+    return this.#heavy.hasTime && this.#heavy.waiting.isEmpty;
   }
 
   /**
    * Records that a task ran for `ms`, ending at `nowMs`. `deferredMs` estimates the later work that
    * the task caused, such as GC. Used only by `Task`.
    */
-  spend(isLight: boolean, ms: number, deferredMs: number, nowMs: number): void {
+  spend(priority: Priority, ms: number, deferredMs: number, nowMs: number): void {
     if (ms + deferredMs === 0) return;
-    (isLight ? this.#light : this.#heavy).spentMs += ms + deferredMs;
+    this.#queueOf(priority).spentMs += ms + deferredMs;
     // Add `ms` too, because the task's own run time must not count as time spent waiting.
     const paidMs = Math.max(this.#paidMs, nowMs - ms) + ms + deferredMs;
-    if (deferredMs > 0) this.#paidMs = Math.min(paidMs, nowMs + DEBT_MAX_MS);
+    if (deferredMs > 0 && !priority.isStranger)
+      this.#paidMs = Math.min(paidMs, nowMs + DEBT_MAX_MS);
     this.#schedule();
   }
 
   /** Queues a task. Used only by `Task`. */
-  wait(task: Task, { isLight, hasDebt }: Priority): void {
-    const queue = isLight ? this.#light.waiting : hasDebt ? this.#debtors : this.#heavy.waiting;
-    queue.add(task);
+  wait(task: Task, priority: Priority): void {
+    const queue = this.#queueOf(priority);
+    if (queue === this.#heavy && priority.hasDebt) this.#debtors.add(task);
+    else queue.waiting.add(task.owner, task);
     this.#schedule();
+  }
+
+  #queueOf({ isLight, isStranger }: Priority): RunQueue {
+    return isStranger ? this.#strangers : isLight ? this.#light : this.#heavy;
   }
 
   /** Removes a task from all queues. Used only by `Task`. */
   leave(task: Task): void {
-    this.#light.waiting.delete(task);
-    this.#heavy.waiting.delete(task);
+    for (const { waiting } of [this.#light, this.#heavy, this.#strangers])
+      waiting.delete(task.owner, task);
     this.#debtors.delete(task);
   }
 
@@ -181,17 +195,19 @@ export class FairScheduler {
   #next(): void {
     this.#scheduled = false;
     this.#light.serve();
-    this.#heavy.spentMs = 0;
+    this.#heavy.spentMs = this.#strangers.spentMs = 0;
     const debtMs = this.#debtors.size === 0 ? 0 : this.#paidMs - this.nowMs();
     if (debtMs <= 0) this.#releaseDebtors();
-    this.#served = !this.#served && this.#heavy.waiting.size > 0;
-    if (this.#served) this.#heavy.serve();
-    if (this.#light.waiting.size + this.#heavy.waiting.size > 0) this.#schedule();
+    const hasBacklog = (): boolean =>
+      !this.#heavy.waiting.isEmpty || !this.#strangers.waiting.isEmpty;
+    this.#served = !this.#served && hasBacklog();
+    if (this.#served) for (const queue of [this.#heavy, this.#strangers]) queue.serve();
+    if (!this.#light.waiting.isEmpty || hasBacklog()) this.#schedule();
     else if (this.#debtors.size > 0) this.#sleep(debtMs);
   }
 
   #releaseDebtors(): void {
-    for (const task of this.#debtors) this.#heavy.waiting.add(task);
+    for (const task of this.#debtors) this.#heavy.waiting.add(task.owner, task);
     this.#debtors.clear();
   }
 
@@ -208,15 +224,18 @@ export class FairScheduler {
 /** Determines which queue a task joins. */
 interface Priority {
   readonly isLight: boolean;
+  readonly isStranger: boolean;
   readonly hasDebt: boolean;
 }
 
+type TaskClient = Pick<Client, "isStranger" | "owner">;
+
 /**
- * A FIFO queue of tasks with the same priority. It also tracks how much time these tasks have used
+ * A queue of tasks with the same priority. It also tracks how much time these tasks have used
  * in this event-loop turn.
  */
 class RunQueue {
-  readonly waiting: Set<Task> = new Set();
+  readonly waiting: RoundRobin<Task> = new RoundRobin();
   spentMs = 0;
 
   get hasTime(): boolean {
@@ -227,11 +246,7 @@ class RunQueue {
   serve(): void {
     this.spentMs = 0;
     // A task with work left queues itself again.
-    for (const task of this.waiting) {
-      if (!this.hasTime) return;
-      this.waiting.delete(task);
-      task.serve();
-    }
+    while (this.hasTime && !this.waiting.isEmpty) this.waiting.take()?.serve();
   }
 }
 
@@ -242,8 +257,11 @@ export class Task {
   readonly resume: () => void;
   readonly #usage = new LeakyBucket(LIGHT_BURST_MS, LIGHT_MS_PER_SECOND);
   #state: "idle" | "called" | "working" = "idle";
-  /** Whether the task counted as light (high priority) when its current work began. */
-  #beganLight = true;
+  readonly #client: TaskClient | undefined;
+  /** The owner under which the task was last queued. */
+  owner = "";
+  /** The task's priority when its current work began. */
+  #began: Priority;
   #isLight = true;
   /** Whether the task is queued. It may still be finishing its current work item. */
   #waits = false;
@@ -252,9 +270,11 @@ export class Task {
   /** The estimated later work, such as GC, that the task caused when it last ran. */
   #deferredMs = 0;
 
-  constructor(scheduler: FairScheduler, resume: () => void) {
+  constructor(scheduler: FairScheduler, resume: () => void, client: TaskClient | undefined) {
     this.#scheduler = scheduler;
     this.resume = resume;
+    this.#client = client;
+    this.#began = this.#priority;
   }
 
   /** Whether the task is queued. If so, the scheduler will call `resume`. */
@@ -277,7 +297,7 @@ export class Task {
         return false;
       }
     }
-    this.#beganLight = this.#isLight;
+    this.#began = this.#priority;
     this.#state = "working";
     this.#pieces = 0;
     this.#deferredMs = 0;
@@ -312,18 +332,20 @@ export class Task {
     const nowMs = this.#scheduler.nowMs();
     const tookMs = Math.min(nowMs - this.#beganMs, CHARGED_MS);
     if (!this.#usage.spend(nowMs, tookMs + this.#deferredMs)) this.#isLight = false;
-    this.#scheduler.spend(this.#beganLight, tookMs, this.#deferredMs, nowMs);
+    this.#scheduler.spend(this.#began, tookMs, this.#deferredMs, nowMs);
   }
 
   /** Queues the task. */
   wait(): void {
     if (this.#waits) return;
     this.#waits = true;
+    this.owner = this.#client?.owner ?? "";
     this.#scheduler.wait(this, this.#priority);
   }
 
   get #priority(): Priority {
-    return { isLight: this.#isLight, hasDebt: this.#deferredMs > 0 };
+    const isStranger = this.#client?.isStranger === true;
+    return { isLight: this.#isLight, isStranger, hasDebt: this.#deferredMs > 0 };
   }
 
   /** Removes the task from the scheduler's queues. */

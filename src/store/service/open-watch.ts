@@ -13,6 +13,8 @@ import { WATCH_WINDOW, type ServerMessage } from "../../wire/native/messages.ts"
 /** The connection operations that a watch uses. */
 export interface WatchOwner {
   readonly blocked: boolean;
+  /** True while so much output is unread that no watch may add to it. */
+  readonly isCongested: boolean;
   send(message: ServerMessage): void;
   forget(id: number): void;
 }
@@ -31,6 +33,9 @@ export class OpenWatch implements WatchSink {
   }
   started(revision: number): void {
     this.#owner.send({ kind: "watchStarted", id: this.#id, revision });
+  }
+  hasCapacity(): boolean {
+    return !(this.#paused = this.#owner.isCongested);
   }
   batch(batch: WatchBatch): boolean {
     this.#owner.send({ kind: "watchBatch", id: this.#id, batch });

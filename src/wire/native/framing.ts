@@ -5,8 +5,16 @@
  * Outgoing messages are batched into one write. An incoming chunk is decoded without copying if it
  * holds complete frames.
  */
-import { ByteReader, ByteWriter, Malformed, u32At, type Codec } from "../../base/codec.ts";
+import {
+  ByteReader,
+  ByteWriter,
+  Malformed,
+  REQUEST_ITEMS_MAX,
+  u32At,
+  type Codec,
+} from "../../base/codec.ts";
 import { type Failure, failure } from "../../base/errors.ts";
+import { STRANGER_MESSAGE_BYTES_MAX } from "../../base/ports/network.ts";
 
 const LENGTH_BYTES = 4;
 /**
@@ -16,12 +24,16 @@ const LENGTH_BYTES = 4;
  */
 const BATCH_MESSAGES_MAX = 32;
 const BATCH_BYTES_MAX: number = 64 << 10;
+/** A writer gives a larger buffer away, so that an idle connection does not keep it. */
+const KEPT_BYTES_MAX: number = 256 << 10;
+/** Enough of a frame for its length, its kind and its id. */
+const HEAD_BYTES = 16;
 
 /** Buffers framed messages until `take` is called. */
 export class FrameWriter<T> {
   readonly #codec: Codec<T>;
   readonly #bytesMax: number;
-  readonly #writer = new ByteWriter(16 << 10);
+  #writer = new ByteWriter(1 << 10);
   #count = 0;
 
   constructor(codec: Codec<T>, bytesMax: number) {
@@ -64,8 +76,10 @@ export class FrameWriter<T> {
   }
   /** Returns the buffered frames and empties the writer. */
   take(): Uint8Array {
-    const gathered = this.#writer.take();
-    this.#writer.reset();
+    const isKept = this.#writer.capacity <= KEPT_BYTES_MAX;
+    const gathered = isKept ? this.#writer.take() : this.#writer.view();
+    if (isKept) this.#writer.reset();
+    else this.#writer = new ByteWriter();
     this.#count = 0;
     return gathered;
   }
@@ -91,10 +105,22 @@ export class FrameReader<T> {
   #restBytes = 0;
   /** The number of bytes that must be buffered before decoding can continue. */
   #needed = LENGTH_BYTES;
+  readonly #refuses: ((head: ByteReader) => boolean) | undefined;
+  /** The bytes of a refused frame that have yet to arrive. */
+  #skipping = 0;
 
-  constructor(codec: Codec<T>, bytesMax: number) {
+  /**
+   * A server passes `refuses`. It gets the head of each frame that is too long for a stranger, and
+   * returns true to discard the frame.
+   */
+  constructor(codec: Codec<T>, bytesMax: number, refuses?: (head: ByteReader) => boolean) {
     this.#codec = codec;
     this.#bytesMax = bytesMax;
+    this.#refuses = refuses;
+  }
+
+  get bufferedBytes(): number {
+    return this.#restBytes;
   }
 
   /** Whether a complete message may be available. */
@@ -104,8 +130,13 @@ export class FrameReader<T> {
 
   /** Buffers `chunk`. Call `take` to decode the messages. */
   push(chunk: Uint8Array): void {
-    this.#rest.push(chunk);
-    this.#restBytes += chunk.length;
+    const skipped = Math.min(this.#skipping, chunk.length);
+    this.#skipping -= skipped;
+    if (skipped === chunk.length) return;
+    this.#rest.push(skipped === 0 ? chunk : chunk.subarray(skipped));
+    this.#restBytes += chunk.length - skipped;
+    // Tiny chunks would take far more memory than their bytes.
+    if (this.#rest.length > 32 + (this.#restBytes >> 10)) this.#rest = [this.#concatenate()];
   }
 
   /**
@@ -122,6 +153,14 @@ export class FrameReader<T> {
       if (length > this.#bytesMax)
         throw new Malformed(`a frame of ${length} bytes exceeds the limit of ${this.#bytesMax}`);
       const end = at + LENGTH_BYTES + length;
+      if (length > STRANGER_MESSAGE_BYTES_MAX && this.#refuses !== undefined) {
+        if (array.length - at < HEAD_BYTES) break;
+        if (this.#refuses(new ByteReader(array, at + LENGTH_BYTES, at + HEAD_BYTES))) {
+          at = Math.min(end, array.length);
+          this.#skipping = end - at;
+          continue;
+        }
+      }
       if (end > array.length) {
         this.#needed = LENGTH_BYTES + length;
         break;
@@ -136,6 +175,7 @@ export class FrameReader<T> {
 
   #decode(array: Uint8Array, start: number, end: number): T {
     const reader = new ByteReader(array, start, end);
+    if (this.#refuses !== undefined) reader.itemsLeft = REQUEST_ITEMS_MAX;
     const message = this.#codec.decode(reader);
     if (!reader.done) throw new Malformed("bytes after the message");
     return message;

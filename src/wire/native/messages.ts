@@ -14,6 +14,7 @@ import {
   bytesCodec,
   intCodec,
   listOf,
+  Malformed,
   oneOf,
   optional,
   memoized,
@@ -21,6 +22,7 @@ import {
   textCodec,
   uintCodec,
   union,
+  type ByteReader,
   type Codec,
 } from "../../base/codec.ts";
 import type { Failure } from "../../base/errors.ts";
@@ -199,6 +201,16 @@ export const clientCodec: Codec<ClientMessage> = union<ClientMessage>({
   authenticate: struct({ user: textCodec, password: textCodec }),
   order: struct({ id: uintCodec, order: clusterCommandCodec }),
 } as Parameters<typeof union<ClientMessage>>[0]);
+
+/** Returns the answer that refuses a message, of which only the start has been read. */
+export function refusalOf(head: ByteReader, failure: Failure): ServerMessage {
+  const [kind, id] = [head.u8(), head.uint()];
+  // These are the positions of `request` and `watchOpen` in `clientCodec`.
+  if (kind === 1)
+    return { kind: "reply", id, of: requestKindCodec.decode(head), reply: { ok: false, failure } };
+  if (kind === 2) return { kind: "watchEnded", id, failure };
+  throw new Malformed("a long message before its login");
+}
 
 export const replyCodec: Codec<{
   readonly id: number;

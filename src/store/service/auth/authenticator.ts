@@ -6,11 +6,12 @@
  * - I2 A token becomes invalid when its user's password changes.
  * - I3 While authentication is disabled, no credentials are required.
  */
-import { QuorateError, fail } from "../../../base/errors.ts";
+import { QuorateError, fail, type Failure } from "../../../base/errors.ts";
 import { NOBODY, type Identity } from "../../../contract/auth.ts";
 import type { Driver } from "../../driver/api.ts";
 import { authRefused, unauthenticated } from "../../keyspace/auth/errors.ts";
 import type { User } from "../../keyspace/auth/users.ts";
+import type { Client } from "../../../base/ports/network.ts";
 import type { Passwords } from "../../../base/ports/passwords.ts";
 import type { Tokens } from "../../../base/ports/tokens.ts";
 
@@ -53,16 +54,27 @@ export class Authenticator {
   }
 
   /**
+   * Returns the error for a request of `client` that lacks valid credentials. Otherwise the client
+   * counts as logged in.
+   */
+  refusal(client: Client, token: string | undefined): Failure | undefined {
+    const identity = this.identify({ token, peerName: client.peerName });
+    const refused = this.#driver.authorize({ kind: "attend" }, identity);
+    if (refused === undefined && identity.kind === "user") client.logIn(identity.name);
+    return refused;
+  }
+
+  /**
    * Checks the password and returns a token. Throws:
    * - AUTH_REFUSED if authentication is disabled.
    * - UNAUTHENTICATED if the name or password is wrong.
    * - OVERLOADED if too many password checks are queued.
    * - CONFIG if this server cannot issue tokens.
    */
-  async login(name: string, password: string): Promise<string> {
+  async login(name: string, password: string, client?: Client): Promise<string> {
     const { state } = this.#driver.users;
     if (!state.enabled) throw new QuorateError(authRefused("notEnabled", "login"));
-    await this.#check(name, password);
+    await this.#check(name, password, client);
     const claim = { name, revision: this.#driver.users.state.revision };
     const token = this.#tokens.assign(claim);
     if (token !== undefined) {
@@ -81,8 +93,8 @@ export class Authenticator {
    * `revalidate` before each use. Throws UNAUTHENTICATED if the name or password is wrong, and
    * OVERLOADED if too many checks are queued.
    */
-  async authenticate(name: string, password: string): Promise<Identity> {
-    const { since } = await this.#check(name, password);
+  async authenticate(name: string, password: string, client?: Client): Promise<Identity> {
+    const { since } = await this.#check(name, password, client);
     return { kind: "user", name, revision: since };
   }
 
@@ -98,15 +110,18 @@ export class Authenticator {
   }
 
   /** Returns the user if the password matches. Otherwise throws UNAUTHENTICATED. */
-  async #check(name: string, password: string): Promise<User> {
+  async #check(name: string, password: string, client?: Client): Promise<User> {
     for (;;) {
       const user = this.#driver.users.user(name);
-      const good = await this.passwords.matches(password, user?.password);
+      const login = client && { client, name };
+      const good = await this.passwords.matches(password, user?.password, login);
       // Hashing takes time, so retry if the user changed in the meantime.
       const now = this.#driver.users.user(name);
       if (now?.since !== user?.since) continue;
-      if (good && now !== undefined) return now;
-      throw new QuorateError(unauthenticated("badPassword", "login"));
+      if (!good || now === undefined)
+        throw new QuorateError(unauthenticated("badPassword", "login"));
+      client?.logIn(name);
+      return now;
     }
   }
 }

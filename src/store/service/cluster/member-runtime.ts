@@ -4,7 +4,7 @@
  */
 import type { Driver } from "../../driver/api.ts";
 import type { Self } from "../peers/handshake.ts";
-import { Forwarder } from "../peers/forwarder.ts";
+import { Forwarder, type ForwarderOptions } from "../peers/forwarder.ts";
 import type { PeerPorts } from "../peers/peer-dial.ts";
 import type { PeerLinks } from "../peers/peer-links.ts";
 import { Cluster } from "./cluster.ts";
@@ -19,13 +19,13 @@ export function startMemberRuntime(
   driver: Driver,
   links: PeerLinks,
   self: Omit<Self, "identity">,
-  ports: PeerPorts,
+  ports: PeerPorts & Pick<ForwarderOptions, "bytesMax">,
 ): MemberRuntime {
   const { identity } = driver.memberState();
   const { name, clientUrls, peerUrls } = self;
-  const { dial, clock, entropy } = ports;
+  const { dial, clock, entropy, bytesMax } = ports;
   const forwarder: Forwarder = new Forwarder({
-    ...{ dial, clock, entropy },
+    ...{ dial, clock, entropy, bytesMax },
     self: { ...self, identity },
     leader: () => cluster.leader(),
     runLocally: (message, done) => {

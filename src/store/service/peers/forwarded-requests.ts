@@ -3,8 +3,9 @@
  * batches the replies.
  *
  * Invariants:
- * - I1 Reading pauses while `IN_FLIGHT_MAX` requests are in flight or the send buffer is full.
+ * - I1 Reading pauses while `FORWARDED_MAX` requests are in flight or the send buffer is full.
  * - I2 Replies are discarded once the connection has closed.
+ * - I3 The requests of each user run in order, as one task of the fair scheduler.
  */
 import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
@@ -24,8 +25,9 @@ import { replyTooLarge } from "../reply-too-large.ts";
 import { withKeepalive } from "./peer-handshake.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import type { LaneHandler } from "./incoming.ts";
-
-const IN_FLIGHT_MAX = 8_192;
+import { FORWARDED_MAX } from "./forwarder.ts";
+import { ownerOf } from "../../keyspace/auth/authority.ts";
+import type { FairScheduler, Task } from "../fair-scheduler.ts";
 
 /** Runs forwarded requests and commands. */
 export interface RequestHandler {
@@ -38,19 +40,33 @@ export interface RequestHandler {
   submitCommand(command: ClusterCommand, done: (reply: ClusterReply) => void): void;
 }
 
+/** The requests of one user that wait for their turn. */
+interface Backlog {
+  readonly task: Task;
+  readonly requests: PeerRequest[];
+}
+
 export class ServedRequests implements LaneHandler {
   readonly #stream: ByteStream;
   readonly #clock: Clock;
   readonly #requestHandler: RequestHandler;
   readonly #reader = new FrameReader(withKeepalive(peerRequestCodec), PEER_FRAME_BYTES_MAX);
   readonly #writer = new FrameWriter<PeerReply>(peerReplyCodec, REPLY_FRAME_BYTES_MAX);
+  readonly #scheduler: FairScheduler;
+  readonly #backlogs = new Map<string, Backlog>();
   #inFlight = 0;
   #isBlocked = false;
   #isPaused = false;
   #isClosed = false;
   #flushScheduled = false;
 
-  constructor(stream: ByteStream, clock: Clock, requestHandler: RequestHandler) {
+  constructor(
+    stream: ByteStream,
+    clock: Clock,
+    scheduler: FairScheduler,
+    requestHandler: RequestHandler,
+  ) {
+    this.#scheduler = scheduler;
     this.#stream = stream;
     this.#clock = clock;
     this.#requestHandler = requestHandler;
@@ -58,11 +74,34 @@ export class ServedRequests implements LaneHandler {
 
   received(bytes: Uint8Array): void {
     this.#reader.push(bytes);
+    const touched = new Set<Backlog>();
     this.#reader.take((message) => {
-      if (message !== undefined) this.#dispatch(message);
+      if (message !== undefined) touched.add(this.#enqueue(message));
       return true;
     });
+    for (const backlog of touched) this.#run(backlog);
     this.#updateBackpressure();
+  }
+
+  #enqueue(message: PeerRequest): Backlog {
+    this.#inFlight++;
+    const owner = message.kind === "order" ? "" : ownerOf(message.identity);
+    const backlog: Backlog = this.#backlogs.get(owner) ?? {
+      task: this.#scheduler.task(() => this.#run(backlog), { owner, isStranger: false }),
+      requests: [],
+    };
+    this.#backlogs.set(owner, backlog);
+    backlog.requests.push(message);
+    return backlog;
+  }
+
+  #run({ task, requests }: Backlog): void {
+    if (this.#isClosed || !task.begin()) return;
+    for (let next; (next = requests.shift()) !== undefined;) {
+      this.#dispatch(next);
+      if (requests.length > 0 && task.isOver("large")) break;
+    }
+    task.end();
   }
 
   drained(): void {
@@ -75,7 +114,6 @@ export class ServedRequests implements LaneHandler {
   }
 
   #dispatch(message: PeerRequest): void {
-    this.#inFlight++;
     const { id } = message;
     if (message.kind === "order") {
       this.#requestHandler.submitCommand(message.order, (reply) =>
@@ -112,7 +150,7 @@ export class ServedRequests implements LaneHandler {
   }
 
   #updateBackpressure(): void {
-    const isFull = this.#isBlocked || this.#inFlight >= IN_FLIGHT_MAX;
+    const isFull = this.#isBlocked || this.#inFlight >= FORWARDED_MAX;
     if (isFull === this.#isPaused || this.#isClosed) return;
     this.#isPaused = isFull;
     if (isFull) this.#stream.pause();

@@ -7,13 +7,16 @@
  *   definitely did not run.
  * - I2 Every request completes within the timeout. A request that was not sent by then definitely
  *   did not run.
- * - I3 The number of pending requests is bounded.
+ * - I3 The pending requests are bounded in number and bytes. Each user has a share.
  * - I4 A request that cannot be encoded fails alone.
  */
 import { failure, type Failure } from "../../../base/errors.ts";
+import { Shares } from "../../../base/shares.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
-import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
+import type { CallerStamp, Command, Reply, Request } from "../../../contract/requests.ts";
+import { requestBytes } from "../../../contract/validate.ts";
+import { ownerOf } from "../../keyspace/auth/authority.ts";
 import type { PeerAddress } from "../../driver/peers.ts";
 import { changesState } from "../../../contract/await-reply.ts";
 import type { Cancel } from "../../../base/ports/clock.ts";
@@ -35,20 +38,23 @@ import { PeerDial, type PeerPorts } from "./peer-dial.ts";
 const TIMEOUT_MS = 7_000;
 /** Delay before retrying a request that reached a member other than the leader. */
 const RETRY_MS = 20;
-const WAITING_MAX = 16_384;
+/** The pending requests of all users. One user can have half as many. */
+export const FORWARDED_MAX = 32_768;
+const BYTES_MAX: number = 128 << 20;
 
 type Forwarded = Omit<Extract<PeerRequest, { kind: "request" }>, "id"> | ForwardedCommand;
 type ForwardedCommand = Omit<Extract<PeerRequest, { kind: "order" }>, "id">;
 
 interface PendingRequest {
   readonly message: Forwarded;
-  isSent: boolean;
   readonly cancel: Cancel;
   readonly done: (reply: Reply | ClusterReply) => void;
 }
 
 export interface ForwarderOptions extends PeerPorts {
   readonly self: Self;
+  /** The memory for pending requests. Default 128 MiB. */
+  readonly bytesMax?: number | undefined;
   /** Returns the leader, if known. */
   readonly leader: () => PeerAddress | undefined;
   /** Runs a request locally, when this member has become the leader. */
@@ -58,6 +64,9 @@ export interface ForwarderOptions extends PeerPorts {
 export class Forwarder {
   readonly #options: ForwarderOptions;
   readonly #waiting = new Map<number, PendingRequest>();
+  /** The pending requests that have yet to be sent, or to be sent again. */
+  readonly #unsent = new Map<number, PendingRequest>();
+  readonly #shares = new Shares(FORWARDED_MAX);
   readonly #writer = new FrameWriter<PeerRequest>(peerRequestCodec, PEER_FRAME_BYTES_MAX);
   #reader = freshReader();
   #ids = 0;
@@ -95,18 +104,25 @@ export class Forwarder {
     this.#isClosed = true;
     this.#cancelRetry();
     this.#dial?.close();
-    for (const [id, { isSent, message }] of this.#waiting) {
-      const outcome = isSent && isWrite(message) ? "indefinite" : "definite";
+    for (const [id, { message }] of this.#waiting) {
+      const outcome = !this.#unsent.has(id) && isWrite(message) ? "indefinite" : "definite";
       this.#complete(id, { ok: false, failure: { ...shutdownError(), outcome } });
     }
   }
 
   #enqueue(message: Forwarded, done: PendingRequest["done"]): void {
     if (this.#isClosed) return done({ ok: false, failure: shutdownError() });
-    if (this.#waiting.size >= WAITING_MAX) return done({ ok: false, failure: overloaded() });
+    const owner = message.kind === "order" ? "" : ownerOf(message.identity);
+    // A large request counts as several small ones.
+    const units =
+      1 + Math.floor((FORWARDED_MAX * bytesOf(message)) / (this.#options.bytesMax ?? BYTES_MAX));
+    if (!this.#shares.take(owner, units)) return done({ ok: false, failure: overloaded() });
     const id = ++this.#ids;
-    const cancel = this.#options.clock.after(TIMEOUT_MS, () => this.#timeOut(id), { idle: true });
-    this.#waiting.set(id, { message, isSent: false, cancel, done });
+    const stop = this.#options.clock.after(TIMEOUT_MS, () => this.#timeOut(id), { idle: true });
+    const cancel = (): void => (stop(), this.#shares.release(owner, units));
+    const waiting = { message, cancel, done };
+    this.#waiting.set(id, waiting);
+    this.#unsent.set(id, waiting);
     this.#route();
   }
 
@@ -157,18 +173,16 @@ export class Forwarder {
 
   /** Runs the unsent requests locally, because this member is the leader. */
   #runLocally(): void {
-    for (const [id, waiting] of this.#waiting) {
-      if (waiting.isSent) continue;
-      waiting.isSent = true;
+    for (const [id, waiting] of [...this.#unsent]) {
+      if (!this.#unsent.delete(id)) continue;
       this.#options.runLocally(waiting.message, (reply) => this.#settle(id, reply));
     }
   }
 
   #send(): void {
     if (this.#dial?.isOpen !== true) return;
-    for (const [id, waiting] of this.#waiting) {
-      if (waiting.isSent) continue;
-      waiting.isSent = true;
+    for (const [id, waiting] of this.#unsent) {
+      this.#unsent.delete(id);
       const refused = this.#encode({ id, ...waiting.message } as PeerRequest);
       if (refused !== undefined) this.#complete(id, { ok: false, failure: refused });
     }
@@ -197,7 +211,7 @@ export class Forwarder {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return;
     if (reply.ok || !this.#canRetry(waiting, reply.failure)) return this.#complete(id, reply);
-    waiting.isSent = false;
+    this.#unsent.set(id, waiting);
     this.#cancelRetry();
     this.#cancelRetry = this.#options.clock.after(RETRY_MS, () => this.#route(), { idle: true });
   }
@@ -211,22 +225,23 @@ export class Forwarder {
   #lost(): void {
     this.#writer.take();
     for (const [id, waiting] of this.#waiting) {
-      if (!waiting.isSent) continue;
+      if (this.#unsent.has(id)) continue;
       if (isWrite(waiting.message)) this.#complete(id, { ok: false, failure: leaderChanged() });
-      else waiting.isSent = false;
+      else this.#unsent.set(id, waiting);
     }
   }
 
   #timeOut(id: number): void {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return;
-    const mayHaveRun = waiting.isSent && isWrite(waiting.message);
+    const mayHaveRun = !this.#unsent.has(id) && isWrite(waiting.message);
     this.#complete(id, { ok: false, failure: mayHaveRun ? timeoutError() : noLeaderError() });
   }
 
   #complete(id: number, reply: Reply | ClusterReply): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
+    this.#unsent.delete(id);
     waiting?.cancel();
     waiting?.done(reply);
   }
@@ -234,6 +249,12 @@ export class Forwarder {
 
 function freshReader(): FrameReader<PeerReply | undefined> {
   return new FrameReader(withKeepalive(peerReplyCodec), REPLY_FRAME_BYTES_MAX);
+}
+
+function bytesOf(message: Forwarded): number {
+  if (message.kind === "order") return 0;
+  const { request } = message;
+  return request.kind === "run" ? request.args.length : requestBytes(request as Command);
 }
 
 function isWrite(message: Forwarded): boolean {
@@ -269,7 +290,7 @@ function noLeaderError(): Failure {
 function overloaded(): Failure {
   return failure("OVERLOADED", {
     object: OBJECT,
-    what: `exceeds the limit of ${WAITING_MAX} requests waiting for the leader`,
+    what: "exceeds this user's share of the requests that wait for the leader",
     remedy: "Send fewer concurrent requests, or connect to the leader.",
   });
 }

@@ -27,6 +27,7 @@ import {
   type PeerOpening,
   type Refusal,
 } from "./peer-handshake.ts";
+import { FairScheduler } from "../fair-scheduler.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import { checkHello, type KnownPeers, type Self } from "./handshake.ts";
 import { IncomingLane, type LaneHandler } from "./incoming.ts";
@@ -37,6 +38,8 @@ import { ServedRequests, type RequestHandler } from "./forwarded-requests.ts";
 export interface PeerLinksOptions extends PeerPorts {
   readonly self: Omit<Self, "identity">;
   readonly meter: Meter;
+  /** The scheduler shared with the connections of clients. */
+  readonly scheduler?: FairScheduler | undefined;
   /** Called when the members or their addresses change. */
   readonly onMembers?: (() => void) | undefined;
   /** Called when a peer is accepted that the member list lacks. It may have joined recently. */
@@ -290,8 +293,9 @@ export class PeerLinks implements Peers, KnownPeers {
     for (const each of LANES) peer.outgoing[each].dialNow();
     const requestHandler = this.#requestHandler;
     if (lane !== "requests") return this.#messagesOf(from);
-    if (requestHandler === undefined) this.#options.clock.soon(() => incoming.destroy());
-    else return new ServedRequests(stream, this.#options.clock, requestHandler);
+    const { clock, scheduler = new FairScheduler(clock) } = this.#options;
+    if (requestHandler === undefined) clock.soon(() => incoming.destroy());
+    else return new ServedRequests(stream, clock, scheduler, requestHandler);
     return NOOP_HANDLER;
   }
 
