@@ -9,6 +9,7 @@
  *   lifts these requirements.
  * - I3 `close` stops accepting requests, completes those in flight, then closes the replica with a
  *   snapshot.
+ * - I4 Connections may buffer a quarter of the heap's size, and watches may take an eighth.
  */
 import type { Server, Socket } from "node:net";
 import type { Failure } from "../base/errors.ts";
@@ -19,23 +20,26 @@ import { openDriver } from "../store/driver/driver.ts";
 import type { Driver } from "../store/driver/api.ts";
 import { hostClock } from "../host/clock.ts";
 import { hostSha256 } from "../host/digest.ts";
+import { hostHeapBytes } from "../host/heap.ts";
 import { registry, type Registry } from "../host/meter.ts";
 import { streamOf } from "../host/network.ts";
 import { hostPasswords } from "../host/passwords.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
-import { isLoopback, type StreamHandler } from "../base/ports/network.ts";
+import { isLoopback } from "../base/ports/network.ts";
 import { requireOrigins } from "../protocol/browsers.ts";
 import { Acceptor, DRAIN_MS } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
 import { Authenticator, type Credentials } from "../store/service/auth/authenticator.ts";
 import { sharedTokens } from "../store/service/auth/shared-tokens.ts";
-import { requireAuth } from "../store/service/auth/require-auth.ts";
+import { isJoining, requireAuth, requireUsers } from "../store/service/auth/require-auth.ts";
 import type { Cluster } from "../store/service/cluster/cluster.ts";
 import { EtcdContext, type EtcdSettings } from "./etcd/context.ts";
 import { etcdMethods } from "./etcd/services.ts";
 import { withForwarding } from "../store/service/cluster/forwarding.ts";
 import type { Methods, MethodsFor } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
+import { limitWatches } from "../store/service/watch-limit.ts";
+import { coalesce } from "./coalesce.ts";
 import { ResetLimiter } from "./http/reset-limiter.ts";
 import {
   bindAll,
@@ -47,7 +51,7 @@ import {
 } from "./net/addresses.ts";
 import { TOKEN_TTL_S, tokensFor } from "./auth-tokens.ts";
 import { Member, type MemberContext } from "./cluster/member.ts";
-import { acceptPeer } from "./cluster/peer-sockets.ts";
+import { type ClientConnection, Clients } from "./net/clients.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { Http2Connection } from "./http/http2-connection.ts";
 import { refuseHttp2 } from "./http/http2-refusal.ts";
@@ -63,7 +67,7 @@ import {
   type VersionedOptions,
 } from "./options.ts";
 import { RpcMetrics } from "./grpc/metrics.ts";
-import { peerNameOf, tlsGate, type TlsGate } from "./net/tls.ts";
+import { tlsGate, type TlsGate } from "./net/tls.ts";
 
 export interface RunningServer {
   /** The URL to pass to `connect()`. */
@@ -86,6 +90,7 @@ export interface RunningServer {
 const WATCH_PROGRESS_MS = 600_000;
 /** How long a client may take to read its last bytes at shutdown. */
 const LAST_WRITE_MS = 1_000;
+const JOIN_POLL_MS = 50;
 
 export type { ServerEvent } from "./operator-log.ts";
 export type { ServerOptions } from "./options.ts";
@@ -99,7 +104,8 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   const scheduler = new FairScheduler(hostClock);
   const tls = tlsGate(options, scheduler, options.warn ?? ((): void => {}));
   const isOpen = tls !== undefined && (options as VersionedOptions).allowsAnonymousTls === true;
-  const exposed = addressNeedingAuth(addresses, tls, isOpen || options.insecureBind === true);
+  const isTrusted = isOpen || options.insecureBind === true || tls?.mutual === true;
+  const exposed = addressNeedingAuth(addresses, tls, isTrusted);
   const meter = registry();
   const tokens = await tokensFor(options.authToken ?? "simple", options.authTokenTtlS);
   const bound = await bindAll(addresses);
@@ -117,7 +123,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
     const context = memberContext(options, bound, meter, scheduler);
     member = await Member.prepare(options, { ...context, needsUsers: exposed !== undefined });
     driver = await openDriver(driverOptions(options, meter, member.clusterOptions, log));
-    if (exposed !== undefined) driver = await enforceAuth(driver, exposed);
+    if (!isTrusted) driver = await enforceAuth(driver, exposed);
   } catch (error) {
     for (const listener of listeners) listener.close();
     for (const socket of early) socket.destroy();
@@ -133,6 +139,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   const authenticator = new Authenticator(driver, hostPasswords, provider);
   const running: Running = new Running(bound, {
     tls,
+    isExposed: exposed !== undefined,
     driver,
     member,
     meter,
@@ -161,13 +168,24 @@ function replicateTokens(
 }
 
 /**
- * Wraps `driver` so that authentication cannot be disabled. If authentication is currently
- * disabled, closes the driver and throws CONFIG.
+ * Wraps `driver` so that authentication cannot be disabled while this or another member is exposed.
+ * If this one is, and authentication is disabled, closes the driver and throws CONFIG.
  */
-async function enforceAuth(driver: Driver, exposed: Address): Promise<Driver> {
-  if (driver.users.state.enabled) return requireAuth(driver);
-  await driver.close();
-  throw authRequiredError(exposed);
+async function enforceAuth(driver: Driver, exposed: Address | undefined): Promise<Driver> {
+  if (exposed !== undefined && !driver.users.state.enabled) {
+    await driver.close();
+    throw authRequiredError(exposed);
+  }
+  const isExposed = (url: string): boolean => {
+    const host = /^(?:https|quorates):\/\/\[?(.+?)\]?:\d+$/.exec(url)?.[1];
+    return host !== undefined && !isLoopback(host);
+  };
+  const isNeeded = (): boolean =>
+    exposed !== undefined ||
+    driver
+      .members()
+      .some(({ id, clientUrls }) => id !== driver.memberState().id && clientUrls.some(isExposed));
+  return requireAuth(driver, isNeeded);
 }
 
 function memberContext(
@@ -176,14 +194,11 @@ function memberContext(
   meter: Registry,
   scheduler: FairScheduler,
 ): Omit<MemberContext, "needsUsers"> {
-  const isSecure = options.certFile !== undefined;
-  const scheme = isSecure ? "https" : "http";
+  const scheme = options.certFile === undefined ? "http" : "https";
   return {
     name: options.memberName ?? "default",
     dataDir: options.dataDir,
-    bound,
     clientUrls: options.advertise ?? bound.map(({ authority }) => `${scheme}://${authority}`),
-    isSecure,
     insecureBind: options.insecureBind === true,
     meter,
     scheduler,
@@ -195,6 +210,8 @@ function memberContext(
 /** The components of a running server. */
 interface Parts {
   readonly tls: TlsGate | undefined;
+  /** True if only users protect an address that other machines can reach. */
+  readonly isExposed: boolean;
   readonly driver: Driver;
   readonly member: Member;
   readonly meter: Registry;
@@ -226,7 +243,7 @@ class Running implements RunningServer {
   readonly #forwarding: Driver;
   readonly #hasEtcdApi: boolean;
   readonly #settings: EtcdSettings;
-  readonly #sockets = new Set<Socket>();
+  readonly #clients: Clients;
   readonly #metrics: ServerMetrics;
   readonly #loadObjectMetrics: () => Promise<(caller: Caller) => Promise<string>>;
   readonly #rpcs: RpcMetrics;
@@ -246,7 +263,8 @@ class Running implements RunningServer {
     this.#cluster = cluster;
     this.#log = parts.log;
     this.#log?.follow(driver, cluster);
-    this.#forwarding = withForwarding(driver, forwarder);
+    const forClients = requireUsers(limitWatches(driver, hostHeapBytes() / 8), parts.isExposed);
+    this.#forwarding = withForwarding(forClients, forwarder);
     const [scheme, own] = tls === undefined ? ["http", "quorate"] : ["https", "quorates"];
     this.url = `${own}://${bound[0]?.authority ?? ""}`;
     this.clientUrls = bound.map(({ authority }) => `${scheme}://${authority}`);
@@ -259,7 +277,7 @@ class Running implements RunningServer {
     };
     const shared = { clock: hostClock, meter, cluster, scheduler };
     this.#acceptor = new Acceptor(
-      { ...shared, driver, forwarding: this.#forwarding, authenticator },
+      { ...shared, driver: forClients, forwarding: this.#forwarding, authenticator },
       this.url,
     );
     const asSystem = (by: Driver): Driver => asUser(by, () => SYSTEM);
@@ -270,8 +288,10 @@ class Running implements RunningServer {
     const context = this.#contextOf(system.forwarding);
     this.#metrics = new ServerMetrics(meter);
     const warn = options.warn ?? ((): void => {});
+    const needsLogin = (): boolean => parts.isExposed || driver.users.state.enabled;
+    this.#clients = new Clients(hostHeapBytes() / 4, needsLogin, warn);
     this.#loadObjectMetrics = onDemand("the metrics of objects", warn, async () =>
-      (await import("./object-metrics.ts")).objectMetrics(driver, authenticator),
+      (await import("./object-metrics.ts")).objectMetrics(forClients, authenticator),
     );
     const countLeaderChange = leaderChangeCounter(meter);
     countLeaderChange(driver.memberState());
@@ -354,7 +374,7 @@ class Running implements RunningServer {
 
   #destroyAll(): void {
     this.#tls?.close();
-    for (const socket of this.#sockets) {
+    for (const { socket } of this.#clients.all) {
       socket.destroySoon();
       // A client that has stopped reading would keep its socket open forever.
       setTimeout(() => socket.destroy(), LAST_WRITE_MS).unref();
@@ -362,18 +382,12 @@ class Running implements RunningServer {
   }
 
   #accept(socket: Socket): void {
-    this.#sockets.add(socket);
-    socket.on("close", () => this.#sockets.delete(socket));
-    socket.on("error", () => socket.destroy());
+    const client = this.#clients.admit(socket);
     detectProtocol(socket, (protocol, first) => {
-      if (protocol === "native") return this.#native(socket, first);
-      const { links, sharesClientPort: isShared } = this.#member;
-      if (protocol === "peer")
-        return links !== undefined && isShared
-          ? acceptPeer(socket, first, links)
-          : void socket.destroy();
-      if (protocol === "http1") return this.#http.accept(socket, first);
-      return this.#hasEtcdApi ? this.#http2(socket, first) : refuseHttp2(socket, first);
+      if (protocol === "native") return this.#native(client, first);
+      if (protocol === "peer") return void socket.destroy();
+      if (protocol === "http1") return this.#http.http1.accept(client, first);
+      return this.#hasEtcdApi ? this.#http2(client, first) : refuseHttp2(socket, first);
     });
   }
 
@@ -381,28 +395,31 @@ class Running implements RunningServer {
    * Serves an HTTP/2 connection. Waits first if the client's address has recently reset too many
    * streams.
    */
-  #http2(socket: Socket, first: Buffer): void {
+  #http2(client: ClientConnection, first: Buffer): void {
+    const { socket } = client;
     const penaltyMs = this.#resetLimiter.penaltyMs(
       socket.remoteAddress ?? "",
       hostClock.monotonicMs(),
     );
-    if (penaltyMs === 0) return this.#grpc(socket, first);
+    if (penaltyMs === 0) return this.#grpc(client, first);
     socket.pause();
     const over = setTimeout(() => {
       socket.resume();
-      this.#grpc(socket, first);
+      this.#grpc(client, first);
     }, penaltyMs);
     socket.once("close", () => clearTimeout(over));
   }
 
-  #grpc(socket: Socket, first: Buffer): void {
+  #grpc(client: ClientConnection, first: Buffer): void {
+    const { socket } = client;
     if (this.#draining) return void socket.destroy();
-    const connection = new Http2Connection(socket, first, {
-      methodsFor: this.#etcdApi(peerNameOf(socket)),
+    const connection = new Http2Connection(client, first, {
+      methodsFor: this.#etcdApi(client.peerName),
+      authenticator: this.#authenticator,
       metrics: this.#rpcs,
       scheduler: this.#scheduler,
       resetLimiter: this.#resetLimiter,
-      serveHttp: (request, response) => this.#http.serve(request, response, socket),
+      serveHttp: (request, response) => this.#http.serve(request, response, client),
     });
     this.#grpcConnections.set(connection, socket);
     socket.once("close", () => {
@@ -434,19 +451,38 @@ class Running implements RunningServer {
     });
   }
 
-  #native(socket: Socket, first: Buffer): void {
-    let handler: StreamHandler | undefined;
+  #native(client: ClientConnection, first: Buffer): void {
+    const { socket } = client;
+    if (socket.destroyed) return;
+    // Without a hello, the client tries the next member, and keeps its watches.
+    if (isJoining(this.driver)) {
+      socket.pause();
+      return void setTimeout(
+        () => (socket.resume(), this.#native(client, first)),
+        JOIN_POLL_MS,
+      ).unref();
+    }
+    let handler: ReturnType<Acceptor["accept"]> | undefined;
     streamOf(socket, `${socket.remoteAddress ?? "?"}:${socket.remotePort ?? 0}`, (stream) => {
-      handler = this.#acceptor.accept(stream, peerNameOf(socket));
+      // One event-loop turn can release the replies of all connections.
+      const write = (bytes: Uint8Array): boolean => {
+        this.#clients.addTraffic(bytes.length);
+        return stream.write(bytes);
+      };
+      handler = this.#acceptor.accept({ ...stream, write }, client);
+      client.heldBytes = handler.heldBytes;
       return handler;
     });
     handler?.received(first);
   }
 
+  readonly #renderOwnMetrics = coalesce(() =>
+    this.#metrics.render(this.driver.status(), this.#connectionStats()),
+  );
+
   async #renderMetrics(caller: Caller): Promise<string> {
     const renderObjects = await this.#loadObjectMetrics();
-    const own = await this.#metrics.render(this.driver.status(), this.#connectionStats());
-    return own + (await renderObjects(caller));
+    return (await Promise.all([this.#renderOwnMetrics(), renderObjects(caller)])).join("");
   }
 
   #connectionStats(): Connections {

@@ -27,6 +27,7 @@ import {
   type PeerOpening,
   type Refusal,
 } from "./peer-handshake.ts";
+import { FairScheduler } from "../fair-scheduler.ts";
 import { PEER_FRAME_BYTES_MAX } from "./peer-messages.ts";
 import { checkHello, type KnownPeers, type Self } from "./handshake.ts";
 import { IncomingLane, type LaneHandler } from "./incoming.ts";
@@ -37,8 +38,12 @@ import { ServedRequests, type RequestHandler } from "./forwarded-requests.ts";
 export interface PeerLinksOptions extends PeerPorts {
   readonly self: Omit<Self, "identity">;
   readonly meter: Meter;
+  /** The scheduler shared with the connections of clients. */
+  readonly scheduler?: FairScheduler | undefined;
   /** Called when the members or their addresses change. */
   readonly onMembers?: (() => void) | undefined;
+  /** Called when a peer is accepted that the member list lacks. It may have joined recently. */
+  readonly onUnknown?: ((member: MemberId, address: string) => void) | undefined;
   /** Called when either side rejects a handshake. */
   readonly onRefused?:
     | ((member: MemberId, refusal: Refusal, by: "us" | "them") => void)
@@ -272,6 +277,7 @@ export class PeerLinks implements Peers, KnownPeers {
     this.#recordIdentity(from, identity);
     const newest = formatOf(hello.newest);
     this.#handler?.identified(from, { identity, name, clientUrls, newest });
+    if (!this.#peers.has(from)) this.#options.onUnknown?.(from, stream.peer);
     const peer = this.#peers.get(from) ?? this.#add(addressFromHello(hello));
     // Add the URLs from the hello, because the recorded URLs may be stale or missing.
     const newUrls = hello.peerUrls.filter((url) => !peer.address.peerUrls.includes(url));
@@ -287,8 +293,9 @@ export class PeerLinks implements Peers, KnownPeers {
     for (const each of LANES) peer.outgoing[each].dialNow();
     const requestHandler = this.#requestHandler;
     if (lane !== "requests") return this.#messagesOf(from);
-    if (requestHandler === undefined) this.#options.clock.soon(() => incoming.destroy());
-    else return new ServedRequests(stream, this.#options.clock, requestHandler);
+    const { clock, scheduler = new FairScheduler(clock) } = this.#options;
+    if (requestHandler === undefined) clock.soon(() => incoming.destroy());
+    else return new ServedRequests(stream, clock, scheduler, requestHandler);
     return NOOP_HANDLER;
   }
 
