@@ -79,6 +79,7 @@ test("[CLI-1] every setting parses the same from a flag, a variable and the file
     authToken: ["simple", "simple"],
     authTokenTtlS: ["60", 60],
     allowOrigins: ["https://a,https://b", ["https://a", "https://b"]],
+    basePath: ["/ops", "/ops"],
     backend: ["etcd://a:1", "etcd://a:1"],
     tokenFile: ["tokens.json", "tokens.json"],
     name: ["m1", "m1"],
@@ -105,13 +106,12 @@ test("[CLI-1] every setting parses the same from a flag, a variable and the file
   };
   for (const { key } of SETTINGS) {
     const [given, wanted] = sample[key] ?? assert.fail(`no sample for ${key}`);
-    const flags = key === "tokenFile" ? { backend: "etcd://a:1" } : {};
     for (const source of [
-      { flags: { ...flags, [key]: given } },
+      { flags: { [key]: given } },
       { environment: { [variableOf(key)]: given } },
       { file: file({ [key]: given }) },
     ])
-      assert.deepEqual(resolveServeSettings({ ...none, flags, ...source })[key], wanted);
+      assert.deepEqual(resolveServeSettings({ ...none, ...source })[key], wanted);
   }
 });
 

@@ -43,6 +43,7 @@ export interface ServeSettings {
   readonly allowOrigins?: readonly string[];
   /** The URL of another backend, over which this server speaks only the HTTP protocol. */
   readonly backend?: string;
+  readonly basePath?: string;
   readonly tokenFile?: string;
   readonly probeListen?: string;
   readonly name?: string;
@@ -181,6 +182,14 @@ export const SETTINGS: readonly Setting[] = [
       [value].flat().flatMap((each) => parseString(each, /\S/, "a list of origins").split(",")),
   },
   {
+    key: "basePath",
+    operand: "PATH",
+    meaning:
+      "Also serve the HTTP protocol and the console under this path, for a proxy that keeps it.",
+    defaultValue: "none",
+    read: (value) => parseString(value, /^\//, "a path such as /ops/quorate"),
+  },
+  {
     key: "backend",
     operand: "URL",
     meaning: "Store nothing, and serve the HTTP protocol over this PostgreSQL, Redis or etcd.",
@@ -189,7 +198,7 @@ export const SETTINGS: readonly Setting[] = [
   },
   fileSetting(
     "tokenFile",
-    "With --backend: a JSON file of bearer tokens. Reloaded when it changes.",
+    "A JSON file of bearer tokens for the HTTP protocol. Reloaded when it changes.",
   ),
   {
     key: "name",
@@ -307,23 +316,18 @@ export function resolveServeSettings(sources: Sources): ServeSettings {
 
 /** The settings that apply with `backend`. */
 const OVER_BACKEND: ReadonlySet<string> = new Set([
-  ...["backend", "tokenFile", "listen", "allowOrigins"],
+  ...["backend", "tokenFile", "listen", "allowOrigins", "basePath"],
   ...["certFile", "keyFile", "insecureBind"],
 ]);
 
 /** Throws CONFIG for a setting that would have no effect. */
 function requireOneMode(given: Readonly<Record<string, unknown>>): void {
-  const hasBackend = given["backend"] !== undefined;
   const unused = Object.keys(given).find(
-    (key) =>
-      given[key] !== undefined && (hasBackend ? !OVER_BACKEND.has(key) : key === "tokenFile"),
+    (key) => given[key] !== undefined && !OVER_BACKEND.has(key),
   );
-  if (unused === undefined) return;
-  throw fail("CONFIG", {
-    object: flagOf(unused),
-    what: hasBackend ? "has no effect with --backend" : "has an effect only with --backend",
-    remedy: hasBackend ? "Leave it out." : "This server has its own users: see quorate help auth.",
-  });
+  if (given["backend"] === undefined || unused === undefined) return;
+  const what = "has no effect with --backend";
+  throw fail("CONFIG", { object: flagOf(unused), what, remedy: "Leave it out." });
 }
 
 /** Returns the `QUORATE_*` variables that look misspelt, each with a suggested name. */

@@ -92,7 +92,7 @@ export const keyValueCodec: Codec<KeyValue> = struct<KeyValue>({
 });
 
 type Body<T> = Omit<T, "kind">;
-const rangeCodec: Codec<Body<RangeRequest>> = struct<Body<RangeRequest>>({
+const rangeCodec: Codec<Body<RangeRequest>> = struct<Omit<Body<RangeRequest>, "bytesMax">>({
   key: bytesCodec,
   end: optional(bytesCodec),
   revision: optional(intCodec),

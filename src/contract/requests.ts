@@ -49,6 +49,11 @@ export interface RangeRequest {
    * extension to etcd's model.
    */
   readonly skipCount?: boolean | undefined;
+  /**
+   * A backend that reads the range in pages throws TOO_LARGE once it holds more bytes than this.
+   * It is never sent to a server.
+   */
+  readonly bytesMax?: number | undefined;
   readonly minModRevision?: number | undefined;
   readonly maxModRevision?: number | undefined;
   readonly minCreateRevision?: number | undefined;

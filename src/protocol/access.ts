@@ -5,15 +5,19 @@
  * - I1 A route reaches the store only through a `Grant`.
  * - I2 A request can narrow the namespace of its grant, but never widen it.
  * - I3 A response that waited checks the permission again before it is sent.
+ * - I4 A permission that is not fully understood grants nothing.
  */
+import * as z from "zod";
 import type { Bytes } from "../base/bytes.ts";
 import { fail, type QuorateError } from "../base/errors.ts";
 import type { ClusterMember } from "../contract/cluster.ts";
 import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
+import * as is from "../mechanisms/kit/method-schemas.ts";
 import { type Name, nameText, prefixOf } from "../mechanisms/kit/name.ts";
+import { validate } from "./input.ts";
 import type { MeshSource } from "./meshes.ts";
 
-/** What a caller may do. */
+/** What a caller may do. By default it is a tenant, which gets only the methods of the protocol. */
 export interface Permission {
   readonly access: "read" | "write";
   /**
@@ -21,7 +25,30 @@ export interface Permission {
    * access to the whole store. The value `undefined` is an error.
    */
   readonly namespace?: Name;
+  /**
+   * Makes the caller a service, as `connect("https://…")` requires. A service can write any record
+   * of its namespace, has no quota, and can slow the store. Give it only to code that you trust.
+   */
+  readonly keyspace?: boolean | undefined;
+  /**
+   * How much a tenant with a namespace may store. Default: a sixteenth of the store's quota, or
+   * 64 MiB if the store has none.
+   */
+  readonly quotaBytes?: number | undefined;
 }
+
+/** It refuses unknown fields, because a misspelt `namespace` would grant the whole store. */
+export const permissionSchema: z.ZodObject = is
+  .object({
+    access: z.enum(["read", "write"]),
+    namespace: z.unknown().optional(),
+    keyspace: z.boolean().optional(),
+    quotaBytes: is.positive.optional(),
+  })
+  .refine(
+    (given) => given.quotaBytes === undefined || ("namespace" in given && !given.keyspace),
+    "quotaBytes needs a namespace, and has no effect with keyspace",
+  );
 
 /**
  * Returns the permission of a request, or undefined to refuse it with status 401. It is called
@@ -34,6 +61,10 @@ export type Authorize = (
 /** The store as one caller sees it. */
 export interface Grant extends OnCommitment {
   readonly access: Permission["access"];
+  /** True for a service, which may use the keyspace route. */
+  readonly hasKeyspace: boolean;
+  /** Set for a tenant with a namespace. It has bounds, which protect the other namespaces. */
+  readonly tenant?: Pick<Permission, "quotaBytes"> | undefined;
   /** Set if the caller is a user of this server. All its tokens share one limit of watches. */
   readonly user?: string | undefined;
   /** Throws UNAUTHENTICATED or PERMISSION_DENIED if the permission has ended. */
@@ -51,17 +82,21 @@ export async function grantOf<R>(
   request: R,
   meshes?: Grant["meshes"],
 ): Promise<Grant> {
-  const decide = async (): Promise<OnCommitment & Pick<Grant, "access">> => {
+  const decide = async (): Promise<Omit<Grant, "check">> => {
     const permission = await authorize(request);
     if (permission?.access !== "read" && permission?.access !== "write") throw unauthenticated();
+    validate("the permission of this caller", permissionSchema, permission);
+    const { access, keyspace: hasKeyspace = false, quotaBytes } = permission;
     // An empty or missing name must never give access to the whole store.
     const names = "namespace" in permission ? [permission.namespace as Name] : [];
-    return { commitment: inNamespace(on.commitment, names), access: permission.access };
+    const tenant = hasKeyspace || names.length === 0 ? undefined : { quotaBytes };
+    return { commitment: inNamespace(on.commitment, names), access, hasKeyspace, tenant };
   };
   const first = await decide();
   const check = async (): Promise<void> => {
-    const { commitment, access } = await decide();
-    const isWeaker = first.access === "write" && access === "read";
+    const { commitment, access, hasKeyspace } = await decide();
+    const isWeaker =
+      (first.access === "write" && access === "read") || (first.hasKeyspace && !hasKeyspace);
     if (isWeaker || commitment.prefix !== first.commitment.prefix)
       throw fail("PERMISSION_DENIED", {
         object: "request",

@@ -1,5 +1,5 @@
 /**
- * The routes of the protocol, as one Hono application. It keeps no state between requests.
+ * The routes of the protocol, as one Hono application. Any instance can take the next request.
  *
  * Invariants:
  * - I1 Origin, content type and permission are checked before the body is parsed.
@@ -10,16 +10,19 @@ import { type Context, Hono } from "hono";
 import { cors } from "hono/cors";
 import { fail, failure } from "../base/errors.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
+import { WORD_LENGTH_MAX } from "../mechanisms/kit/method-schemas.ts";
 import { KEYSPACE_PATH } from "../wire/http/messages.ts";
 import { type Grant, inNamespace } from "./access.ts";
+import { parseBasePath } from "./base-path.ts";
 import { refuseForeignOrigin, requireOrigins } from "./browsers.ts";
 import { calls, runCall } from "./calls.ts";
 import { compressed } from "./compression.ts";
 import { describe } from "./describe.ts";
 import { streamEvents } from "./events.ts";
 import type { Exchange, RequestHead } from "./exchange.ts";
-import { parametersOf, parseJson, validate } from "./input.ts";
+import { type Hold, parametersOf, parseJson, validate } from "./input.ts";
 import { serveKeyspace } from "./keyspace-route.ts";
+import { Load } from "./load.ts";
 import { loginInput } from "./login.ts";
 import { type MeshSource, requireMeshes } from "./meshes.ts";
 import { openApiDocument } from "./openapi.ts";
@@ -27,7 +30,6 @@ import { failureOf, problemResponse, withoutAddress } from "./problem.ts";
 import { queries } from "./queries.ts";
 import { redacting } from "./redact.ts";
 import type { Transport } from "./transport.ts";
-import { takePlace } from "./watch-places.ts";
 
 /** The options that users choose. */
 export interface SharedOptions {
@@ -64,44 +66,51 @@ export function createApp(options: AppOptions): App {
   const { allowOrigins = [], redact = [], login } = options;
   requireOrigins(allowOrigins);
   requireMeshes(options.meshes ?? []);
-  const app = new Hono<Env>({ strict: false }).basePath(basePathOf(options));
+  const root = parseBasePath(options.basePath) || "/";
+  const app = new Hono<Env>({ strict: false }).basePath(root);
   const [serialize, redacts] = [redacting(redact), redact.length > 0];
 
-  const exchangeOf = async (c: Context<Env>): Promise<Exchange> => {
-    const request: RequestHead = c.req.raw;
-    const given = await options.grant(request, c.env);
-    const query = queryOf(request.url);
-    const grant = narrowed(given, namespacesOf(query), options.readOnly === true);
-    const untilGone: Exchange["untilGone"] = () =>
-      grant.commitment.anySignal([c.env.signal(), options.stopping]);
-    const countWatch = (ended: AbortSignal): void => takePlace(given, ended);
-    return {
-      request,
-      query,
-      grant,
-      countWatch,
-      serialize,
-      redacts,
-      json: () => json(c),
-      untilGone,
-    };
-  };
   const route =
     (respond: (exchange: Exchange) => string | Response | Promise<string | Response>) =>
-    async (c: Context<Env>): Promise<Response> => {
-      const exchange = await exchangeOf(c);
+    async ({ req, env }: Context<Env>): Promise<Response> => {
+      const request: RequestHead = req.raw;
+      const load = new Load(await options.grant(request, env));
+      let isStream = false;
       try {
-        const response = await respond(exchange);
-        return typeof response === "string" ? c.env.jsonResponse(response) : response;
+        const query = queryOf(request.url);
+        const grant = narrowed(load.grant, namespacesOf(query), options.readOnly === true);
+        const hold: Hold = (bytes) => load.hold(bytes);
+        if (request.method !== "POST") await load.turn();
+        const response = await respond({
+          ...{ request, query, grant, load, serialize, redacts },
+          countWatch(ended) {
+            if (ended.aborted) return;
+            load.beginStream();
+            isStream = true;
+            ended.addEventListener("abort", () => load.end(), { once: true });
+          },
+          async json() {
+            const body = await env.body(hold);
+            if (grant.tenant) await load.turn();
+            return parseJson(body, hold);
+          },
+          untilGone: () => grant.commitment.anySignal([env.signal(), options.stopping]),
+        });
+        if (typeof response !== "string") return response;
+        load.holdOnly(response.length);
+        return env.jsonResponse(response);
       } catch (error) {
-        const { commitment } = exchange.grant;
+        const { commitment } = load.grant;
         return problemResponse(withoutAddress(failureOf(error, options.logger), commitment));
+      } finally {
+        if (!isStream) env.whenSent(() => load.end());
       }
     };
 
   if (allowOrigins.length > 0) app.use(cors({ origin: [...allowOrigins], credentials: true }));
   app.use(async ({ req }, next) => {
-    refuseForeignOrigin(req.raw, allowOrigins);
+    // The console's files are public, and a browser names its origin when it loads the script.
+    if (req.path !== root) refuseForeignOrigin(req.raw, allowOrigins);
     if (req.method !== "POST" || JSON_TYPE.test(req.header("content-type") ?? ""))
       return await next();
     const remedy = "Send the header Content-Type: application/json.";
@@ -120,9 +129,9 @@ export function createApp(options: AppOptions): App {
   for (const [path, each] of Object.entries(queries))
     app.get(
       `/v1/${path}`,
-      route(async ({ grant, query }) => {
+      route(async ({ grant, query, load }) => {
         const input = validate(path, each.input, parametersOf(query));
-        return serialize(await each.call(grant, input), each.result);
+        return serialize(await each.call(load.reading(grant), input), each.result);
       }),
     );
   for (const call of calls)
@@ -132,7 +141,8 @@ export function createApp(options: AppOptions): App {
     );
   if (login !== undefined)
     app.post("/v1/login", async (c) => {
-      const { user, password } = validate("login", loginInput, await json(c));
+      const given = parseJson(await c.env.body(() => {}), () => {});
+      const { user, password } = validate("login", loginInput, given);
       return c.env.jsonResponse(JSON.stringify({ ok: true, token: await login(user, password) }));
     });
   app.notFound(({ req }) => noRoute(req.method, req.path));
@@ -144,7 +154,6 @@ const JSON_TYPE = /^application\/json\s*(;\s*charset="?utf-8"?\s*)?$/i;
 const NESTING_MAX = 8;
 let document: string | undefined;
 const openApi = (): string => (document ??= JSON.stringify(openApiDocument()));
-const json = async ({ env }: Context<Env>): Promise<unknown> => parseJson(await env.body());
 
 /** Returns the grant inside nested namespaces. Throws INVALID for an invalid name. */
 function narrowed(given: Grant, namespaces: readonly string[], readOnly: boolean): Grant {
@@ -152,12 +161,6 @@ function narrowed(given: Grant, namespaces: readonly string[], readOnly: boolean
   const isReadOnly = readOnly || commitment.keyspace.isReadOnly?.() === true;
   const meshes = namespaces.length === 0 ? given.meshes : undefined;
   return { ...given, commitment, meshes, access: isReadOnly ? "read" : given.access };
-}
-
-function basePathOf({ basePath = "/" }: SharedOptions): string {
-  if (/^\/[\w./~@-]*$/.test(basePath)) return basePath.replace(/(?<=.)\/$/, "");
-  const what = `${JSON.stringify(basePath)} is not a plain path`;
-  throw fail("CONFIG", { object: "basePath", what, remedy: "Give a path such as /ops/quorate." });
 }
 
 /** Throws INVALID for a bad escape, which `URLSearchParams` would turn into another name. */
@@ -173,12 +176,14 @@ function queryOf(url: string): URLSearchParams {
   return new URLSearchParams(search);
 }
 
-/** Throws INVALID if they are nested too deeply. */
+/** Throws INVALID if they are nested too deeply, or too long. */
 function namespacesOf(query: URLSearchParams): readonly string[] {
   const names = query.getAll("namespace");
-  if (names.length <= NESTING_MAX) return names;
-  const what = `names ${names.length} nested namespaces`;
-  throw fail("INVALID", { object: "request", what, remedy: `Give at most ${NESTING_MAX}.` });
+  const { length } = names.join("");
+  if (names.length <= NESTING_MAX && length <= WORD_LENGTH_MAX) return names;
+  const what = `names ${names.length} nested namespaces, with ${length} characters`;
+  const remedy = `Give at most ${NESTING_MAX}, with at most ${WORD_LENGTH_MAX} characters together.`;
+  throw fail("INVALID", { object: "request", what, remedy });
 }
 
 function noRoute(verb: string, path: string): Response {

@@ -4,6 +4,7 @@
  * Invariants:
  * - I1 A request from a page of another origin is refused, unless that origin is allowed.
  * - I2 A server without users answers only to addresses, because anybody can point a DNS name at it.
+ * - I3 Forwarding headers count for nothing, because a page can set them.
  *
  * Source: the Fetch standard, and W3C Fetch Metadata Request Headers.
  */
@@ -22,7 +23,12 @@ export function refuseForeignOrigin(
   // A proxy may change the Host header. A page cannot set this one.
   const site = headers.get("sec-fetch-site");
   const host = headers.get("host") ?? new URL(url).host;
-  if (site === null ? hostOf(origin) !== host : site !== "same-origin")
+  // Browsers send it only over HTTPS. So the console also names its origin in a cookie, which a page
+  // of another site cannot set.
+  const isOwn = (): boolean =>
+    hostOf(origin) === host ||
+    (headers.get("cookie") ?? "").split(/[;,] ?/).includes(`quorate-origin=${origin}`);
+  if (site === null ? !isOwn() : site !== "same-origin")
     throw foreign(`comes from a page of ${origin}`);
 }
 
@@ -37,12 +43,21 @@ export function refuseForeignName(
 ): void {
   const names = [isLoopback ? host : null, origin === null ? null : hostOf(origin)];
   for (const name of names)
-    if (name !== null && !ADDRESS.test(name) && !allowed.some((each) => hostOf(each) === name))
+    if (
+      name !== null &&
+      !ADDRESS.test(name) &&
+      !allowed.some((each) => nameOf(each) === nameOf(name))
+    )
       throw foreign(`uses the name ${name}, and this server has no users`);
 }
 
 function hostOf(origin: string): string {
   return origin.replace(/^https?:\/\//, "");
+}
+
+/** A proxy may add or remove the port. */
+function nameOf(originOrHost: string): string {
+  return hostOf(originOrHost).replace(/:\d+$/, "");
 }
 
 function foreign(what: string): QuorateError {

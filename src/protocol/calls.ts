@@ -6,6 +6,7 @@
  * - I2 Any other method runs to its end, so that an idempotency key gets its result.
  */
 import * as z from "zod";
+import { utf8 } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
@@ -16,6 +17,7 @@ import { requireWrite } from "./access.ts";
 import type { Exchange } from "./exchange.ts";
 import { runOnce } from "./idempotency.ts";
 import { parametersOf, validate } from "./input.ts";
+import { KEY_BYTES } from "./ledger.ts";
 import { withTraceContext } from "./trace-context.ts";
 
 /** Proxies end a silent request after about a minute. */
@@ -57,7 +59,7 @@ export const calls: readonly Call[] = apis.flatMap(({ descriptor, methods }) =>
 /** Returns the JSON of the result. */
 export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   const { method } = call;
-  const { request, grant } = exchange;
+  const { request, grant, load } = exchange;
   const object = `${call.kind} ${call.name}`;
   if (method.access === "write") requireWrite(grant, object);
   if (exchange.query.size > 0)
@@ -68,20 +70,40 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     const what = "cannot search, because the matches would reveal redacted fields";
     throw fail("PERMISSION_DENIED", { object, what, remedy: "List the items, and filter them." });
   }
-  const commitment = withClient(withTraceContext(grant.commitment, request), client);
+  const on = method.access === "read" ? load.reading(grant) : grant;
+  const commitment = withClient(withTraceContext(on.commitment, request), client);
   const { waitMs = 0 } = input;
+  if (waitMs > 0) load.beginStream();
   const run = async (): Promise<object> => {
     const left = waitMs > 0 ? exchange.untilGone() : undefined;
     const options = left && { signal: left.signal, timeoutMs: waitMs + TIMEOUT_MS };
-    const target = { commitment, name, options: options ?? {} };
+    const target = { commitment, name, options: options ?? {}, isTenant: on.tenant !== undefined };
     return await method.call(target, input).catch(asShutdown).finally(left?.stop);
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
-  const result = await (key === null ? run() : runOnce(grant, key, [object, given], run));
+  const admitted = <T>(room: Method["room"], bytes: number, work: () => Promise<T>): Promise<T> => {
+    if (room === "none" || load.ledger === undefined) return work();
+    const keyBytes = KEY_BYTES + commitment.prefix.length + utf8(name).length;
+    const growth = bytes + (4 + 2 * itemsOf(input)) * keyBytes;
+    return load.ledger.run(growth, room, grant.tenant?.quotaBytes, work);
+  };
+  const first = (): Promise<object> =>
+    admitted(method.room, load.bytes + (method.storesBytes ?? 0), run);
+  // A repetition must get its result even if the first request has filled the quota.
+  const result = await (key === null
+    ? first()
+    : admitted("reserve", 0, () => runOnce(grant, key, [object, given], first)));
   if (waitMs > 0 || key !== null) await grant.check().catch(afterEffect(method));
   return method.access === "read"
     ? exchange.serialize(result, method.result)
-    : JSON.stringify(result);
+    : JSON.stringify(result ?? null);
+}
+
+/** Counts the items of an input that get keys of their own. */
+function itemsOf(input: unknown): number {
+  const { units, children, with: locks } = input as Readonly<Record<string, unknown>>;
+  const items = [units, children, locks].filter(Array.isArray).flat();
+  return items.reduce<number>((sum, each) => sum + 1 + itemsOf(each), 0);
 }
 
 function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentLayer {

@@ -54,7 +54,8 @@ export function describe(grant: Grant, redact: readonly string[]): object {
     const own = calls.filter((call) => call.kind === kind);
     const methods = own.map(({ name, method, body }) => {
       const input = inputSchema(body.omit({ name: true, client: true }));
-      return [name, { ...method, input, result: resultSchema(method.result) }] as const;
+      const { room: _room, storesBytes: _storesBytes, ...traits } = method;
+      return [name, { ...traits, input, result: resultSchema(method.result) }] as const;
     });
     const about = { kind, mechanism, summary, guarantee, failureModes };
     return { ...about, explains: explanation !== undefined, methods: Object.fromEntries(methods) };

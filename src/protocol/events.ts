@@ -5,6 +5,7 @@
  * - I1 Each event has the whole state, so a reader that missed events has lost nothing.
  * - I2 The permission is checked after a state is read and before it is sent.
  * - I3 A state is read only when the reader has taken the previous event.
+ * - I4 A stream that nobody reads ends.
  *
  * Cost: one watch. While the object changes, one `explain` every `PAUSE_MS`.
  */
@@ -19,7 +20,7 @@ import * as is from "../mechanisms/kit/method-schemas.ts";
 import { prefixEnd } from "../mechanisms/kit/name.ts";
 import { objectOf } from "../mechanisms/kit/object.ts";
 import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
-import type { Exchange } from "./exchange.ts";
+import { type Exchange, UNREAD_MS } from "./exchange.ts";
 import { parametersOf, validate } from "./input.ts";
 import { failureOf, HEADERS, problemOf, withoutAddress } from "./problem.ts";
 import { anyExplanation, kindSchema } from "./queries.ts";
@@ -42,16 +43,22 @@ export async function streamEvents(exchange: Exchange): Promise<Response> {
   const cancelled = new AbortController();
   const gone = exchange.untilGone();
   const { signal } = commitment.anySignal([gone.signal, cancelled.signal]);
-  const stop = (): void => (cancelled.abort(), gone.stop());
+  let cancelTimer = (): void => {};
+  const stop = (): void => (cancelled.abort(), gone.stop(), cancelTimer());
   const events = follow(exchange, subject, signal);
   const first = await events.next().catch((error: unknown) => (stop(), Promise.reject(error)));
   const encoder = new TextEncoder();
+  const send = (out: ReadableStreamDefaultController<Uint8Array>, event: string): void => {
+    out.enqueue(encoder.encode(event));
+    cancelTimer = commitment.clock.after(UNREAD_MS, () => (stop(), out.close()), { idle: true });
+  };
   const body = new ReadableStream<Uint8Array>(
     {
-      start: (out) => out.enqueue(encoder.encode(first.value)),
+      start: (out) => send(out, first.value),
       async pull(out) {
+        cancelTimer();
         try {
-          out.enqueue(encoder.encode((await events.next()).value));
+          send(out, (await events.next()).value);
         } catch (error) {
           if (cancelled.signal.aborted) return;
           stop();
@@ -80,20 +87,26 @@ export async function streamEvents(exchange: Exchange): Promise<Response> {
 
 /** Yields events and comments. Ends only by throwing. */
 async function* follow(
-  { grant, request, serialize, countWatch }: Exchange,
+  { grant, request, serialize, countWatch, load }: Exchange,
   subject: Subject,
   signal: AbortSignal,
 ): AsyncGenerator<string, never> {
   const { clock, sha256 } = grant.commitment;
-  countWatch(signal);
-  for (let lastId = request.headers.get("last-event-id"); ;) {
-    const change = await nextChange(grant, subject, signal);
-    const state = await explainOne(grant, subject.kind, subject.name, {});
+  let lastId = request.headers.get("last-event-id");
+  const nextEvent = async (): Promise<string> => {
+    await load.turn();
+    const state = await explainOne(load.reading(grant), subject.kind, subject.name, {});
     await grant.check();
     const id = fingerprint(state === undefined ? null : stateOf(state), sha256);
-    const data = serialize(state ?? null, anyExplanation);
-    yield id === lastId ? ":\n\n" : `id: ${id}\nevent: state\ndata: ${data}\n\n`;
+    const data = id === lastId ? "" : serialize(state ?? null, anyExplanation);
     lastId = id;
+    load.holdOnly(data.length);
+    return data === "" ? ":\n\n" : `id: ${id}\nevent: state\ndata: ${data}\n\n`;
+  };
+  for (countWatch(signal); ;) {
+    const change = await nextChange(grant, subject, signal);
+    yield await nextEvent();
+    load.holdOnly(0);
     await sleep(clock, PAUSE_MS, signal);
     await change.happened;
     if (signal.aborted)

@@ -1,7 +1,11 @@
 /** What a route gets for one request. */
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { Grant } from "./access.ts";
+import type { Load } from "./load.ts";
 import type { Serialize } from "./redact.ts";
+
+/** A stream ends if its reader takes nothing for this long. */
+export const UNREAD_MS = 60_000;
 
 /** The part of a `Request` that the routes read. A whole one is slow to construct in Node. */
 export interface RequestHead {
@@ -19,9 +23,10 @@ export interface Exchange {
   readonly serialize: Serialize;
   /** True if `redact` names any field. */
   readonly redacts: boolean;
-  /** Counts a watch against the limit of the grant until `ended` aborts. Throws OVERLOADED. */
+  readonly load: Load;
+  /** Counts the request as a stream until `ended` aborts. Throws OVERLOADED. */
   readonly countWatch: (ended: AbortSignal) => void;
-  /** Reads the body, once. Throws INVALID or TOO_LARGE. */
+  /** Reads the body, once. Throws INVALID, TOO_LARGE or OVERLOADED. */
   json(): Promise<unknown>;
   /** Returns a signal that aborts when the caller disconnects or the server stops. */
   untilGone(): ReturnType<CommitmentLayer["anySignal"]>;

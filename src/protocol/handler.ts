@@ -55,8 +55,8 @@ export function handlerOf(app: App): Handler {
 }
 
 /**
- * Returns a handler that serves the HTTP protocol over a connection, under `/v1`. It keeps no state,
- * so any instance can take the next request. Closing the connection ends its long polls and streams.
+ * Returns a handler that serves the HTTP protocol over a connection, under `/v1`. Any instance
+ * can take the next request. Closing the connection ends its long polls and streams.
  *
  * Throws INVALID or CONFIG for an invalid option.
  */

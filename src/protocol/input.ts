@@ -1,11 +1,15 @@
 /** Reads the body and the query of a request. Both are untrusted, and every error is definite. */
 import type * as z from "zod";
-import { fail, type QuorateError } from "../base/errors.ts";
+import { fail, QuorateError } from "../base/errors.ts";
 
 /** A stored value has at most 4 MiB. */
 export const BODY_BYTES_MAX: number = 5 << 20;
 /** User values may have 200 levels. Deeper input could overflow the stack of a recursive schema. */
 const DEPTH_MAX = 256;
+/** Parsing takes time and memory for each value, however short it is. */
+const VALUES_MAX = 65_536;
+/** About the memory that a parsed value takes. */
+export const VALUE_BYTES = 32;
 const ISSUES_SHOWN = 3;
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -16,16 +20,24 @@ export function bodyTooLarge(): QuorateError {
   return fail("TOO_LARGE", { object: "request", what, remedy });
 }
 
-/** Reads a body. Throws TOO_LARGE, or INVALID if it ends early. */
-export async function readBody(body: AsyncIterable<Uint8Array> | null): Promise<Uint8Array> {
+/** Counts the bytes of a body as they arrive. It throws to refuse them. */
+export type Hold = (bytes: number) => void;
+
+/** Reads a body. Throws TOO_LARGE, INVALID if it ends early, and the error of `hold`. */
+export async function readBody(
+  body: AsyncIterable<Uint8Array> | null,
+  hold: Hold,
+): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   let length = 0;
   try {
     for await (const part of body ?? []) {
       if ((length += part.length) > BODY_BYTES_MAX) break;
+      hold(part.length);
       parts.push(part);
     }
-  } catch {
+  } catch (error) {
+    if (QuorateError.is(error)) throw error;
     throw invalidBody("cannot be read", "Send it again. No middleware may read it first.");
   }
   if (length > BODY_BYTES_MAX) throw bodyTooLarge();
@@ -34,29 +46,41 @@ export async function readBody(body: AsyncIterable<Uint8Array> | null): Promise<
   return whole;
 }
 
-/** Parses a body. Throws INVALID if it is not JSON, or has an integer that a number cannot hold. */
-export function parseJson(body: Uint8Array): unknown {
-  let text: string, value: unknown;
+/** Parses a body. Throws INVALID if it is not JSON, and the errors of `requireLimits` and `hold`. */
+export function parseJson(body: Uint8Array, hold: Hold): unknown {
   try {
-    value = JSON.parse((text = decoder.decode(body)));
-  } catch {
+    const text = decoder.decode(body);
+    hold(VALUE_BYTES * requireLimits(text));
+    return JSON.parse(text);
+  } catch (error) {
+    if (QuorateError.is(error)) throw error;
     throw invalidBody("is not JSON in UTF-8", 'Send one JSON object, such as {"name":"a"}.');
   }
-  requireLimits(text);
-  return value;
 }
 
-const TOKENS = /["[\]{}]|-?\d[\d.eE+-]*/g;
+/** Returns the size of JSON text, plus the memory that its values take when they are parsed. */
+export function weigh(json: string): number {
+  let bytes = json.length;
+  for (const mark of ",[{")
+    for (let at = 0; (at = json.indexOf(mark, at) + 1) > 0;) bytes += VALUE_BYTES;
+  return bytes;
+}
 
-/** Throws INVALID for an integer that parsing would round, or for deep nesting. `json` must be valid. */
-export function requireLimits(json: string): void {
-  let depth = 0;
+const TOKENS = /[",[\]{}]|-?\d[\d.eE+-]*/g;
+
+/**
+ * Returns about the number of values. Throws INVALID for too many, for deep nesting, and for an
+ * integer that parsing would round. It builds nothing, so it can run before the parser.
+ */
+export function requireLimits(json: string): number {
+  let [depth, values] = [0, 0];
   TOKENS.lastIndex = 0;
   for (let found; (found = TOKENS.exec(json)) !== null;) {
     const [token] = found;
     if (token === '"') TOKENS.lastIndex = endOfString(json, TOKENS.lastIndex);
     else if (token === "]" || token === "}") depth--;
-    else if (token === "[" || token === "{") depth++;
+    else if (token === "[" || token === "{") [depth, values] = [depth + 1, values + 1];
+    else if (token === ",") values++;
     else if (token.length > 15 && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)))
       throw invalidBody(
         `has the integer ${token.slice(0, 40)}, which is 2^53 or more`,
@@ -64,13 +88,20 @@ export function requireLimits(json: string): void {
       );
     if (depth > DEPTH_MAX)
       throw invalidBody(`is nested deeper than ${DEPTH_MAX} levels`, "Flatten it.");
+    if (depth < 0) break;
+    if (values > VALUES_MAX)
+      throw invalidBody(
+        `has more than ${VALUES_MAX} values`,
+        "Send less at once, or send it as text.",
+      );
   }
+  return values;
 }
 
 /** Returns the index after the closing quote of the string whose content begins at `from`. */
 function endOfString(json: string, from: number): number {
   let at = from;
-  while (json[at] !== '"') at += json[at] === "\\" ? 2 : 1;
+  while (at < json.length && json[at] !== '"') at += json[at] === "\\" ? 2 : 1;
   return at + 1;
 }
 

@@ -23,6 +23,13 @@ const headers = { ...HEADERS, "content-type": EVENT_STREAM, "x-accel-buffering":
 
 export async function serveKeyspace(exchange: Exchange): Promise<Response> {
   const { grant, redacts } = exchange;
+  if (!grant.hasKeyspace)
+    throw fail("PERMISSION_DENIED", {
+      object: "request",
+      what: "needs the keyspace, but this caller may use only the methods of the protocol",
+      remedy:
+        "If you trust this caller, add keyspace: true to its entry in the token file, or to the result of authorize.",
+    });
   if (redacts && grant.access !== "write")
     throw fail("PERMISSION_DENIED", {
       object: "request",

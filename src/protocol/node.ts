@@ -7,8 +7,8 @@
  */
 import { fail, failure, QuorateError } from "../base/errors.ts";
 import type { App } from "./app.ts";
-import type { RequestHead } from "./exchange.ts";
-import { BODY_BYTES_MAX, bodyTooLarge } from "./input.ts";
+import { type RequestHead, UNREAD_MS } from "./exchange.ts";
+import { BODY_BYTES_MAX, bodyTooLarge, type Hold } from "./input.ts";
 import { JSON_HEADERS, problemResponse } from "./problem.ts";
 
 /** The parts of `http.IncomingMessage` that the handler uses. */
@@ -29,6 +29,7 @@ export interface NodeResponse {
   writeHead(status: number, headers: Record<string, string | number>): unknown;
   write(part: Uint8Array): boolean;
   end(last?: string): unknown;
+  destroy(): unknown;
   once(event: "close" | "drain", listener: () => void): unknown;
 }
 
@@ -47,7 +48,8 @@ export async function serveNode(
   let json: string | undefined;
   const response = await app.fetch(head as Request, {
     request: () => requestOf(head, incoming),
-    body: () => bodyOf(incoming),
+    body: (hold) => bodyOf(incoming, hold),
+    whenSent: (listener) => (outgoing.destroyed ? listener() : outgoing.once("close", listener)),
     signal: () => signalOf(outgoing),
     // The empty response collects the headers that middleware adds.
     jsonResponse: (given) => ((json = given), new Response()),
@@ -94,29 +96,41 @@ function signalOf(outgoing: NodeResponse): AbortSignal {
   return gone.signal;
 }
 
-function bodyOf(incoming: NodeRequest): Promise<Uint8Array> {
+function bodyOf(incoming: NodeRequest, hold: Hold): Promise<Uint8Array> {
   const { body } = incoming;
   if (incoming.readableEnded) {
-    if (body instanceof Uint8Array) return Promise.resolve(body);
-    return Promise.resolve(
-      Buffer.from(typeof body === "string" ? body : (JSON.stringify(body) ?? "")),
-    );
+    const isRaw = body instanceof Uint8Array || typeof body === "string";
+    const whole = Buffer.from(isRaw ? body : (JSON.stringify(body) ?? ""));
+    hold(whole.length);
+    return Promise.resolve(whole);
   }
   return new Promise((resolve, reject) => {
-    const parts: Uint8Array[] = [];
+    /** Undefined once the body has been refused. */
+    let parts: Uint8Array[] | undefined = [];
     let length = 0;
     const refuse = (): void => {
       clearTimeout(timer);
       if (incoming.readableEnded) return;
+      parts = undefined;
       const what = "its body did not arrive in full";
       reject(fail("INVALID", { object: "request", what, remedy: "Send it again." }));
     };
     const timer = setTimeout(refuse, BODY_TIMEOUT_MS);
     incoming.on("data", (part) => {
-      if ((length += part.length) <= BODY_BYTES_MAX) return void parts.push(part);
-      if (parts.splice(0).length > 0 || length === part.length) reject(bodyTooLarge());
+      if (parts === undefined) return;
+      try {
+        if ((length += part.length) > BODY_BYTES_MAX) throw bodyTooLarge();
+        hold(part.length);
+        parts.push(part);
+      } catch (error) {
+        parts = undefined;
+        reject(error as Error);
+      }
     });
-    incoming.once("end", () => (clearTimeout(timer), resolve(Buffer.concat(parts))));
+    incoming.once(
+      "end",
+      () => (clearTimeout(timer), resolve(Buffer.concat(parts?.splice(0) ?? []))),
+    );
     incoming.once("close", refuse);
   });
 }
@@ -132,8 +146,10 @@ async function sendStream(response: Response, outgoing: NodeResponse): Promise<v
   for (;;) {
     const part = await reader?.read().catch(() => undefined);
     if (part === undefined || part.done || outgoing.destroyed) break;
-    if (!outgoing.write(part.value as Uint8Array))
-      await new Promise<void>((resolve) => outgoing.once("drain", (resume = resolve)));
+    if (outgoing.write(part.value as Uint8Array)) continue;
+    const unread = setTimeout(() => outgoing.destroy(), UNREAD_MS);
+    await new Promise<void>((resolve) => outgoing.once("drain", (resume = resolve)));
+    clearTimeout(unread);
   }
   outgoing.end();
 }

@@ -52,7 +52,7 @@ export const anyExplanation: z.ZodType = z
   .meta({ title: "explanation" });
 
 const listing = {
-  prefix: z.string().optional().describe("only names that begin with this text"),
+  prefix: is.key.optional().describe("only names that begin with this text"),
   limit: z.coerce.number().int().min(1).max(1_000).optional().describe("default 100"),
   after: paging.after,
 };

@@ -21,6 +21,7 @@ import { withPages } from "../console/pages.ts";
 import type { OnCommitment } from "../contract/layer.ts";
 import { grantOf, type Permission } from "../protocol/access.ts";
 import { createApp, type SharedOptions } from "../protocol/app.ts";
+import { parseBasePath, withoutBasePath } from "../protocol/base-path.ts";
 import { refuseForeignName } from "../protocol/browsers.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 import { serveNode } from "../protocol/node.ts";
@@ -31,7 +32,7 @@ import { DRAIN_MS } from "../store/service/acceptor.ts";
 import { addressNeedingAuth, bindAll, parseListen } from "./net/addresses.ts";
 import { authorizeByFile, versionOf } from "./token-file.ts";
 
-export interface GatewayOptions extends Omit<SharedOptions, "basePath"> {
+export interface GatewayOptions extends SharedOptions {
   /** `HOST:PORT`. Port 0 picks a free port. */
   readonly listen: string;
   /** A JSON file of bearer tokens. Without it, every caller may write. */
@@ -59,6 +60,7 @@ export async function startGateway(
 ): Promise<RunningGateway> {
   const { tokenFile, certFile, allowOrigins = [], warn } = options;
   const address = parseListen(options.listen);
+  const basePath = parseBasePath(options.basePath);
   const tls = certFile === undefined ? undefined : { mutual: false };
   const exposed = addressNeedingAuth([address], tls, options.insecureBind === true);
   if (exposed !== undefined && tokenFile === undefined)
@@ -70,7 +72,7 @@ export async function startGateway(
   const anybody = ({ headers }: RequestHead): Permission => {
     const names = { host: headers.get("host"), origin: headers.get("origin") };
     refuseForeignName(names, allowOrigins, isLoopback(address.host));
-    return { access: "write" };
+    return { access: "write", keyspace: true };
   };
   const authorize = tokenFile === undefined ? anybody : authorizeByFile(tokenFile, warn);
   // Refuse a weak backend now. Otherwise each request would fail.
@@ -78,6 +80,7 @@ export async function startGateway(
   const stopping = new AbortController();
   const app = createApp({
     ...options,
+    basePath: undefined,
     grant: (request) => grantOf(on, authorize, request, options.meshes),
     stopping: stopping.signal,
     logger: { warn },
@@ -88,6 +91,7 @@ export async function startGateway(
 
   const running = new Set<Promise<unknown>>();
   const server = httpServer(options, (request, response) => {
+    request.url = withoutBasePath(request.url, basePath);
     const served = Promise.all([serveNode(app, request, response), once(response, "close")]);
     running.add(served);
     void served.finally(() => running.delete(served)).catch(() => {});

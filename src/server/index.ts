@@ -24,6 +24,7 @@ import { streamOf } from "../host/network.ts";
 import { hostPasswords } from "../host/passwords.ts";
 import type { Tokens } from "../base/ports/tokens.ts";
 import { isLoopback, type StreamHandler } from "../base/ports/network.ts";
+import { parseBasePath } from "../protocol/base-path.ts";
 import { requireOrigins } from "../protocol/browsers.ts";
 import { Acceptor, DRAIN_MS } from "../store/service/acceptor.ts";
 import { asUser } from "../store/service/auth/as-user.ts";
@@ -51,6 +52,7 @@ import { acceptPeer } from "./cluster/peer-sockets.ts";
 import { detectProtocol } from "./net/detect-protocol.ts";
 import { Http2Connection } from "./http/http2-connection.ts";
 import { refuseHttp2 } from "./http/http2-refusal.ts";
+import type { ProtocolParts } from "./http/protocol.ts";
 import { HttpRouter } from "./http/router.ts";
 import { type Caller, isReady, type PageSource } from "./http/status-pages.ts";
 import { leaderChangeCounter, ServerMetrics, type Connections } from "./metrics.ts";
@@ -86,6 +88,8 @@ export interface RunningServer {
 const WATCH_PROGRESS_MS = 600_000;
 /** How long a client may take to read its last bytes at shutdown. */
 const LAST_WRITE_MS = 1_000;
+const TOKENS_WITHOUT_USERS =
+  "the token file protects only /v1, and the rest of this port is open. Enable users, or let tenants reach only /v1";
 
 export type { ServerEvent } from "./operator-log.ts";
 export type { ServerOptions } from "./options.ts";
@@ -96,12 +100,18 @@ export type { TlsConnectOptions } from "../host/tls-network.ts";
 export async function startServer(options: ServerOptions = {}): Promise<RunningServer> {
   const addresses = [options.listen ?? "127.0.0.1:2379"].flat().map(parseListen);
   requireOrigins(options.allowOrigins ?? []);
+  parseBasePath(options.basePath);
   const scheduler = new FairScheduler(hostClock);
   const tls = tlsGate(options, scheduler, options.warn ?? ((): void => {}));
   const isOpen = tls !== undefined && (options as VersionedOptions).allowsAnonymousTls === true;
   const exposed = addressNeedingAuth(addresses, tls, isOpen || options.insecureBind === true);
   const meter = registry();
   const tokens = await tokensFor(options.authToken ?? "simple", options.authTokenTtlS);
+  const { tokenFile, warn = (): void => {} } = options;
+  const byToken =
+    tokenFile === undefined
+      ? undefined
+      : (await import("./token-file.ts")).authorizeByFile(tokenFile, warn);
   const bound = await bindAll(addresses);
   const listeners = bound.map(({ listener }) => listener);
   // Queue the connections that arrive while the data is loading. Without a listener, they would be
@@ -124,6 +134,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
     await member?.close();
     throw error;
   }
+  if (byToken !== undefined && !driver.users.state.enabled) warn(TOKENS_WITHOUT_USERS);
   // Only `simple` (random) auth tokens must be replicated to other members. Every member can verify
   // a JWT by itself.
   const needsReplication = tokens.renewed && member.links !== undefined;
@@ -137,6 +148,7 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
     member,
     meter,
     authenticator,
+    byToken,
     scheduler,
     options,
     log,
@@ -199,6 +211,7 @@ interface Parts {
   readonly member: Member;
   readonly meter: Registry;
   readonly authenticator: Authenticator;
+  readonly byToken: ProtocolParts["byToken"];
   readonly scheduler: FairScheduler;
   readonly options: ServerOptions;
   readonly log: OperatorLog | undefined;
@@ -289,8 +302,10 @@ class Running implements RunningServer {
     this.#http = new HttpRouter(gateway, this.#pages, scheduler, {
       driver: this.#forwarding,
       authenticator,
+      byToken: parts.byToken,
       members: () => cluster.members(),
       allowOrigins: options.allowOrigins ?? [],
+      basePath: parseBasePath(options.basePath),
       isLoopback: bound.every(({ authority }) => isLoopback(parseListen(authority).host)),
       warn,
     });

@@ -47,6 +47,13 @@ export interface ServerOptions extends TlsOptions, MemberOptions {
    * without users also answers to their host names.
    */
   readonly allowOrigins?: readonly string[] | undefined;
+  /** Also serves the HTTP protocol and the console under this path, for a proxy that keeps it. */
+  readonly basePath?: string | undefined;
+  /**
+   * A JSON file of bearer tokens for the HTTP protocol, which then needs a token or a user. Only
+   * users protect the native protocol and the etcd API.
+   */
+  readonly tokenFile?: string | undefined;
   /**
    * Interval between progress notifications for idle etcd watches that request them, in ms. Default
    * ten minutes. A shorter interval lets clients resume from a newer revision, but sends more

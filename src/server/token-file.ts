@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 A change of the file applies to the next check, so removing a token ends its streams.
- * - I2 While the file is missing or invalid, every request is refused.
+ * - I2 While the file is missing or invalid, none of its tokens is valid.
  * - I3 Tokens are compared by their digests, so the time of a comparison reveals nothing.
  */
 import { createHash } from "node:crypto";
@@ -11,20 +11,20 @@ import { readFileSync, statSync } from "node:fs";
 import * as z from "zod";
 import { fail } from "../base/errors.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
-import type { Permission } from "../protocol/access.ts";
+import { type Permission, permissionSchema } from "../protocol/access.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 
 const entries = z.array(
-  is.object({
+  permissionSchema.safeExtend({
     token: z
       .string()
       .regex(/^[\x21-\x7e]{16,}$/, "expected at least 16 characters, without spaces"),
-    access: z.enum(["read", "write"]),
     namespace: is.word.optional(),
     expiresAt: is.instant.optional(),
   }),
 );
 
+type Entry = Permission & { readonly token: string; readonly expiresAt?: Date };
 type Tokens = ReadonlyMap<string, { readonly permission: Permission; readonly untilMs: number }>;
 
 export function digestOf(secret: string): string {
@@ -45,7 +45,7 @@ export function authorizeByFile(
       try {
         tokens = readTokens(path);
       } catch (error) {
-        warn(`every request is refused: ${(error as Error).message}`);
+        warn(`every token of the file is refused: ${(error as Error).message}`);
       }
     }
     const token = /^bearer (.*)$/i.exec(headers.get("authorization") ?? "")?.[1];
@@ -81,10 +81,11 @@ function readTokens(path: string): Tokens {
     throw invalid(
       error.issues.map(({ path, message }) => `${path.join(".")}: ${message}`).join("; "),
     );
-  const tokens = data.map(({ token, access, namespace, expiresAt }) => {
-    const permission = { access, ...(namespace !== undefined && { namespace }) };
-    return [digestOf(token), { permission, untilMs: expiresAt?.getTime() ?? Infinity }] as const;
-  });
+  const tokens = (data as unknown as readonly Entry[]).map(
+    ({ token, expiresAt, ...permission }) => {
+      return [digestOf(token), { permission, untilMs: expiresAt?.getTime() ?? Infinity }] as const;
+    },
+  );
   const byDigest = new Map(tokens);
   if (byDigest.size < tokens.length) throw invalid("has a token twice");
   return byDigest;

@@ -6,13 +6,16 @@ import { hostileValues } from "./hostile-values.ts";
 import { meshPage } from "./mesh-page.ts";
 import { mounts } from "./mounts.ts";
 import { onCall } from "./on-call.ts";
+import { proxies } from "./proxies.ts";
 
 const skip = findProgram("chromium") === undefined && "install chromium";
 
 describe("the console in a browser", { skip }, () => {
   let browser: Browser;
-  before(async () => void (browser = await launch()));
+  before(
+    async () => void (browser = await launch("--host-resolver-rules=MAP *.example 127.0.0.1")),
+  );
   after(() => browser.close());
-  for (const suite of [onCall, hostileValues, mounts, meshPage])
+  for (const suite of [onCall, hostileValues, mounts, proxies, meshPage])
     suite((options) => Tab.open(browser, options));
 });

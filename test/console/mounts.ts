@@ -4,12 +4,8 @@
  * Source: felixmosh/bull-board#217 and #788.
  */
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import express from "express";
 import { consoleHandler } from "../../src/console/index.ts";
@@ -17,44 +13,8 @@ import { connect } from "../../src/sdk/index.ts";
 import { onPostgres } from "../backends/postgres/fixture.ts";
 import { Shell } from "../cli/shell.ts";
 import { serverWithUsers } from "../protocol/secured.ts";
-import { freePort } from "../support/free-ports.ts";
-import { until } from "../support/until.ts";
-import { findProgram, type OpenTab, type Tab } from "./browser.ts";
-
-const NGINX = findProgram("nginx");
-
-/** Starts nginx with its default settings. It maps `/ops/quorate/` to the root of `target`. */
-async function startNginx(target: string): Promise<AsyncDisposable & { readonly base: string }> {
-  const [directory, port] = [mkdtempSync(join(tmpdir(), "quorate-nginx-")), await freePort()];
-  const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(
-    (use) => `${use}_temp_path ${use};`,
-  );
-  writeFileSync(
-    join(directory, "nginx.conf"),
-    `daemon off; master_process off; pid pid; error_log stderr; events {}
-    http { access_log off; ${paths.join(" ")}
-      server { listen 127.0.0.1:${port}; location /ops/quorate/ { proxy_pass ${target}/; } } }`,
-  );
-  const nginx = spawn(NGINX ?? "", ["-p", directory, "-c", "nginx.conf"], { stdio: "ignore" });
-  const ended = once(nginx, "exit");
-  const base = `http://127.0.0.1:${port}/ops/quorate/`;
-  await until(
-    () =>
-      fetch(base).then(
-        () => true,
-        () => false,
-      ),
-    () => "nginx to listen",
-  );
-  return {
-    base,
-    async [Symbol.asyncDispose]() {
-      nginx.kill();
-      await ended;
-      rmSync(directory, { recursive: true });
-    },
-  };
-}
+import type { OpenTab, Tab } from "./browser.ts";
+import { nginxMissing, startNginx } from "./nginx.ts";
 
 /**
  * Changes a latch just after the page has polled it. The next poll is 3 s away, so only the event
@@ -73,17 +33,19 @@ async function assertLive(tab: Tab, countDown: () => Promise<number>): Promise<v
 }
 
 export function mounts(open: OpenTab): void {
-  const skip = NGINX === undefined && "install nginx";
   test(
     "[CONSOLE-1] behind nginx, a user signs in, reloads a deep link, and sees changes",
-    { skip },
+    { skip: nginxMissing },
     async () => {
       await using server = await serverWithUsers();
-      await using nginx = await startNginx(server.writer.url);
+      await using nginx = await startNginx(
+        `location /ops/quorate/ { proxy_pass ${server.writer.url}/; }`,
+      );
+      const base = `http://127.0.0.1:${nginx.port}/ops/quorate/`;
       const latch = server.q.namespace("acme").latch("a/../b", { count: 100 });
       await latch.countDown();
       await using tab = await open();
-      await tab.show(nginx.base, ["#/latch?namespace=acme&name=a/../b", "Sign in to Quorate"]);
+      await tab.show(base, ["#/latch?namespace=acme&name=a/../b", "Sign in to Quorate"]);
       for (const [password, outcome] of [
         ["wrong", "the password is wrong"],
         ["secret", "99"],
@@ -95,12 +57,12 @@ export function mounts(open: OpenTab): void {
       }
       await tab.page.reload();
       await assertLive(tab, () => latch.countDown());
-      await tab.show(nginx.base, ["#/store?namespace=acme", "latch a/../b"]);
-      await tab.show(nginx.base, ["#/", "You may not read all of this"]);
+      await tab.show(base, ["#/store?namespace=acme", "latch a/../b"]);
+      await tab.show(base, ["#/", "You may not read all of this"]);
       await tab.button("Sign out").click();
       await tab.sees("Sign in to Quorate");
       assert.deepEqual(
-        tab.requests.filter((url) => !url.startsWith(nginx.base)),
+        tab.requests.filter((url) => !url.startsWith(base)),
         [],
       );
     },

@@ -1,7 +1,11 @@
 import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { describe, test } from "node:test";
 import { protocolHandler, type HandlerOptions } from "../../src/protocol/index.ts";
 import { connect } from "../../src/sdk/index.ts";
+import { startServer } from "../../src/server/index.ts";
 import { startGateway } from "../../src/server/gateway.ts";
 import { until } from "../support/until.ts";
 import { Caller, SECURED, type Secured, serverWithUsers, withExpiringToken } from "./secured.ts";
@@ -95,6 +99,35 @@ test("[PRO-8] our server accepts a user's password in each request, until it cha
   assert.deepEqual([await statusWith("secret"), await statusWith("guess")], [200, 401]);
   await secured.revocations["its user is deleted"]?.();
   assert.equal(await statusWith("secret"), 401);
+});
+
+test("[PRO-8] [PRO-15] our server takes the tokens of a file, with and without users", async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), "quorate-tokens-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const [tokenFile, tenant, service] = [join(directory, "tokens"), "t".repeat(16), "s".repeat(16)];
+  const entry = { token: tenant, access: "write", namespace: "acme" };
+  writeFileSync(tokenFile, JSON.stringify([{ ...entry, namespace: undefined, namepsace: "acme" }]));
+  await assert.rejects(startServer({ listen: "127.0.0.1:0", tokenFile }), /namepsace/);
+  writeFileSync(tokenFile, JSON.stringify([entry, { ...entry, token: service, keyspace: true }]));
+  await using secured = await serverWithUsers({ tokenFile });
+  const warnings: string[] = [];
+  const open = await startServer({
+    listen: "127.0.0.1:0",
+    tokenFile,
+    warn: (line) => warnings.push(line),
+  });
+  t.after(() => open.close());
+  assert.match(warnings.join(), /protects only \/v1/);
+  for (const url of [secured.writer.url, open.clientUrls[0] ?? ""]) {
+    const add = { name: "sales", by: 1 };
+    for (const token of [undefined, "wrong"])
+      assert.equal((await new Caller(url, token).post("counter/add", add)).status, 401);
+    assert.equal((await new Caller(url, tenant).post("counter/add", add)).body["value"], 1);
+    await assert.rejects(connect(url, { token: tenant }), /keyspace: true/);
+    await using q = await connect(url, { token: service });
+    assert.equal(await q.counter("sales").get(), 1);
+  }
+  assert.equal((await secured.writer.post("counter/get", { name: "sales" })).body["value"], 1);
 });
 
 test("[PRO-8] nothing is open by default, except on loopback", async () => {

@@ -7,9 +7,12 @@ import { protocolHandler } from "../../src/protocol/index.ts";
 import { type JsonSchema, resultSchema } from "../../src/protocol/json-schema.ts";
 import { connect } from "../../src/sdk/index.ts";
 
-const q = await connect("memory:", { strict: true });
-after(() => q.close());
-const handler = protocolHandler(q, { authorize: () => ({ access: "write" }) });
+const store = await connect("memory:", { strict: true });
+after(() => store.close());
+const q = store.namespace("tenant");
+const handler = protocolHandler(store, {
+  authorize: () => ({ access: "write", namespace: "tenant" }),
+});
 const send = (path: string, init: RequestInit): Promise<Response> =>
   handler.fetch(new Request(`http://localhost/${path}`, init));
 

@@ -32,7 +32,7 @@ async function assertConforms(t: TestContext, shell: Shell, url: string): Promis
 async function assertConformsOver(t: TestContext, backend: string): Promise<void> {
   const shell = openShell(t);
   const token = "t".repeat(20);
-  const tokens = [{ token, access: "write", namespace: "tenant" }];
+  const tokens = [{ token, access: "write", namespace: "tenant", keyspace: true }];
   writeFileSync(join(shell.directory, "tokens.json"), JSON.stringify(tokens));
   shell.environment["QUORATE_TOKEN"] = token;
   const server = shell.start(`quorate serve --backend '${backend}' --token-file tokens.json`);

@@ -5,7 +5,14 @@ import { type Bytes, utf8 } from "../../src/base/bytes.ts";
 import { QuorateError } from "../../src/base/errors.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { failsWith } from "../../src/conformance/keyspace/fixture.ts";
-import { SECURED, type Secured, serverWithUsers, withExpiringToken } from "./secured.ts";
+import { postgresMissing, startPostgres } from "../backends/postgres/postgres-process.ts";
+import {
+  gatewayWithTokens,
+  SECURED,
+  type Secured,
+  serverWithUsers,
+  withExpiringToken,
+} from "./secured.ts";
 
 /** Watches a key as the writer, ends the permission, and changes the key again. */
 async function assertWatchEnds(
@@ -35,9 +42,10 @@ async function assertWatchEnds(
 }
 
 describe("the keyspace route", { concurrency: true, timeout: 120_000 }, () => {
-  for (const [name, start] of SECURED) {
+  for (const [name, startAny] of SECURED) {
+    const start: typeof startAny = (options) => startAny({ ...options, keyspace: true });
     // A user of our own server sees the whole keyspace, and its role limits it.
-    const prefix = start === serverWithUsers ? "ns/acme/" : "";
+    const prefix = startAny === serverWithUsers ? "ns/acme/" : "";
 
     test(`[HTB-14] on ${name}, a watch ends when its permission is taken away`, async () => {
       for (let at = 0; at < 3; at++) {
@@ -53,6 +61,25 @@ describe("the keyspace route", { concurrency: true, timeout: 120_000 }, () => {
     test(`[HTB-14] on ${name}, a watch ends when its token expires`, () =>
       withExpiringToken(start, (server, expire) => assertWatchEnds(server, prefix, expire)));
   }
+
+  test(
+    "[HTB-15] over PostgreSQL, a range stops at the size of a response",
+    { skip: postgresMissing },
+    async (t) => {
+      const postgres = await startPostgres();
+      t.after(() => postgres.stop());
+      await using server = await gatewayWithTokens({ backend: postgres.url, keyspace: true });
+      for (let at = 0; at < 48; at++)
+        await server.q.namespace("acme").kv.put(`k${at}`, "x".repeat(1 << 20));
+      await using q = await connect(server.writer.url, { token: server.token });
+      const range = q.commitment.keyspace.call(
+        { kind: "range", key: utf8("k"), end: utf8("l") },
+        { timeoutMs: 60_000 },
+      );
+      // The error for a response that was read in full also names the limit of keys.
+      await assert.rejects(range, { code: "TOO_LARGE", message: /more than 33554432 bytes/ });
+    },
+  );
 
   test("[HTB-5] [HTB-13] a user of our own server signs in with a password, and keeps its role", async () => {
     await using server = await serverWithUsers();

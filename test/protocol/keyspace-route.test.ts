@@ -17,8 +17,9 @@ import { OPEN_END, type Request as Call, type TxnOperation } from "../../src/con
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import { allProcedures } from "../../src/mechanisms/procedures.ts";
+import type { Grant } from "../../src/protocol/access.ts";
 import { type HandlerOptions, protocolHandler } from "../../src/protocol/handler.ts";
-import { takePlace } from "../../src/protocol/watch-places.ts";
+import { Load } from "../../src/protocol/load.ts";
 import { connect, Quorate } from "../../src/sdk/index.ts";
 import { Primitives } from "../../src/sdk/quorate.ts";
 import { encodeBody } from "../../src/wire/http/messages.ts";
@@ -268,6 +269,18 @@ test("[HTB-15] a transaction that repeats its reads does not run", async (t) => 
   assert.deepEqual(await keysOf(root), []);
 });
 
+/** Counts `count` streams of a service until the test ends. */
+function openStreams(
+  t: TestContext,
+  grant: Pick<Grant, "commitment" | "user">,
+  count: number,
+): Load[] {
+  const loads = Array.from({ length: count }, () => new Load(grant as Grant));
+  for (const load of loads) load.beginStream();
+  t.after(() => loads.forEach((load) => load.end()));
+  return loads;
+}
+
 test("[HTB-15] watches and event streams share a limit for each granted namespace", async (t) => {
   const { store } = await setUp(t);
   const warnings: string[] = [];
@@ -286,8 +299,7 @@ test("[HTB-15] watches and event streams share a limit for each granted namespac
     return new TextDecoder().decode((await reader.read()).value);
   };
   const events = "events?kind=counter&name=c";
-  const others = Array.from({ length: 4_095 }, () => new AbortController());
-  for (const { signal } of others) takePlace(store.namespace("a"), signal);
+  const others = openStreams(t, { commitment: store.namespace("a").commitment }, 4_095);
   await ask("read.a", "keyspace", {
     method: "POST",
     body: encodeBody({ kind: "watch", request: EVERYTHING }),
@@ -297,25 +309,25 @@ test("[HTB-15] watches and event streams share a limit for each granted namespac
   assert.equal(warnings.length, 1);
   assert.match(await ask("read.b", events), /event: state/);
   assert.match(await ask("read.b", events + "&namespace=n".repeat(9)), /INVALID/);
-  others[0]?.abort();
+  others[0]?.end();
   const head = { method: "HEAD", headers: { authorization: "Bearer read.a" } };
   const { status } = await handler.fetch(new Request(`http://localhost/v1/${events}`, head));
   assert.equal(status, 200, "HEAD takes the free place, and must return it");
   assert.match(await ask("read.a", events), /event: state/);
   assert.match(await ask("read.a", events), /OVERLOADED/);
+  openStreams(t, { commitment: store.namespace("c").commitment }, 4_095);
+  assert.match(await ask("read.d", events), /its bound of 8192 .*this server/);
 });
 
-test("[HTB-15] all tokens of a server's user share one limit of watches", async () => {
+test("[HTB-15] all tokens of a server's user share one limit of watches", async (t) => {
   await using secured = await serverWithUsers();
   const { q, writer, reader } = secured;
-  const others = Array.from({ length: 4_096 }, () => new AbortController());
-  for (const { signal } of others) takePlace({ commitment: q.commitment, user: "writer" }, signal);
+  openStreams(t, { commitment: q.commitment, user: "writer" }, 4_096);
   const events = "events?kind=counter&name=c";
   assert.match(await (await writer.fetch(events)).text(), /OVERLOADED/);
   const allowed = await reader.fetch(events);
   assert.equal(allowed.status, 200);
   await allowed.body?.cancel();
-  for (const each of others) each.abort();
 });
 
 test("[HTB-15] a watch that nobody reads ends after five minutes", async (t) => {

@@ -75,18 +75,25 @@ export interface SecuredOptions {
   /** The writer's token expires after this time. */
   readonly expiresS?: number;
   readonly backend?: string;
+  /** The token file makes the writer a service. A user is always one. */
+  readonly keyspace?: boolean;
+  /** The token file of a server with users. */
+  readonly tokenFile?: string;
 }
 
 const collectBugs = (bugs: string[]) => (message: string) =>
   void (message.startsWith("a request failed") && bugs.push(message));
 
-export async function serverWithUsers({ expiresS }: SecuredOptions = {}): Promise<Secured> {
+export async function serverWithUsers({
+  expiresS,
+  tokenFile,
+}: SecuredOptions = {}): Promise<Secured> {
   const directory = mkdtempSync(join(tmpdir(), "quorate-protocol-"));
   const keyFile = join(directory, "key");
   writeFileSync(keyFile, "k".repeat(64));
   const authToken = expiresS && `jwt,sign-method=HS256,priv-key=${keyFile},ttl=${expiresS}s`;
   const bugs: string[] = [];
-  const options = { listen: "127.0.0.1:0", authToken: authToken || undefined };
+  const options = { listen: "127.0.0.1:0", authToken: authToken || undefined, tokenFile };
   const server = await startServer({ ...options, warn: collectBugs(bugs) });
   const command = (order: AuthCommand): Promise<void> =>
     new Promise((resolve, reject) =>
@@ -136,7 +143,7 @@ export async function serverWithUsers({ expiresS }: SecuredOptions = {}): Promis
 }
 
 export async function gatewayWithTokens(options: SecuredOptions = {}): Promise<Secured> {
-  const { expiresS = 3_600, backend = "memory:" } = options;
+  const { expiresS = 3_600, backend = "memory:", keyspace } = options;
   const q = await connect(backend);
   const directory = mkdtempSync(join(tmpdir(), "quorate-protocol-"));
   const tokenFile = join(directory, "tokens.json");
@@ -145,7 +152,7 @@ export async function gatewayWithTokens(options: SecuredOptions = {}): Promise<S
     return Promise.resolve(renameSync(`${tokenFile}.new`, tokenFile));
   };
   const expiresAt = new Date(Date.now() + expiresS * 1_000);
-  const writer = { token: "w".repeat(20), access: "write", namespace: "acme", expiresAt };
+  const writer = { token: "w".repeat(20), access: "write", namespace: "acme", keyspace, expiresAt };
   const reader = { token: "r".repeat(20), access: "read", namespace: "shop" };
   await write([writer, reader]);
   const bugs: string[] = [];

@@ -4,7 +4,7 @@
  * Invariant: all pages are read at one revision, so the caller gets the same result as from one read.
  */
 import type { Bytes } from "../../base/bytes.ts";
-import { QuorateError } from "../../base/errors.ts";
+import { fail, QuorateError } from "../../base/errors.ts";
 import type { RangeRequest, RangeResponse } from "../../contract/requests.ts";
 
 /** The response for the start of a range. If `next` is set, the rest begins at that key. */
@@ -16,15 +16,22 @@ export function isPaged({ end, sort, keysOnly, countOnly }: RangeRequest): boole
   return end !== undefined && isInKeyOrder && keysOnly !== true && countOnly !== true;
 }
 
+const bytesOf = ({ kvs }: RangeResponse): number =>
+  kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+
 export async function readPaged(
   request: RangeRequest,
   readPage: (request: RangeRequest) => Promise<Page>,
 ): Promise<RangeResponse> {
   let { next, ...all } = await readPage(request);
-  const { limit = 0, revision: given = 0 } = request;
+  const { limit = 0, revision: given = 0, bytesMax = Infinity } = request;
   const revision = given > 0 ? given : all.revision;
   try {
-    while (next !== undefined) {
+    for (let bytes = bytesOf(all); next !== undefined;) {
+      if (bytes > bytesMax) {
+        const what = `would return more than ${bytesMax} bytes`;
+        throw fail("TOO_LARGE", { object: "range", what, remedy: "Read in pages, with a limit." });
+      }
       const left = limit > 0 ? limit - all.kvs.length : undefined;
       const countOnly = left === 0;
       const page: Page = await readPage({
@@ -36,7 +43,7 @@ export async function readPaged(
       });
       const more = all.more || page.more || (countOnly && page.count > 0);
       all = { ...all, kvs: all.kvs.concat(page.kvs), count: all.count + page.count, more };
-      next = page.next;
+      [next, bytes] = [page.next, bytes + bytesOf(page)];
     }
   } catch (error) {
     if (given > 0 || !QuorateError.is(error, "COMPACTED")) throw error;

@@ -96,6 +96,10 @@ Anyone who can reach the address acts with the permissions of this command. An a
           usage: "--allow-origins <ORIGINS>",
           meaning: "the origins under which a proxy serves the console",
         },
+        {
+          usage: "--base-path <PATH>",
+          meaning: "also serve under this path, for a proxy that keeps it",
+        },
         { usage: "--insecure-bind", meaning: "allow any address without TLS and tokens" },
         {
           usage: "--mesh <MESH@HOST:PORT>",

@@ -35,6 +35,7 @@ export function run(
       meshes,
       redact: list("redact"),
       allowOrigins: list("allow-origins"),
+      basePath: flags.text("base-path"),
       tokenFile: flags.text("token-file"),
       certFile: flags.text("cert-file"),
       keyFile: flags.text("key-file"),

@@ -89,6 +89,8 @@ export class Client {
       if (value !== undefined && value !== "") parameters.set(name, String(value));
     const headers = new Headers(request.body ? { "content-type": "application/json" } : {});
     if (hasToken()) headers.set("authorization", `Bearer ${sessionStorage.getItem(TOKEN)}`);
+    // Over plain HTTP, behind a proxy that changes Host, only this shows that the page is the server's.
+    document.cookie = `quorate-origin=${location.origin}; Path=${new URL(BASE).pathname}; SameSite=Strict`;
     const response = await fetch(`${BASE}${path}?${parameters}`, { ...request, headers }).catch(
       () => Promise.reject(new Problem(0, { detail: "The server does not respond." })),
     );

@@ -36,7 +36,11 @@ export const paging: {
     .max(1_000)
     .optional()
     .describe(`at most this many items; default ${PAGE_ITEMS}`),
-  after: z.string().optional().describe("continue after this cursor: `next` of the last page"),
+  after: z
+    .string()
+    .max(32_768)
+    .optional()
+    .describe("continue after this cursor: `next` of the last page"),
 };
 
 /** Like `paging`, for a listing whose cursors are whole numbers, such as revisions. */
@@ -44,6 +48,7 @@ export const numberPaging: typeof paging = {
   ...paging,
   after: z
     .string()
+    .max(17)
     .regex(/^-?\d{1,16}$/, "expected `next` of the last page")
     .optional()
     .describe(paging.after.description ?? ""),

@@ -18,6 +18,7 @@ export const userValue: z.ZodUnknown = z.unknown().meta({ "x-user-value": true }
 export const instant: z.ZodCodec<z.ZodString, z.ZodDate> = z.codec(
   z
     .string()
+    .max(64)
     .refine((text) => date.read(text) !== undefined, `expected ${date.accepts}`)
     .meta({ format: "date-time" }),
   z.date(),
@@ -27,8 +28,16 @@ export const instant: z.ZodCodec<z.ZodString, z.ZodDate> = z.codec(
 export const count: z.ZodNumber = z.int().min(0);
 export const positive: z.ZodNumber = z.int().min(1);
 export const durationMs: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
-/** Text that is not empty, such as an id or a key. */
-export const word: z.ZodString = z.string().min(1);
+/** Names and ids become parts of keys, which indexes, caches and deadlines repeat. */
+export const WORD_LENGTH_MAX = 1_024;
+/** Short text that may be empty. */
+export const key: z.ZodString = z.string().max(WORD_LENGTH_MAX);
+/** Short text that is not empty, such as a name or an id. */
+export const word: z.ZodString = key.min(1);
+/** Text for people, such as an error or a reason. */
+export const text: z.ZodString = z.string().max(65_536);
+/** The most items in a list of the input, unless a method says otherwise. */
+export const ITEMS_MAX = 1_000;
 
 /** The input field of a method that waits. If it is absent, the method waits without a limit. */
 export const waitMs: Optional<z.ZodNumber> = durationMs

@@ -20,6 +20,8 @@ export interface Target extends OnCommitment {
   readonly name: string;
   /** Pass these on to the handle. `signal` aborts when the caller has gone. */
   readonly options: CallOptions;
+  /** True if the caller has a quota. Work that runs without it must then store a bounded amount. */
+  readonly isTenant?: boolean | undefined;
   /** Receives the number of items that a bulk method has changed so far. */
   readonly onProgress?: ((count: number) => void) | undefined;
 }
@@ -48,6 +50,13 @@ interface Traits<Field extends string> {
   readonly idempotent?: true | undefined;
   /** True if the method can create the object. The CLI refuses other writes on an unknown name. */
   readonly creates?: true | undefined;
+  /**
+   * The room that a tenant needs for the call: within its `quota`, within the `reserve` beyond that,
+   * or `none`. Default: `quota` with `creates`, `none` with `destructive`, and otherwise `reserve`.
+   */
+  readonly room?: "quota" | "reserve" | "none" | undefined;
+  /** The most that a call stores, if that can be far more than its input and its result. */
+  readonly storesBytes?: number | undefined;
   /** True if the method works page by page and reports to `onProgress`. */
   readonly bulk?: true | undefined;
   /**
@@ -60,6 +69,7 @@ interface Traits<Field extends string> {
 export interface Method extends Traits<string> {
   readonly access: "read" | "write";
   readonly cost: string;
+  readonly room: NonNullable<Traits<string>["room"]>;
   /** Never has the fields `name` and `client`, which the protocol adds. */
   readonly input: z.ZodObject;
   /** An object with `ok`, or a union of such objects. */
@@ -86,15 +96,23 @@ export function read<Input extends z.ZodRawShape, Result extends ResultSchema>(
   method: Typed<Input, Result>,
 ): Method {
   const { cost = "1 round trip", input } = method;
-  return { ...method, access: "read", idempotent: true, cost, input: object(input) } as Method;
+  return {
+    ...method,
+    access: "read",
+    idempotent: true,
+    room: "none",
+    cost,
+    input: object(input),
+  } as Method;
 }
 
 /** Describes a method that may change the store. */
 export function write<Input extends z.ZodRawShape, Result extends ResultSchema>(
   method: Typed<Input, Result>,
 ): Method {
-  const { cost = "1 round trip, 1 flush", input } = method;
-  return { ...method, access: "write", cost, input: object(input) } as Method;
+  const { cost = "1 round trip, 1 flush", input, creates, destructive } = method;
+  const { room = creates ? "quota" : destructive ? "none" : "reserve" } = method;
+  return { ...method, access: "write", room, cost, input: object(input) } as Method;
 }
 
 interface Deletable {

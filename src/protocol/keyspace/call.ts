@@ -171,7 +171,7 @@ function readsOf(operation: contract.TxnOperation): readonly contract.RangeReque
   return [...operation.success, ...operation.failure].flatMap(readsOf);
 }
 
-/** Stops each read one key after the limit of a response. */
+/** Stops each read just after the limits of a response. */
 function bounded(operation: contract.TxnOperation): contract.TxnOperation {
   if (operation.kind === "txn") {
     const { success, failure } = operation;
@@ -179,7 +179,8 @@ function bounded(operation: contract.TxnOperation): contract.TxnOperation {
   }
   if (operation.kind !== "range" || operation.end === undefined) return operation;
   const { limit = 0 } = operation;
-  return limit > 0 && limit <= KEYS_MAX ? operation : { ...operation, limit: KEYS_MAX + 1 };
+  const isLimited = limit > 0 && limit <= KEYS_MAX;
+  return { ...operation, limit: isLimited ? limit : KEYS_MAX + 1, bytesMax: RESPONSE_BYTES_MAX };
 }
 
 function findProcedure(name: string): Procedure<unknown, unknown> {

@@ -1,19 +1,22 @@
 /**
- * Serves the HTTP protocol and the console on the server's port, with the server's users and roles.
+ * Serves the HTTP protocol and the console on the server's port, for the server's users and the
+ * tokens of its token file.
  *
  * Invariants:
- * - I1 Every operation runs as the caller, so the replica decides what it may touch.
+ * - I1 Every operation of a user runs as that user, so the replica decides what it may touch.
  * - I2 The caller is identified again for each operation, so a revoked token stops at once.
+ * - I3 A token of the file is no user. Only its grant confines it, as in a mounted handler.
+ * - I4 With a token file, no request is served without credentials.
  */
 import { hostname } from "node:os";
 import { embeddedKeyspace } from "../../backends/embedded/embedded.ts";
 import { REMOTE_GUARANTEE } from "../../backends/remote/remote.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { withPages } from "../../console/pages.ts";
-import { type Identity, ROOT } from "../../contract/auth.ts";
+import { type Identity, ROOT, SYSTEM } from "../../contract/auth.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { hostClock } from "../../host/clock.ts";
-import type { Grant } from "../../protocol/access.ts";
+import { type Grant, grantOf, type Permission } from "../../protocol/access.ts";
 import { createApp } from "../../protocol/app.ts";
 import type { RequestHead } from "../../protocol/exchange.ts";
 import { serveNode } from "../../protocol/node.ts";
@@ -31,6 +34,8 @@ export interface ProtocolParts {
   /** Forwards requests to the leader. */
   readonly driver: Driver;
   readonly authenticator: Authenticator;
+  /** Looks a request up in the token file, if there is one. */
+  readonly byToken: ((request: RequestHead) => Permission | undefined) | undefined;
   readonly members: NonNullable<Grant["members"]>;
   readonly allowOrigins: readonly string[];
   readonly stopping: AbortSignal;
@@ -53,10 +58,14 @@ const CALLERS_MAX = 1_000;
 const SESSION_TTL_MS = 10_000;
 
 export function protocolServer(parts: ProtocolParts): ServeProtocol {
-  const { driver, authenticator, allowOrigins, stopping, warn } = parts;
+  const { driver, authenticator, byToken, members, allowOrigins, stopping, warn } = parts;
   const callers = new Map<string, Caller>();
-  const grant = async ({ headers }: RequestHead, { peerName }: Transport): Promise<Grant> => {
+  const system = callerOf(parts, () => SYSTEM);
+  const grant = async (request: RequestHead, { peerName }: Transport): Promise<Grant> => {
+    const { headers } = request;
     const isOpen = !driver.users.state.enabled;
+    if (byToken !== undefined && (isOpen || byToken(request) !== undefined))
+      return { ...(await grantOf(system, byToken, request)), members };
     const header = isOpen ? undefined : (headers.get("authorization") ?? undefined);
     const key = header === undefined ? `peer ${peerName ?? ""}` : digestOf(header);
     const caller =
@@ -73,7 +82,7 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
     const identity = caller.identify();
     const access = isOpen || mayWrite(driver, identity) ? "write" : "read";
     const user = identity.kind === "user" ? identity.name : undefined;
-    return { commitment: caller.commitment, access, user, check, members: parts.members };
+    return { commitment: caller.commitment, access, hasKeyspace: true, user, check, members };
   };
   const login = (user: string, password: string): Promise<string> =>
     authenticator.login(user, password);

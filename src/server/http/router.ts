@@ -20,6 +20,7 @@ import type { ProtocolParts, ServeProtocol } from "./protocol.ts";
 import { onDemand } from "../on-demand.ts";
 import { peerNameOf } from "../net/tls.ts";
 import { asFailure, type Failure, QuorateError } from "../../base/errors.ts";
+import { withoutBasePath } from "../../protocol/base-path.ts";
 import { refuseForeignName } from "../../protocol/browsers.ts";
 import { HEADERS, PROBLEM_TYPE, problemOf, STATUSES } from "../../protocol/problem.ts";
 import { pageAt, type PageSource } from "./status-pages.ts";
@@ -40,7 +41,10 @@ interface Pending {
 }
 
 /** What the protocol needs. `isLoopback` is true if no other machine can reach the server. */
-type Protocol = Omit<ProtocolParts, "stopping"> & { readonly isLoopback: boolean };
+type Protocol = Omit<ProtocolParts, "stopping"> & {
+  readonly isLoopback: boolean;
+  readonly basePath: string;
+};
 
 export class HttpRouter {
   readonly #protocol: Protocol;
@@ -124,15 +128,17 @@ export class HttpRouter {
   }
 
   serve(request: HttpRequest, response: HttpResponse, socket: Socket): void {
-    const [path = "", search = ""] = (request.url ?? "").split("?", 2);
-    if (this.#refuseForeignName(request, response)) return;
+    request.url = withoutBasePath(request.url, this.#protocol.basePath);
+    const [path = "", search = ""] = request.url.split("?", 2);
+    const isProtocol = PROTOCOL_PATH.test(path);
+    const needsToken = isProtocol && this.#protocol.byToken !== undefined;
+    if (!needsToken && this.#refuseForeignName(request, response)) return;
     // An unhandled rejection would end the process.
     const onError = (error: unknown): void =>
       QuorateError.is(error) && !response.headersSent
         ? sendProblem(response, error.failure)
         : void response.destroy();
-    if (PROTOCOL_PATH.test(path))
-      return void this.#toProtocol(request, response, socket).catch(onError);
+    if (isProtocol) return void this.#toProtocol(request, response, socket).catch(onError);
     if (isCrossSite(request)) return sendStatus(response, 403);
     if (isGateway(path)) return this.#gateway(path, request, response);
     this.#page(path, search, request, response, socket).catch(onError);

@@ -31,12 +31,12 @@ export async function listen(listener: RequestListener, port = 0): Promise<Liste
   };
 }
 
-/** The token `write.a` may write in the namespace `a`, and `read.a` may read it. */
+/** Authorizes services. The token `write.a` may write in the namespace `a`, and `read.a` may read it. */
 export const byToken: HandlerOptions["authorize"] = ({ headers }) => {
   const [, access, namespace] =
     /^Bearer (read|write)\.(\w+)$/.exec(headers.get("authorization") ?? "") ?? [];
   if (namespace === undefined) return undefined;
-  return { access: access === "write" ? "write" : "read", namespace };
+  return { access: access === "write" ? "write" : "read", namespace, keyspace: true };
 };
 
 /** Returns a listener that serves the protocol over `on`. */

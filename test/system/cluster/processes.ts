@@ -140,6 +140,8 @@ export interface ClusterOptions {
   readonly linked?: boolean | undefined;
   /** Extra flags for every member. */
   readonly flags?: readonly string[] | undefined;
+  /** See `ProcessOptions.wrapper`. */
+  readonly wrapper?: readonly string[] | undefined;
 }
 
 export class ProcessCluster {
@@ -175,9 +177,13 @@ export class ProcessCluster {
     return cluster;
   }
 
-  async #start(count: number, { command = "serve", flags = [] }: ClusterOptions): Promise<void> {
+  async #start(
+    count: number,
+    { command = "serve", flags = [], wrapper }: ClusterOptions,
+  ): Promise<void> {
     const initial = (): readonly string[] => ["--initial-cluster", this.initial, ...flags];
-    for (let at = 1; at <= count; at++) await this.createMember(`m${at}`, command, initial);
+    for (let at = 1; at <= count; at++)
+      await this.createMember(`m${at}`, command, initial, wrapper);
     await Promise.all(this.members.map((member) => member.start()));
   }
 
@@ -186,6 +192,7 @@ export class ProcessCluster {
     name: string,
     command: ServerCommand,
     flags: () => readonly string[],
+    wrapper?: readonly string[],
   ): Promise<Process> {
     const [client = 0, peer = 0] = await freePorts(2);
     const through = await this.#links?.add(name, peer);
@@ -197,6 +204,7 @@ export class ProcessCluster {
       directory: join(this.directory, name),
       command,
       flags,
+      wrapper,
     });
     this.members.push(member);
     return member;

@@ -15,8 +15,7 @@ import { limit, type LimitExplanation, type LimitHandle } from "./limit.ts";
 import type { LimitOptions } from "./policy.ts";
 import type { Admitted, NotAdmitted } from "./result.ts";
 
-const rate = z
-  .string()
+const rate = is.word
   .regex(/^[1-9]\d{0,14}\/([1-9]\d*)?(s|min|h|d)$/, "expected a rate such as 100/min or 5/15min")
   .describe("calls per period, such as 100/min or 5/15min") as unknown as z.ZodType<Rate, string>;
 const burst = is.positive.optional().describe("calls allowed at once after an idle period");
@@ -24,7 +23,13 @@ const burst = is.positive.optional().describe("calls allowed at once after an id
 /** The rate is not stored, so each method needs it. Each period and algorithm counts apart. */
 const ofKey = {
   key: z
-    .union([is.word, z.array(z.union([is.word, z.number()])).min(1)])
+    .union([
+      is.text.min(1),
+      z
+        .array(z.union([is.word, z.number()]))
+        .min(1)
+        .max(32),
+    ])
     .describe("whose calls are counted: text, or a list of parts"),
   rate,
   burst,

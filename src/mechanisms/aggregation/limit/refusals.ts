@@ -5,6 +5,7 @@
  * may have reset the key or cancelled a reservation.
  */
 import type { CommitmentLayer } from "../../../contract/layer.ts";
+import { boundedKey } from "../../kit/bounded-key.ts";
 import type { Reply } from "./admission.ts";
 import type { TakeStep } from "./procedures.ts";
 
@@ -17,6 +18,10 @@ interface Refusal {
   readonly endsAt: number;
 }
 
+/** A caller of the protocol chooses the names in a key. */
+const keyOf = ({ prefix, sha256 }: CommitmentLayer, key: string): string =>
+  boundedKey(prefix + key, sha256);
+
 export class Refusals {
   readonly #byKey = new Map<string, Refusal>();
 
@@ -24,7 +29,7 @@ export class Refusals {
   record(layer: CommitmentLayer, { keys, cost }: TakeStep, reply: Reply): void {
     if (reply.delayMs === 0) return this.forget(layer, keys);
     const now = layer.clock.monotonicMs();
-    const key = `${layer.prefix}${keys[reply.refusedBy]}`;
+    const key = keyOf(layer, keys[reply.refusedBy] ?? "");
     const earlier = this.#byKey.get(key);
     const coversMore = earlier !== undefined && earlier.cost < cost && earlier.endsAt > now;
     this.#byKey.delete(key);
@@ -34,16 +39,16 @@ export class Refusals {
     this.#byKey.delete(oldest);
   }
 
-  forget({ prefix }: CommitmentLayer, keys: readonly string[]): void {
-    if (this.#byKey.size > 0) for (const key of keys) this.#byKey.delete(prefix + key);
+  forget(layer: CommitmentLayer, keys: readonly string[]): void {
+    if (this.#byKey.size > 0) for (const key of keys) this.#byKey.delete(keyOf(layer, key));
   }
 
   /** Returns the refusal that still applies to `step`, if there is one. */
-  find({ prefix, clock }: CommitmentLayer, { keys, cost }: TakeStep): Reply | undefined {
+  find(layer: CommitmentLayer, { keys, cost }: TakeStep): Reply | undefined {
     const delays = keys.map((key) => {
-      const refusal = this.#byKey.get(prefix + key);
+      const refusal = this.#byKey.get(keyOf(layer, key));
       if (refusal === undefined || cost < refusal.cost) return 0;
-      return Math.ceil(refusal.endsAt - clock.monotonicMs());
+      return Math.ceil(refusal.endsAt - layer.clock.monotonicMs());
     });
     const delayMs = Math.max(...delays);
     if (delayMs <= 0) return undefined;

@@ -16,6 +16,7 @@ import { notFound } from "../../kit/results.ts";
 import { config, type ConfigWriteOptions } from "./config.ts";
 import { configDescriptor } from "./descriptor.ts";
 import type { ConfigExplanation, ConfigVersion } from "./document.ts";
+import { VALUE_BYTES_MAX } from "./procedures.ts";
 import { withoutSchema } from "./without-schema.ts";
 
 const revision = is.count.describe("grows with each write; 0 while nothing is stored");
@@ -82,6 +83,8 @@ export const configApi: Api = {
     rollback: write({
       summary: "write an earlier value as a new version",
       cost: "3 round trips, 1 flush",
+      room: "quota",
+      storesBytes: VALUE_BYTES_MAX,
       positional: ["revision"],
       input: { revision: is.positive.describe("the revision to restore"), ifRevision },
       result: z.union([is.ok({ revision }), conflict, is.refused(["not-found"])]),

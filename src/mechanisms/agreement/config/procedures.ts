@@ -16,7 +16,7 @@ import * as is from "../../kit/schema.ts";
 /** The number of versions that are kept, including the current one. */
 export const VERSIONS_MAX = 50;
 /** One write stores two values, and must fit into one request to etcd. */
-const VALUE_BYTES_MAX = 262_144;
+export const VALUE_BYTES_MAX = 262_144;
 
 /** The history of a larger config could use up the reserve that workers need. */
 const SMALL_BYTES = 4_096;

@@ -73,7 +73,7 @@ const explanation = is.object({
 });
 
 const id = is.word.max(512).describe("the run's id");
-const reason = z.string().optional().describe("the reason, for the run's record");
+const reason = is.text.optional().describe("the reason, for the run's record");
 const resolved = z.union([is.accepted, is.refused(["not-found", "not-stuck"])]);
 const one = { positional: ["id"] } as const;
 /** These methods change a run for good, so the CLI and the console show it first. */
@@ -150,6 +150,7 @@ export const sagaApi: Api = {
         id,
         signal: z
           .string()
+          .max(64)
           .regex(/^[a-zA-Z][\w-]{0,63}$/)
           .describe("the name of the step that waits for it"),
         value: is.userValue,
@@ -187,9 +188,10 @@ export const sagaApi: Api = {
     skip: write({
       ...decisive,
       summary: "continue a run that needs attention without its failed step",
+      room: "reserve",
       input: {
         id,
-        step: z.string().describe("the name of the step that has failed"),
+        step: is.key.describe("the name of the step that has failed"),
         result: is.userValue.optional().describe("the result that later steps see"),
       },
       result: resolved,

@@ -11,7 +11,7 @@ import { UNITS_MAX, WEIGHT_MAX } from "./members.ts";
 const id = is.word.describe("the id of the lease");
 const ttlMs = is.positive.max(YEAR_MS).describe("how long the member lasts from now");
 const short = is.word.max(ID_LENGTH_MAX);
-const held = z.array(is.object({ partition: is.count, token: is.count }));
+const held = z.array(is.object({ partition: is.count, token: is.count })).max(UNITS_MAX);
 const lease = is.ok({
   id,
   expiresAt: is.instant.describe("when the member ends, by the backend's clock"),
@@ -59,6 +59,7 @@ export const groupApi: Api = {
     lease: write({
       summary: "join until a deadline",
       creates: true,
+      room: "reserve",
       input: {
         partitions: is.positive.max(UNITS_MAX).describe("how many partitions the members share"),
         ttlMs,
@@ -84,6 +85,7 @@ export const groupApi: Api = {
     }),
     releaseLease: write({
       summary: "remove a member that has a deadline",
+      room: "none",
       positional: ["id"],
       idempotent: true,
       input: { id },

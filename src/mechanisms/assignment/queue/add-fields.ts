@@ -9,8 +9,7 @@ type Fields<T> = { readonly [K in keyof T]-?: z.ZodOptional<z.ZodType<Exclude<T[
 
 export const durationMs: z.ZodNumber = z.number().min(0).max(DURATION_MS_MAX);
 
-export const rate: z.ZodType<Rate> = z
-  .string()
+export const rate: z.ZodType<Rate> = is.word
   .refine((text) => parseRate(text) !== undefined, RATE_REMEDY)
   .meta({ examples: ["100/min"] }) as z.ZodType as z.ZodType<Rate>;
 

@@ -70,8 +70,8 @@ export function claimMethods(
       positional: ["claimId", "error"],
       input: {
         claimId,
-        error: z.string().describe("what went wrong; 1,000 characters are kept"),
-        stack: z.string().optional().describe("where it went wrong; 1,000 characters are kept"),
+        error: is.text.describe("what went wrong; 1,000 characters are kept"),
+        stack: is.text.optional().describe("where it went wrong; 1,000 characters are kept"),
         final: z.boolean().optional().describe("make no further attempt"),
         delayMs: durationMs.optional().describe("the delay before the next attempt"),
         at: is.instant.optional().describe("the time of the next attempt"),

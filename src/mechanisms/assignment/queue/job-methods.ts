@@ -149,7 +149,7 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
       positional: ["id"],
       destructive: true,
       preview: "get",
-      input: { id, reason: z.string().optional().describe("the text that its worker gets") },
+      input: { id, reason: is.text.optional().describe("the text that its worker gets") },
       result: z.union([
         is.accepted.extend({ started: z.boolean().describe("a worker had claimed it") }),
         is.refused(["not-found", ...(item === "job" ? ["done" as const] : [])]),

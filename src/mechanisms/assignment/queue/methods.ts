@@ -9,7 +9,7 @@ import { queueDescriptor } from "./descriptor.ts";
 import { CHILD_STATES } from "./job-info.ts";
 import { explanation, jobMethods, jobStreams } from "./job-methods.ts";
 import { CHILD_POLICIES, PRIORITY_MAX } from "./layout.ts";
-import type { ChildJob } from "./producer.ts";
+import { type ChildJob, PARTS_MAX } from "./producer.ts";
 import { queue, type QueueHandle } from "./queue.ts";
 
 const handle = (at: Target): QueueHandle => queue(at, at.name);
@@ -39,7 +39,7 @@ function childrenOf(levels: number): z.ZodOptional<z.ZodType<readonly ChildJob[]
     ...jobFields,
     ...(levels > 1 && { children: childrenOf(levels - 1) }),
   });
-  return (z.array(child) as z.ZodType<readonly ChildJob[]>)
+  return (z.array(child).max(PARTS_MAX) as z.ZodType<readonly ChildJob[]>)
     .optional()
     .describe(`jobs that must end before this one starts; levels: at most ${levels}`);
 }
@@ -67,6 +67,7 @@ export const queueApi: Api = {
     claim: write({
       summary: "claim ready jobs until a deadline",
       cost: CLAIM_COST,
+      room: "reserve",
       waits: true,
       creates: true,
       input: {

@@ -95,7 +95,7 @@ export const JOB_OPTIONS: OptionNames<Omit<JobOptions, "children">> = {
 };
 const CHILD_NAMES = { queue: 0, payload: 0, onFailure: 0, ...JOB_OPTIONS, children: 0 };
 const DEPTH_MAX = 100;
-const PARTS_MAX = 128;
+export const PARTS_MAX = 128;
 
 /** Builds the job for an `add` step. Throws INVALID for an invalid payload or option. */
 export async function prepareJob<Out>(

@@ -11,7 +11,8 @@ import type { NextTime } from "./times.ts";
  * schedule fires.
  */
 const PARSED = new Map<string, NextTime>();
-const PARSED_MAX = 1_000;
+/** A parsed expression takes 85 kB. */
+const PARSED_MAX = 100;
 
 /**
  * Returns the planned times of a cron expression. The expression has five fields, or six with
@@ -33,8 +34,9 @@ function parse(cron: string, timeZone: string): NextTime {
     requireQuestionMarksInDays(fields);
     requireOneReadingOfDays(fields);
   }
-  // UTC needs no time zone data, which is slow to load and to consult.
-  const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone };
+  // UTC needs no time zone data, which is slow to load and to consult. Croner keeps a formatter for
+  // each spelling of a zone forever.
+  const zone = timeZone === "UTC" ? { utcOffset: 0 } : { timezone: timeZone.toLowerCase() };
   const parsed = new Cron(cron, { ...zone, mode: "5-or-6-parts" });
   return (after) => parsed.nextRun(dateOf(after))?.getTime();
 }

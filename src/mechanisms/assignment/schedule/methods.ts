@@ -1,5 +1,6 @@
 /** The methods of the schedule in the protocol and the CLI. Without the SDK, it adds jobs. */
 import * as z from "zod";
+import { fail } from "../../../base/errors.ts";
 import type { Listed } from "../../kit/list.ts";
 import { numberPaging, page, pageOf } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
@@ -21,7 +22,9 @@ const plannedAt = is.instant;
 const overlap = z
   .enum(["skip", "wait", "allow"])
   .optional()
-  .describe("what to do while the previous run or job has not ended; addTo's default is allow");
+  .describe(
+    "what to do while the previous run or job has not ended; addTo's default is allow, or wait for a tenant",
+  );
 const misfire = z
   .enum(["latest", "all", "skip"])
   .optional()
@@ -65,6 +68,22 @@ const toggled = z.union([is.accepted, is.refused(["not-found"])]);
 
 const handle = (at: Target): ScheduleHandle => schedule(at, at.name);
 
+/** A schedule adds jobs without a request that a quota could refuse. So a tenant's has one at a time. */
+function bounded<T extends { overlap?: unknown; everyMs?: number | undefined }>(
+  at: Target,
+  options: T,
+): T {
+  const { overlap = "wait", everyMs = Infinity } = options;
+  if (at.isTenant !== true) return options;
+  if (overlap !== "allow" && everyMs >= 1_000) return { ...options, overlap };
+  throw fail("INVALID", {
+    object: `schedule ${at.name}`,
+    what: "a tenant's schedule adds at most one job a second, and only when the last one has ended",
+    remedy:
+      'Give an everyMs of at least 1000. To run every planned time, give overlap "wait" and misfire "all".',
+  });
+}
+
 async function* timesAfter(
   times: AsyncIterable<{ readonly plannedAt: Date }>,
   afterMs: number,
@@ -85,7 +104,7 @@ export const scheduleApi: Api = {
       input: {
         queue: is.word.describe("the queue's name; its jobs get the default options"),
         payload: is.userValue.optional(),
-        cron: is.word.optional().describe("five fields, or six with seconds first"),
+        cron: is.word.max(256).optional().describe("five fields, or six with seconds first"),
         timeZone: is.word
           .optional()
           .describe("the zone of cron, such as Europe/Berlin; default UTC"),
@@ -98,7 +117,11 @@ export const scheduleApi: Api = {
       result: is.accepted,
       // The handle checks that exactly one of the timing options is given.
       call: (at, { queue, payload, ...options }) =>
-        schedule(at, at.name, options as ScheduleOptions).addTo(queue, payload, at.options),
+        schedule(at, at.name, bounded(at, options) as ScheduleOptions).addTo(
+          queue,
+          payload,
+          at.options,
+        ),
     }),
     runNow: write({
       summary: "run it once now, besides its planned times",

@@ -43,6 +43,8 @@ export type RunRequested =
 
 /** The maximum number of planned times in one backfill. */
 const BACKFILL_MAX = 10_000;
+/** One lookup of a cron expression can take a millisecond. */
+const LOOKUPS_PER_TURN = 16;
 
 export interface ScheduleHandle {
   readonly name: string;
@@ -213,12 +215,15 @@ async function pastTimes(
   if (state === undefined) return undefined;
   const next = await loadPlannedTimes(state.plan.times, state.since);
   const times: number[] = [];
-  for (let at = next(fromMs - 1); at !== undefined && at <= Math.min(toMs, now); at = next(at))
+  for (let at = next(fromMs - 1); at !== undefined && at <= Math.min(toMs, now); at = next(at)) {
+    if (times.length % LOOKUPS_PER_TURN === LOOKUPS_PER_TURN - 1)
+      await new Promise<void>((resolve) => on.layer.clock.soon(resolve));
     if (times.push(at) > BACKFILL_MAX)
       throw on.invalid(
         `has more than ${BACKFILL_MAX} planned times in that range`,
         "Give a shorter range.",
       );
+  }
   return times;
 }
 

@@ -60,6 +60,7 @@ export const shardsApi: Api = {
     create: write({
       summary: "store the first map, unless there is one",
       creates: true,
+      storesBytes: 200 * SHARDS_MAX,
       idempotent: true,
       input: {
         by,
@@ -67,7 +68,11 @@ export const shardsApi: Api = {
           .max(SHARDS_MAX)
           .optional()
           .describe("by hash: how many shards; default 16"),
-        boundaries: z.array(is.word).optional().describe("by key: the keys at which shards start"),
+        boundaries: z
+          .array(is.word)
+          .max(SHARDS_MAX)
+          .optional()
+          .describe("by key: the keys at which shards start"),
       },
       result: is.accepted,
       call: (at, options) => shards(at, at.name, options as ShardsOptions).create(at.options),
@@ -81,7 +86,7 @@ export const shardsApi: Api = {
     locate: read({
       summary: "show the shard and the owner of a key",
       positional: ["key"],
-      input: { key: z.string().describe("a key of your data") },
+      input: { key: is.text.describe("a key of your data") },
       result: z.union([is.ok(shard), is.refused(["not-found"])]),
       call: async (at, { key }) => {
         const found = await handle(at).locate(key, at.options);

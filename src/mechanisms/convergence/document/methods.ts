@@ -13,10 +13,13 @@ import {
   type Target,
   write,
 } from "../../kit/method.ts";
+import { objectOf } from "../../kit/object.ts";
 import { notFound } from "../../kit/results.ts";
 import { documentDescriptor } from "./descriptor.ts";
 import { document } from "./document.ts";
 import type { DocumentExplanation, DocumentHandle } from "./handle.ts";
+import { DOCUMENT } from "./layout.ts";
+import { readLog } from "./read.ts";
 
 const base64 = z
   .string()
@@ -56,7 +59,11 @@ export const documentApi: Api = {
       creates: true,
       positional: ["updates"],
       input: {
-        updates: z.array(base64).min(1).describe("each in base64"),
+        updates: z
+          .array(base64.max(5 << 20))
+          .min(1)
+          .max(is.ITEMS_MAX)
+          .describe("each in base64"),
         ifPosition: is.count.optional().describe("only if the log ends here; 0 if it is empty"),
         generation: is.positive.optional().describe("only if this is still the generation"),
       },
@@ -69,16 +76,27 @@ export const documentApi: Api = {
     }),
     load: read({
       summary: "show the snapshot and the updates after it",
-      cost: "1 round trip per 1,000 appends, and 1 per 4 MiB of the snapshot",
-      input: {},
+      cost: "1 round trip per 100 appends, and 1 per 4 MiB of the snapshot",
+      input: {
+        afterPosition: is.count.optional().describe("show only what follows this position"),
+      },
       result: is.ok({
         generation,
         position,
+        more: z.literal(true).optional().describe("continue with this position as afterPosition"),
         snapshot: is.object({ position, bytes: base64 }).optional(),
         updates: z.array(base64),
       }),
-      call: async (at) => {
-        const { snapshot, updates, ...where } = await handle(at).load(at.options);
+      call: async (at, { afterPosition: after }) => {
+        const on = objectOf(at, DOCUMENT, at.name);
+        const { loaded, head } = await readLog(on, at.options, { after, isPage: true });
+        const { snapshot, updates, generation } = loaded;
+        const position = Math.min(loaded.position, head.position);
+        const where = {
+          generation,
+          position,
+          ...(position < head.position && { more: true as const }),
+        };
         const stored = snapshot && { snapshot: { ...snapshot, bytes: encode(snapshot.bytes) } };
         return { ok: true, ...where, ...stored, updates: updates.map(encode) };
       },

@@ -22,6 +22,8 @@ import * as layout from "./layout.ts";
 import { commit, damaged, keyOf, rangeOf } from "./requests.ts";
 
 const ENTRIES_PER_READ = 1_000;
+/** A page ends with the entry that reaches one of the last two limits. */
+const PAGE = { entriesPerRead: 100, updates: 10_000, bytes: 1 << 20 };
 const ATTEMPTS_MAX = 5;
 
 export interface State {
@@ -109,6 +111,12 @@ export interface Log extends State {
   readonly tail: Pick<Tail, "bytes" | "blobs">;
 }
 
+interface Part {
+  readonly after?: number | undefined;
+  readonly blobsMax?: number;
+  readonly isPage?: boolean;
+}
+
 /** Repeats `read` if the backend has dropped the revision that it was reading. */
 export async function rereading<T>(read: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
@@ -124,17 +132,18 @@ const isCompacted = (error: unknown): boolean => QuorateError.is(error, "COMPACT
 
 /**
  * Reads what follows the position `after`. It leaves out a snapshot that is not later. It stops
- * early once it has read `blobsMax` large entries.
+ * early once it has read `blobsMax` large entries, or with `isPage` at the end of a page.
  */
 export function readLog(
   on: PrimitiveObject,
   { signal, timeoutMs }: CallOptions,
-  { after = 0, blobsMax = Infinity }: { readonly after?: number; readonly blobsMax?: number } = {},
+  { after = 0, blobsMax = Infinity, isPage = false }: Part = {},
 ): Promise<Log> {
   const call = { signal, timeoutMs };
   const entries = { ...rangeOf(on, layout.ENTRIES), key: keyOf(on, layout.entryPart(after + 1)) };
+  const limit = isPage ? PAGE.entriesPerRead : ENTRIES_PER_READ;
   return rereading(async () => {
-    const first = { ...entries, limit: ENTRIES_PER_READ, skipCount: true };
+    const first = { ...entries, limit, skipCount: true };
     const { kvs, ...state } = await readState(on, first, call);
     const { revision, generation, head, snapshot: stored } = state;
     if (head.position === 0 && (stored ?? kvs[0]) !== undefined) throw damaged(on, "has no head");
@@ -143,13 +152,16 @@ export function readLog(
         ? { position: stored.position, bytes: await readBlob(on, stored.blob, revision, call) }
         : undefined;
     const tail = new Tail(snapshot?.position ?? after);
-    const isDone = (): boolean => tail.position >= head.position || tail.blobs.length >= blobsMax;
+    const isDone = (): boolean =>
+      tail.position >= head.position ||
+      tail.blobs.length >= blobsMax ||
+      (isPage && (tail.updates.length >= PAGE.updates || tail.bytes >= PAGE.bytes));
     const add = async (page: readonly KeyValue[]): Promise<void> => {
       for (const kv of page) if (!isDone()) await tail.add(on, kv, revision, call);
     };
     await add(kvs);
     if (!isDone()) {
-      const paging = { limit: ENTRIES_PER_READ, isSnapshot: true, revision };
+      const paging = { limit, isSnapshot: true, revision };
       const last = layout.entryPart(tail.position);
       for await (const page of readPages(on, layout.ENTRIES, call, paging, last)) {
         await add(page.kvs);

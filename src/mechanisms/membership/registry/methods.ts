@@ -54,6 +54,7 @@ export const registryApi: Api = {
     lease: write({
       summary: "add or renew a member until a deadline",
       creates: true,
+      room: "reserve",
       positional: ["address"],
       input: {
         address,
@@ -66,6 +67,7 @@ export const registryApi: Api = {
     }),
     releaseLease: write({
       summary: "remove a member that has a deadline",
+      room: "none",
       idempotent: true,
       positional: ["address"],
       input: { address },

@@ -21,6 +21,7 @@ export const snowflakeApi: Api = {
     lease: write({
       summary: "lease or renew a machine id, for a generator of your own",
       creates: true,
+      room: "reserve",
       input: {
         id: is.word.optional().describe("the lease to renew; the machine id can change"),
         ttlMs: is.positive.max(TTL_MS_MAX).optional().describe("how long it lasts; default 30 s"),

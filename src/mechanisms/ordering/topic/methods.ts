@@ -40,7 +40,7 @@ const settings = {
 };
 
 const routing = {
-  key: z.string().optional().describe("events with the same key keep their order"),
+  key: is.key.optional().describe("events with the same key keep their order"),
   partition: partition.optional().describe("default: that of the key"),
 };
 
@@ -105,7 +105,10 @@ export const topicApi: Api = {
       summary: "append events in order",
       creates: true,
       positional: ["events"],
-      input: { events: z.array(is.object({ payload: is.userValue, ...routing })), ...settings },
+      input: {
+        events: z.array(is.object({ payload: is.userValue, ...routing })).max(is.ITEMS_MAX),
+        ...settings,
+      },
       result: is.ok({ events: z.array(is.object({ partition, position })) }),
       call: async (at, { events, ...options }) => {
         const results = await handle(at, options).publishMany(events, at.options);

@@ -101,6 +101,7 @@ export function leaseMethods<
       cost: "1 round trip, 1 flush; 3 round trips, 2 flushes and 2 watches if it has to wait",
       waits: true,
       creates: true,
+      room: "reserve",
       input: { ...leaseInput, ...leasing.input, ...named } as typeof leaseInput,
       result: z.union([
         is.ok({ id, token: z.int().describe("the fencing token"), expiresAt }),
@@ -125,6 +126,7 @@ export function leaseMethods<
     }),
     releaseLease: write({
       summary: "end a lease",
+      room: "none",
       positional: ["id"],
       idempotent: true,
       input: { id, ...named },

@@ -1,11 +1,11 @@
 /** The methods of the election in the protocol and the CLI. */
-import * as z from "zod";
+import * as is from "../../kit/method-schemas.ts";
 import type { Api, Target } from "../../kit/method.ts";
 import { leaderMethod, leaseMethods, lockExplanation, watchStream } from "../contention/methods.ts";
 import { electionDescriptor } from "./descriptor.ts";
 import { election, type ElectionHandle } from "./election.ts";
 
-const value = z.string().optional().describe("what observers see, such as the leader's address");
+const value = is.text.optional().describe("what observers see, such as the leader's address");
 
 const handle = (at: Target, label?: string): ElectionHandle => election(at, at.name, { label });
 

@@ -15,7 +15,7 @@ import { guardDescriptor } from "./descriptor.ts";
 import { type GuardExplanation, type GuardHandle, storedGuard } from "./stored-guard.ts";
 
 const token = is.count.describe("the fencing token");
-const holder = z.string().describe("the holder of the token, such as the id of its lease");
+const holder = is.key.describe("the holder of the token, such as the id of its lease");
 
 const handle = (at: Target): GuardHandle => storedGuard(at, at.name);
 

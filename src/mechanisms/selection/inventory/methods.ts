@@ -78,7 +78,7 @@ export const inventoryApi: Api = {
       creates: true,
       idempotent: true,
       input: {
-        units: z.union([is.count, names]).describe("a quantity, or the names of units"),
+        units: z.union([is.count, names.max(10_000)]).describe("a quantity, or the names of units"),
         overwrite: z
           .boolean()
           .optional()
@@ -98,6 +98,7 @@ export const inventoryApi: Api = {
     }),
     hold: write({
       summary: "reserve units, all or none",
+      room: "quota",
       positional: ["units"],
       waits: true,
       idempotent: true,

@@ -14,9 +14,9 @@ const handle = (at: Target, claimMs?: number): OnceHandle =>
 
 const lengthMs = is.durationMs.positive();
 const claimMs = lengthMs.optional().describe("how long the claim lasts from now; default 10,000");
-const claimId = is.word.describe("the claimId that begin has returned");
+const claimId = is.text.min(1).describe("the claimId that begin has returned");
 const lost = is.refused(["lost"]);
-const key = is.word.describe("the idempotency key");
+const key = is.text.min(1).describe("the idempotency key");
 const state = z.enum(["running", "unknown", "done"]);
 const effectKey = z.string().describe("the same for all attempts; pass it on to other services");
 
@@ -95,7 +95,7 @@ export const onceApi: Api = {
       summary: "give up work that may have had its effect",
       idempotent: true,
       positional: ["claimId", "error"],
-      input: { claimId, error: z.string().describe("what went wrong; 1,000 characters are kept") },
+      input: { claimId, error: is.text.describe("what went wrong; 1,000 characters are kept") },
       result: z.union([is.accepted, lost]),
       call: (at, { claimId, error }) => handle(at).fail(claimId, error, at.options),
     }),
@@ -139,6 +139,7 @@ export const onceApi: Api = {
       positional: ["key", "decision"],
       idempotent: true,
       destructive: true,
+      room: "reserve",
       preview: "get",
       input: {
         key,

@@ -50,6 +50,7 @@ export const outboxApi: Api = {
     claim: write({
       summary: "claim messages to send until a deadline",
       cost: CLAIM_COST,
+      room: "reserve",
       waits: true,
       creates: true,
       input: claimInput,

@@ -48,7 +48,7 @@ export const keyValue: Field<KeyValue> = record<KeyValue>({
   lease: withDefault(id, 0n),
 });
 
-const range = record<RangeRequest>({
+const range = record<Omit<RangeRequest, "bytesMax">>({
   kind: oneOf("range"),
   key: bytes,
   end: optional(bytes),

@@ -70,6 +70,9 @@ export interface GroupsExplanation {
 }
 
 const OLDEST_AMONG = 16;
+/** An explanation has at most this many groups, and this many partitions in all of them. */
+const GROUPS_MAX = 256;
+const GROUP_PARTITIONS_MAX = 16_384;
 
 /** Adds the groups to the explanation of a log. Cost: one round trip, and up to three per group. */
 export async function withGroups(
@@ -79,17 +82,21 @@ export async function withGroups(
 ): Promise<LogExplanation & GroupsExplanation> {
   const { length } = on.withNamespace(on.key(GROUPS));
   const stored = new Map<string, Map<string, KeyValue>>();
-  for await (const { kvs } of readPages(on, GROUPS, call, { limit: 1_000, isSnapshot: false }))
+  const groupsMax = Math.min(GROUPS_MAX, Math.floor(GROUP_PARTITIONS_MAX / log.partitions.length));
+  for await (const { kvs } of readPages(on, GROUPS, call, { limit: 1_000, isSnapshot: false })) {
     for (const kv of kvs) {
       const [part = "", partition = ""] = text(kv.key.slice(length) as typeof kv.key).split("/");
       const group = decodeKeyPart(part);
       if (group !== "") stored.set(group, (stored.get(group) ?? new Map()).set(partition, kv));
     }
+    if (stored.size > groupsMax) break;
+  }
+  const shown = [...stored].slice(0, groupsMax);
   const found = await Promise.all(
-    [...stored].map(([group, kvs]) => explainGroup(on, log, group, kvs, call)),
+    shown.map(([group, kvs]) => explainGroup(on, log, group, kvs, call)),
   );
   const groups = found.filter((each) => each !== undefined);
-  const unreadable = [...stored.keys()].filter((_, index) => found[index] === undefined);
+  const unreadable = shown.map(([group]) => group).filter((_, index) => found[index] === undefined);
   const behind = groups.toSorted((a, b) => b.lag - a.lag)[0];
   const summary = joinFacts(
     log.summary,
@@ -101,6 +108,9 @@ export async function withGroups(
     ...(log.trouble === undefined ? [] : [log.trouble]),
     ...groups.flatMap(troubleOf),
     ...unreadable.map((group) => `group ${group} cannot be read`),
+    ...(stored.size > groupsMax
+      ? [`only its first ${groupsMax} groups are shown and measured`]
+      : []),
   ].join("; ");
   return { ...log, summary, ...(trouble !== "" && { trouble }), groups };
 }

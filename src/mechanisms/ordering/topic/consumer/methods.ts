@@ -107,6 +107,7 @@ export const groupMethods: Api["methods"] = {
   reset: write({
     summary: "move a group to the beginning, the end, a time or a position",
     cost: "3 round trips, 1 flush; a time takes a search in each partition",
+    room: "reserve",
     destructive: true,
     preview: "explain",
     positional: ["group", "to"],

@@ -1,0 +1,110 @@
+/**
+ * Bounds the bytes that a tenant stores. Workers, deadlines and other instances of the handler also
+ * change its namespace, so no running total stays true. The ledger counts the stored keys instead.
+ *
+ * Invariants:
+ * - I1 It counts again once the calls since the last count may have added an eighth of the quota.
+ * - I2 New data may fill the quota. Other writes may fill twice the quota. Deletions always pass.
+ * - I3 Refused calls cause counts for at most a tenth of the time.
+ *
+ * Cost: a count reads the namespace, and the keys of all deadlines.
+ */
+import { after, type Bytes } from "../base/bytes.ts";
+import { fail, QuorateError } from "../base/errors.ts";
+import { DEADLINE_PREFIX, deadlineKey, deadlineTime } from "../contract/deadline.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
+import type { KeyValue } from "../contract/requests.ts";
+import { prefixEnd } from "../mechanisms/kit/name.ts";
+import { weigh } from "./input.ts";
+
+/** What a key costs a store, besides its own bytes. */
+export const KEY_BYTES = 256;
+const QUOTA_BYTES = 64 << 20;
+const PAGE_BYTES = 1 << 20;
+const PAGE_KEYS = 1_000;
+
+export class Ledger {
+  readonly #layer: CommitmentLayer;
+  #defaultQuota = QUOTA_BYTES;
+  #counted = 0;
+  #hasCounted = false;
+  /** Estimates for the calls that run, and for those that have ended since the last count began. */
+  #pending = 0;
+  #added = 0;
+  #restsUntil = 0;
+  #counting: Promise<void> | undefined;
+
+  constructor(layer: CommitmentLayer) {
+    this.#layer = layer;
+  }
+
+  /** Runs a call that stores about `bytes`. Throws QUOTA (definite) if they do not fit. */
+  async run<T>(
+    bytes: number,
+    room: "quota" | "reserve",
+    given: number | undefined,
+    call: () => Promise<T>,
+  ): Promise<T> {
+    const quota = (): number => given ?? this.#defaultQuota;
+    const stored = (): number => this.#counted + this.#pending;
+    const fits = (): boolean => stored() + bytes <= (room === "quota" ? 1 : 2) * quota();
+    const count = (): Promise<void> =>
+      (this.#counting ??= this.#count(quota).finally(() => (this.#counting = undefined)));
+    if (!fits() && this.#layer.clock.monotonicMs() >= this.#restsUntil) await count();
+    while (!this.#hasCounted || this.#added > quota() / 8) await count();
+    if (!fits())
+      throw fail("QUOTA", {
+        object: "this tenant",
+        what: `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`,
+        remedy: "Finish work or delete data, or ask the operator to raise quotaBytes.",
+      });
+    this.#pending += bytes;
+    try {
+      const result = await call();
+      // What a call returns is often stored too: the partitions of a member, or the result for a key.
+      this.#added += weigh(JSON.stringify(result ?? null));
+      return result;
+    } finally {
+      this.#pending -= bytes;
+      this.#added += bytes;
+    }
+  }
+
+  async #count(quota: () => number): Promise<void> {
+    const { keyspace, prefix, clock } = this.#layer;
+    const [beganAt, added] = [clock.monotonicMs(), this.#added];
+    const { quotaBytes } = await keyspace.call({ kind: "status" });
+    this.#defaultQuota = Math.ceil(quotaBytes / 16) || QUOTA_BYTES;
+    let bytes = 0;
+    for await (const { key, value } of this.#scan(prefix, false))
+      if ((bytes += KEY_BYTES + key.length + weigh(value)) > 2 * quota()) break;
+    // A deadline lies outside the namespace, and can outlast its object. Its value repeats its key.
+    for await (const { key } of this.#scan(DEADLINE_PREFIX, true))
+      if (key.startsWith(deadlineKey(deadlineTime(key), prefix)))
+        bytes += KEY_BYTES + 2 * key.length;
+    const now = clock.monotonicMs();
+    [this.#counted, this.#hasCounted, this.#restsUntil] = [bytes, true, now + 10 * (now - beganAt)];
+    this.#added -= added;
+  }
+
+  async *#scan(prefix: Bytes, keysOnly: boolean): AsyncGenerator<KeyValue, void> {
+    const range = { kind: "range", end: prefixEnd(prefix), keysOnly, skipCount: true } as const;
+    for (let [key, limit] = [prefix, 4]; ;) {
+      const read = (limit: number) =>
+        this.#layer.keyspace.call({ ...range, key, limit, bytesMax: 8 * PAGE_BYTES });
+      const { kvs, more } = await read(limit).catch((error: unknown) => {
+        if (QuorateError.is(error, "TOO_LARGE")) return read(1);
+        // The handler's own user may lack the permission to read the deadlines.
+        if (keysOnly && QuorateError.is(error, "PERMISSION_DENIED"))
+          return { kvs: [], more: false, count: 0, revision: 0 };
+        throw error;
+      });
+      yield* kvs;
+      const last = kvs.at(-1);
+      if (!more || last === undefined) return;
+      const bytes = kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0);
+      key = after(last.key);
+      limit = Math.min(Math.ceil(kvs.length * Math.min(4, PAGE_BYTES / bytes)), PAGE_KEYS);
+    }
+  }
+}

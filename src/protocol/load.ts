@@ -1,0 +1,203 @@
+/**
+ * Bounds the load that each caller puts on this process and on the store. A caller is a granted
+ * namespace, or a user of our server. One that reaches a bound takes nothing from the others.
+ *
+ * Invariants:
+ * - I1 A request counts until its response has been sent, or its caller has gone.
+ * - I2 A tenant's bytes count as they arrive, from its connection or from the store.
+ * - I3 A tenant gets one step in each turn of the event loop, and has few requests at the store.
+ * - I4 Waiting calls count as streams, so that they never keep a tenant from finishing work.
+ */
+import { text } from "../base/bytes.ts";
+import { fail } from "../base/errors.ts";
+import { Limiter } from "../base/limiter.ts";
+import type { Clock } from "../base/ports/clock.ts";
+import { type CallOptions, type Keyspace, TIMEOUT_MS } from "../contract/keyspace.ts";
+import type { CommitmentLayer } from "../contract/layer.ts";
+import { lru } from "../mechanisms/kit/lru.ts";
+import type { Grant } from "./access.ts";
+import { VALUE_BYTES, weigh } from "./input.ts";
+import { Ledger } from "./ledger.ts";
+
+/** The bounds for each tenant, for each other caller, and for all callers of this process. */
+const BOUNDS = {
+  calls: { of: "calls in flight", tenant: 256, other: Infinity, all: Infinity },
+  streams: {
+    of: "open watches, event streams and long polls",
+    tenant: 256,
+    other: 4_096,
+    all: 8_192,
+  },
+  bytes: { of: "bytes in flight", tenant: 16 << 20, other: Infinity, all: 256 << 20 },
+};
+const STORE_REQUESTS_MAX = 8;
+
+type Kind = keyof typeof BOUNDS;
+type Counts = Record<Kind, number>;
+
+const zero = (): Counts => ({ calls: 0, streams: 0, bytes: 0 });
+const all = zero();
+/** Each token of a user has its own connection, so users are counted by name. */
+const users = new Map<string, { caller?: Caller }>();
+
+/** What all requests of one caller share. */
+class Caller {
+  readonly counts = zero();
+  readonly warned = new Set<Kind>();
+  /** The layer on which a tenant's requests run (I3). */
+  readonly paced: Pick<CommitmentLayer, "keyspace" | "clock">;
+  readonly ledger: Ledger;
+
+  constructor(layer: CommitmentLayer) {
+    const requests = new Limiter(STORE_REQUESTS_MAX, layer.clock);
+    const keyspace = intercept(layer.keyspace, (send, options) =>
+      requests.run("request", { timeoutMs: TIMEOUT_MS, ...options }, () => {
+        // Responses that nobody reads can exceed the bound.
+        if (this.counts.bytes > BOUNDS.bytes.tenant) throw overloaded("tenant", "bytes");
+        return send();
+      }),
+    );
+    this.paced = { keyspace, clock: oneStepPerTurn(layer.clock) };
+    this.ledger = new Ledger(layer);
+  }
+}
+
+/** The load of one request. */
+export class Load {
+  /** The grant on which the request must run. */
+  readonly grant: Grant;
+  readonly #caller: Caller;
+  readonly #counts = zero();
+  #isOpen = true;
+
+  /** `given` must not be narrowed, because a caller can name any number of namespaces inside it. */
+  constructor(given: Grant) {
+    const { commitment, user, tenant } = given;
+    if (user !== undefined && !users.has(user)) users.set(user, {});
+    const key = `protocol ${tenant ? "tenant" : "caller"} ${commitment.prefix}`;
+    const slot = users.get(user ?? "") ?? lru<{ caller?: Caller }>(commitment.keyspace, key, {});
+    this.#caller = slot.caller ??= new Caller(commitment);
+    this.grant = tenant
+      ? { ...given, commitment: { ...commitment, ...this.#caller.paced } }
+      : given;
+    this.#take("calls", 1);
+  }
+
+  /** Undefined unless the caller is a tenant with a namespace. */
+  get ledger(): Ledger | undefined {
+    return this.grant.tenant && this.#caller.ledger;
+  }
+
+  get bytes(): number {
+    return this.#counts.bytes;
+  }
+
+  /** Resolves when the request may use the CPU. */
+  async turn(): Promise<void> {
+    const { tenant, commitment } = this.grant;
+    if (tenant) await new Promise<void>((resolve) => commitment.clock.soon(resolve));
+  }
+
+  /** Counts the request as a stream from now on. Throws OVERLOADED. */
+  beginStream(): void {
+    // A watch begins at its first read, which can follow the end of its call.
+    this.#isOpen = true;
+    this.#take("streams", 1);
+    this.#add("calls", -this.#counts.calls);
+  }
+
+  /** Counts memory that the request holds. Throws OVERLOADED or TOO_LARGE. */
+  hold(bytes: number): void {
+    if (this.grant.tenant) this.#take("bytes", bytes);
+  }
+
+  /** The request now holds only this much. It never throws, because the call has had its effect. */
+  holdOnly(bytes: number): void {
+    if (this.grant.tenant) this.#add("bytes", bytes - this.#counts.bytes);
+  }
+
+  /** Returns a grant whose reads count as held. A write would lose its error's outcome here. */
+  reading(grant: Grant): Grant {
+    if (grant.tenant === undefined) return grant;
+    const keyspace = intercept(grant.commitment.keyspace, async (send) => {
+      const response = await send();
+      this.hold(sizeOf(response));
+      return response;
+    });
+    return { ...grant, commitment: { ...grant.commitment, keyspace } };
+  }
+
+  /** Idempotent. */
+  end(): void {
+    for (const kind of Object.keys(BOUNDS) as Kind[]) this.#add(kind, -this.#counts[kind]);
+    this.#isOpen = false;
+  }
+
+  #take(kind: Kind, amount: number): void {
+    const { tenant, user, commitment } = this.grant;
+    const level = tenant ? "tenant" : "other";
+    if (this.#counts[kind] + amount > BOUNDS[kind][level]) {
+      const what = `needs more than ${BOUNDS[kind][level]} ${BOUNDS[kind].of}`;
+      throw fail("TOO_LARGE", { object: "request", what, remedy: "Give a smaller limit." });
+    }
+    const isFull = this.#caller.counts[kind] + amount > BOUNDS[kind][level];
+    if (!isFull && all[kind] + amount <= BOUNDS[kind].all) return this.#add(kind, amount);
+    const error = overloaded(isFull ? level : "all", kind);
+    const { prefix, logger = commitment.standardError } = commitment;
+    const who = user === undefined ? `the grant of "${text(prefix)}"` : `user "${user}"`;
+    if (!this.#caller.warned.has(kind)) logger?.warn(`protocol: refused ${who}: ${error.message}`);
+    this.#caller.warned.add(kind);
+    throw error;
+  }
+
+  #add(kind: Kind, amount: number): void {
+    if (this.#isOpen)
+      for (const each of [this.#counts, this.#caller.counts, all]) each[kind] += amount;
+  }
+}
+
+function overloaded(level: "tenant" | "other" | "all", kind: Kind): Error {
+  return fail("OVERLOADED", {
+    object: level === "all" ? "this server" : "this caller",
+    what: `has reached its bound of ${BOUNDS[kind][level]} ${BOUNDS[kind].of}`,
+    remedy: "Try again when others have ended, or run more instances.",
+  });
+}
+
+/** Returns the memory that a response of the store takes once its values are parsed. */
+function sizeOf(value: unknown): number {
+  if (typeof value === "string") return weigh(value);
+  if (typeof value !== "object" || value === null) return 0;
+  return Object.values(value).reduce<number>((sum, each) => sum + sizeOf(each), VALUE_BYTES);
+}
+
+type Around = <T>(send: () => Promise<T>, options: CallOptions | undefined) => Promise<T>;
+
+/** Returns a keyspace whose requests and procedures pass through `around`. */
+function intercept(inner: Keyspace, around: Around): Keyspace {
+  const own: Partial<Keyspace> = {
+    call(request, options) {
+      const bounded =
+        request.kind === "range" ? { ...request, bytesMax: BOUNDS.bytes.tenant } : request;
+      return around(() => inner.call(bounded, options), options);
+    },
+    run: (procedure, args, options) => around(() => inner.run(procedure, args, options), options),
+  };
+  return new Proxy(own as Keyspace, {
+    get(_, name: keyof Keyspace): unknown {
+      const found = own[name] ?? inner[name];
+      return typeof found === "function" ? found.bind(inner) : found;
+    },
+  });
+}
+
+/** Returns a clock whose `soon` runs one function in each turn of the event loop. */
+function oneStepPerTurn(clock: Clock): Clock {
+  const turns = new Limiter(1, clock);
+  return {
+    monotonicMs: () => clock.monotonicMs(),
+    wallMs: () => clock.wallMs(),
+    after: (...args) => clock.after(...args),
+    soon: (fire) => void turns.request(() => clock.soon(() => (turns.release(), fire()))),
+  };
+}

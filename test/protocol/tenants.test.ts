@@ -1,0 +1,292 @@
+/** Tests the two levels of trust, and the bounds of a tenant. */
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { utf8 } from "../../src/base/bytes.ts";
+import { hostClock } from "../../src/host/clock.ts";
+import { calls } from "../../src/protocol/calls.ts";
+import { type Permission, protocolHandler } from "../../src/protocol/index.ts";
+import { inputSchema } from "../../src/protocol/json-schema.ts";
+import { queries } from "../../src/protocol/queries.ts";
+import { connect } from "../../src/sdk/index.ts";
+import { handling, listen } from "../backends/http/gateway.ts";
+import { SimClock } from "../support/sim-clock.ts";
+import { until } from "../support/until.ts";
+
+type Body = Readonly<Record<string, unknown>>;
+
+const TENANT = { access: "write", namespace: "acme" } as const;
+const QUOTA_BYTES = 200_000;
+
+async function setUp(t: TestContext, permission: Permission = TENANT, clock = hostClock) {
+  const q = await connect("memory:");
+  const ended = new AbortController();
+  t.after(() => (ended.abort(), q.close()));
+  const { fetch } = protocolHandler(
+    { commitment: { ...q.commitment, clock, logger: { warn: () => {} } } },
+    {
+      authorize: ({ headers }) =>
+        headers.has("other") ? { ...TENANT, namespace: "other" } : permission,
+    },
+  );
+  const send = (
+    path: string,
+    body?: Body | string | ReadableStream,
+    own = {},
+  ): Promise<Response> => {
+    const isRaw = typeof body === "string" || body instanceof ReadableStream;
+    const post = body !== undefined && {
+      method: "POST",
+      body: isRaw ? body : JSON.stringify(body),
+    };
+    const headers = { "content-type": "application/json", ...own };
+    const init = { ...post, headers, duplex: "half", signal: ended.signal } as const;
+    return fetch(new Request(`http://localhost/v1/${path}`, init));
+  };
+  const ask = async (...args: Parameters<typeof send>): Promise<Body> =>
+    (await (await send(...args)).json()) as Body;
+  /** Repeats a call until it is refused, and returns how often it passed. */
+  const fill = async (path: string, body: (at: number) => Body): Promise<number> => {
+    for (let at = 0; at < 1_000; at++) {
+      const { code, outcome } = await ask(path, body(at));
+      if (code !== undefined) return (assert.deepEqual([code, outcome], ["QUOTA", "definite"]), at);
+    }
+    return assert.fail(`${path} was never refused`);
+  };
+  const storedBytes = async (): Promise<number> => {
+    const { kvs } = await q.commitment.keyspace.call({
+      kind: "range",
+      key: utf8("a"),
+      end: utf8("z"),
+    });
+    return kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+  };
+  return { q, acme: q.namespace("acme"), send, ask, fill, storedBytes };
+}
+
+test("[PRO-15] only a grant with keyspace may connect, and the error names the remedy", async (t) => {
+  await using store = await connect("memory:");
+  let permission: Permission = TENANT;
+  const server = await listen(handling(store, { authorize: () => permission }));
+  t.after(() => server.close());
+  const refused = { code: "PERMISSION_DENIED", outcome: "definite", message: /keyspace: true/ };
+  await assert.rejects(connect(server.url()), refused);
+  permission = { ...TENANT, keyspace: true };
+  await using q = await connect(server.url());
+  await q.kv.put("inv/i/hx", "[]");
+  for (permission of [TENANT, { access: "write" }, { ...TENANT, keyspace: false }] as const) {
+    await assert.rejects(q.kv.put("inv/i/hx", "forged"), refused);
+    await assert.rejects(q.counter("a").add(1), refused);
+  }
+});
+
+test("[PRO-9] a permission with an unknown or unusable field grants nothing", async (t) => {
+  for (const fields of [
+    { namepsace: "acme" },
+    { namepsace: undefined },
+    { namespace: "acme", keyspace: "false" },
+    { namespace: "acme", keyspace: true, quotaBytes: 1 },
+    { quotaBytes: 1 },
+  ]) {
+    const { ask } = await setUp(t, { access: "read", ...fields } as never);
+    assert.equal((await ask("objects"))["code"], "INVALID", JSON.stringify(fields));
+  }
+});
+
+test("[PRO-16] a tenant at its quota adds nothing, but finishes work, locks and deletes", async (t) => {
+  const { ask, fill, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const job = { name: "jobs", payload: "x".repeat(10_000) };
+  const once = { "idempotency-key": "k" };
+  const first = await ask("queue/add", job, once);
+  const added = 1 + (await fill("queue/add", () => job));
+  assert.deepEqual(await ask("queue/add", job, once), first);
+  assert.ok(added >= 15 && (await storedBytes()) < 1.125 * QUOTA_BYTES, `${added} jobs`);
+  assert.equal((await ask("queue/add?namespace=inner", job))["code"], "QUOTA");
+  assert.equal((await ask("queue/add", job, { other: "1" }))["ok"], true);
+  assert.equal((await ask("lock/lease", { name: "a", ttlMs: 60_000 }))["ok"], true);
+  const [claimed] = (await ask("queue/claim", { name: "jobs" }))["jobs"] as Body[];
+  assert.equal(
+    (await ask("queue/complete", { name: "jobs", claimId: claimed?.["claimId"] }))["ok"],
+    true,
+  );
+  await fill("election/lease", (at) => ({
+    name: `e${at}`,
+    ttlMs: 60_000,
+    value: "x".repeat(30_000),
+  }));
+  assert.ok((await storedBytes()) < 2.125 * QUOTA_BYTES + 11_000);
+  assert.equal(
+    (await ask("queue/cancelAll", { name: "jobs", state: "ready" }))["count"],
+    added - 1,
+  );
+});
+
+test("[PRO-16] the ledger sees what the SDK has stored and removed", async (t) => {
+  const { acme, ask } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  await acme.config("large").set("x".repeat(QUOTA_BYTES));
+  const add = (): Promise<Body> => ask("queue/add", { name: "jobs" });
+  assert.equal((await add())["code"], "QUOTA");
+  await acme.config("large").delete();
+  await until(
+    async () => (await add())["ok"] === true,
+    () => "room",
+  );
+});
+
+test("[PRO-16] small calls that store much reach the quota too, also at once", async (t) => {
+  const quotaBytes = 1_000_000;
+  const { ask, storedBytes } = await setUp(t, { ...TENANT, quotaBytes });
+  const { revision } = await ask("config/set", { name: "a", value: "x".repeat(200_000) });
+  await Promise.all(
+    Array.from({ length: 40 }, () => ask("config/rollback", { name: "a", revision })),
+  );
+  assert.ok((await storedBytes()) < 1.125 * quotaBytes);
+});
+
+test("[PRO-16] the deadlines that cancelled jobs leave behind count", async (t) => {
+  const { ask, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const name = "q".repeat(1_000);
+  for (let at = 1; (await ask("queue/add", { name, id: "a", delayMs: at * 1e6 }))["ok"]; at++) {
+    await ask("queue/cancel", { name, id: "a" });
+    assert.ok((await storedBytes()) < 1.5 * QUOTA_BYTES);
+  }
+});
+
+test("[PRO-16] a tenant's schedule has one job at a time", async (t) => {
+  const { acme, ask } = await setUp(t);
+  const plan = { name: "s", queue: "jobs", everyMs: 1_000 };
+  for (const more of [{ overlap: "allow" }, { everyMs: 999 }])
+    assert.equal((await ask("schedule/addTo", { ...plan, ...more }))["code"], "INVALID");
+  await ask("schedule/addTo", plan);
+  assert.equal((await acme.schedule("s").explain()).overlap, "wait");
+});
+
+test("[PRO-17] a tenant at its bound of streams can still call, and others still wait", async (t) => {
+  const { acme, ask, send } = await setUp(t);
+  const poll = { name: "a", count: 1, waitMs: 60_000 };
+  const polls = Array.from({ length: 255 }, () => ask("latch/wait", poll));
+  const stream = await send("events?kind=latch&name=a");
+  assert.equal(stream.status, 200);
+  for (const refused of [await ask("latch/wait", poll), await ask("events?kind=latch&name=a")])
+    assert.deepEqual([refused["code"], refused["outcome"]], ["OVERLOADED", "definite"]);
+  assert.equal(
+    (await ask("latch/wait", { ...poll, waitMs: 1 }, { other: "1" }))["reason"],
+    "timeout",
+  );
+  await ask("latch/countDown", { name: "a", count: 1 });
+  assert.ok((await Promise.all(polls)).every(({ ok }) => ok));
+  assert.equal(await acme.latch("a", { count: 1 }).count(), 0);
+  assert.equal((await ask("latch/wait", poll))["ok"], true);
+  await stream.body?.cancel();
+});
+
+for (const [what, count, bytes] of [
+  ["calls", 256, 1],
+  ["bytes", 4, 4 << 20],
+] as const)
+  test(`[PRO-17] a tenant has a bound on ${what} in flight`, async (t) => {
+    const { ask } = await setUp(t);
+    const ends: (() => void)[] = [];
+    const stalled = Array.from({ length: count }, () => {
+      const start = (out: ReadableStreamDefaultController): void =>
+        out.enqueue(new Uint8Array(bytes));
+      const pull = (out: ReadableStreamDefaultController): void =>
+        void ends.push(() => out.close());
+      return ask("counter/add", new ReadableStream({ start, pull }, { highWaterMark: 0 }));
+    });
+    await until(
+      () => ends.length === count,
+      () => "the bodies to stall",
+    );
+    const add = { name: "a", by: 1 };
+    assert.match(
+      String((await ask("counter/add", add))["detail"]),
+      new RegExp(`${what} in flight`),
+    );
+    assert.equal((await ask("counter/add", add, { other: "1" }))["value"], 1);
+    for (const end of ends) end();
+    await Promise.all(stalled);
+    assert.equal((await ask("counter/add", add))["value"], 1);
+  });
+
+test("[PRO-17] a read of a tenant stops when it holds too much", async (t) => {
+  const { acme, ask } = await setUp(t);
+  const value = Array.from({ length: 60_000 }, () => []);
+  for (let at = 0; at < 5; at++) await acme.config(`c${at}`).set(value);
+  assert.equal((await ask("config"))["code"], "TOO_LARGE");
+  assert.equal((await ask("config?limit=1&prefix=c1"))["ok"], true);
+});
+
+test("[PRO-17] an event stream that nobody reads ends", async (t) => {
+  const clock = new SimClock();
+  const { q, send } = await setUp(t, { access: "read" }, clock);
+  const reader = ((await send("events?kind=counter&name=a")).body ?? assert.fail()).getReader();
+  await reader.read();
+  while (clock.step(60_000));
+  assert.equal((await reader.read()).done, true);
+  assert.equal((await q.commitment.keyspace.call({ kind: "status" })).watchers, 0);
+});
+
+test("[PRO-18] every text and list of every input has a maximum", () => {
+  const unbounded = new Set<string>();
+  const visit = (node: unknown, path: string): void => {
+    if (typeof node !== "object" || node === null) return;
+    const { type, maxLength, maxItems, enum: choices = (node as Body)["const"] } = node as Body;
+    if ((type === "string" || type === "array") && (maxLength ?? maxItems ?? choices) === undefined)
+      unbounded.add(path);
+    for (const [name, each] of Object.entries(node)) visit(each, `${path}.${name}`);
+  };
+  for (const { kind, name, body } of calls) visit(inputSchema(body), `${kind}/${name}`);
+  for (const [path, { input }] of Object.entries(queries)) visit(inputSchema(input), path);
+  // These two accept only a few words.
+  assert.deepEqual(
+    [...unbounded].filter((path) => !/\.(trouble|usage)$/.test(path)),
+    [],
+  );
+});
+
+test("[PRO-18] long names and too many values are refused", async (t) => {
+  const { ask, storedBytes } = await setUp(t);
+  const queue = "q".repeat(1_300_000);
+  assert.equal((await ask("schedule/addTo", { name: "s", queue, delayMs: 1 }))["code"], "INVALID");
+  const nested = `namespace=${"n".repeat(1_000)}&`.repeat(2);
+  assert.equal((await ask(`counter/add?${nested}`, { name: "a", by: 1 }))["code"], "INVALID");
+  // The body is not JSON, so this error shows that the parser has not seen it.
+  assert.match(String((await ask("queue/add", `[${"{},".repeat(1e6)}`))["detail"]), /65536 values/);
+  assert.equal(await storedBytes(), 0);
+});
+
+test("[PRO-18] a document is loaded in pages", async (t) => {
+  const { acme, ask } = await setUp(t);
+  const updates = Array.from({ length: 6_000 }, () => new Uint8Array(1));
+  for (let at = 0; at < 3; at++) await acme.document("a").append(updates);
+  const pageAfter = async (afterPosition: number): Promise<unknown> => {
+    const page = await ask("document/load", { name: "a", afterPosition });
+    return [(page["updates"] as unknown[]).length, page["position"], page["more"]];
+  };
+  assert.deepEqual(await pageAfter(0), [12_000, 12_000, true]);
+  assert.deepEqual(await pageAfter(12_000), [6_000, 18_000, undefined]);
+});
+
+test("[PRO-18] a topic explains a bounded number of groups, and says so", async (t) => {
+  const { acme, ask } = await setUp(t);
+  await ask("topic/publish", { name: "a", payload: 1, partitions: 1_024 });
+  for (let at = 0; at < 17; at++)
+    await acme.topic("a").reset(`g${at}`, "beginning", { create: true });
+  const { groups, trouble } = await acme.topic("a").explain();
+  assert.deepEqual(
+    [groups.length, trouble],
+    [16, "only its first 16 groups are shown and measured"],
+  );
+});
+
+test("[PRO-18] a search for past times lets other work run", async (t) => {
+  const { acme } = await setUp(t);
+  const schedule = acme.schedule("s", { cron: "* * * * *" });
+  await schedule.addTo("jobs", 1);
+  let [turns, isDone] = [0, false];
+  const turn = (): unknown => isDone || (turns++, setImmediate(turn));
+  turn();
+  await schedule.pastTimes(new Date(0), new Date(3_200 * 60_000)).next();
+  isDone = true;
+  assert.ok(turns >= 200, `${turns} turns`);
+});
