@@ -19,6 +19,7 @@ import { hostClock } from "../host/clock.ts";
 import { hostHeapBytes } from "../host/heap.ts";
 import { grantOf, type Permission } from "../protocol/access.ts";
 import { createApp, type SharedOptions } from "../protocol/app.ts";
+import { parseBasePath, withoutBasePath } from "../protocol/base-path.ts";
 import { refuseForeignName } from "../protocol/browsers.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 import { serveNode } from "../protocol/node.ts";
@@ -34,7 +35,7 @@ import { tlsGate } from "./net/tls.ts";
 import { coalescedPage } from "./object-metrics.ts";
 import { authorizeByFile } from "./token-file.ts";
 
-export interface GatewayOptions extends Omit<SharedOptions, "basePath"> {
+export interface GatewayOptions extends SharedOptions {
   /** `HOST:PORT`. Port 0 picks a free port. */
   readonly listen: string;
   /** A JSON file of bearer tokens. Without it, every caller may write. */
@@ -62,6 +63,7 @@ export async function startGateway(
 ): Promise<RunningGateway> {
   const { tokenFile, certFile, keyFile, allowOrigins = [], warn } = options;
   const address = parseListen(options.listen);
+  const basePath = parseBasePath(options.basePath);
   const scheduler = new FairScheduler(hostClock);
   const tls = tlsGate({ certFile, keyFile }, scheduler, warn);
   const exposed = addressNeedingAuth([address], tls, options.insecureBind === true);
@@ -74,7 +76,7 @@ export async function startGateway(
   const anybody = ({ headers }: RequestHead): Permission => {
     const names = { host: headers.get("host"), origin: headers.get("origin") };
     refuseForeignName(names, allowOrigins, isLoopback(address.host));
-    return { access: "write" };
+    return { access: "write", keyspace: true };
   };
   const authorize = tokenFile === undefined ? anybody : authorizeByFile(tokenFile, warn);
   // Refuse a weak backend now. Otherwise each request would fail.
@@ -82,6 +84,7 @@ export async function startGateway(
   const stopping = new AbortController();
   const app = createApp({
     ...options,
+    basePath: undefined,
     grant: loggingIn((request) => grantOf(on, authorize, request, options.meshes)),
     stopping: stopping.signal,
     logger: { warn },
@@ -92,6 +95,7 @@ export async function startGateway(
 
   const running = new Set<Promise<unknown>>();
   const server = new Http1Server(scheduler, KEEP_ALIVE_MS, (request, response, client) => {
+    request.url = withoutBasePath(request.url, basePath);
     const served = Promise.all([
       serveNode(app, request, response, client),
       once(response, "close"),

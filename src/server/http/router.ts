@@ -20,6 +20,7 @@ import { onDemand } from "../on-demand.ts";
 import { Http1Server } from "./http1.ts";
 import { senderOf } from "./identify.ts";
 import { asFailure, type Failure, QuorateError } from "../../base/errors.ts";
+import { withoutBasePath } from "../../protocol/base-path.ts";
 import { refuseForeignName } from "../../protocol/browsers.ts";
 import { HEADERS, PROBLEM_TYPE, problemOf, STATUSES } from "../../protocol/problem.ts";
 import { pageAt, type PageSource } from "./status-pages.ts";
@@ -32,7 +33,10 @@ const PROTOCOL_PATH = /^\/($|v1(\/|$))/;
 type Routes = ReadonlyMap<string, UnaryMethod | StreamMethod>;
 
 /** What the protocol needs. `isLoopback` is true if no other machine can reach the server. */
-type Protocol = Omit<ProtocolParts, "stopping"> & { readonly isLoopback: boolean };
+type Protocol = Omit<ProtocolParts, "stopping"> & {
+  readonly isLoopback: boolean;
+  readonly basePath: string;
+};
 
 export class HttpRouter {
   readonly #protocol: Protocol;
@@ -79,15 +83,17 @@ export class HttpRouter {
   }
 
   serve(request: HttpRequest, response: HttpResponse, client: Client): void {
-    const [path = "", search = ""] = (request.url ?? "").split("?", 2);
-    if (this.#refuseForeignName(request, response)) return;
+    request.url = withoutBasePath(request.url, this.#protocol.basePath);
+    const [path = "", search = ""] = request.url.split("?", 2);
+    const isProtocol = PROTOCOL_PATH.test(path);
+    const needsToken = isProtocol && this.#protocol.byToken !== undefined;
+    if (!needsToken && this.#refuseForeignName(request, response)) return;
     // An unhandled rejection would end the process.
     const onError = (error: unknown): void =>
       QuorateError.is(error) && !response.headersSent
         ? sendProblem(response, error.failure)
         : void response.destroy();
-    if (PROTOCOL_PATH.test(path))
-      return void this.#toProtocol(request, response, client).catch(onError);
+    if (isProtocol) return void this.#toProtocol(request, response, client).catch(onError);
     if (isCrossSite(request)) return sendStatus(response, 403);
     if (isGateway(path)) return this.#gateway(path, request, response, client);
     this.#page(path, search, request, response, client).catch(onError);
