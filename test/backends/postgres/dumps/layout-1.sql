@@ -372,9 +372,9 @@ begin
   if head > begun.since then perform announce(begun.since, head); end if;
   perform claim(request);
   select * into seen from snapshot(request);
-  -- A move changes the token base.
-  select token_base into base from meta;
-  is_valid := now_ms <= (request->'until')::bigint and base = (request->'tokenBase')::bigint;
+  -- A move changes the token base, and a new server skips revisions.
+  select token_base, skips = request->'skips' into base, is_valid from meta;
+  is_valid := is_valid and now_ms <= (request->'until')::bigint and base = (request->'tokenBase')::bigint;
   if is_valid and head <> (request->'since')::bigint then
     is_valid := request ? 'reads' and head > (request->'since')::bigint and holds(request->'reads');
   end if;
@@ -838,6 +838,10 @@ begin
     when 'discard' then
       if discard_page() then phase := 'discarded'; end if;
     when 'open', 'reopen' then
+      if request ? 'keys' then
+        if (select count(*) from keys where key > '') + (select count(*) from guards) + (select count(*) from once)
+          + (select count(*) from staged) < (request->'keys')::bigint then return '"lacks keys"'; end if;
+      end if;
       -- Nobody could renew a lease during the move.
       update leases set expires = (select at from present) + 1 + ttl;
     else null;
@@ -1075,7 +1079,7 @@ CREATE FUNCTION quorate.recover() RETURNS void
     LANGUAGE plpgsql
     AS $$
 declare
-  head bigint; now_ms bigint;
+  kept bigint; head bigint; now_ms bigint;
   seen text := 'keys'::regclass::oid || '/';
 begin
   if not exists (select from keys where key = '') then
@@ -1088,16 +1092,17 @@ begin
     -- The timeline is not readable, so assume that it changes with every server start.
     seen := seen || date_part('epoch', pg_postmaster_start_time());
   end;
-  select revision, at into head, now_ms from present;
+  select revision, at into kept, now_ms from present;
   -- Extend the leases, because clients could not renew them while the server was down.
   update leases set expires = greatest(expires,
     ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock));
-  if seen <> (select lineage from meta) then
-    -- Commits may have been lost. Their tokens are below the current time in microseconds,
-    -- so new tokens start from that time.
-    head := greatest(head + 1, now_ms * 1000 - (select token_base from meta));
+  if (select lineage from meta) is not null then
+    -- Commits may have been lost, because a restored copy of the files looks like a restart. Their
+    -- tokens are below the current time in microseconds, so new tokens start from that time.
+    head := greatest(kept + 1, now_ms * 1000 - (select token_base from meta));
     insert into history values (head, 0, now_ms, '');
-    perform compact(head);
+    update meta set skips = (jsonb_build_array(jsonb_build_array(kept, head)) || skips) - 4;
+    if seen <> (select lineage from meta) then perform compact(head); end if;
   end if;
   update meta set server_started = pg_postmaster_start_time(), lineage = seen;
 end $$;
@@ -1113,6 +1118,7 @@ CREATE FUNCTION quorate.refusal(needs jsonb, held jsonb, head bigint) RETURNS js
 declare
   need jsonb;
   met boolean;
+  oldest bigint;
 begin
   for i in 0 .. jsonb_array_length(needs) - 1 loop
     need := needs->i;
@@ -1121,12 +1127,16 @@ begin
       when 'lease' then met := exists (select from leases where id = (need->>'id')::bigint);
       when 'no lease' then met := not exists (select from leases where id = (need->>'id')::bigint);
       when 'key' then met := exists (select from keys where key = bytes(need->>'key'));
-      when 'revision' then met := (need->>'at')::bigint between (select compacted from meta) and head;
+      when 'revision' then
+        -- A skipped revision counts as compacted. But a watch at the last kept one needs the next.
+        select greatest(compacted, (select max((skip->1)::bigint) from jsonb_array_elements(skips) skip
+          where (need->>'at')::bigint between (skip->0)::bigint + 2 and (skip->1)::bigint)) into oldest from meta;
+        met := (need->>'at')::bigint between oldest and head;
       when 'few keys' then met := not exists (
         select from keys where key >= bytes(need->>'key') and key < bound(need->>'end') offset 10000);
     end case;
     if not met then
-      return json_build_object('revision', head, 'unmet', i, 'compacted', (select compacted from meta));
+      return json_build_object('revision', head, 'unmet', i, 'compacted', oldest);
     end if;
   end loop;
   return null;
@@ -1360,6 +1370,21 @@ CREATE FUNCTION quorate.shown(k quorate.keys, with_value boolean DEFAULT true) R
     encode(k.key, 'escape'), case when with_value then encode(k.value, 'escape') else '' end,
     k.created, k.modified, k.version, k.lease::text) end
 $$;
+
+
+--
+-- Name: skips_of(uuid); Type: FUNCTION; Schema: quorate; Owner: -
+--
+
+CREATE FUNCTION quorate.skips_of(store uuid) RETURNS text
+    LANGUAGE plpgsql
+    AS $$
+declare
+  known text := (select skips from quorate.meta where id = store);
+begin
+  if known is null then raise sqlstate 'QR010' using message = 'the store was replaced'; end if;
+  return known;
+end $$;
 
 
 --
@@ -1678,6 +1703,7 @@ CREATE TABLE quorate.meta (
     compacted bigint DEFAULT 0 NOT NULL,
     server_started timestamp with time zone,
     lineage text,
+    skips jsonb DEFAULT '[]'::jsonb NOT NULL,
     rewrite_at_bytes bigint DEFAULT 0 NOT NULL,
     lead_ms bigint DEFAULT 0 NOT NULL,
     lead_since bigint DEFAULT 0 NOT NULL,
@@ -1844,12 +1870,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798503765164	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798503765321	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798503765321	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530333736353237317d",3,3,1,0)
-3	3	1798503765321	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798503765321	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798503765321	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798505355467	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798505355508	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798505355508	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530353335353439307d",3,3,1,0)
+3	3	1798505355508	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798505355508	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798505355508	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1861,7 +1887,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530333736353237317d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530353335353439307d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1880,8 +1906,8 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 -- Data for Name: meta; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
-COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	fefe1265-ec34-42a3-ac8e-77118f3745b9	1798503764882296	1	2026-12-29 00:22:44.120562+00	16405/00000001/7724497256872829025	0	0	0	none		
+COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
+1	1	e19aebf6-f201-4b4f-8bfa-217a304aef76	1798505355352264	1	2026-12-29 00:49:15.031876+00	16406/00000001/7724497256872829025	[]	0	0	0	none		
 \.
 
 
@@ -1890,7 +1916,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"mkpzic76hw6a1hliqq8zhv5nk","salt":"01e6175af3bbc1f4ac087b4d43ddc847","attempt":1,"until":1798503765439,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1bw05lqeu6ibrvehu459lapjm","salt":"fad333b828ddc8dafab365d9842ab77e","attempt":1,"until":1798505355555,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1907,9 +1933,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-4906192822624229144	1	1798503764971	[]
-4906192822624229144	2	1798503765164	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-7725300505342916432	1	1798503765321	"2"
+7692445534538238856	1	1798505355402	[]
+7692445534538238856	2	1798505355467	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+2369362467567121760	1	1798505355508	"2"
 \.
 
 
@@ -1918,8 +1944,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798503765444	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"mkpzic76hw6a1hliqq8zhv5nk","state":{"print":"","claim":"mkpzic76hw6a1hliqq8zhv5nk","salt":"01e6175af3bbc1f4ac087b4d43ddc847","attempt":1,"until":1798503765439,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798503765459	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1aigyx7ytlab31j1lxz19temi2","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798505355558	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1bw05lqeu6ibrvehu459lapjm","state":{"print":"","claim":"1bw05lqeu6ibrvehu459lapjm","salt":"fad333b828ddc8dafab365d9842ab77e","attempt":1,"until":1798505355555,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798505355572	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"5tl58nicay9k1mv184eifxahw","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
