@@ -23,7 +23,7 @@ import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
 import { Backoff } from "../../../base/ports/backoff.ts";
-import { type Cancel, type Clock, idle } from "../../../base/ports/clock.ts";
+import { type Cancel, type Clock, idle, sleep } from "../../../base/ports/clock.ts";
 import type { Entropy } from "../../../base/ports/entropy.ts";
 import { liveSignal } from "../../kit/live-signal.ts";
 import { isTransient } from "../../kit/transient.ts";
@@ -98,6 +98,8 @@ class Heartbeat implements OwnedSession {
   #retained = 0;
   /** Set while a lost session's lease may still exist. It has the removals that are not confirmed. */
   #removals: Set<() => Promise<unknown>> | undefined;
+  /** Aborted when the clean-up of a lost session gets something to remove. */
+  #cleanUpPause: AbortController | undefined;
 
   constructor(
     keyspace: Keyspace,
@@ -140,13 +142,14 @@ class Heartbeat implements OwnedSession {
     this.#retained++;
     let isRetained = true;
     return () => {
-      if (isRetained) this.#retained--;
+      if (isRetained && --this.#retained === 0) this.#cleanUpPause?.abort();
       isRetained = false;
     };
   }
 
   removeLater(attempt: () => Promise<unknown>): void {
     this.#removals?.add(attempt);
+    this.#cleanUpPause?.abort();
   }
 
   onWritesLost(): void {
@@ -283,9 +286,15 @@ class Heartbeat implements OwnedSession {
   }
 
   async #cleanUp(removals: Set<() => Promise<unknown>>): Promise<void> {
-    const backoff = new Backoff({ clock: idle(this.#clock), entropy: this.#entropy });
+    const clock = idle(this.#clock);
+    const backoff = new Backoff({ clock, entropy: this.#entropy });
     const [id, options] = [this.lease, { timeoutMs: Math.max(1, this.ttlMs * RENEW_SHARE) }];
-    for (await backoff.pause(); this.#removals !== undefined; await backoff.pause())
+    for (;;) {
+      // With nothing to remove yet, it only checks once in each TTL whether the lease is gone.
+      if (this.#retained > 0 && removals.size === 0)
+        await sleep(clock, this.ttlMs, (this.#cleanUpPause = new AbortController()).signal);
+      else await backoff.pause();
+      if (this.#removals === undefined) break;
       try {
         if (this.#retained === 0) {
           await this.#keyspace.call({ kind: "leaseRevoke", id }, options);
@@ -298,6 +307,7 @@ class Heartbeat implements OwnedSession {
       } catch (error) {
         if (!isTransient(error)) break;
       }
+    }
     this.#removals = undefined;
   }
 
