@@ -72,43 +72,7 @@ export function createApp(options: AppOptions): App {
   const root = parseBasePath(options.basePath) || "/";
   const app = new Hono<Env>({ strict: false }).basePath(root);
   const [serialize, redacts] = [redacting(redact), redact.length > 0];
-
-  const route =
-    (respond: (exchange: Exchange) => string | Response | Promise<string | Response>) =>
-    async ({ req, env }: Context<Env>): Promise<Response> => {
-      const request: RequestHead = req.raw;
-      const load = new Load(await options.grant(request, env));
-      let isStream = false;
-      try {
-        const query = queryOf(request.url);
-        const grant = narrowed(load.grant, namespacesOf(query), options.readOnly === true);
-        const hold: Hold = (bytes) => load.hold(bytes);
-        if (request.method !== "POST") await load.turn();
-        const response = await respond({
-          ...{ request, query, grant, load, serialize, redacts },
-          countWatch(ended) {
-            if (ended.aborted) return;
-            load.beginStream();
-            isStream = true;
-            ended.addEventListener("abort", () => load.end(), { once: true });
-          },
-          async json() {
-            const body = await env.body(hold);
-            if (grant.tenant) await load.turn();
-            return parseJson(body, hold);
-          },
-          untilGone: () => grant.commitment.anySignal([env.signal(), options.stopping]),
-        });
-        if (typeof response !== "string") return response;
-        load.holdOnly(response.length);
-        return env.jsonResponse(response);
-      } catch (error) {
-        const { commitment } = load.grant;
-        return problemResponse(withoutAddress(failureOf(error, options.logger), commitment));
-      } finally {
-        if (!isStream) env.whenSent(() => load.end());
-      }
-    };
+  const route = (respond: Respond): Route => routeOf(options, { serialize, redacts }, respond);
 
   if (allowOrigins.length > 0) app.use(cors({ origin: [...allowOrigins], credentials: true }));
   app.use(async ({ req }, next) => {
@@ -152,6 +116,52 @@ export function createApp(options: AppOptions): App {
   app.notFound(({ req }) => noRoute(req.method, req.path));
   app.onError((error) => problemResponse(failureOf(error, options.logger)));
   return app;
+}
+
+type Respond = (exchange: Exchange) => string | Response | Promise<string | Response>;
+type Route = (c: Context<Env>) => Promise<Response>;
+
+/** Returns a route that calls `respond` with the caller's grant, and within the caller's bounds. */
+function routeOf(
+  options: AppOptions,
+  redaction: Pick<Exchange, "serialize" | "redacts">,
+  respond: Respond,
+): Route {
+  return async ({ req, env }) => {
+    const request: RequestHead = req.raw;
+    const load = new Load(await options.grant(request, env));
+    let isStream = false;
+    try {
+      const query = queryOf(request.url);
+      const grant = narrowed(load.grant, namespacesOf(query), options.readOnly === true);
+      const hold: Hold = (bytes) => load.hold(bytes);
+      if (request.method !== "POST") await load.turn();
+      const response = await respond({
+        ...{ request, query, grant, load },
+        ...redaction,
+        countWatch(ended) {
+          if (ended.aborted) return;
+          load.beginStream();
+          isStream = true;
+          ended.addEventListener("abort", () => load.end(), { once: true });
+        },
+        async json() {
+          const body = await env.body(hold);
+          if (grant.tenant) await load.turn();
+          return parseJson(body, hold);
+        },
+        untilGone: () => grant.commitment.anySignal([env.signal(), options.stopping]),
+      });
+      if (typeof response !== "string") return response;
+      load.holdOnly(response.length);
+      return env.jsonResponse(response);
+    } catch (error) {
+      const { commitment } = load.grant;
+      return problemResponse(withoutAddress(failureOf(error, options.logger), commitment));
+    } finally {
+      if (!isStream) env.whenSent(() => load.end());
+    }
+  };
 }
 
 const JSON_TYPE = /^application\/json\s*(;\s*charset="?utf-8"?\s*)?$/i;

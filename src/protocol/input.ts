@@ -1,5 +1,6 @@
 /** Reads the body and the query of a request. Both are untrusted, and every error is definite. */
 import type * as z from "zod";
+import { ByteWriter } from "../base/codec.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 
 /** A stored value has at most 4 MiB. */
@@ -37,22 +38,19 @@ export async function readBody(
   body: AsyncIterable<Uint8Array> | null,
   hold: Hold,
 ): Promise<Uint8Array> {
-  const parts: Uint8Array[] = [];
-  let length = 0;
+  // Tiny parts would take far more memory than their bytes.
+  const whole = new ByteWriter();
   try {
     for await (const part of body ?? []) {
-      if ((length += part.length) > BODY_BYTES_MAX) break;
+      if (whole.length + part.length > BODY_BYTES_MAX) throw bodyTooLarge(BODY_BYTES_MAX);
       hold(part.length);
-      parts.push(part);
+      whole.array(part);
     }
   } catch (error) {
     if (QuorateError.is(error)) throw error;
     throw invalidBody("cannot be read", "Send it again. No middleware may read it first.");
   }
-  if (length > BODY_BYTES_MAX) throw bodyTooLarge(BODY_BYTES_MAX);
-  const whole = new Uint8Array(length);
-  parts.reduce((at, part) => (whole.set(part, at), at + part.length), 0);
-  return whole;
+  return whole.view();
 }
 
 /** Parses a body. Throws INVALID if it is not JSON, and the errors of `requireLimits` and `hold`. */

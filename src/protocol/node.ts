@@ -5,6 +5,7 @@
  * In Node, a `Request` and a `Response` with a body cost more than most calls. So a `Request` is made
  * only for a user's function, and JSON is sent without a stream, in one write.
  */
+import { ByteWriter } from "../base/codec.ts";
 import { fail, failure, QuorateError } from "../base/errors.ts";
 import type { Client } from "../base/ports/network.ts";
 import type { App } from "./app.ts";
@@ -106,32 +107,32 @@ function bodyOf(incoming: NodeRequest, hold: Hold): Promise<Uint8Array> {
     return Promise.resolve(whole);
   }
   return new Promise((resolve, reject) => {
-    /** Undefined once the body has been refused. */
-    let parts: Uint8Array[] | undefined = [];
-    let length = 0;
+    /** Undefined once the body has been refused or has ended. */
+    let whole: ByteWriter | undefined = new ByteWriter();
     const refuse = (): void => {
       clearTimeout(timer);
       if (incoming.readableEnded) return;
-      parts = undefined;
+      whole = undefined;
       const what = "its body did not arrive in full";
       reject(fail("INVALID", { object: "request", what, remedy: "Send it again." }));
     };
     const timer = setTimeout(refuse, BODY_TIMEOUT_MS);
     incoming.on("data", (part) => {
-      if (parts === undefined) return;
+      if (whole === undefined) return;
       try {
-        if ((length += part.length) > BODY_BYTES_MAX) throw bodyTooLarge(BODY_BYTES_MAX);
+        if (whole.length + part.length > BODY_BYTES_MAX) throw bodyTooLarge(BODY_BYTES_MAX);
         hold(part.length);
-        parts.push(part);
+        whole.array(part);
       } catch (error) {
-        parts = undefined;
+        whole = undefined;
         reject(error as Error);
       }
     });
-    incoming.once(
-      "end",
-      () => (clearTimeout(timer), resolve(Buffer.concat(parts?.splice(0) ?? []))),
-    );
+    incoming.once("end", () => {
+      clearTimeout(timer);
+      if (whole !== undefined) resolve(whole.view());
+      whole = undefined;
+    });
     incoming.once("close", refuse);
   });
 }
