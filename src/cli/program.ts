@@ -9,7 +9,6 @@
 import { Command, CommanderError, Help, Option } from "commander";
 import { fail, type QuorateError } from "../base/errors.ts";
 import { missingUrlError, redactQuoted, redactUrl } from "../sdk/address.ts";
-import { requireUsed } from "../sdk/backend-options.ts";
 import {
   type CommandSpec,
   FIXED_COMMANDS,
@@ -135,6 +134,7 @@ async function runCommand(
       });
     }
     const timeoutMs = parseInteger("--timeout-ms", String(flags["timeoutMs"]), 1, DELAY_MAX_MS);
+    const { requireUsed } = await import("../sdk/backend-options.ts");
     const context: Context = {
       terminal,
       // A getter, so that a missing URL is an error only for commands that open a connection.

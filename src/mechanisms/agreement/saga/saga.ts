@@ -9,7 +9,7 @@
 import { type Bytes, text } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
-import { requireCallback, requireCallOptions } from "../../../contract/call-options.ts";
+import { requireCallOptions } from "../../../contract/call-options.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
