@@ -16,5 +16,5 @@ test("[DIAL-1] a failed dial leaves no listener on its signal", async () => {
 
 test("[TLS-5] PEM text with a preamble is not taken for a path, which an error would print", async () => {
   const key = "\n-----BEGIN PRIVATE KEY-----\nsecret\n-----END PRIVATE KEY-----\n";
-  assert.equal((await loadTlsOptions({ key }, "localhost"))["key"], key);
+  assert.equal((await loadTlsOptions({ cert: key, key }, "localhost"))["key"], key);
 });

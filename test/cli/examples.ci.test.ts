@@ -47,8 +47,8 @@ describe("help examples", () => {
 
   for (const command of [ROOT, ...COMMANDS]) {
     for (const example of chosen(command)) {
-      // These examples run in test/backends, test/protocol and mesh.ci.test.ts.
-      if (/(postgres|redis):\/\/|conformance http|mesh members/.test(example)) continue;
+      // These examples run in test/backends, test/mechanisms/going-back, test/protocol and mesh.ci.test.ts.
+      if (/(postgres|redis|etcd):\/\/|conformance http|mesh members/.test(example)) continue;
       test(`[CLI-8] the example works: ${example}`, async () => {
         const url = shell.environment["QUORATE_URL"] ?? "";
         const anyPort = example.startsWith("quorate console") ? " --listen 127.0.0.1:0" : "";

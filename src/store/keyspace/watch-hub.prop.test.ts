@@ -328,8 +328,10 @@ test("[WATCH-4] a large revision is split across batches only if the watch allow
   assert.deepEqual(
     parts.batches.map(({ revision, events, partial }) => [revision, events.length, partial]),
     [
-      [2, 2, true],
-      [2, 2, true],
+      [2, 1, true],
+      [2, 1, true],
+      [2, 1, true],
+      [2, 1, true],
       [3, 2, false],
     ],
   );
