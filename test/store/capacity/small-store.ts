@@ -79,11 +79,14 @@ export async function withSmallStore(
 const WAVE = 32;
 
 /** Calls `add` with 0, 1, 2, … until a call is refused. Returns the numbers that were accepted. */
-export async function fill(add: (item: number) => Promise<unknown>): Promise<readonly number[]> {
+export async function fill(
+  add: (item: number) => Promise<unknown>,
+  waveSize: number = WAVE,
+): Promise<readonly number[]> {
   const accepted: number[] = [];
   for (let next = 0; accepted.length === next;) {
     assert.ok(next < 200_000, "the store never refused");
-    const wave = Array.from({ length: WAVE }, () => next++);
+    const wave = Array.from({ length: waveSize }, () => next++);
     const outcomes = await Promise.allSettled(wave.map(add));
     for (const [at, outcome] of outcomes.entries())
       if (outcome.status === "fulfilled") accepted.push(wave[at] ?? 0);

@@ -32,7 +32,11 @@ async function fillAndDrain(
 ): Promise<{ readonly count: number; readonly bytesEach: number }> {
   const { clock, driver } = store;
   const producer = await store.connect();
-  const items = await fill((item) => filler.add(producer.q, idOf(item), clock));
+  const add = (item: number): Promise<unknown> => filler.add(producer.q, idOf(item), clock);
+  const items = [...(await fill(add))];
+  // A wave of events is one request, which is refused as a whole. Single events may still fit.
+  const first = (items.at(-1) ?? -1) + 1;
+  for (const item of await fill((at) => add(first + at), 1)) items.push(first + item);
   await clock.sleep(1_000);
   const fullBytes = await store.usedBytes();
   assert.ok(fullBytes > 0.84 * quotaBytes, `refused at ${fullBytes} bytes`);

@@ -56,8 +56,8 @@ test("[SEL-19] deadlines that would call an unknown procedure do not delay other
   await machine.pass(10_000);
   assert.equal(
     driver.status().keys,
-    150,
-    "only the records with the unknown procedure must remain",
+    3 * 150,
+    "only the records with the unknown procedure must remain, each with its trouble and that note's expiry",
   );
 });
 
