@@ -46,6 +46,7 @@ export async function startBystander(q: Quorate): Promise<Bystander> {
         assert.equal(held.signal.aborted, false, String(held.signal.reason));
       } finally {
         stopping.abort();
+        await held.release();
       }
       const sorted = [...lateMs.values()].sort((a, b) => a - b);
       return { jobs: added, medianMs: sorted[added >> 1] ?? 0, worstMs: sorted.at(-1) ?? 0 };
