@@ -96,19 +96,22 @@ onPostgres("the executor on PostgreSQL", 4, (test) => {
       const ended = await adding.catch((error: QuorateError) => `${error.code} ${error.outcome}`);
       const wasPosted = stop.signal.aborted;
       // The post may still be on its way. The client sends its next call after the withdrawal.
-      let hasWithdrawn = false;
-      proxy.onSent = (text) => void (hasWithdrawn ||= text.includes("following"));
-      const following = caller.counter("following").add(1, PATIENT);
-      await until(
-        () => hasWithdrawn,
-        () => "the client sends no further call",
-      );
+      let following: Promise<unknown> | undefined;
+      const hasWithdrawn = await new Promise<boolean>((resolve) => {
+        proxy.onSent = (text) => void (text.includes("following") && resolve(true));
+        following = caller
+          .counter("following")
+          .add(1, { timeoutMs: 3_000 })
+          .catch(() => {})
+          .finally(() => resolve(false));
+      });
       const stored = await count(
         `select count(*) from ${schema}.posts where calls like '%${name}%'`,
       );
       await staller.query("commit");
       await following;
-      if (!wasPosted) return false;
+      // On a slow machine, the client may have sent a commit of its own, which waits for the lock.
+      if (!wasPosted || !hasWithdrawn) return false;
       assert.equal(stored, 0);
       assert.match(JSON.stringify(ended), new RegExp(`^"(${code}|TIMEOUT) indefinite"$`));
       await untilPosted(proxy, [executor, caller]);

@@ -65,6 +65,8 @@ export class SlowDisks extends ClusterRun {
   async finish(): Promise<void> {
     this.network.cut.clear();
     for (const { disk } of this.nodes) disk.slowMs = 0;
+    // The disks recover as their last slow writes end. A leader whose write ends last is replaced.
+    await this.pass(2 * FLUSH_MS);
     await this.end();
   }
 }
