@@ -109,7 +109,7 @@ export interface FireArgs {
 
 /**
  * Stores why the deadline `key` has failed, or deletes that note if there is no `why`. The note also
- * expires, because whoever wrote it may never learn that the deadline has fired or was cancelled.
+ * expires, because its writer may never learn that the deadline has fired or was cancelled.
  */
 export const noteTrouble: Procedure<{ readonly key: string; readonly why?: string }, void> = {
   name: "ordering/deadline/trouble@1",

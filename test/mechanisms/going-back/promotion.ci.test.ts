@@ -151,7 +151,7 @@ const SCENARIOS: Record<string, Scenario> = {
     await assert.rejects(inTime("the next state", next), { code: "LOST" });
   },
 
-  "[EPO-6] a follower of a document is told of the loss, however long the log is by then": async (
+  "[EPO-6] a follower of a document receives the loss, however long the log is by then": async (
     stage,
   ) => {
     await stage.q.document("a").append(Uint8Array.of(1));
