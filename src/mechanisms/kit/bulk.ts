@@ -38,21 +38,30 @@ export async function changeAll(
   return changed;
 }
 
-/** Deletes the record of `item` if it has ended. Nothing else may refer to such a record. */
+/** Records that are kept after their end. Nothing else may refer to such a record. */
+export interface EndedRecords {
+  hasEnded(kv: KeyValue): boolean;
+  /** The keys that are deleted together with the record at `key`. */
+  keysBeside?(key: Bytes): readonly Bytes[];
+}
+
+/** Deletes the record of `item` if it has ended. */
 export async function deleteEnded(
   on: PrimitiveObject,
   key: Bytes,
   item: string,
-  hasEnded: (kv: KeyValue) => boolean,
+  records: EndedRecords,
   call: CallOptions = {},
 ): Promise<Accepted | Refused<"not-found" | "open">> {
   for (;;) {
     const { kv } = await on.read(key, call);
     if (kv === undefined) return notFound(item);
-    if (!hasEnded(kv)) return stillOpen(item);
+    if (!records.hasEnded(kv)) return stillOpen(item);
     const target = { kind: "mod", value: kv.modRevision } as const;
     const compare = [{ key: kv.key, result: "equal", target }] as const;
-    const success = [{ kind: "deleteRange", key: kv.key }] as const;
+    const success = [key, ...(records.keysBeside?.(key) ?? [])].map(
+      (each) => ({ kind: "deleteRange", key: on.withNamespace(each) }) as const,
+    );
     const { succeeded } = await on.call({ kind: "txn", compare, success, failure: [] }, call);
     if (succeeded) return { ok: true, duplicate: false };
   }
@@ -62,11 +71,11 @@ export async function deleteEnded(
 export function deleteAllEnded(
   on: PrimitiveObject,
   part: string,
-  hasEnded: (kv: KeyValue) => boolean,
+  records: EndedRecords,
   options: BulkOptions | undefined,
 ): Promise<number> {
   return changeAll(on, part, options, async (rest, call) => {
     const key = (on.key(part) + rest) as Bytes;
-    return (await deleteEnded(on, key, "", hasEnded, call)).ok;
+    return (await deleteEnded(on, key, "", records, call)).ok;
   });
 }

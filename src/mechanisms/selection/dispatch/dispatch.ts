@@ -205,10 +205,15 @@ export function dispatch<T = unknown>(
     },
     delete: async (job, call) => {
       requireId(object, "the job", job);
-      return await deleteEnded(object, jobKey({ prefix, job }), `job ${job}`, hasEnded, call);
+      return await deleteEnded(object, jobKey({ prefix, job }), `job ${job}`, { hasEnded }, call);
     },
     deleteAll: (call) =>
-      deleteAllEnded(object, "j/", (kv) => isReadable(object, jobRecord, kv) && hasEnded(kv), call),
+      deleteAllEnded(
+        object,
+        "j/",
+        { hasEnded: (kv) => isReadable(object, jobRecord, kv) && hasEnded(kv) },
+        call,
+      ),
     explain: (call) => explain(object, call),
     follow: (job, call) => keepingAlive(layer, followJob<T>(object, job, call)),
     watch: (call) => watchExplanation(object, call, () => explain(object, call)),

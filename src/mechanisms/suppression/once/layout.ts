@@ -90,6 +90,11 @@ export function useKeyOf(key: string): Bytes {
   return `${keyIn(COUNTERS, key as Bytes)}\xff` as Bytes;
 }
 
+/** Returns the keys that a finished record can have beside it. */
+export function keysBeside(key: Bytes): readonly Bytes[] {
+  return [keyIn(COUNTERS, key), useKeyOf(key)];
+}
+
 /** Reports whether the use in `kv` is that of another attempt with the same `effectKey`. */
 export function isUsedByOther(
   kv: Stored,

@@ -46,7 +46,7 @@ import {
   type OnceRecord,
   recordKey,
 } from "./inspect.ts";
-import { onceState } from "./layout.ts";
+import { keysBeside, onceState } from "./layout.ts";
 import { type OnceOptions, requireOptions } from "./options.ts";
 import { type OnceAttempt, perform, type Performed, releaseClaim } from "./perform.ts";
 
@@ -153,11 +153,16 @@ export function once(on: OnCommitment, name: Name, options: OnceOptions): OnceHa
         object,
         recordKey(object, key),
         `key ${key}`,
-        (kv) => onceState.decode(kv).done === true,
+        { hasEnded: (kv) => onceState.decode(kv).done === true, keysBeside },
         given,
       ),
     deleteAll: (given) =>
-      deleteAllEnded(object, "", (kv) => onceState.read(kv)?.done === true, given),
+      deleteAllEnded(
+        object,
+        "",
+        { hasEnded: (kv) => onceState.read(kv)?.done === true, keysBeside },
+        given,
+      ),
     explain: (given) => explain(object, given),
     watch: (given) => watchExplanation(object, given, () => explain(object, given)),
   };

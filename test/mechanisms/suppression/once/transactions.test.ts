@@ -44,6 +44,21 @@ for (const [name, end] of Object.entries(ENDS))
       }
   });
 
+test("[ONC-9] a deleted key keeps no trace of its earlier attempts", async () => {
+  await using world = await virtual();
+  const pay = world.q.once("pay", OPTIONS);
+  const used: string[] = [];
+  const use = ({ effectKey }: OnceAttempt): number => used.push(effectKey);
+  for (const remove of [() => pay.delete("k"), () => pay.deleteAll(), () => {}]) {
+    await pay.run("k", (attempt) => use(attempt) && attempt.forget());
+    await world.clock.runUntil(world.transaction((tx) => pay.run("k", use, { tx })));
+    await remove();
+  }
+  const [first, second] = used;
+  assert.notEqual(first, second);
+  assert.deepEqual(used, [first, second, first, second, first, second]);
+});
+
 test("[UTX-7] keepMs counts from the commit", async () => {
   await using world = await virtual();
   const pay = world.q.once("pay", { ...OPTIONS, keepMs: 2_000 });
