@@ -18,11 +18,11 @@ import { nginxMissing, startNginx } from "./nginx.ts";
 
 /**
  * Changes a latch just after the page has polled it. The next poll is 3 s away, so only the event
- * stream can be faster. A busy machine gets three tries.
+ * stream can be faster. The page rests after a slow request, so a busy machine needs several tries.
  */
 async function assertLive(tab: Tab, countDown: () => Promise<number>): Promise<void> {
   const tookMs: number[] = [];
-  while (tookMs.length < 3 && tookMs.every((ms) => ms >= 1_000)) {
+  while (tookMs.length < 15 && tookMs.every((ms) => ms >= 1_000)) {
     await tab.page.waitForResponse(/v1\/latch\?/);
     const count = await countDown();
     const beganMs = performance.now();

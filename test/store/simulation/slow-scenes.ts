@@ -11,7 +11,7 @@ const termOf = (node: Node): number | undefined => node.driver?.memberState().te
 const SCENES = {
   async keepsLeader(run, leader) {
     const term = termOf(leader);
-    run.slowDown(run.nodes);
+    await run.slowDownAll(leader);
     for (let at = 0; at < 5; at++) await run.commit();
     assert.deepEqual(new Set(run.nodes.map(termOf)), new Set([term]));
   },
@@ -34,7 +34,7 @@ const SCENES = {
     for (let at = 0; at < 3; at++) assert.notEqual(await run.commit(), leader);
   },
   async transfers(run, leader) {
-    run.slowDown(run.nodes);
+    await run.slowDownAll(leader);
     await run.commit();
     const to = run.random.pick(run.others(leader));
     const replies: boolean[] = [];
@@ -52,7 +52,7 @@ const SCENES = {
     const learner = run.add(4);
     learner.start();
     await run.until("the learner has joined", () => learner.driver?.members().length === 4);
-    run.slowDown(run.nodes);
+    await run.slowDownAll(leader);
     for (let at = 0; at < 2; at++) await run.commit();
     await run.until("the learner votes", () => {
       run.submitCommand({ kind: "promote", id: 4 });

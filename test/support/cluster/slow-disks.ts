@@ -36,6 +36,16 @@ export class SlowDisks extends ClusterRun {
     this.#slow = nodes;
   }
 
+  /**
+   * Slows down all disks from the same write on. If a follower had already flushed the leader's
+   * first slow entry, the leader would rightly yield to it.
+   */
+  async slowDownAll(leader: Node): Promise<void> {
+    const { log } = must(leader.raft, "the leader runs");
+    while (log.written < log.last) await this.pass(1);
+    this.slowDown(this.nodes);
+  }
+
   /** Advances time until a new write is acknowledged. Returns the leader that did so. */
   async commit(): Promise<Node> {
     let [done, isPending]: [Node | undefined, boolean] = [undefined, false];
