@@ -1,7 +1,8 @@
 /**
  * Connects to PostgreSQL through `pg`, an optional peer dependency that is loaded only when
- * connecting by URL. The required types are declared here instead of being imported from `pg`.
+ * connecting by URL. The public types are declared here instead of being imported from `pg`.
  */
+import type { Client } from "pg";
 import { driverError } from "./driver-error.ts";
 import type { SqlConnect, SqlEvents, SqlRow, SqlSession, SqlStatement } from "../base/ports/sql.ts";
 
@@ -70,15 +71,39 @@ async function loadPg() {
 /** Returns a function that connects to `url`. Errors: BACKEND_MISSING (definite). */
 export async function fromUrl(url: string): Promise<SqlConnect> {
   const { default: pg } = await loadPg();
+  // `pg` does not read this parameter of libpq from a URL.
+  const parameters = new URLSearchParams(/\?.*/s.exec(url)?.[0]);
+  const binding = parameters.get("channel_binding") ?? "disable";
   const settings = {
     connectionString: url,
     connectionTimeoutMillis: CONNECT_MS,
+    enableChannelBinding: binding !== "disable",
     // An idle client sends no statements, so a firewall might forget its connections.
     keepAlive: true,
     keepAliveInitialDelayMillis: KEEP_ALIVE_MS,
     fallback_application_name: "quorate",
   };
-  return fromClients(() => new pg.Client(settings));
+  return fromClients(() => {
+    const client = new pg.Client(settings);
+    if (binding === "require") requireChannelBinding(client);
+    return client;
+  });
+}
+
+/** `pg` only prefers channel binding. This ends any other login before it has used the password. */
+function requireChannelBinding(client: Client): void {
+  const { connection } = client;
+  const state = client as { readonly saslSession?: { readonly mechanism: string } | null };
+  let isBound = false;
+  const isBinding = (): boolean => state.saslSession?.mechanism === "SCRAM-SHA-256-PLUS";
+  const refuse = (): void => {
+    connection.emit("error", new Error("the login would not use channel binding"));
+    connection.stream.destroy();
+  };
+  connection.on("authenticationCleartextPassword", refuse).on("authenticationMD5Password", refuse);
+  connection.on("authenticationSASLContinue", () => isBinding() || refuse());
+  connection.on("authenticationSASLFinal", () => (isBound = isBinding()));
+  connection.once("readyForQuery", () => isBound || refuse());
 }
 
 /** Connects with the settings of `pool`, but takes none of its connections. */

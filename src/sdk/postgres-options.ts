@@ -40,6 +40,9 @@ const PARAMETERS = [
   ...["statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout", "query_timeout"],
   ...["fallback_application_name", "client_encoding"],
 ];
+/** `fromUrl` uses the first. The others are hints of Prisma and Supabase that ask for no change. */
+const OTHER_PARAMETERS =
+  /^(channel_binding=(require|prefer|disable)|schema=public|pgbouncer=true|supa=.*)$/;
 
 /**
  * Resolves the options to a connection target. Throws INVALID for an invalid option, and CONFIG if
@@ -77,12 +80,17 @@ function schemaIn(url: string): string | undefined {
 
 function requireKnownParameters(url: string): void {
   const query = /\?(.*)/s.exec(url)?.[1] ?? "";
-  const names = [...new URLSearchParams(query).keys()];
-  const name = names.find((each, at) => !PARAMETERS.includes(each) || names.indexOf(each) < at);
-  if (name === undefined) return;
+  const given = new URLSearchParams(query);
+  const isUsed = (name: string): boolean =>
+    given.getAll(name).length === 1 &&
+    (PARAMETERS.includes(name) || OTHER_PARAMETERS.test(`${name}=${given.get(name)}`));
+  const names = [...new Set(given.keys())].filter((name) => !isUsed(name));
+  if (names.length === 0) return;
   // Before an @, the name may be part of a password.
-  const shown = query.includes("@") ? "parameter" : `parameter ${name}`;
-  const what = `has the ${shown}, which pg would ignore because it is unknown or repeated`;
+  const shown = query.includes("@")
+    ? "parameter"
+    : `parameter${names.length > 1 ? "s" : ""} ${names.join(", ")}`;
+  const what = `has the ${shown}, which pg would ignore as unknown or repeated`;
   const remedy = `Remove the ${shown} from the URL that you give to Quorate. To keep the URL, use connect(postgres({ pool })). Quorate's schema is set with quorate_schema, and TLS with sslmode.`;
   throw fail("CONFIG", { object: `url ${redactUrl(url)}`, what, remedy });
 }

@@ -66,6 +66,16 @@ const KNOWN: readonly (readonly [state: RegExp, code: ErrorCode, remedy: string]
   ],
 ];
 
+/** Remedies for the driver's own errors, by their text. */
+const UNREACHABLE: readonly (readonly [reason: RegExp, remedy: string])[] = [
+  [
+    /certificate|ENOENT.*open/,
+    "Set sslrootcert to the file of the server's authority, or leave it out for a public one. sslmode=no-verify skips the check.",
+  ],
+  [/password must be/, "Add the password to the URL."],
+  [/channel binding/, "It needs TLS, a SCRAM password and pg 8.14. Or remove channel_binding."],
+];
+
 /** Returns MOVED for the error of a store that is not serving. */
 export function notServing(error: unknown, object: string): Failure {
   // A user's SQL library may have wrapped the error.
@@ -90,7 +100,8 @@ export function failureOf(error: unknown, object: string, outcome: Outcome): Fai
     return failure(known[1], { object, what, remedy: known[2] });
   const remedy =
     outcome === "definite"
-      ? "Check that PostgreSQL is running at this address, and check its log."
+      ? (UNREACHABLE.find(([pattern]) => pattern.test(reason))?.[1] ??
+        "Check that PostgreSQL is running at this address, and check its log.")
       : "Check whether the operation took effect before you retry it.";
   return failure("UNAVAILABLE", { object, what, remedy, outcome });
 }

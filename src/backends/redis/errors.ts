@@ -65,7 +65,10 @@ export function failureOf(error: unknown, object: string, outcome: Outcome): Fai
     return failure("UNAVAILABLE", { object, what, remedy, outcome: "indefinite" });
   }
   const remedy =
-    login?.remedy ?? "Check that Redis 7 or later is running at this address, and check its log.";
+    login?.remedy ??
+    (what.includes("certificate")
+      ? "Set tls.ca or --cacert to the certificate's authority, and connect to a name that the certificate lists."
+      : "Check that Redis 7 or later is running at this address, and check its log. For TLS, use rediss://.");
   return failure("UNAVAILABLE", { object, what, remedy, outcome });
 }
 
