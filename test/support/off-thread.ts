@@ -7,7 +7,13 @@
  * - I2 Arguments, results and errors are cloned. An error keeps its cause.
  */
 import { once } from "node:events";
-import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
+import {
+  isMainThread,
+  parentPort,
+  type ResourceLimits,
+  Worker,
+  workerData,
+} from "node:worker_threads";
 
 interface WorkerData {
   /** The path or URL of the module that the worker loads. */
@@ -31,9 +37,9 @@ export class OffThread<M extends Functions> {
   readonly #exited: Promise<never>;
 
   /** `module` is the module's URL, as returned by `import.meta.resolve`. */
-  constructor(module: string) {
+  constructor(module: string, resourceLimits: ResourceLimits = {}) {
     const served: WorkerData = { offThread: module };
-    this.#worker = new Worker(new URL(import.meta.url), { workerData: served });
+    this.#worker = new Worker(new URL(import.meta.url), { workerData: served, resourceLimits });
     this.#exited = once(this.#worker, "exit").then(() => {
       throw new Error(`the thread of ${module} has ended`);
     });

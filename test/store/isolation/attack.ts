@@ -8,10 +8,12 @@
 import assert from "node:assert/strict";
 import { inspect } from "node:util";
 import type { Bytes } from "../../../src/base/bytes.ts";
+import { prng } from "../../../src/base/prng.ts";
 import { deadlineKey } from "../../../src/contract/deadline.ts";
 import type { KeyValue, Reply } from "../../../src/contract/requests.ts";
 import { allProcedures } from "../../../src/mechanisms/procedures.ts";
 import { b, put, run } from "../keyspace/head-fixture.ts";
+import { largeAttack } from "./inflate.ts";
 import { VICTIM, type Attack } from "./mutate.ts";
 import type { Sample } from "./samples.ts";
 import { codeOf, contents, HOME, setDeadline, SharedStore } from "./shared-store.ts";
@@ -43,6 +45,15 @@ export function check(sample: Sample, attack: Attack): boolean {
   const own = contents(shared.base).filter(({ key }) => isOwn(key));
   assert.equal(dump(own), dump(contents(alone.base)), "a stored value leaks");
   return !replies.includes('"failure');
+}
+
+/** Runs the large attack of `seed`. Returns the CPU time of its call and its deadlines. */
+export function measureLarge(sample: Sample, seed: number): { cpuMs: number; ran: boolean } {
+  const attack = largeAttack(sample, prng(seed));
+  const store = prepare(sample, attack, []);
+  const before = process.cpuUsage();
+  const ran = execute(store, sample, attack).every(({ ok }) => ok);
+  return { cpuMs: process.cpuUsage(before).user / 1_000, ran };
 }
 
 function prepare(sample: Sample, attack: Attack, victims: readonly string[]): SharedStore {

@@ -12,7 +12,7 @@ import { connect } from "../../../src/sdk/index.ts";
 import { handling, listen } from "../../backends/http/gateway.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts";
-import { EFFORT_FACTOR, rounds, SEED } from "../../support/effort.ts";
+import { EFFORT_FACTOR, rounds, SEED, seeds } from "../../support/effort.ts";
 import { OffThread } from "../../support/off-thread.ts";
 import type * as attacks from "./attack.ts";
 import { extremeAttacks, randomAttacks } from "./mutate.ts";
@@ -58,6 +58,25 @@ test("[AUTH-22] mutated calls and records do no harm outside their namespace", a
   }
   t.diagnostic(`${tried} mutations of ${samples.length} samples, ${accepted} without an error`);
   assert.ok(accepted > tried / 10, "most attacks were refused before they tested anything");
+});
+
+test("[AUTH-24] large valid calls and records take bounded CPU time, and fit a small heap", async (t) => {
+  const limits = { maxOldGenerationSizeMb: 160 };
+  const thread = new OffThread<typeof attacks>(import.meta.resolve("./attack.js"), limits);
+  t.after(() => thread.end());
+  let [tried, accepted, worstMs] = [0, 0, 0];
+  for (const seed of seeds({ count: Infinity, ms: 4_000 })) {
+    const { name } = allProcedures[seed % allProcedures.length] ?? assert.fail();
+    const { cpuMs, ran } = await thread.call(
+      "measureLarge",
+      prng(seed).pick(samplesOf(name)),
+      seed,
+    );
+    assert.ok(cpuMs < HUNG_CPU_MS, `${name} took ${cpuMs} ms with seed ${seed}`);
+    [tried, accepted, worstMs] = [tried + 1, accepted + Number(ran), Math.max(worstMs, cpuMs)];
+  }
+  t.diagnostic(`${tried} large attacks, ${accepted} without an error, ${worstMs} ms at worst`);
+  assert.ok(tried < 50 || accepted > tried / 10, "most large attacks were invalid");
 });
 
 const STORES = [
