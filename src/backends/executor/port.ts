@@ -16,7 +16,7 @@ import type { Purpose } from "../../contract/quota-tx.ts";
 import type { Skips } from "../../contract/epoch.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 
-/** A backend ignores a term that has not been renewed for this long. */
+/** A backend ignores a term that has not been renewed for this long, times its `slowness`. */
 export const TERM_MS = 1_000;
 
 export interface ExecutorBackend {
@@ -101,16 +101,17 @@ export interface Term {
   readonly silentMs: number;
   /** How late the holder's event loop runs its timers. */
   readonly lagMs: number;
+  /** A whole factor for the times of the term. It is 1 unless the holder's commits are slow. */
+  readonly slowness: number;
 }
 
 /**
  * Starts or renews a term. It succeeds if there is no term, or if the holder is `replaces` and has
  * been silent for at least `ifSilentMs`.
  */
-export interface Claim {
+export interface Claim extends Pick<Term, "lagMs" | "slowness"> {
   readonly replaces: string;
   readonly ifSilentMs: number;
-  readonly lagMs: number;
 }
 
 /** The keys in [from, to). */

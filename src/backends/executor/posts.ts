@@ -76,11 +76,15 @@ export class Posts {
 
   /** Posts the first of the calls that `take` returns. Finishes those that the executor has run. */
   async attempt(take: () => readonly OwnCall[]): Promise<void> {
+    const { clock } = this.#options;
+    const beganAt = clock.monotonicMs();
     try {
       const isPosted = await this.#post(take);
+      this.#role.noteRoundTrip(clock.monotonicMs() - beganAt);
       const waiting = this.#waiting;
       if (waiting === undefined) return;
       const answer = isPosted ? await this.#awaitAnswer(waiting) : undefined;
+      if (answer !== undefined) this.#role.noteAnswer(clock.monotonicMs() - beganAt);
       const { post, calls } = waiting;
       this.#deliver(calls, answer ?? (await this.#messages.withdraw(post, calls)));
     } finally {
@@ -97,7 +101,7 @@ export class Posts {
         ({ args }, at) => (bytes += args.length) <= BYTES_MAX || at === 0,
       );
       if (calls.length === 0) return false;
-      const message = this.#messages.next(calls, POST_MS_MAX);
+      const message = this.#messages.next(calls, POST_MS_MAX * this.#role.sharedSlowness);
       const post = { ...message, caller: backend.caller, calls: encodeCalls(calls) };
       const setSent = (isSent: boolean): void => {
         this.#waiting = isSent ? { post, calls } : undefined;

@@ -5,12 +5,16 @@
  * - A client claims the role when its commits often meet those of other clients.
  * - A client takes the role over from an executor that is silent, or much busier than itself.
  * - The executor resigns when few clients write, or when its own process has stopped writing.
+ * - These times grow with the time of a commit, so that equally slow clients keep one executor.
  */
 import type { Clock } from "../../base/ports/clock.ts";
 import type { Claim, Term } from "./port.ts";
 
 /** An executor that has not renewed its term for this long is replaced. */
 const SILENCE_MS = 400;
+/** A client's slowness is the time of its last commit or round trip, in these units and rounded up. */
+const COMMIT_MS = 150;
+const SLOWNESS_MAX = 25;
 /** An executor whose timers run this late is replaced by a client with a quarter of its lag. */
 const BUSY_LAG_MS = 25;
 /** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
@@ -42,7 +46,7 @@ export class Role {
   readonly #clock: Clock;
   readonly #policy: RolePolicy;
   #term: Term | undefined;
-  #periodEndsAt = 0;
+  #periodBeganAt = -Infinity;
   #contended = 0;
   #writerChanges = 0;
   #lastWriter: string | undefined;
@@ -52,6 +56,8 @@ export class Role {
   #samplesUntil = -Infinity;
   #isSampling = false;
   #workMs = 0;
+  #commitMs = 0;
+  #roundTripMs = 0;
 
   /** The timers of `clock` must not keep the process alive. */
   constructor(caller: string, clock: Clock, policy: RolePolicy) {
@@ -74,7 +80,12 @@ export class Role {
 
   /** The time until the executor counts as silent, counted from the last news of it. */
   get patienceMs(): number {
-    return Math.max(0, SILENCE_MS - (this.#term?.silentMs ?? Infinity));
+    return Math.max(0, SILENCE_MS * this.sharedSlowness - (this.#term?.silentMs ?? Infinity));
+  }
+
+  /** The smaller slowness of this client and the executor. A fast client excuses no slow executor. */
+  get sharedSlowness(): number {
+    return Math.min(this.#slowness, this.#term?.slowness ?? 1);
   }
 
   /** The claim with which the executor renews its term. */
@@ -86,7 +97,10 @@ export class Role {
   get takeOver(): Claim | undefined {
     if (this.#term === undefined || this.isHeld || this.isServed || !this.#canServe)
       return undefined;
-    return this.#claim(this.#term.holder, this.patienceMs === 0 ? SILENCE_MS : 0);
+    return this.#claim(
+      this.#term.holder,
+      this.patienceMs === 0 ? SILENCE_MS * this.sharedSlowness : 0,
+    );
   }
 
   /** The claim with which this client should become the executor, if any. */
@@ -104,15 +118,31 @@ export class Role {
     if (term !== undefined && !this.#isSampling) this.#sampleLag();
   }
 
+  /** Notes how long the backend took to commit or refuse a round. */
+  noteCommit(durationMs: number): void {
+    this.#commitMs = durationMs;
+    this.#roundTripMs = Math.min(this.#roundTripMs, durationMs);
+  }
+
+  /** Notes the time of a request that needs no flush. */
+  noteRoundTrip(durationMs: number): void {
+    this.#roundTripMs = durationMs;
+  }
+
+  /** Notes how long a post waited for its answer. The commit of that answer took no longer. */
+  noteAnswer(durationMs: number): void {
+    this.#commitMs = Math.min(this.#commitMs, durationMs);
+  }
+
   /** Notes a commit that had to wait for another client, or that another client made fail. */
   noteContention(waitedMs: number): void {
     if (!this.isHeld && this.#clock.monotonicMs() >= this.#periodEndsAt) this.#beginPeriod();
-    this.#contended += Math.max(1, waitedMs / WAIT_MS);
+    this.#contended += Math.max(this.#slowness, waitedMs / WAIT_MS);
   }
 
   /** Notes that a round has committed writes of `caller`. */
   noteWriter(caller: string): void {
-    if (caller !== this.#lastWriter) this.#writerChanges++;
+    if (caller !== this.#lastWriter) this.#writerChanges += this.#slowness;
     this.#lastWriter = caller;
     if (caller === this.#caller) this.#wroteAt = this.#clock.monotonicMs();
   }
@@ -133,9 +163,19 @@ export class Role {
     const { resignsBelow } = this.#policy;
     if (!this.#canServe) return true;
     if (now < this.#periodEndsAt || resignsBelow === 0) return false;
-    if (this.#writerChanges < resignsBelow || now - this.#wroteAt > UNUSED_MS) return true;
+    if (this.#writerChanges < resignsBelow || now - this.#wroteAt > UNUSED_MS * this.#slowness)
+      return true;
     this.#beginPeriod();
     return false;
+  }
+
+  get #slowness(): number {
+    const durationMs = Math.max(this.#commitMs, this.#roundTripMs);
+    return Math.min(Math.floor(durationMs / COMMIT_MS) + 1, SLOWNESS_MAX);
+  }
+
+  get #periodEndsAt(): number {
+    return this.#periodBeganAt + this.#policy.periodMs * this.#slowness;
   }
 
   get #canServe(): boolean {
@@ -143,11 +183,11 @@ export class Role {
   }
 
   #claim(replaces: string, ifSilentMs: number): Claim {
-    return { replaces, ifSilentMs, lagMs: Math.round(this.#lagMs) };
+    return { replaces, ifSilentMs, lagMs: Math.round(this.#lagMs), slowness: this.#slowness };
   }
 
   #beginPeriod(): void {
-    this.#periodEndsAt = this.#clock.monotonicMs() + this.#policy.periodMs;
+    this.#periodBeganAt = this.#clock.monotonicMs();
     this.#contended = this.#writerChanges = 0;
   }
 

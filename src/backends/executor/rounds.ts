@@ -206,6 +206,7 @@ export class Rounds {
       for (const call of writers) call.finish({ ok: false, failure });
       return undefined;
     }
+    this.#role.noteCommit(this.#options.clock.monotonicMs() - sentAt);
     const shift = reply.revision - request.since;
     const isCommitted = reply.verdict.kind === "committed";
     const isOvertaken = !isCommitted && shift !== 0 && misses.length === 0;

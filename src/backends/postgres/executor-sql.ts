@@ -46,7 +46,8 @@ create unlogged table ${schema}.executor (
   holder bigint not null,
   name text not null,
   renewed bigint not null,
-  lag_ms bigint not null
+  lag_ms bigint not null,
+  slowness bigint not null
 );
 `;
 }
@@ -68,8 +69,8 @@ end $$;
 
 create or replace function ${schema}.term(now_ms bigint) returns json language plpgsql stable as $$
 begin
-  return (select json_build_object('holder', holder::text, 'silentMs', now_ms - renewed, 'lagMs', lag_ms)
-    from executor where one and renewed between now_ms - ${TERM_MS} and now_ms + ${TERM_MS});
+  return (select json_build_object('holder', holder::text, 'silentMs', now_ms - renewed, 'lagMs', lag_ms, 'slowness', slowness)
+    from executor where one and abs(now_ms - renewed) <= ${TERM_MS} * slowness);
 end $$;
 
 -- Starts or renews the sender's term, if the request has a claim.
@@ -83,9 +84,11 @@ begin
   select * into old from executor where one;
   if old.holder = sender and abs(now_ms - old.renewed) < ${RENEW_MS} then return; end if;
   if old.holder is distinct from sender then perform evict_stuck(); end if;
-  insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint)
-  on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms
-    where abs(now_ms - executor.renewed) > ${TERM_MS} or (executor.holder = (request#>>'{claim,replaces}')::bigint
+  insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint,
+    (request#>>'{claim,slowness}')::bigint)
+  on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms,
+    slowness = excluded.slowness
+    where abs(now_ms - executor.renewed) > ${TERM_MS} * executor.slowness or (executor.holder = (request#>>'{claim,replaces}')::bigint
       and greatest(0, now_ms - executor.renewed) >= (request#>>'{claim,ifSilentMs}')::bigint);
   if found and old.holder is distinct from sender then
     delete from posts where ctid = any (array(select ctid from posts where until < now_ms for update skip locked));

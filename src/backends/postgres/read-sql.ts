@@ -217,7 +217,7 @@ begin
     when 'status' then
       return (select json_strip_nulls(json_build_object('compactRevision', compacted, 'tokenBase', token_base, 'time', now_ms,
           'version', 'PostgreSQL ' || current_setting('server_version'),
-          'executor', (select name from executor where renewed > now_ms - ${TERM_MS}),
+          'executor', (select name from executor where renewed > now_ms - ${TERM_MS} * slowness),
           'leases', (select count(*) from leases),
           'bytes', pg_table_size('keys') + pg_table_size('history'),
           'keys', (select case when count(*) < ${COUNTED_MAX} then count(*)

@@ -248,8 +248,8 @@ function textOf(reply: RedisReply | undefined): string | undefined {
 
 function termOf(reply: RedisReply | undefined): port.Term | undefined {
   if (reply === null) return undefined;
-  const [holder, silentMs, lagMs] = reply as [Uint8Array, number, number];
-  return { holder: bytesOf(holder), silentMs, lagMs };
+  const [holder, silentMs, lagMs, slowness] = reply as [Uint8Array, number, number, number];
+  return { holder: bytesOf(holder), silentMs, lagMs, slowness };
 }
 
 function verdictOf(reply: RedisReply | undefined): port.Verdict {

@@ -61,7 +61,10 @@ export class Store {
   readonly #options: StoreOptions;
   readonly #posts = new Map<string, port.Post>();
   readonly #outcomes = new Map<string, string | typeof WITHDRAWN>();
-  readonly #terms = new Map<string, { readonly renewed: number; readonly lagMs: number }>();
+  readonly #terms = new Map<
+    string,
+    { readonly renewed: number; readonly lagMs: number; readonly slowness: number }
+  >();
   #lastAnswerer = "";
 
   constructor(options: StoreOptions) {
@@ -70,8 +73,10 @@ export class Store {
 
   /** The clients whose term has not run out. */
   get holders(): readonly string[] {
-    const oldest = this.#options.now() - TERM_MS;
-    return [...this.#terms].filter(([, { renewed }]) => renewed >= oldest).map(([name]) => name);
+    const now = this.#options.now();
+    return [...this.#terms]
+      .filter(([, { renewed, slowness }]) => now - renewed <= TERM_MS * slowness)
+      .map(([name]) => name);
   }
 
   sync(caller: string, request: port.SyncRequest): Omit<port.Snapshot, "hasWaited"> {
@@ -251,7 +256,7 @@ export class Store {
       if (now() - (this.#terms.get(claim.replaces)?.renewed ?? 0) < claim.ifSilentMs) return;
       this.#terms.delete(claim.replaces);
     }
-    this.#terms.set(caller, { renewed: now(), lagMs: claim.lagMs });
+    this.#terms.set(caller, { renewed: now(), lagMs: claim.lagMs, slowness: claim.slowness });
   }
 
   /** A holder sees its own term. Any other client sees the first one. */
@@ -260,7 +265,12 @@ export class Store {
     const holder = holders.includes(caller) ? caller : holders[0];
     const term = this.#terms.get(holder ?? "");
     if (holder === undefined || term === undefined) return undefined;
-    return { holder, silentMs: this.#options.now() - term.renewed, lagMs: term.lagMs };
+    return {
+      holder,
+      silentMs: this.#options.now() - term.renewed,
+      lagMs: term.lagMs,
+      slowness: term.slowness,
+    };
   }
 
   #postsFor(caller: string): port.Post[] {

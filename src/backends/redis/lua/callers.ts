@@ -67,7 +67,8 @@ local function withText(head, text) return #text <= ${PUBLISHED_BYTES_MAX} and h
 
 const TERM_LUA = `
 local function term()
-  return meta.executor ~= '' and now - meta.renewed <= ${TERM_MS} and {meta.executor, now - meta.renewed, meta.lagMs}
+  return meta.executor ~= '' and now - meta.renewed <= ${TERM_MS} * meta.slowness
+    and {meta.executor, now - meta.renewed, meta.lagMs, meta.slowness}
 end
 
 local function claimTerm(claim)
@@ -78,6 +79,7 @@ local function claimTerm(claim)
   set('executorName', claim.name)
   set('renewed', now)
   set('lagMs', claim.lagMs)
+  set('slowness', claim.slowness)
 end
 
 function operations.resign()

@@ -66,6 +66,7 @@ const META = {
     "lockUntil",
     "renewed", // the time at which the executor last renewed its term
     "lagMs",
+    "slowness",
   ],
 };
 
