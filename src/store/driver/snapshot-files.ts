@@ -160,11 +160,12 @@ export function readSnapshot(disk: Disk, name: string, remedy: string = RESTORE)
   return importFile(disk, name, new Importer(), remedy);
 }
 
-async function importFile(
+/** Like `readSnapshot`, with the given importer. */
+export async function importFile(
   disk: Disk,
   name: string,
   importer: Importer,
-  remedy: string,
+  remedy: string = RESTORE,
 ): Promise<Base> {
   const file = await disk.open(name, { mode: "read" });
   try {

@@ -6,13 +6,16 @@
  * - I1 If a requested snapshot does not exist, the transfer restarts with a newer snapshot. If
  *   there is none, this member writes one.
  * - I2 An incoming snapshot keeps a temporary name until it is complete, flushed and verified.
+ * - I3 It is loaded only after that. If it does not fit into the heap beside the old state, the next
+ *   start loads it alone.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { Base } from "../keyspace/base.ts";
 import type { Disk, DiskFile } from "../../base/ports/disk.ts";
 import type { ChunkRead, ChunkWrite } from "../raft/inputs.ts";
 import type { ReplicaInput } from "../replica/inputs.ts";
-import { readSnapshot, snapshotIndex, snapshotName, snapshotNames } from "./snapshot-files.ts";
+import { Importer } from "../keyspace/snapshot/import.ts";
+import { importFile, snapshotIndex, snapshotName, snapshotNames } from "./snapshot-files.ts";
 import type { Storage } from "./storage.ts";
 
 const INCOMING = "incoming.new";
@@ -124,26 +127,30 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Loads the received snapshot and gives it its final name. Returns undefined if the snapshot is
+   * Gives the received snapshot its final name, and loads it. Returns undefined if the snapshot is
    * invalid.
    */
   async #finishIncoming(index: number): Promise<Base | undefined> {
-    const { disk, storage } = this.#options;
-    let base: Base;
+    const { disk, storage, base } = this.#options;
+    const load = (name: string): Promise<Base> =>
+      importFile(disk, name, new Importer("load", base()));
     try {
-      base = await readSnapshot(disk, INCOMING);
+      const { appliedIndex } = await importFile(disk, INCOMING, new Importer("verify"));
+      if (appliedIndex !== index || this.#isClosed) return undefined;
     } catch (error) {
       if (QuorateError.is(error, "DAMAGED")) return undefined;
       throw error;
     }
-    if (base.appliedIndex !== index || this.#isClosed) return undefined;
     // If a local snapshot is at least as new as the received one, this member has already caught up
     // through the log.
-    if (index <= storage.snapshotIndex) return base;
+    if (index <= storage.snapshotIndex) return await load(INCOMING);
     await disk.rename(INCOMING, snapshotName(index));
     await disk.syncDirectory();
     storage.received(index);
-    return base;
+    storage.pinned = index;
+    const loaded = await load(snapshotName(index));
+    if (storage.pinned === index) storage.pinned = undefined;
+    return loaded;
   }
 
   #track(work: () => Promise<void>): Promise<void> {
