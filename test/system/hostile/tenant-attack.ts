@@ -134,13 +134,20 @@ export class TenantAttack {
     const url = `${this.#random.pick(this.#urls)}/${target}`;
     // The server may close a connection whose body it has refused.
     const [status, text] = await fetch(url, { ...init, headers })
-      .then(async (response) => [response.status, await response.text()] as const)
+      .then(async (response) => [response.status, await textOf(response)] as const)
       .catch(() => [599, "{}"] as const);
     this.statuses[status] = (this.statuses[status] ?? 0) + 1;
     if (status === 500) this.bugs.add(`${target} ${String(init.body as string).slice(0, 300)}`);
     if (status === 200 && text.length < 10_000) this.#generator.learn(JSON.parse(text));
     return new Response(text, { status });
   }
+}
+
+/** An event stream has no end. */
+async function textOf(response: Response): Promise<string> {
+  if (response.headers.get("content-type") !== "text/event-stream") return await response.text();
+  await response.body?.cancel();
+  return "{}";
 }
 
 /** A valid wait could last a minute. */
