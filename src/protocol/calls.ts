@@ -93,10 +93,17 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
   const result = await (key === null
     ? first()
     : admitted("reserve", 0, () => runOnce(grant, key, [object, given], first)));
-  if (waitMs > 0 || key !== null) await grant.check().catch(afterEffect(method));
-  return method.access === "read"
-    ? exchange.serialize(result, method.result)
-    : JSON.stringify(result ?? null);
+  const isRead = method.access === "read";
+  const json = isRead ? exchange.serialize(result, method.result) : JSON.stringify(result ?? null);
+  try {
+    load.holdOnly(json.length, method.access);
+    if (waitMs > 0 || key !== null) await grant.check();
+    return json;
+  } catch (error) {
+    if (isRead || !QuorateError.is(error)) throw error;
+    // An error that follows a write must not say that nothing happened.
+    throw new QuorateError({ ...error.failure, outcome: "indefinite" });
+  }
 }
 
 /** Counts the items of an input that get keys of their own. */
@@ -116,12 +123,4 @@ function asShutdown(error: unknown): never {
   if (!QuorateError.is(error, "ABORTED")) throw error;
   const { object, outcome } = error;
   throw fail("SHUTDOWN", { object, what: "the server stops", remedy: "Ask again.", outcome });
-}
-
-/** An error that follows a write must not say that nothing happened. */
-function afterEffect({ access }: Method): (error: unknown) => never {
-  return (error) => {
-    if (access === "read" || !QuorateError.is(error)) throw error;
-    throw new QuorateError({ ...error.failure, outcome: "indefinite" });
-  };
 }

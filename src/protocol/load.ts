@@ -31,6 +31,10 @@ const BOUNDS = {
   bytes: { of: "bytes in flight", tenant: 16 << 20, other: Infinity, all: 256 << 20 },
 };
 const STORE_REQUESTS_MAX = 8;
+/** A write has had its effect, so its response is dropped only far beyond the bound. */
+const UNSENT_BYTES_MAX = 4 * BOUNDS.bytes.tenant;
+/** The bounds on calls and streams are enough for data up to this size. */
+const SMALL_BYTES = 16 << 10;
 
 type Kind = keyof typeof BOUNDS;
 type Counts = Record<Kind, number>;
@@ -50,14 +54,15 @@ class Caller {
 
   constructor(layer: CommitmentLayer) {
     const requests = new Limiter(STORE_REQUESTS_MAX, layer.clock);
-    const keyspace = intercept(layer.keyspace, (send, options) =>
+    const clock = oneStepPerTurn(layer.clock);
+    const keyspace = intercept(paceWatches(layer.keyspace, clock), (send, options) =>
       requests.run("request", { timeoutMs: TIMEOUT_MS, ...options }, () => {
         // Responses that nobody reads can exceed the bound.
         if (this.counts.bytes > BOUNDS.bytes.tenant) throw overloaded("tenant", "bytes");
         return send();
       }),
     );
-    this.paced = { keyspace, clock: oneStepPerTurn(layer.clock) };
+    this.paced = { keyspace, clock };
     this.ledger = new Ledger(layer);
   }
 }
@@ -111,9 +116,14 @@ export class Load {
     if (this.grant.tenant) this.#take("bytes", bytes);
   }
 
-  /** The request now holds only this much. It never throws, because the call has had its effect. */
-  holdOnly(bytes: number): void {
-    if (this.grant.tenant) this.#add("bytes", bytes - this.#counts.bytes);
+  /** The request now holds only a response of this size. Throws OVERLOADED if it must be dropped. */
+  holdOnly(bytes: number, access: Grant["access"] = "read"): void {
+    if (this.grant.tenant === undefined) return;
+    const own = this.#counts.bytes;
+    const bytesMax = access === "read" ? BOUNDS.bytes.tenant : UNSENT_BYTES_MAX;
+    if (bytes > Math.max(own, SMALL_BYTES) && this.#caller.counts.bytes - own > bytesMax)
+      throw overloaded("tenant", "bytes");
+    this.#add("bytes", bytes - own);
   }
 
   /** Returns a grant whose reads count as held. A write would lose its error's outcome here. */
@@ -175,14 +185,38 @@ type Around = <T>(send: () => Promise<T>, options: CallOptions | undefined) => P
 
 /** Returns a keyspace whose requests and procedures pass through `around`. */
 function intercept(inner: Keyspace, around: Around): Keyspace {
-  const own: Partial<Keyspace> = {
+  return override(inner, {
     call(request, options) {
       const bounded =
         request.kind === "range" ? { ...request, bytesMax: BOUNDS.bytes.tenant } : request;
       return around(() => inner.call(bounded, options), options);
     },
     run: (procedure, args, options) => around(() => inner.run(procedure, args, options), options),
-  };
+  });
+}
+
+/** One large change can wake all long polls of a tenant. They take turns to parse it. */
+function paceWatches(inner: Keyspace, clock: Clock): Keyspace {
+  return override(inner, {
+    watch(request, options) {
+      const watch = inner.watch(request, options);
+      return {
+        get ready() {
+          return watch.ready;
+        },
+        async *[Symbol.asyncIterator]() {
+          for await (const batch of watch) {
+            if (batch.events.reduce((sum, { kv }) => sum + kv.value.length, 0) > SMALL_BYTES)
+              await new Promise<void>((resolve) => clock.soon(resolve));
+            yield batch;
+          }
+        },
+      };
+    },
+  });
+}
+
+function override(inner: Keyspace, own: Partial<Keyspace>): Keyspace {
   return new Proxy(own as Keyspace, {
     get(_, name: keyof Keyspace): unknown {
       const found = own[name] ?? inner[name];

@@ -1,5 +1,6 @@
 /** Tests the two levels of trust, and the bounds of a tenant. */
 import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
 import { test, type TestContext } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { hostClock } from "../../src/host/clock.ts";
@@ -21,7 +22,7 @@ async function setUp(t: TestContext, permission: Permission = TENANT, clock = ho
   const q = await connect("memory:");
   const ended = new AbortController();
   t.after(() => (ended.abort(), q.close()));
-  const { fetch } = protocolHandler(
+  const { fetch, node } = protocolHandler(
     { commitment: { ...q.commitment, clock, logger: { warn: () => {} } } },
     {
       authorize: ({ headers }) =>
@@ -60,7 +61,7 @@ async function setUp(t: TestContext, permission: Permission = TENANT, clock = ho
     });
     return kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
   };
-  return { q, acme: q.namespace("acme"), send, ask, fill, storedBytes };
+  return { q, acme: q.namespace("acme"), node, send, ask, fill, storedBytes };
 }
 
 test("[PRO-15] only a grant with keyspace may connect, and the error names the remedy", async (t) => {
@@ -289,4 +290,37 @@ test("[PRO-18] a search for past times lets other work run", async (t) => {
   await schedule.pastTimes(new Date(0), new Date(3_200 * 60_000)).next();
   isDone = true;
   assert.ok(turns >= 200, `${turns} turns`);
+});
+
+test("[PRO-17] unread responses to long polls stay within the bound", async (t) => {
+  const { q, acme, node } = await setUp(t);
+  const jobs = acme.queue("a", { keepResultMs: 600_000 });
+  await jobs.add(1, { id: "a" });
+  const [job] = (await jobs.claim({ claimMs: 600_000 })).jobs;
+  let unsent = 0;
+  const polls = Array.from({ length: 12 }, () => {
+    const request = Object.assign(new EventEmitter(), {
+      method: "POST",
+      url: "/v1/queue/result",
+      headers: { "content-type": "application/json" },
+      readableEnded: true,
+      body: { name: "a", id: "a", waitMs: 60_000 },
+    });
+    const response = Object.assign(new EventEmitter(), {
+      destroyed: false,
+      writeHead: () => {},
+      write: () => true,
+      end: (json = "") => (unsent += json.length),
+      destroy: () => {},
+    });
+    t.after(() => response.emit("close"));
+    return node(request, response);
+  });
+  await until(
+    async () => (await q.commitment.keyspace.call({ kind: "status" })).watchers >= polls.length,
+    () => "the polls to wait",
+  );
+  await jobs.complete(job?.claimId ?? "", { result: "x".repeat(3e6) });
+  await Promise.all(polls);
+  assert.ok(unsent > 3e6 && unsent < (16 << 20) + 3e6, `${unsent} bytes`);
 });
