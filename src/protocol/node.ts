@@ -45,6 +45,7 @@ export async function serveNode(
   outgoing: NodeResponse,
   client?: Client,
 ): Promise<void> {
+  closeWithConnection(incoming, outgoing);
   const head = headOf(incoming);
   if (head === undefined) return await sendStream(problemResponse(MALFORMED), outgoing);
   let json: string | undefined;
@@ -65,6 +66,31 @@ export async function serveNode(
     "content-length": Buffer.byteLength(json),
   });
   outgoing.end(head.method === "HEAD" ? "" : json);
+}
+
+interface Closable {
+  readonly destroyed: boolean;
+  once(event: "close", listener: () => void): unknown;
+}
+
+const PIPELINED = new WeakMap<Closable, Set<() => void>>();
+
+/** Node closes only the current response of a connection. A pipelined one would count forever. */
+function closeWithConnection(
+  { socket }: NodeRequest & { readonly socket?: Closable },
+  outgoing: NodeResponse & { readonly socket?: unknown; emit?(event: "close"): unknown },
+): void {
+  if (outgoing.socket !== null || typeof socket?.once !== "function") return;
+  const close = (): void => {
+    if (outgoing.socket !== null) return;
+    outgoing.destroy();
+    outgoing.emit?.("close");
+  };
+  if (socket.destroyed) return close();
+  const waiting = PIPELINED.get(socket) ?? new Set();
+  if (!PIPELINED.has(socket)) socket.once("close", () => waiting.forEach((each) => each()));
+  PIPELINED.set(socket, waiting.add(close));
+  outgoing.once("close", () => waiting.delete(close));
 }
 
 const MALFORMED = failure("INVALID", {

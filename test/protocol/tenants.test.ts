@@ -1,6 +1,7 @@
 /** Tests the two levels of trust, and the bounds of a tenant. */
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
+import { createConnection } from "node:net";
 import { test, type TestContext } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { hostClock } from "../../src/host/clock.ts";
@@ -323,4 +324,33 @@ test("[PRO-17] unread responses to long polls stay within the bound", async (t) 
   await jobs.complete(job?.claimId ?? "", { result: "x".repeat(3e6) });
   await Promise.all(polls);
   assert.ok(unsent > 3e6 && unsent < (16 << 20) + 3e6, `${unsent} bytes`);
+});
+
+test("[PRO-4] pipelined requests end with their connection", async (t) => {
+  const { acme, node } = await setUp(t);
+  let open = 0;
+  const server = await listen((request, response) => {
+    open++;
+    response.once("close", () => open--);
+    void node(request, response);
+  });
+  t.after(() => server.close());
+  await acme.lock("a").lease({ ttlMs: 600_000 });
+  const body = JSON.stringify({ name: "a", ttlMs: 1_000, waitMs: 60_000 });
+  const head = `host: a\r\ncontent-type: application/json\r\ncontent-length: ${body.length}`;
+  const socket = createConnection(server.port, "127.0.0.1");
+  socket.write(`POST /v1/lock/lease HTTP/1.1\r\n${head}\r\n\r\n${body}`.repeat(3));
+  const waiters = (count: number): Promise<unknown> =>
+    until(
+      async () => (await acme.lock("a").explain()).waiting === count,
+      () => `${count} waiters`,
+    );
+  await waiters(3);
+  socket.destroy();
+  await until(
+    () => open < 3,
+    () => "the connection to close",
+  );
+  assert.equal(open, 0);
+  await waiters(0);
 });
