@@ -6,7 +6,6 @@
  * - I2 Any other method runs to its end, so that an idempotency key gets its result.
  */
 import * as z from "zod";
-import { utf8 } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
@@ -15,9 +14,10 @@ import type { Method } from "../mechanisms/kit/method.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import { requireWrite } from "./access.ts";
 import type { Exchange } from "./exchange.ts";
+import { keyBytesOf } from "./growth.ts";
 import { runOnce } from "./idempotency.ts";
 import { parametersOf, validate } from "./input.ts";
-import { KEY_BYTES } from "./ledger.ts";
+import type { Growth } from "./ledger.ts";
 import { withTraceContext } from "./trace-context.ts";
 
 /** Proxies end a silent request after about a minute. */
@@ -81,18 +81,29 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     return await method.call(target, input).catch(asShutdown).finally(left?.stop);
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
-  const admitted = <T>(room: Method["room"], bytes: number, work: () => Promise<T>): Promise<T> => {
+  const admitted = <T>(
+    room: Method["room"],
+    growth: Growth<T>,
+    work: () => Promise<T>,
+  ): Promise<T> => {
     if (room === "none" || load.ledger === undefined) return work();
-    const keyBytes = KEY_BYTES + commitment.prefix.length + utf8(name).length;
-    const growth = bytes + (4 + 2 * itemsOf(input)) * keyBytes;
     return load.ledger.run(growth, room, grant.tenant?.quotaBytes, work);
   };
+  const bytes = load.bytes + (method.storesBytes ?? 0);
   const first = (): Promise<object> =>
-    admitted(method.room, load.bytes + (method.storesBytes ?? 0), run);
+    admitted(
+      method.room,
+      (result) => bytes + keyBytesOf(commitment.prefix, name, input as object, result),
+      run,
+    );
   // A repetition must get its result even if the first request has filled the quota.
   const result = await (key === null
     ? first()
-    : admitted("reserve", 0, () => runOnce(grant, key, [object, given], first)));
+    : admitted(
+        "reserve",
+        () => keyBytesOf(commitment.prefix, key),
+        () => runOnce(grant, key, [object, given], first),
+      ));
   const isRead = method.access === "read";
   const json = isRead ? exchange.serialize(result, method.result) : JSON.stringify(result ?? null);
   try {
@@ -104,13 +115,6 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     // An error that follows a write must not say that nothing happened.
     throw new QuorateError({ ...error.failure, outcome: "indefinite" });
   }
-}
-
-/** Counts the items of an input that get keys of their own. */
-function itemsOf(input: unknown): number {
-  const { units, children, with: locks } = input as Readonly<Record<string, unknown>>;
-  const items = [units, children, locks].filter(Array.isArray).flat();
-  return items.reduce<number>((sum, each) => sum + 1 + itemsOf(each), 0);
 }
 
 function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentLayer {

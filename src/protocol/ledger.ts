@@ -15,10 +15,12 @@ import { DEADLINE_PREFIX, deadlineKey, deadlineTime } from "../contract/deadline
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { prefixEnd } from "../mechanisms/kit/name.ts";
+import { KEY_BYTES, plannedBytesOf } from "./growth.ts";
 import { weigh } from "./input.ts";
 
-/** What a key costs a store, besides its own bytes. */
-export const KEY_BYTES = 256;
+/** Estimates the bytes that a call stores. Its result can make the estimate more exact. */
+export type Growth<T> = (result?: T) => number;
+
 const QUOTA_BYTES = 64 << 20;
 const PAGE_BYTES = 1 << 20;
 const PAGE_KEYS = 1_000;
@@ -38,13 +40,14 @@ export class Ledger {
     this.#layer = layer;
   }
 
-  /** Runs a call that stores about `bytes`. Throws QUOTA (definite) if they do not fit. */
+  /** Runs a call. Throws QUOTA (definite) if what it stores does not fit. */
   async run<T>(
-    bytes: number,
+    growth: Growth<T>,
     room: "quota" | "reserve",
     given: number | undefined,
     call: () => Promise<T>,
   ): Promise<T> {
+    const bytes = growth();
     const quota = (): number => given ?? this.#defaultQuota;
     const stored = (): number => this.#counted + this.#pending;
     const fits = (): boolean => stored() + bytes <= (room === "quota" ? 1 : 2) * quota();
@@ -62,7 +65,7 @@ export class Ledger {
     try {
       const result = await call();
       // What a call returns is often stored too: the partitions of a member, or the result for a key.
-      this.#added += weigh(JSON.stringify(result ?? null));
+      this.#added += weigh(JSON.stringify(result ?? null)) + growth(result) - bytes;
       return result;
     } finally {
       this.#pending -= bytes;
@@ -76,8 +79,10 @@ export class Ledger {
     const { quotaBytes } = await keyspace.call({ kind: "status" });
     this.#defaultQuota = Math.ceil(quotaBytes / 16) || QUOTA_BYTES;
     let bytes = 0;
-    for await (const { key, value } of this.#scan(prefix, false))
-      if ((bytes += KEY_BYTES + key.length + weigh(value)) > 2 * quota()) break;
+    for await (const kv of this.#scan(prefix, false)) {
+      bytes += KEY_BYTES + kv.key.length + weigh(kv.value) + plannedBytesOf(kv);
+      if (bytes > 2 * quota()) break;
+    }
     // A deadline lies outside the namespace, and can outlast its object. Its value repeats its key.
     for await (const { key } of this.#scan(DEADLINE_PREFIX, true))
       if (key.startsWith(deadlineKey(deadlineTime(key), prefix)))

@@ -354,3 +354,39 @@ test("[PRO-4] pipelined requests end with their connection", async (t) => {
   assert.equal(open, 0);
   await waiters(0);
 });
+
+const ESCAPED = "/".repeat(1_000);
+const many = <T>(length: number, item: (at: number) => T): T[] =>
+  Array.from({ length }, (_, at) => item(at));
+
+for (const [path, body] of Object.entries({
+  "topic/publishMany": {
+    name: ESCAPED,
+    partitions: 64,
+    events: many(30, (partition) => ({ payload: 1, partition })),
+  },
+  "queue/add": { name: "a", children: [{ queue: ESCAPED, children: many(30, () => ({})) }] },
+  "inventory/stock": { name: ESCAPED, units: many(30, String) },
+  "schedule/addTo": { name: "a", queue: ESCAPED, delayMs: 0 },
+}))
+  test(`[PRO-16] ${path} with long names stays within the quota`, async (t) => {
+    const { ask, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: 1e6 });
+    const results = await Promise.all(many(120, (at) => ask(`${path}?namespace=${at}`, body)));
+    assert.deepEqual(new Set(results.map(({ code }) => code)), new Set([undefined, "QUOTA"]));
+    assert.ok((await storedBytes()) < 1.125e6, `${await storedBytes()} bytes`);
+  });
+
+test("[PRO-16] a schedule counts the job that it will add", async (t) => {
+  const { acme, fill, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const count = await fill("schedule/addTo", (at) => ({
+    name: `s${at}`,
+    queue: ESCAPED + at,
+    everyMs: 1e9,
+  }));
+  for (let at = 0; at < count; at++) await acme.schedule(`s${at}`).runNow();
+  await until(
+    async () => (await acme.queue(ESCAPED + (count - 1)).explain()).ready === 1,
+    () => "the last job",
+  );
+  assert.ok((await storedBytes()) < 1.25 * QUOTA_BYTES, `${await storedBytes()} bytes`);
+});
