@@ -15,7 +15,7 @@ import * as is from "../mechanisms/kit/method-schemas.ts";
 import { requireWrite } from "./access.ts";
 import type { Exchange } from "./exchange.ts";
 import { keyBytesOf } from "./growth.ts";
-import { runOnce } from "./idempotency.ts";
+import { isRepetition, runOnce } from "./idempotency.ts";
 import { parametersOf, validate } from "./input.ts";
 import type { Growth } from "./ledger.ts";
 import { withTraceContext } from "./trace-context.ts";
@@ -81,29 +81,16 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     return await method.call(target, input).catch(asShutdown).finally(left?.stop);
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
-  const admitted = <T>(
-    room: Method["room"],
-    growth: Growth<T>,
-    work: () => Promise<T>,
-  ): Promise<T> => {
-    if (room === "none" || load.ledger === undefined) return work();
-    return load.ledger.run(growth, room, grant.tenant?.quotaBytes, work);
-  };
   const bytes = load.bytes + (method.storesBytes ?? 0);
+  const growth: Growth<object> = (result) =>
+    bytes + keyBytesOf(commitment.prefix, name, input as object, result);
   const first = (): Promise<object> =>
-    admitted(
-      method.room,
-      (result) => bytes + keyBytesOf(commitment.prefix, name, input as object, result),
-      run,
-    );
-  // A repetition must get its result even if the first request has filled the quota.
+    method.room === "none" || load.ledger === undefined
+      ? run()
+      : load.ledger.run(growth, method.room, grant.tenant?.quotaBytes, run);
   const result = await (key === null
     ? first()
-    : admitted(
-        "reserve",
-        () => keyBytesOf(commitment.prefix, key),
-        () => runOnce(grant, key, [object, given], first),
-      ));
+    : admitKey(exchange, method, key, () => runOnce(grant, key, [object, given], first)));
   const isRead = method.access === "read";
   const json = isRead ? exchange.serialize(result, method.result) : JSON.stringify(result ?? null);
   try {
@@ -115,6 +102,26 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     // An error that follows a write must not say that nothing happened.
     throw new QuorateError({ ...error.failure, outcome: "indefinite" });
   }
+}
+
+/** Runs `work` if there is room for its idempotency key. A repetition needs none. */
+async function admitKey(
+  { grant, load: { ledger } }: Exchange,
+  method: Method,
+  key: string,
+  work: () => Promise<unknown>,
+): Promise<unknown> {
+  if (ledger === undefined) return await work();
+  const growth = (): number => keyBytesOf(grant.commitment.prefix, key);
+  const room = method.room === "none" ? "deletion" : "reserve";
+  let hasBegun = false;
+  const begin = (): Promise<unknown> => ((hasBegun = true), work());
+  return await ledger
+    .run(growth, room, grant.tenant?.quotaBytes, begin)
+    .catch(async (error: unknown) => {
+      if (hasBegun || !(await isRepetition(grant, key))) throw error;
+      return await work();
+    });
 }
 
 function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentLayer {

@@ -8,10 +8,13 @@
  */
 import { fail, QuorateError } from "../base/errors.ts";
 import type { OnCommitment } from "../contract/layer.ts";
-import { once } from "../mechanisms/suppression/once/once.ts";
+import { objectOf } from "../mechanisms/kit/object.ts";
+import { newClaim } from "../mechanisms/suppression/once/begin.ts";
+import { sendStep } from "../mechanisms/suppression/once/beside-transactions.ts";
+import { claimAndRun, ONCE, once } from "../mechanisms/suppression/once/once.ts";
 
-const NAME = "idempotency-keys";
-const KEEP_MS = 86_400_000;
+export const KEYS_NAME = "idempotency-keys";
+const POLICY = { keepMs: 86_400_000, onUnknown: "hold" } as const;
 const KEY_LENGTH_MAX = 255;
 /** A repetition waits this long for a first request that is still running. */
 const WAIT_MS = 30_000;
@@ -28,21 +31,22 @@ export async function runOnce(
     const what = `must have 1 to ${KEY_LENGTH_MAX} characters`;
     throw fail("INVALID", { object: "Idempotency-Key", what, remedy: "Use a random UUID." });
   }
-  const keys = once(on, NAME, { keepMs: KEEP_MS, onUnknown: "hold" });
-  let hadNoEffect = false;
+  const { closing } = on.commitment;
+  if (closing.aborted) throw closing.reason;
+  const keys = objectOf(on, ONCE, KEYS_NAME);
+  const options = { payload: request, waitMs: WAIT_MS, timeoutMs: 3 * WAIT_MS };
+  const wanted = newClaim(keys, POLICY, key, options);
   // The result is stored as a value, not as text, so that `redact` finds its fields.
   const asData = (result: object): unknown => JSON.parse(JSON.stringify(result));
+  const release = { do: "release", key: wanted.step.key, claim: wanted.step.claim } as const;
   const work = (): Promise<unknown> =>
-    call().then(asData, (error: unknown) => {
-      hadNoEffect = QuorateError.is(error) && error.outcome === "definite";
+    call().then(asData, async (error: unknown) => {
+      // This leaves no record. If it fails, a repetition gets an indefinite error, which is safe.
+      if (QuorateError.is(error) && error.outcome === "definite")
+        await sendStep(keys, release, 0, undefined).catch(() => {});
       throw error;
     });
-  const options = { payload: request, waitMs: WAIT_MS, timeoutMs: 3 * WAIT_MS };
-  const ran = await keys.run(key, work, options).catch(async (error: unknown) => {
-    // If this fails, a repetition gets an indefinite error, which is safe.
-    if (hadNoEffect) await keys.resolve(key, "rerun").catch(() => {});
-    throw error;
-  });
+  const ran = await claimAndRun(keys, wanted, work).finally(keys.layer.trackCallback(keys.object));
   if (ran.ok) return ran.value;
   if (ran.reason === "mismatch")
     throw fail("INVALID", {
@@ -61,4 +65,9 @@ export async function runOnce(
     what: "the result of the first request with this key was lost",
     remedy: "Read the state. If the request had no effect, send it with a new key.",
   });
+}
+
+/** Reports whether an earlier request has left this key. */
+export async function isRepetition(on: OnCommitment, key: string): Promise<boolean> {
+  return (await once(on, KEYS_NAME, POLICY).get(key)) !== undefined;
 }

@@ -16,11 +16,14 @@ import type { CommitmentLayer } from "../contract/layer.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { prefixEnd } from "../mechanisms/kit/name.ts";
 import { KEY_BYTES, plannedBytesOf } from "./growth.ts";
+import { KEYS_NAME } from "./idempotency.ts";
 import { weigh } from "./input.ts";
 
 /** Estimates the bytes that a call stores. Its result can make the estimate more exact. */
 export type Growth<T> = (result?: T) => number;
 
+/** In quotas. A deletion needs room only for its idempotency key. */
+const ROOMS = { quota: 1, reserve: 2, deletion: 2.5 };
 const QUOTA_BYTES = 64 << 20;
 const PAGE_BYTES = 1 << 20;
 const PAGE_KEYS = 1_000;
@@ -30,6 +33,7 @@ export class Ledger {
   #defaultQuota = QUOTA_BYTES;
   #counted = 0;
   #hasCounted = false;
+  #idempotencyKeys = 0;
   /** Estimates for the calls that run, and for those that have ended since the last count began. */
   #pending = 0;
   #added = 0;
@@ -43,14 +47,14 @@ export class Ledger {
   /** Runs a call. Throws QUOTA (definite) if what it stores does not fit. */
   async run<T>(
     growth: Growth<T>,
-    room: "quota" | "reserve",
+    room: keyof typeof ROOMS,
     given: number | undefined,
     call: () => Promise<T>,
   ): Promise<T> {
     const bytes = growth();
     const quota = (): number => given ?? this.#defaultQuota;
     const stored = (): number => this.#counted + this.#pending;
-    const fits = (): boolean => stored() + bytes <= (room === "quota" ? 1 : 2) * quota();
+    const fits = (): boolean => stored() + bytes <= ROOMS[room] * quota();
     const count = (): Promise<void> =>
       (this.#counting ??= this.#count(quota).finally(() => (this.#counting = undefined)));
     if (!fits() && this.#layer.clock.monotonicMs() >= this.#restsUntil) await count();
@@ -59,7 +63,7 @@ export class Ledger {
       throw fail("QUOTA", {
         object: "this tenant",
         what: `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`,
-        remedy: "Finish work or delete data, or ask the operator to raise quotaBytes.",
+        remedy: this.#remedy(room),
       });
     this.#pending += bytes;
     try {
@@ -73,15 +77,23 @@ export class Ledger {
     }
   }
 
+  #remedy(room: keyof typeof ROOMS): string {
+    if (room === "deletion") return "Send this request without an Idempotency-Key.";
+    const remedy = "Finish work or delete data, or ask the operator to raise quotaBytes.";
+    if (this.#idempotencyKeys === 0) return remedy;
+    return `${remedy} The results of ${this.#idempotencyKeys} idempotency keys count too: call once/delete with the name ${KEYS_NAME}.`;
+  }
+
   async #count(quota: () => number): Promise<void> {
     const { keyspace, prefix, clock } = this.#layer;
     const [beganAt, added] = [clock.monotonicMs(), this.#added];
     const { quotaBytes } = await keyspace.call({ kind: "status" });
     this.#defaultQuota = Math.ceil(quotaBytes / 16) || QUOTA_BYTES;
-    let bytes = 0;
+    let [bytes, idempotencyKeys] = [0, 0];
     for await (const kv of this.#scan(prefix, false)) {
       bytes += KEY_BYTES + kv.key.length + weigh(kv.value) + plannedBytesOf(kv);
-      if (bytes > 2 * quota()) break;
+      if (kv.key.slice(0, -1).includes(`/o/${KEYS_NAME}/`)) idempotencyKeys++;
+      if (bytes > ROOMS.deletion * quota()) break;
     }
     // A deadline lies outside the namespace, and can outlast its object. Its value repeats its key.
     for await (const { key } of this.#scan(DEADLINE_PREFIX, true))
@@ -90,6 +102,7 @@ export class Ledger {
     const now = clock.monotonicMs();
     [this.#counted, this.#hasCounted, this.#restsUntil] = [bytes, true, now + 10 * (now - beganAt)];
     this.#added -= added;
+    this.#idempotencyKeys = idempotencyKeys;
   }
 
   async *#scan(prefix: Bytes, keysOnly: boolean): AsyncGenerator<KeyValue, void> {

@@ -390,3 +390,38 @@ test("[PRO-16] a schedule counts the job that it will add", async (t) => {
   );
   assert.ok((await storedBytes()) < 1.25 * QUOTA_BYTES, `${await storedBytes()} bytes`);
 });
+
+test("[PRO-16] refused requests leave no idempotency keys behind", async (t) => {
+  const { acme, ask } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const add = (): Promise<Body> =>
+    ask("queue/add", { name: "a", payload: "x".repeat(QUOTA_BYTES) }, { "idempotency-key": "k" });
+  for (const { code } of await Promise.all(many(3, add))) assert.equal(code, "QUOTA");
+  const keys = acme.once("idempotency-keys", { keepMs: 1, onUnknown: "hold" });
+  assert.equal(await keys.get("k"), undefined);
+});
+
+test("[PRO-16] beyond the reserve, a repetition gets its result, and a deletion may have a key", async (t) => {
+  const { acme, ask, fill } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const add = (key: string): Promise<Body> =>
+    ask("counter/add", { name: "a", by: 1 }, { "idempotency-key": key });
+  const first = await add("k");
+  for (const name of "ab") await acme.config(name).set("x".repeat(1.05 * QUOTA_BYTES));
+  await fill("lock/lease", () => ({ name: "a", ttlMs: 1 }));
+  assert.deepEqual(await add("k"), first);
+  assert.equal((await add("other"))["code"], "QUOTA");
+  assert.equal((await ask("config/delete", { name: "a" }, { "idempotency-key": "d" }))["ok"], true);
+});
+
+test("[PRO-16] the error says when idempotency keys fill the quota, and its remedy works", async (t) => {
+  const { ask } = await setUp(t, { ...TENANT, quotaBytes: 20_000 });
+  for (let at = 0; at < 35; at++)
+    await ask("queue/claim", { name: "a" }, { "idempotency-key": `${at}` });
+  const add = (): Promise<Body> => ask("queue/add", { name: "a" });
+  assert.match(String((await add())["remedy"]), /once\/delete.*idempotency-keys/);
+  for (let at = 0; at < 35; at++)
+    await ask("once/delete", { name: "idempotency-keys", key: `${at}` });
+  await until(
+    async () => (await add())["ok"] === true,
+    () => "room",
+  );
+});

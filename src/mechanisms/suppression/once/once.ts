@@ -33,6 +33,7 @@ import {
   resultOf,
   type Wait,
   waitForOther,
+  type Wanted,
 } from "./begin.ts";
 import { sendStep } from "./beside-transactions.ts";
 import { claimMethods, type OnceClaimMethods } from "./claims.ts";
@@ -178,13 +179,22 @@ async function run<T>(
   requireCallOptions(on.object, options, RUN_OPTIONS);
   requireCallback(on.object, work);
   const wanted = newClaim(on, policy, name, options);
-  const { step, wait } = wanted;
   if (options.tx !== undefined) {
-    if (step.hold)
+    if (wanted.step.hold)
       throw on.invalid('onUnknown: "hold" cannot be used with tx', 'Use onUnknown: "rerun".');
     const joined = await joinTransaction(on, options);
     return (await runInTransaction(on, joined, wanted, work)) as OnceResult<T>;
   }
+  return await claimAndRun(on, wanted, work);
+}
+
+/** The part of `run` that follows its checks, for a call without `tx`. */
+export async function claimAndRun<T>(
+  on: PrimitiveObject,
+  wanted: Wanted,
+  work: (once: OnceAttempt) => unknown,
+): Promise<OnceResult<T>> {
+  const { name, step, wait } = wanted;
   // If a reply comes too late to rely on the claim, the next request renews it.
   for (let lateReplies = 0; lateReplies < LATE_REPLIES_MAX; lateReplies++) {
     const claimed = await claimKey(on, wanted, lateReplies > 0);
