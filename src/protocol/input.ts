@@ -68,8 +68,11 @@ export function parseJson(body: Uint8Array, hold: Hold): unknown {
 /** Returns the size of JSON text, plus the memory that its values take when they are parsed. */
 export function weigh(json: string): number {
   let bytes = json.length;
-  for (const mark of ",[{")
-    for (let at = 0; (at = json.indexOf(mark, at) + 1) > 0;) bytes += VALUE_BYTES;
+  for (let at = 0; at < json.length;) {
+    const mark = json[at++];
+    if (mark === '"') at = endOfString(json, at);
+    else if (mark === "," || mark === "[" || mark === "{") bytes += VALUE_BYTES;
+  }
   return bytes;
 }
 
@@ -107,6 +110,8 @@ export function requireLimits(json: string): number {
 
 /** Returns the index after the closing quote of the string whose content begins at `from`. */
 function endOfString(json: string, from: number): number {
+  const quote = json.indexOf('"', from);
+  if (quote >= 0 && json[quote - 1] !== "\\") return quote + 1;
   let at = from;
   while (at < json.length && json[at] !== '"') at += json[at] === "\\" ? 2 : 1;
   return at + 1;

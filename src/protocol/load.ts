@@ -176,9 +176,12 @@ function overloaded(level: "tenant" | "other" | "all", kind: Kind): Error {
 
 /** Returns the memory that a response of the store takes once its values are parsed. */
 function sizeOf(value: unknown): number {
-  if (typeof value === "string") return weigh(value);
+  if (typeof value === "string") return value.length;
   if (typeof value !== "object" || value === null) return 0;
-  return Object.values(value).reduce<number>((sum, each) => sum + sizeOf(each), VALUE_BYTES);
+  // A procedure returns parsed values, but a stored value is still JSON text.
+  const stored = "modRevision" in value && "value" in value ? value.value : undefined;
+  const own = VALUE_BYTES + (typeof stored === "string" ? weigh(stored) - stored.length : 0);
+  return Object.values(value).reduce<number>((sum, each) => sum + sizeOf(each), own);
 }
 
 type Around = <T>(send: () => Promise<T>, options: CallOptions | undefined) => Promise<T>;

@@ -425,3 +425,22 @@ test("[PRO-16] the error says when idempotency keys fill the quota, and its reme
     () => "room",
   );
 });
+
+test("[PRO-17] commas in a text do not count as values", async (t) => {
+  const { ask } = await setUp(t, { ...TENANT, quotaBytes: 1e6 });
+  await ask("queue/add", { name: "a", id: "a", payload: ",".repeat(600_000) });
+  assert.equal((await ask("queue/get", { name: "a", id: "a" }))["ok"], true);
+  assert.equal((await ask("queue/add", { name: "a" }))["ok"], true);
+});
+
+for (const path of ["topic/read", "topic/events", "saga/list", "sequence/list"])
+  test(`[PRO-17] ${path} with a small limit loads little`, async (t) => {
+    const { acme, ask } = await setUp(t);
+    const value = many(path === "sequence/list" ? 5_000 : 15_000, () => []);
+    for (let at = 0; at * value.length < 300_000; at++)
+      if (path === "saga/list") await acme.saga("a").start(value);
+      else if (path === "sequence/list") await acme.sequence("a").next(`${at}`, { data: value });
+      else await acme.topic("a").publish(value);
+    const { code, next, nextPosition } = await ask(path, { name: "a", limit: 1 });
+    assert.ok(next ?? nextPosition, String(code));
+  });

@@ -86,8 +86,13 @@ export async function* listItems<T extends { readonly state: string }>(
 }
 
 function nextPageSize(items: Page<unknown>): number {
-  const growth = Math.min(PAGE_GROWTH, PAGE_LENGTH / JSON.stringify(items).length);
-  return Math.max(1, Math.floor(items.length * growth));
+  try {
+    const growth = Math.min(PAGE_GROWTH, PAGE_LENGTH / JSON.stringify(items).length);
+    return Math.max(1, Math.floor(items.length * growth));
+  } catch {
+    // The output of a user's schema need not be JSON data.
+    return items.length * PAGE_GROWTH;
+  }
 }
 
 /** Encodes a key as hexadecimal between two markers. The last marker exposes a truncated cursor. */

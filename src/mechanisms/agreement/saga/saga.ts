@@ -380,6 +380,7 @@ class Saga implements SagaHandle {
       states: RUN_STATES,
       part,
       paging: PAGING,
+      mayBeLarge: true,
       read: (kvs, call) => Promise.all(kvs.map(({ key }) => read(key, call))),
     });
   }

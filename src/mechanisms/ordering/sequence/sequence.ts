@@ -178,6 +178,7 @@ async function* listEntries<T>(
       states: ["issued"],
       part: ENTRIES,
       paging: { limit: 128, isSnapshot: false },
+      mayBeLarge: true,
       read: (kvs) =>
         kvs.map((kv) => (isReadable(object, entryRecord, kv) ? entryOf<T>(kv) : undefined)),
     },

@@ -58,6 +58,8 @@ export interface FetchOptions extends CallOptions {
   readonly positions?: ReadonlyMap<number, number> | undefined;
   /** If false, it ends at the events that existed when it began. Default: true. */
   readonly follow?: boolean | undefined;
+  /** The number of events that the caller wants. A page has no more segments than that. */
+  readonly wanted?: number | undefined;
 }
 
 /** Reads the settings, and the heads of all partitions or of one. Cost: one round trip. */
@@ -244,11 +246,12 @@ class Reader {
     this.#created = state.created;
     this.#first ??= state;
     const isBounded = this.#options.follow === false;
+    const limit = Math.min(SEGMENTS_PER_PAGE, this.#options.wanted ?? Infinity);
     let isBehind = false;
     for (const [partition, head] of (isBounded ? this.#first : state).heads) {
       const from = this.#positions.get(partition) ?? 0;
       if (from >= head.next) continue;
-      const page = await readSegments(this.#on, partition, from, SEGMENTS_PER_PAGE, this.#options);
+      const page = await readSegments(this.#on, partition, from, limit, this.#options);
       if (this.#isOutdated) return { revision: 0, isBehind: true };
       this.#readAt = page.revision;
       const fetched = this.#take(partition, page, isBounded ? head.next : Infinity);

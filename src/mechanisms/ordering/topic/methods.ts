@@ -127,8 +127,8 @@ export const topicApi: Api = {
         ...paging,
       },
       result: pageOf(event),
-      call: (at, { limit, ...options }) =>
-        page(handle(at).events({ ...options, ...at.options }), limit),
+      call: (at, { limit = PAGE_ITEMS, ...options }) =>
+        page(handle(at).events({ ...options, limit: limit + 1, ...at.options }), limit),
     }),
     read: read({
       summary: "wait for the next events of a partition",

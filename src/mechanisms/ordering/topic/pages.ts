@@ -32,7 +32,8 @@ export async function readPage(
   const positions = await findStart(on, {}, { partition, from, signal, timeoutMs });
   const events: TopicEvent[] = [];
   let [next, characters] = [positions.get(partition) ?? 0, 0];
-  for await (const fetched of fetchOrWait(on, { partition, positions, signal, timeoutMs }, time)) {
+  const read = { partition, positions, wanted: limit, signal, timeoutMs };
+  for await (const fetched of fetchOrWait(on, read, time)) {
     for (const stored of fetched.events) {
       const event = parseEvent(partition, stored, next);
       if (event === undefined) continue;
@@ -75,7 +76,7 @@ export async function* listEvents(
     const start = partition === afterPartition ? afterPosition + 1 : from;
     const read = { partition, signal, timeoutMs };
     const positions = await findStart(on, {}, { ...read, from: start });
-    for await (const { events } of fetchExisting(on, { ...read, positions }))
+    for await (const { events } of fetchExisting(on, { ...read, positions, wanted: limit }))
       for (const stored of events) {
         if (signal?.aborted === true) throw interruptionError(on, signal);
         const event = parseEvent(partition, stored, 0);
