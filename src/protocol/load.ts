@@ -31,6 +31,9 @@ const BOUNDS = {
   bytes: { of: "bytes in flight", tenant: 16 << 20, other: Infinity, all: 256 << 20 },
 };
 const STORE_REQUESTS_MAX = 8;
+/** After a longer step, a tenant rests for as long. Another caller needs many turns for one call. */
+const LONG_STEP_MS = 10;
+const REST_MS_MAX = 500;
 /** A write has had its effect, so its response is dropped only far beyond the bound. */
 const UNSENT_BYTES_MAX = 4 * BOUNDS.bytes.tenant;
 /** The bounds on calls and streams are enough for data up to this size. */
@@ -231,10 +234,27 @@ function override(inner: Keyspace, own: Partial<Keyspace>): Keyspace {
 /** Returns a clock whose `soon` runs one function in each turn of the event loop. */
 function oneStepPerTurn(clock: Clock): Clock {
   const turns = new Limiter(1, clock);
+  let restsUntil = 0;
+  const step = (fire: () => void): void => {
+    let beganAt = Infinity;
+    clock.soon(() => {
+      const restMs = restsUntil - clock.monotonicMs();
+      restsUntil = 0;
+      if (restMs > 0) return void clock.after(restMs, () => step(fire));
+      beganAt = clock.monotonicMs();
+      turns.release();
+      fire();
+    });
+    // This runs after the step, and after the promises that the step has resolved.
+    clock.soon(() => {
+      const now = clock.monotonicMs();
+      if (now - beganAt > LONG_STEP_MS) restsUntil = now + Math.min(now - beganAt, REST_MS_MAX);
+    });
+  };
   return {
     monotonicMs: () => clock.monotonicMs(),
     wallMs: () => clock.wallMs(),
     after: (...args) => clock.after(...args),
-    soon: (fire) => void turns.request(() => clock.soon(() => (turns.release(), fire()))),
+    soon: (fire) => void turns.request(() => step(fire)),
   };
 }

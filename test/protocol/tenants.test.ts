@@ -444,3 +444,29 @@ for (const path of ["topic/read", "topic/events", "saga/list", "sequence/list"])
     const { code, next, nextPosition } = await ask(path, { name: "a", limit: 1 });
     assert.ok(next ?? nextPosition, String(code));
   });
+
+test("[PRO-19] a tenant rests after a long step", async (t) => {
+  let nowMs = 0;
+  const delays: number[] = [];
+  const { ask } = await setUp(t, TENANT, {
+    ...hostClock,
+    monotonicMs: () => nowMs,
+    soon: (fire) => hostClock.soon(() => (fire(), (nowMs ||= 37))),
+    after: (delayMs, ...rest) => (delays.push(delayMs), hostClock.after(delayMs, ...rest)),
+  });
+  await Promise.all(many(2, () => ask("counter/add", {})));
+  assert.deepEqual(delays, [37]);
+  await ask("counter/add", {}, { other: "1" });
+  assert.deepEqual(delays, [37]);
+});
+
+test("[PRO-18] the search for a date that a cron expression matches is short", async (t) => {
+  const { ask } = await setUp(t);
+  const add = (cron: string): Promise<Body> =>
+    ask("schedule/addTo", { name: "a", queue: "a", cron });
+  const { mock } = t.mock.method(Date, "UTC");
+  assert.match(String((await add("0 0 1 2 +5L"))["detail"]), /matches no date/);
+  assert.ok(mock.callCount() < 5_000, `${mock.callCount()} dates`);
+  mock.restore();
+  for (let day = 0; day < 7; day++) assert.equal((await add(`0 0 29 2 +${day}`))["ok"], true);
+});

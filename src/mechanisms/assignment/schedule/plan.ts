@@ -73,6 +73,9 @@ export type ScheduleOptions = ScheduleTimes & {
   readonly claimMs?: number | undefined;
 };
 
+/** The start of 2970. Croner searches until the year 3000, and these years have every calendar. */
+const LAST_CYCLE_AT = 31_556_995_200_000;
+
 /** Throws INVALID if the expression or time zone is invalid, or the expression matches no date. */
 export async function requireCron(on: PrimitiveObject, times: Plan["times"]): Promise<void> {
   if (times.cron === undefined) return;
@@ -81,7 +84,7 @@ export async function requireCron(on: PrimitiveObject, times: Plan["times"]): Pr
     // Check the zone with Intl first, because its error message is shorter than croner's.
     if (times.timeZone !== undefined) Intl.DateTimeFormat("en", { timeZone: times.timeZone });
     const next = await loadPlannedTimes(times, 0);
-    if (next(0) !== undefined) return;
+    if (next(LAST_CYCLE_AT) !== undefined) return;
   } catch (error) {
     why = error instanceof Error ? error.message : String(error);
     why = why.replaceAll(/^CronPattern: |\.$/g, "");
