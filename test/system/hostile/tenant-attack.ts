@@ -25,7 +25,20 @@ const LARGE_VALUES: readonly unknown[] = [
 ];
 const CRONS = ["* * * * * *", "0 0 LW 2 +0", "* * * 31W 2 *", "59 59 23 29 2 +1"];
 
-export class TenantAttack {
+let attack: TenantAttack | undefined;
+
+/** Runs the next round of this thread's attack, and returns what all its rounds have seen. */
+export async function attackRound(
+  urls: readonly string[],
+  token: string,
+  seed: number,
+): Promise<{ statuses: Record<number, number>; bugs: string[] }> {
+  attack ??= new TenantAttack(urls, token, seed);
+  await attack.round();
+  return { statuses: attack.statuses, bugs: [...attack.bugs] };
+}
+
+class TenantAttack {
   /** The number of responses, by status. */
   readonly statuses: Record<number, number> = {};
   readonly bugs = new Set<string>();

@@ -11,9 +11,10 @@ import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { CLI } from "../../support/cli.ts";
 import { EFFORT_FACTOR, rounds, SEED } from "../../support/effort.ts";
+import { OffThread } from "../../support/off-thread.ts";
 import { startBystander } from "./bystander.ts";
 import { SMALL_HEAP, startSmallCluster } from "./small-cluster.ts";
-import { TenantAttack } from "./tenant-attack.ts";
+import type * as Attack from "./tenant-attack.ts";
 
 const TITLE = "[PRO-19] a hostile tenant ends no process, and another namespace keeps working";
 const TOKEN = "t".repeat(20);
@@ -32,20 +33,23 @@ async function attack(
   // A server loads the protocol at its first request.
   await Promise.all(urls.map(async (url) => (await fetch(`${url}/v1`)).text()));
   const bystander = await startBystander(q);
-  const tenant = new TenantAttack(urls, TOKEN, SEED);
+  // Making the requests would block the bystander's event loop.
+  const thread = new OffThread<typeof Attack>(import.meta.resolve("./tenant-attack.js"));
+  let tenant: Awaited<ReturnType<typeof Attack.attackRound>> = { statuses: {}, bugs: [] };
   let mostBytes = 0;
   try {
     for (const round of rounds({ count: Infinity, ms: 1_000 })) {
-      await tenant.round().finally(assertAlive);
+      tenant = await thread.call("attackRound", urls, TOKEN, SEED).finally(assertAlive);
       mostBytes = Math.max(mostBytes, await measure(q, (round + 1) % ROUNDS_PER_FILL === 0));
     }
   } finally {
+    await thread.end();
     t.diagnostic(JSON.stringify({ statuses: tenant.statuses, mostBytes }));
     t.diagnostic(
       `delayed jobs, and how late: ${JSON.stringify(await bystander.stop().finally(assertAlive))}`,
     );
   }
-  assert.deepEqual([...tenant.bugs], []);
+  assert.deepEqual(tenant.bugs, []);
   assert.ok((tenant.statuses[200] ?? 0) > 50, "few requests were valid");
   assert.ok(mostBytes < 3 * QUOTA_BYTES, `the tenant stored ${mostBytes} bytes`);
 }
