@@ -6,7 +6,6 @@
  * - I2 Any other method runs to its end, so that an idempotency key gets its result.
  */
 import * as z from "zod";
-import { utf8 } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { TIMEOUT_MS } from "../contract/keyspace.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
@@ -15,9 +14,10 @@ import type { Method } from "../mechanisms/kit/method.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import { requireWrite } from "./access.ts";
 import type { Exchange } from "./exchange.ts";
-import { runOnce } from "./idempotency.ts";
+import { keyBytesOf } from "./growth.ts";
+import { isRepetition, runOnce } from "./idempotency.ts";
 import { parametersOf, validate } from "./input.ts";
-import { KEY_BYTES } from "./ledger.ts";
+import type { Growth } from "./ledger.ts";
 import { withTraceContext } from "./trace-context.ts";
 
 /** Proxies end a silent request after about a minute. */
@@ -81,29 +81,47 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     return await method.call(target, input).catch(asShutdown).finally(left?.stop);
   };
   const key = method.access === "write" ? request.headers.get("idempotency-key") : null;
-  const admitted = <T>(room: Method["room"], bytes: number, work: () => Promise<T>): Promise<T> => {
-    if (room === "none" || load.ledger === undefined) return work();
-    const keyBytes = KEY_BYTES + commitment.prefix.length + utf8(name).length;
-    const growth = bytes + (4 + 2 * itemsOf(input)) * keyBytes;
-    return load.ledger.run(growth, room, grant.tenant?.quotaBytes, work);
-  };
+  const bytes = load.bytes + (method.storesBytes ?? 0);
+  const growth: Growth<object> = (result) =>
+    bytes + keyBytesOf(commitment.prefix, name, input as object, result);
   const first = (): Promise<object> =>
-    admitted(method.room, load.bytes + (method.storesBytes ?? 0), run);
-  // A repetition must get its result even if the first request has filled the quota.
+    method.room === "none" || load.ledger === undefined
+      ? run()
+      : load.ledger.run(growth, method.room, grant.tenant?.quotaBytes, run);
   const result = await (key === null
     ? first()
-    : admitted("reserve", 0, () => runOnce(grant, key, [object, given], first)));
-  if (waitMs > 0 || key !== null) await grant.check().catch(afterEffect(method));
-  return method.access === "read"
-    ? exchange.serialize(result, method.result)
-    : JSON.stringify(result ?? null);
+    : admitKey(exchange, method, key, () => runOnce(grant, key, [object, given], first)));
+  const isRead = method.access === "read";
+  const json = isRead ? exchange.serialize(result, method.result) : JSON.stringify(result ?? null);
+  try {
+    load.holdOnly(json.length, method.access);
+    if (waitMs > 0 || key !== null) await grant.check();
+    return json;
+  } catch (error) {
+    if (isRead || !QuorateError.is(error)) throw error;
+    // An error that follows a write must not say that nothing happened.
+    throw new QuorateError({ ...error.failure, outcome: "indefinite" });
+  }
 }
 
-/** Counts the items of an input that get keys of their own. */
-function itemsOf(input: unknown): number {
-  const { units, children, with: locks } = input as Readonly<Record<string, unknown>>;
-  const items = [units, children, locks].filter(Array.isArray).flat();
-  return items.reduce<number>((sum, each) => sum + 1 + itemsOf(each), 0);
+/** Runs `work` if there is room for its idempotency key. A repetition needs none. */
+async function admitKey(
+  { grant, load: { ledger } }: Exchange,
+  method: Method,
+  key: string,
+  work: () => Promise<unknown>,
+): Promise<unknown> {
+  if (ledger === undefined) return await work();
+  const growth = (): number => keyBytesOf(grant.commitment.prefix, key);
+  const room = method.room === "none" ? "deletion" : "reserve";
+  let hasBegun = false;
+  const begin = (): Promise<unknown> => ((hasBegun = true), work());
+  return await ledger
+    .run(growth, room, grant.tenant?.quotaBytes, begin)
+    .catch(async (error: unknown) => {
+      if (hasBegun || !(await isRepetition(grant, key))) throw error;
+      return await work();
+    });
 }
 
 function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentLayer {
@@ -116,12 +134,4 @@ function asShutdown(error: unknown): never {
   if (!QuorateError.is(error, "ABORTED")) throw error;
   const { object, outcome } = error;
   throw fail("SHUTDOWN", { object, what: "the server stops", remedy: "Ask again.", outcome });
-}
-
-/** An error that follows a write must not say that nothing happened. */
-function afterEffect({ access }: Method): (error: unknown) => never {
-  return (error) => {
-    if (access === "read" || !QuorateError.is(error)) throw error;
-    throw new QuorateError({ ...error.failure, outcome: "indefinite" });
-  };
 }

@@ -15,10 +15,15 @@ import { DEADLINE_PREFIX, deadlineKey, deadlineTime } from "../contract/deadline
 import type { CommitmentLayer } from "../contract/layer.ts";
 import type { KeyValue } from "../contract/requests.ts";
 import { prefixEnd } from "../mechanisms/kit/name.ts";
+import { KEY_BYTES, plannedBytesOf } from "./growth.ts";
+import { KEYS_NAME } from "./idempotency.ts";
 import { weigh } from "./input.ts";
 
-/** What a key costs a store, besides its own bytes. */
-export const KEY_BYTES = 256;
+/** Estimates the bytes that a call stores. Its result can make the estimate more exact. */
+export type Growth<T> = (result?: T) => number;
+
+/** In quotas. A deletion needs room only for its idempotency key. */
+const ROOMS = { quota: 1, reserve: 2, deletion: 2.5 };
 const QUOTA_BYTES = 64 << 20;
 const PAGE_BYTES = 1 << 20;
 const PAGE_KEYS = 1_000;
@@ -28,6 +33,7 @@ export class Ledger {
   #defaultQuota = QUOTA_BYTES;
   #counted = 0;
   #hasCounted = false;
+  #idempotencyKeys = 0;
   /** Estimates for the calls that run, and for those that have ended since the last count began. */
   #pending = 0;
   #added = 0;
@@ -38,16 +44,17 @@ export class Ledger {
     this.#layer = layer;
   }
 
-  /** Runs a call that stores about `bytes`. Throws QUOTA (definite) if they do not fit. */
+  /** Runs a call. Throws QUOTA (definite) if what it stores does not fit. */
   async run<T>(
-    bytes: number,
-    room: "quota" | "reserve",
+    growth: Growth<T>,
+    room: keyof typeof ROOMS,
     given: number | undefined,
     call: () => Promise<T>,
   ): Promise<T> {
+    const bytes = growth();
     const quota = (): number => given ?? this.#defaultQuota;
     const stored = (): number => this.#counted + this.#pending;
-    const fits = (): boolean => stored() + bytes <= (room === "quota" ? 1 : 2) * quota();
+    const fits = (): boolean => stored() + bytes <= ROOMS[room] * quota();
     const count = (): Promise<void> =>
       (this.#counting ??= this.#count(quota).finally(() => (this.#counting = undefined)));
     if (!fits() && this.#layer.clock.monotonicMs() >= this.#restsUntil) await count();
@@ -56,13 +63,13 @@ export class Ledger {
       throw fail("QUOTA", {
         object: "this tenant",
         what: `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`,
-        remedy: "Finish work or delete data, or ask the operator to raise quotaBytes.",
+        remedy: this.#remedy(room),
       });
     this.#pending += bytes;
     try {
       const result = await call();
       // What a call returns is often stored too: the partitions of a member, or the result for a key.
-      this.#added += weigh(JSON.stringify(result ?? null));
+      this.#added += weigh(JSON.stringify(result ?? null)) + growth(result) - bytes;
       return result;
     } finally {
       this.#pending -= bytes;
@@ -70,14 +77,24 @@ export class Ledger {
     }
   }
 
+  #remedy(room: keyof typeof ROOMS): string {
+    if (room === "deletion") return "Send this request without an Idempotency-Key.";
+    const remedy = "Finish work or delete data, or ask the operator to raise quotaBytes.";
+    if (this.#idempotencyKeys === 0) return remedy;
+    return `${remedy} The results of ${this.#idempotencyKeys} idempotency keys count too: call once/delete with the name ${KEYS_NAME}.`;
+  }
+
   async #count(quota: () => number): Promise<void> {
     const { keyspace, prefix, clock } = this.#layer;
     const [beganAt, added] = [clock.monotonicMs(), this.#added];
     const { quotaBytes } = await keyspace.call({ kind: "status" });
     this.#defaultQuota = Math.ceil(quotaBytes / 16) || QUOTA_BYTES;
-    let bytes = 0;
-    for await (const { key, value } of this.#scan(prefix, false))
-      if ((bytes += KEY_BYTES + key.length + weigh(value)) > 2 * quota()) break;
+    let [bytes, idempotencyKeys] = [0, 0];
+    for await (const kv of this.#scan(prefix, false)) {
+      bytes += KEY_BYTES + kv.key.length + weigh(kv.value) + plannedBytesOf(kv);
+      if (kv.key.slice(0, -1).includes(`/o/${KEYS_NAME}/`)) idempotencyKeys++;
+      if (bytes > ROOMS.deletion * quota()) break;
+    }
     // A deadline lies outside the namespace, and can outlast its object. Its value repeats its key.
     for await (const { key } of this.#scan(DEADLINE_PREFIX, true))
       if (key.startsWith(deadlineKey(deadlineTime(key), prefix)))
@@ -85,6 +102,7 @@ export class Ledger {
     const now = clock.monotonicMs();
     [this.#counted, this.#hasCounted, this.#restsUntil] = [bytes, true, now + 10 * (now - beganAt)];
     this.#added -= added;
+    this.#idempotencyKeys = idempotencyKeys;
   }
 
   async *#scan(prefix: Bytes, keysOnly: boolean): AsyncGenerator<KeyValue, void> {

@@ -31,6 +31,13 @@ const BOUNDS = {
   bytes: { of: "bytes in flight", tenant: 16 << 20, other: Infinity, all: 256 << 20 },
 };
 const STORE_REQUESTS_MAX = 8;
+/** After a longer step, a tenant rests for as long. Another caller needs many turns for one call. */
+const LONG_STEP_MS = 10;
+const REST_MS_MAX = 500;
+/** A write has had its effect, so its response is dropped only far beyond the bound. */
+const UNSENT_BYTES_MAX = 4 * BOUNDS.bytes.tenant;
+/** The bounds on calls and streams are enough for data up to this size. */
+const SMALL_BYTES = 16 << 10;
 
 type Kind = keyof typeof BOUNDS;
 type Counts = Record<Kind, number>;
@@ -50,14 +57,15 @@ class Caller {
 
   constructor(layer: CommitmentLayer) {
     const requests = new Limiter(STORE_REQUESTS_MAX, layer.clock);
-    const keyspace = intercept(layer.keyspace, (send, options) =>
+    const clock = oneStepPerTurn(layer.clock);
+    const keyspace = intercept(paceWatches(layer.keyspace, clock), (send, options) =>
       requests.run("request", { timeoutMs: TIMEOUT_MS, ...options }, () => {
         // Responses that nobody reads can exceed the bound.
         if (this.counts.bytes > BOUNDS.bytes.tenant) throw overloaded("tenant", "bytes");
         return send();
       }),
     );
-    this.paced = { keyspace, clock: oneStepPerTurn(layer.clock) };
+    this.paced = { keyspace, clock };
     this.ledger = new Ledger(layer);
   }
 }
@@ -111,9 +119,14 @@ export class Load {
     if (this.grant.tenant) this.#take("bytes", bytes);
   }
 
-  /** The request now holds only this much. It never throws, because the call has had its effect. */
-  holdOnly(bytes: number): void {
-    if (this.grant.tenant) this.#add("bytes", bytes - this.#counts.bytes);
+  /** The request now holds only a response of this size. Throws OVERLOADED if it must be dropped. */
+  holdOnly(bytes: number, access: Grant["access"] = "read"): void {
+    if (this.grant.tenant === undefined) return;
+    const own = this.#counts.bytes;
+    const bytesMax = access === "read" ? BOUNDS.bytes.tenant : UNSENT_BYTES_MAX;
+    if (bytes > Math.max(own, SMALL_BYTES) && this.#caller.counts.bytes - own > bytesMax)
+      throw overloaded("tenant", "bytes");
+    this.#add("bytes", bytes - own);
   }
 
   /** Returns a grant whose reads count as held. A write would lose its error's outcome here. */
@@ -166,23 +179,50 @@ function overloaded(level: "tenant" | "other" | "all", kind: Kind): Error {
 
 /** Returns the memory that a response of the store takes once its values are parsed. */
 function sizeOf(value: unknown): number {
-  if (typeof value === "string") return weigh(value);
+  if (typeof value === "string") return value.length;
   if (typeof value !== "object" || value === null) return 0;
-  return Object.values(value).reduce<number>((sum, each) => sum + sizeOf(each), VALUE_BYTES);
+  // A procedure returns parsed values, but a stored value is still JSON text.
+  const stored = "modRevision" in value && "value" in value ? value.value : undefined;
+  const own = VALUE_BYTES + (typeof stored === "string" ? weigh(stored) - stored.length : 0);
+  return Object.values(value).reduce<number>((sum, each) => sum + sizeOf(each), own);
 }
 
 type Around = <T>(send: () => Promise<T>, options: CallOptions | undefined) => Promise<T>;
 
 /** Returns a keyspace whose requests and procedures pass through `around`. */
 function intercept(inner: Keyspace, around: Around): Keyspace {
-  const own: Partial<Keyspace> = {
+  return override(inner, {
     call(request, options) {
       const bounded =
         request.kind === "range" ? { ...request, bytesMax: BOUNDS.bytes.tenant } : request;
       return around(() => inner.call(bounded, options), options);
     },
     run: (procedure, args, options) => around(() => inner.run(procedure, args, options), options),
-  };
+  });
+}
+
+/** One large change can wake all long polls of a tenant. They take turns to parse it. */
+function paceWatches(inner: Keyspace, clock: Clock): Keyspace {
+  return override(inner, {
+    watch(request, options) {
+      const watch = inner.watch(request, options);
+      return {
+        get ready() {
+          return watch.ready;
+        },
+        async *[Symbol.asyncIterator]() {
+          for await (const batch of watch) {
+            if (batch.events.reduce((sum, { kv }) => sum + kv.value.length, 0) > SMALL_BYTES)
+              await new Promise<void>((resolve) => clock.soon(resolve));
+            yield batch;
+          }
+        },
+      };
+    },
+  });
+}
+
+function override(inner: Keyspace, own: Partial<Keyspace>): Keyspace {
   return new Proxy(own as Keyspace, {
     get(_, name: keyof Keyspace): unknown {
       const found = own[name] ?? inner[name];
@@ -194,10 +234,27 @@ function intercept(inner: Keyspace, around: Around): Keyspace {
 /** Returns a clock whose `soon` runs one function in each turn of the event loop. */
 function oneStepPerTurn(clock: Clock): Clock {
   const turns = new Limiter(1, clock);
+  let restsUntil = 0;
+  const step = (fire: () => void): void => {
+    let beganAt = Infinity;
+    clock.soon(() => {
+      const restMs = restsUntil - clock.monotonicMs();
+      restsUntil = 0;
+      if (restMs > 0) return void clock.after(restMs, () => step(fire));
+      beganAt = clock.monotonicMs();
+      turns.release();
+      fire();
+    });
+    // This runs after the step, and after the promises that the step has resolved.
+    clock.soon(() => {
+      const now = clock.monotonicMs();
+      if (now - beganAt > LONG_STEP_MS) restsUntil = now + Math.min(now - beganAt, REST_MS_MAX);
+    });
+  };
   return {
     monotonicMs: () => clock.monotonicMs(),
     wallMs: () => clock.wallMs(),
     after: (...args) => clock.after(...args),
-    soon: (fire) => void turns.request(() => clock.soon(() => (turns.release(), fire()))),
+    soon: (fire) => void turns.request(() => step(fire)),
   };
 }

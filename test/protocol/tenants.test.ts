@@ -1,5 +1,7 @@
 /** Tests the two levels of trust, and the bounds of a tenant. */
 import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
+import { createConnection } from "node:net";
 import { test, type TestContext } from "node:test";
 import { utf8 } from "../../src/base/bytes.ts";
 import { hostClock } from "../../src/host/clock.ts";
@@ -21,7 +23,7 @@ async function setUp(t: TestContext, permission: Permission = TENANT, clock = ho
   const q = await connect("memory:");
   const ended = new AbortController();
   t.after(() => (ended.abort(), q.close()));
-  const { fetch } = protocolHandler(
+  const { fetch, node } = protocolHandler(
     { commitment: { ...q.commitment, clock, logger: { warn: () => {} } } },
     {
       authorize: ({ headers }) =>
@@ -60,7 +62,7 @@ async function setUp(t: TestContext, permission: Permission = TENANT, clock = ho
     });
     return kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
   };
-  return { q, acme: q.namespace("acme"), send, ask, fill, storedBytes };
+  return { q, acme: q.namespace("acme"), node, send, ask, fill, storedBytes };
 }
 
 test("[PRO-15] only a grant with keyspace may connect, and the error names the remedy", async (t) => {
@@ -289,4 +291,182 @@ test("[PRO-18] a search for past times lets other work run", async (t) => {
   await schedule.pastTimes(new Date(0), new Date(3_200 * 60_000)).next();
   isDone = true;
   assert.ok(turns >= 200, `${turns} turns`);
+});
+
+test("[PRO-17] unread responses to long polls stay within the bound", async (t) => {
+  const { q, acme, node } = await setUp(t);
+  const jobs = acme.queue("a", { keepResultMs: 600_000 });
+  await jobs.add(1, { id: "a" });
+  const [job] = (await jobs.claim({ claimMs: 600_000 })).jobs;
+  let unsent = 0;
+  const polls = Array.from({ length: 12 }, () => {
+    const request = Object.assign(new EventEmitter(), {
+      method: "POST",
+      url: "/v1/queue/result",
+      headers: { "content-type": "application/json" },
+      readableEnded: true,
+      body: { name: "a", id: "a", waitMs: 60_000 },
+    });
+    const response = Object.assign(new EventEmitter(), {
+      destroyed: false,
+      writeHead: () => {},
+      write: () => true,
+      end: (json = "") => (unsent += json.length),
+      destroy: () => {},
+    });
+    t.after(() => response.emit("close"));
+    return node(request, response);
+  });
+  await until(
+    async () => (await q.commitment.keyspace.call({ kind: "status" })).watchers >= polls.length,
+    () => "the polls to wait",
+  );
+  await jobs.complete(job?.claimId ?? "", { result: "x".repeat(3e6) });
+  await Promise.all(polls);
+  assert.ok(unsent > 3e6 && unsent < (16 << 20) + 3e6, `${unsent} bytes`);
+});
+
+test("[PRO-4] pipelined requests end with their connection", async (t) => {
+  const { acme, node } = await setUp(t);
+  let open = 0;
+  const server = await listen((request, response) => {
+    open++;
+    response.once("close", () => open--);
+    void node(request, response);
+  });
+  t.after(() => server.close());
+  await acme.lock("a").lease({ ttlMs: 600_000 });
+  const body = JSON.stringify({ name: "a", ttlMs: 1_000, waitMs: 60_000 });
+  const head = `host: a\r\ncontent-type: application/json\r\ncontent-length: ${body.length}`;
+  const socket = createConnection(server.port, "127.0.0.1");
+  socket.write(`POST /v1/lock/lease HTTP/1.1\r\n${head}\r\n\r\n${body}`.repeat(3));
+  const waiters = (count: number): Promise<unknown> =>
+    until(
+      async () => (await acme.lock("a").explain()).waiting === count,
+      () => `${count} waiters`,
+    );
+  await waiters(3);
+  socket.destroy();
+  await until(
+    () => open < 3,
+    () => "the connection to close",
+  );
+  assert.equal(open, 0);
+  await waiters(0);
+});
+
+const ESCAPED = "/".repeat(1_000);
+const many = <T>(length: number, item: (at: number) => T): T[] =>
+  Array.from({ length }, (_, at) => item(at));
+
+for (const [path, body] of Object.entries({
+  "topic/publishMany": {
+    name: ESCAPED,
+    partitions: 64,
+    events: many(30, (partition) => ({ payload: 1, partition })),
+  },
+  "queue/add": { name: "a", children: [{ queue: ESCAPED, children: many(30, () => ({})) }] },
+  "inventory/stock": { name: ESCAPED, units: many(30, String) },
+  "schedule/addTo": { name: "a", queue: ESCAPED, delayMs: 0 },
+}))
+  test(`[PRO-16] ${path} with long names stays within the quota`, async (t) => {
+    const { ask, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: 1e6 });
+    const results = await Promise.all(many(120, (at) => ask(`${path}?namespace=${at}`, body)));
+    assert.deepEqual(new Set(results.map(({ code }) => code)), new Set([undefined, "QUOTA"]));
+    assert.ok((await storedBytes()) < 1.125e6, `${await storedBytes()} bytes`);
+  });
+
+test("[PRO-16] a schedule counts the job that it will add", async (t) => {
+  const { acme, fill, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const count = await fill("schedule/addTo", (at) => ({
+    name: `s${at}`,
+    queue: ESCAPED + at,
+    everyMs: 1e9,
+  }));
+  for (let at = 0; at < count; at++) await acme.schedule(`s${at}`).runNow();
+  await until(
+    async () => (await acme.queue(ESCAPED + (count - 1)).explain()).ready === 1,
+    () => "the last job",
+  );
+  assert.ok((await storedBytes()) < 1.25 * QUOTA_BYTES, `${await storedBytes()} bytes`);
+});
+
+test("[PRO-16] refused requests leave no idempotency keys behind", async (t) => {
+  const { acme, ask } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const add = (): Promise<Body> =>
+    ask("queue/add", { name: "a", payload: "x".repeat(QUOTA_BYTES) }, { "idempotency-key": "k" });
+  for (const { code } of await Promise.all(many(3, add))) assert.equal(code, "QUOTA");
+  const keys = acme.once("idempotency-keys", { keepMs: 1, onUnknown: "hold" });
+  assert.equal(await keys.get("k"), undefined);
+});
+
+test("[PRO-16] beyond the reserve, a repetition gets its result, and a deletion may have a key", async (t) => {
+  const { acme, ask, fill } = await setUp(t, { ...TENANT, quotaBytes: QUOTA_BYTES });
+  const add = (key: string): Promise<Body> =>
+    ask("counter/add", { name: "a", by: 1 }, { "idempotency-key": key });
+  const first = await add("k");
+  for (const name of "ab") await acme.config(name).set("x".repeat(1.05 * QUOTA_BYTES));
+  await fill("lock/lease", () => ({ name: "a", ttlMs: 1 }));
+  assert.deepEqual(await add("k"), first);
+  assert.equal((await add("other"))["code"], "QUOTA");
+  assert.equal((await ask("config/delete", { name: "a" }, { "idempotency-key": "d" }))["ok"], true);
+});
+
+test("[PRO-16] the error says when idempotency keys fill the quota, and its remedy works", async (t) => {
+  const { ask } = await setUp(t, { ...TENANT, quotaBytes: 20_000 });
+  for (let at = 0; at < 35; at++)
+    await ask("queue/claim", { name: "a" }, { "idempotency-key": `${at}` });
+  const add = (): Promise<Body> => ask("queue/add", { name: "a" });
+  assert.match(String((await add())["remedy"]), /once\/delete.*idempotency-keys/);
+  for (let at = 0; at < 35; at++)
+    await ask("once/delete", { name: "idempotency-keys", key: `${at}` });
+  await until(
+    async () => (await add())["ok"] === true,
+    () => "room",
+  );
+});
+
+test("[PRO-17] commas in a text do not count as values", async (t) => {
+  const { ask } = await setUp(t, { ...TENANT, quotaBytes: 1e6 });
+  await ask("queue/add", { name: "a", id: "a", payload: ",".repeat(600_000) });
+  assert.equal((await ask("queue/get", { name: "a", id: "a" }))["ok"], true);
+  assert.equal((await ask("queue/add", { name: "a" }))["ok"], true);
+});
+
+for (const path of ["topic/read", "topic/events", "saga/list", "sequence/list"])
+  test(`[PRO-17] ${path} with a small limit loads little`, async (t) => {
+    const { acme, ask } = await setUp(t);
+    const value = many(path === "sequence/list" ? 5_000 : 15_000, () => []);
+    for (let at = 0; at * value.length < 300_000; at++)
+      if (path === "saga/list") await acme.saga("a").start(value);
+      else if (path === "sequence/list") await acme.sequence("a").next(`${at}`, { data: value });
+      else await acme.topic("a").publish(value);
+    const { code, next, nextPosition } = await ask(path, { name: "a", limit: 1 });
+    assert.ok(next ?? nextPosition, String(code));
+  });
+
+test("[PRO-19] a tenant rests after a long step", async (t) => {
+  let nowMs = 0;
+  const delays: number[] = [];
+  const { ask } = await setUp(t, TENANT, {
+    ...hostClock,
+    monotonicMs: () => nowMs,
+    soon: (fire) => hostClock.soon(() => (fire(), (nowMs ||= 37))),
+    after: (delayMs, ...rest) => (delays.push(delayMs), hostClock.after(delayMs, ...rest)),
+  });
+  await Promise.all(many(2, () => ask("counter/add", {})));
+  assert.deepEqual(delays, [37]);
+  await ask("counter/add", {}, { other: "1" });
+  assert.deepEqual(delays, [37]);
+});
+
+test("[PRO-18] the search for a date that a cron expression matches is short", async (t) => {
+  const { ask } = await setUp(t);
+  const add = (cron: string): Promise<Body> =>
+    ask("schedule/addTo", { name: "a", queue: "a", cron });
+  const { mock } = t.mock.method(Date, "UTC");
+  assert.match(String((await add("0 0 1 2 +5L"))["detail"]), /matches no date/);
+  assert.ok(mock.callCount() < 5_000, `${mock.callCount()} dates`);
+  mock.restore();
+  for (let day = 0; day < 7; day++) assert.equal((await add(`0 0 29 2 +${day}`))["ok"], true);
 });
