@@ -10,12 +10,42 @@
  * - I3 A commit that stores a position checks `hasLost`, because it can reach the new primary before
  *   its client has noticed the loss.
  */
+import { utf8 } from "../base/bytes.ts";
+import { crc32c } from "../base/crc32c.ts";
 import { failure, type Failure } from "../base/errors.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { Tx } from "./procedure.ts";
+import type { Request, Response } from "./requests.ts";
 
 /** The latest skips of a store, newest first. The revisions between `kept` and `resumed` are lost. */
 export type Skips = readonly (readonly [kept: number, resumed: number])[];
+
+/** What shows whether a store still has a revision. */
+export interface Lineage {
+  /** It changes when a store is replaced, or restored without a skip. */
+  readonly store: number;
+  readonly skips: Skips;
+}
+
+/** Returns the lineage of our own store, which gets a new cluster id in a restore. */
+export function clusterLineage(clusterId: string): Lineage {
+  return { store: crc32c(utf8(clusterId)), skips: [] };
+}
+
+/** Reports whether the reply has a revision that is at least that of every earlier commit. */
+export function showsLatest(request: Request): boolean {
+  if (request.kind === "txn")
+    return request.success.length > 0 && request.success.every(showsLatest);
+  if (request.kind !== "range") return request.kind === "put" || request.kind === "deleteRange";
+  return (request.consistency ?? "linearizable") === "linearizable" && !request.revision;
+}
+
+const ABOUT_KEYS: ReadonlySet<string> = new Set(["range", "put", "deleteRange", "txn", "run"]);
+
+/** Returns the revision at which a request has read or written keys, or else 0. */
+export function dataRevision(kind: Request["kind"], response: Response): number {
+  return ABOUT_KEYS.has(kind) && "revision" in response ? response.revision : 0;
+}
 
 export const SKIPS_MAX = 4;
 

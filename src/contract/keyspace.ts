@@ -12,6 +12,7 @@
  */
 import type { Bytes } from "../base/bytes.ts";
 import type { Failure, QuorateError } from "../base/errors.ts";
+import type { Lineage } from "./epoch.ts";
 import type { Guarantee, Shortfall } from "./guarantee.ts";
 import type { Procedure } from "./procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "./requests.ts";
@@ -131,6 +132,8 @@ export interface Keyspace {
    * backend cannot lose writes under an open connection.
    */
   epoch?(): number;
+  /** The lineage as of the latest reply. Undefined if it is not known. */
+  lineage?(): Lineage | undefined;
   /**
    * Calls `listener` with the connection state: immediately, after each change, and when `epoch`
    * grows. Returns a function that removes the listener.

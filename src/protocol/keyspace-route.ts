@@ -36,6 +36,8 @@ export async function serveKeyspace(exchange: Exchange): Promise<Response> {
       what: "would read stored values in full, but this handler hides some of their fields",
       remedy: "Use credentials that may write, or the routes of the protocol.",
     });
+  const respond = (reply: ServerMessage): Response =>
+    new Response(eventsOf(reply, grant.commitment), { headers });
   const message = parse(await exchange.json());
   if (message.kind === "hello") {
     const { keyspace } = grant.commitment;
@@ -66,8 +68,10 @@ function parse(body: unknown): ClientMessage {
   }
 }
 
-function respond(message: ServerMessage): Response {
-  return new Response(encodeEvent(message), { headers });
+function eventsOf(message: ServerMessage, { keyspace }: CommitmentLayer): string {
+  const lineage =
+    (message.kind === "response" || message.kind === "started") && keyspace.lineage?.();
+  return (lineage ? encodeEvent({ kind: "lineage", ...lineage }) : "") + encodeEvent(message);
 }
 
 function stream(exchange: Exchange, { request }: ClientMessage & { kind: "watch" }): Response {
@@ -84,7 +88,7 @@ function stream(exchange: Exchange, { request }: ClientMessage & { kind: "watch"
       (error: unknown) => failed(error, commitment),
     );
     if (cancelled.signal.aborted) return;
-    if (next !== undefined) return body.enqueue(encoder.encode(encodeEvent(next)));
+    if (next !== undefined) return body.enqueue(encoder.encode(eventsOf(next, commitment)));
     cancel();
     body.close();
   };

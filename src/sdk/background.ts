@@ -69,6 +69,7 @@ export async function withBackgroundWork(
     ...(keyspace.sql !== undefined && { sql }),
     observe: (listener) => keyspace.observe(listener),
     epoch: () => keyspace.epoch?.() ?? 0,
+    lineage: () => keyspace.lineage?.(),
     connectionError: () => keyspace.connectionError?.(),
     isReadOnly: () => keyspace.isReadOnly?.() ?? false,
     endsUnusedSessions: () => keyspace.endsUnusedSessions?.() ?? false,

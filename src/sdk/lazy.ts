@@ -90,6 +90,7 @@ export function lazyKeyspace(
       deferWatch(get().then((keyspace) => keyspace.watch(request, options))),
     observe: (listener) => observeEach(opened, onOpen, listener),
     epoch: () => opened?.epoch?.() ?? 0,
+    lineage: () => opened?.lineage?.(),
     connectionError: () => opened?.connectionError?.(),
     isReadOnly: () => opened?.isReadOnly?.() ?? false,
     endsUnusedSessions: () => opened?.endsUnusedSessions?.() ?? false,
@@ -100,12 +101,8 @@ export function lazyKeyspace(
       await keyspace?.close();
     },
   };
-  const early =
-    joinEarly &&
-    deferSql(
-      whenOpen,
-      earlyJoin(lazy, joinEarly, () => isClosed),
-    );
+  const join = joinEarly && earlyJoin(lazy, joinEarly, () => isClosed);
+  const early = join && deferSql(whenOpen, join);
   return lazy;
 }
 

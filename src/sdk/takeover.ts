@@ -100,6 +100,7 @@ function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
     watch: (request, options) => remote.watch(request, options),
     observe: (listener) => remote.observe(listener),
     epoch: () => remote.epoch?.() ?? 0,
+    lineage: () => remote.lineage?.(),
     connectionError: () => remote.connectionError?.(),
     close: () => (closed ??= close()),
   };

@@ -1,6 +1,5 @@
 /**
- * Notices that PostgreSQL or Redis has lost a revision which this client has seen
- * (`contract/epoch.ts`).
+ * Notices that a store has lost a revision which this client has seen (`contract/epoch.ts`).
  *
  * Invariant: a reply is judged by what the client had seen when it sent the request. Replies on
  * different connections can overtake each other.
@@ -28,12 +27,16 @@ export class Epoch {
     this.seen = Math.max(this.seen, revision);
   }
 
-  /** Call it before a request is sent. Call its result with the reply, before anything uses that. */
-  expectReply(): (revision: number, skips: Skips, hasLost?: boolean) => void {
+  /**
+   * Call it before a request is sent. Call its result with the reply, before anything uses that.
+   * With `mayLag`, a reply with a lower revision is no sign of a loss.
+   */
+  expectReply(mayLag = false): (revision: number, skips: Skips, hasLost?: boolean) => void {
     const [number, seen, unchecked] = [this.number, this.seen, this.#unchecked];
     return (revision, skips, hasLost = false) => {
       if (number !== this.number) return;
-      const isLost = (each: number): boolean => each > revision || isSkipped(skips, each);
+      const isLost = (each: number): boolean =>
+        (!mayLag && each > revision) || isSkipped(skips, each);
       if (hasLost || isLost(seen) || unchecked.some(isLost)) {
         [this.number, this.seen, this.#unchecked] = [number + 1, revision, []];
         return this.#onLoss();

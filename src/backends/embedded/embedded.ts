@@ -6,6 +6,7 @@
  * has direct access to the data.
  */
 import { SYSTEM } from "../../contract/auth.ts";
+import { clusterLineage, type Lineage } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
@@ -45,6 +46,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
   const { driver, clock } = options;
   const listeners = new Set<(state: WireState) => void>();
   let closed: Promise<void> | undefined;
+  let lineage: Lineage | undefined;
   driver.onStopped(() => notifyState("closed"));
   const notifyState = (state: WireState): void => {
     for (const listener of listeners) listener(state);
@@ -86,6 +88,7 @@ export function embeddedKeyspace(options: EmbeddedOptions): Keyspace {
       const response: RunResponse = await call(request, runOptions);
       return { result: decodeData(response.result) as R, revision: response.revision };
     },
+    lineage: () => (lineage ??= clusterLineage(String(driver.status().clusterId))),
     observe: (listener) => {
       listeners.add(listener);
       listener(closed === undefined ? "connected" : "closed");

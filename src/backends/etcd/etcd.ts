@@ -15,7 +15,7 @@
  * Not supported: request deduplication, and alarm kinds that etcd does not have.
  */
 import { asFailure, fail, QuorateError, type Failure } from "../../base/errors.ts";
-import { lostEventsFailure } from "../../contract/epoch.ts";
+import { type Lineage, lostEventsFailure } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type {
   CallOptions,
@@ -168,6 +168,10 @@ class Etcd implements Keyspace {
     this.#evaluate = this.#newEvaluator();
     for (const watch of [...this.#watches]) watch.end(lostEventsFailure(this.label));
     for (const listener of this.#listeners) listener(this.#state);
+  }
+
+  lineage(): Lineage {
+    return { store: this.#tokenBase, skips: [] };
   }
 
   epoch(): number {

@@ -20,6 +20,7 @@ import {
   closedError,
   type CallState,
 } from "../../contract/await-reply.ts";
+import { type Lineage, showsLatest } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
@@ -184,7 +185,7 @@ class Http implements keyspace.Keyspace {
     const body = encodeCall(request, Math.min(leftMs, CALL_MS_MAX), this.label);
     if (typeof body !== "string") return { kind: "failed", failure: body };
     state.sent = true;
-    return await this.#link.ask(body, signal);
+    return await this.#link.ask(body, signal, { isLatest: showsLatest(request) });
   }
 
   async run<A, R>(
@@ -203,6 +204,14 @@ class Http implements keyspace.Keyspace {
       void watch.run(this.#link, this.#closing.signal);
       return watch;
     }, options?.signal);
+  }
+
+  epoch(): number {
+    return this.#link.epoch.number;
+  }
+
+  lineage(): Lineage | undefined {
+    return this.#link.lineage;
   }
 
   observe(listener: (state: keyspace.WireState) => void): () => void {

@@ -6,6 +6,8 @@
  *   times out meanwhile has certainly not happened.
  * - I2 Callers share only plain data, never a timer or a promise. An edge runtime may drop a caller
  *   at any moment, together with its timers.
+ * - I3 The epoch grows before a message of a store that has gone back is passed on. The client
+ *   judges that itself, because the handler may never have seen the lost writes.
  */
 import { QuorateError, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -13,6 +15,7 @@ import { sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { HttpPost } from "../../base/ports/http.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
+import { dataRevision, type Lineage } from "../../contract/epoch.ts";
 import type { WireState } from "../../contract/keyspace.ts";
 import {
   decodeEvents,
@@ -20,6 +23,7 @@ import {
   EVENT_STREAM,
   type ServerMessage,
 } from "../../wire/http/messages.ts";
+import { Epoch } from "../commands/epoch.ts";
 import { brokenRequest, unexpectedResponse } from "./errors.ts";
 
 const HELLO_MS = 5_000;
@@ -38,7 +42,15 @@ export interface LinkOptions {
 /** A message of the route, or `lost` if the request did not get through to a working handler. */
 export type Received = ServerMessage | { readonly kind: "lost"; readonly failure: Failure };
 
+interface ExchangeOptions {
+  readonly silenceMs?: number;
+  /** True if the response must have the latest revision. */
+  readonly isLatest?: boolean;
+}
+
 export class Link {
+  readonly epoch: Epoch = new Epoch(() => this.#notify());
+  lineage: Lineage | undefined;
   readonly #options: LinkOptions;
   readonly #backoff: Backoff;
   readonly #observers = new Set<(state: WireState) => void>();
@@ -74,7 +86,7 @@ export class Link {
   async *exchange(
     body: string,
     signal?: AbortSignal,
-    silenceMs?: number,
+    { silenceMs, isLatest }: ExchangeOptions = {},
   ): AsyncGenerator<Received> {
     const { post, clock, label } = this.#options;
     const request = new AbortController();
@@ -85,6 +97,7 @@ export class Link {
         : clock.after(silenceMs, () => request.abort(new Error(`silent for ${silenceMs} ms`)));
     let stopTimer = startTimer();
     let hasEnded = false;
+    const checkEpoch = this.#expectMessages(isLatest === true);
     try {
       const response = await post(body, request.signal);
       if (response.status !== 200 || response.type !== EVENT_STREAM) {
@@ -94,7 +107,8 @@ export class Link {
       }
       for await (const message of decodeEvents(response.body)) {
         stopTimer();
-        yield this.#receive(message);
+        checkEpoch(message);
+        if (message.kind !== "lineage") yield this.#receive(message);
         stopTimer = startTimer();
       }
       hasEnded = true;
@@ -108,12 +122,12 @@ export class Link {
   }
 
   /** Posts `body` and returns the one message of the response. */
-  async ask(body: string, signal?: AbortSignal, silenceMs?: number): Promise<Received> {
+  async ask(body: string, signal?: AbortSignal, options?: ExchangeOptions): Promise<Received> {
     const { clock, label } = this.#options;
     const sentAt = clock.monotonicMs();
     let first: Received | undefined;
     // Read to the end, so that the connection can be used again.
-    for await (const message of this.exchange(body, signal, silenceMs)) first ??= message;
+    for await (const message of this.exchange(body, signal, options)) first ??= message;
     if (first !== undefined) return first;
     if (signal?.aborted !== true) return this.#lose(brokenRequest(label, "the response ended"));
     const silentMs = Math.round(clock.monotonicMs() - Math.max(sentAt, this.#receivedAt));
@@ -122,7 +136,7 @@ export class Link {
   }
 
   hello(signal: AbortSignal | undefined): Promise<Received> {
-    return this.ask(encodeBody({ kind: "hello" }), signal, HELLO_MS);
+    return this.ask(encodeBody({ kind: "hello" }), signal, { silenceMs: HELLO_MS });
   }
 
   /** Resolves when no outage is known, or when `signal` aborts. */
@@ -137,6 +151,25 @@ export class Link {
       this.#planHello();
       await this.hello(signal);
     }
+  }
+
+  /** Call it before a request is sent. Call its result with each message of the response. */
+  #expectMessages(isLatest: boolean): (message: ServerMessage) => void {
+    const { epoch } = this;
+    const [number, check] = [epoch.number, epoch.expectReply(!isLatest)];
+    let lineage: Lineage | undefined;
+    return (message) => {
+      if (message.kind === "lineage") lineage = message;
+      if (lineage === undefined || number !== epoch.number) return;
+      const isReplaced = lineage.store !== (this.lineage ??= lineage).store;
+      if (message.kind === "batch") epoch.saw(message.batch.events.at(-1)?.kv.modRevision ?? 0);
+      // A watch can start without a read, so its skips may be old.
+      else if (message.kind === "response" || (message.kind === "started" && isReplaced)) {
+        this.lineage = lineage;
+        const revision = "of" in message ? dataRevision(message.of, message.response) : 0;
+        check(revision, lineage.skips, isReplaced);
+      }
+    };
   }
 
   #planHello(): void {
@@ -164,6 +197,11 @@ export class Link {
   #setState(state: WireState): void {
     if (this.#state === state || this.#state === "closed") return;
     this.#state = state;
+    this.#notify();
+  }
+
+  #notify(): void {
+    const state = this.#state;
     for (const listener of Array.from(this.#observers)) listener(state);
   }
 }

@@ -6,6 +6,7 @@ import { failure, type Failure } from "../../base/errors.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import { closedError } from "../../contract/await-reply.ts";
+import { lostEventsFailure } from "../../contract/epoch.ts";
 import { hasMissedEvents, type WatchRequest } from "../../contract/keyspace.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import { encodeBody, PING_MS } from "../../wire/http/messages.ts";
@@ -45,17 +46,21 @@ export class HttpWatch implements WatchHandle {
   async run(link: Link, closing: AbortSignal): Promise<void> {
     const { label } = this.#options;
     const { signal } = this.#stopped;
+    const epoch = link.epoch.number;
     // The sink must not be called while the watch is being opened.
     await Promise.resolve();
     if (closing.aborted) return this.#end(closedError(label).failure);
     const stopListening = onAbort(closing, () => this.#end(closedError(label).failure));
+    const stopObserving = link.observe(() => {
+      if (link.epoch.number !== epoch) this.#end(lostEventsFailure(label));
+    });
     try {
       for (; ; await this.#backoff.pause(signal)) {
         await link.whenReachable(signal);
         if (signal.aborted) return;
         const request = { ...this.#request, startRevision: this.#next };
         const body = encodeBody({ kind: "watch", request });
-        for await (const message of link.exchange(body, signal, SILENCE_MS))
+        for await (const message of link.exchange(body, signal, { silenceMs: SILENCE_MS }))
           if (!signal.aborted) await this.#handle(message);
       }
     } catch (error) {
@@ -64,6 +69,7 @@ export class HttpWatch implements WatchHandle {
       this.#end(failure("INVALID", { object: `watch at ${label}`, what, remedy }));
     } finally {
       stopListening();
+      stopObserving();
     }
   }
 

@@ -9,8 +9,10 @@
  *
  * Not supported: users, alarms and quotas. Use PostgreSQL's own features instead.
  */
-import type { Bytes } from "../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../base/bytes.ts";
+import { crc32c } from "../../base/crc32c.ts";
 import { QuorateError } from "../../base/errors.ts";
+import type { Lineage } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import type { JoinedTransaction, JoinOptions, SqlSupport } from "../../contract/sql.ts";
 import type * as keyspace from "../../contract/keyspace.ts";
@@ -240,6 +242,11 @@ class Postgres extends CommandClient {
       // The command that moves the store must be able to connect.
       if (sqlState(error) !== NOT_SERVING) throw error;
     });
+  }
+
+  lineage(): Lineage {
+    // The id itself is secret, because it names the channel of the notifications.
+    return { store: crc32c(utf8(this.#store.id)), skips: this.#messages.skips };
   }
 
   override isReadOnly(): boolean {

@@ -17,6 +17,7 @@ import type { Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { RedisConnect } from "../../base/ports/redis.ts";
 import { connectStep } from "../../contract/await-reply.ts";
+import type { Lineage } from "../../contract/epoch.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
@@ -159,6 +160,11 @@ class Redis extends CommandClient {
 
   shortfall(): Shortfall | undefined {
     return this.#server.shortfall;
+  }
+
+  lineage(): Lineage {
+    const { id = "", skips = [] } = this.#connection.store ?? {};
+    return { store: crc32c(id as Bytes), skips };
   }
 
   async start(): Promise<void> {

@@ -22,7 +22,7 @@
  */
 import { fail, failure, type Failure, type QuorateError } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
-import { lostEventsFailure } from "../../contract/epoch.ts";
+import { clusterLineage, type Lineage, lostEventsFailure } from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import {
   TIMEOUT_MS,
@@ -188,6 +188,10 @@ class Remote implements Keyspace {
         openRemote({ ...options, addresses: first, cluster: this.#link.cluster }, signal),
       read: (request, limit) => this.#call(request, limit),
     });
+  }
+
+  lineage(): Lineage {
+    return clusterLineage(this.#link.cluster ?? "");
   }
 
   epoch(): number {

@@ -13,6 +13,7 @@ import {
   booleanCodec,
   ByteReader,
   ByteWriter,
+  listOf,
   Malformed,
   oneOf,
   struct,
@@ -21,6 +22,7 @@ import {
   type Codec,
 } from "../../base/codec.ts";
 import type { Failure } from "../../base/errors.ts";
+import type { Lineage, Skips } from "../../contract/epoch.ts";
 import {
   CONSISTENCY,
   DURABILITY,
@@ -73,6 +75,8 @@ export type ClientMessage =
 export type ServerMessage =
   | { readonly kind: "hello"; readonly guarantee: Guarantee; readonly hasSql: boolean }
   | { readonly kind: "response"; readonly of: Request["kind"]; readonly response: Response }
+  /** Precedes `response` and `started`, so that the client notices lost writes first. */
+  | ({ readonly kind: "lineage" } & Lineage)
   /** Ends a call or a watch. SHUTDOWN means that the handler stops, and another may take over. */
   | { readonly kind: "failed"; readonly failure: Failure }
   | { readonly kind: "started"; readonly revision: number }
@@ -104,6 +108,11 @@ const guaranteeCodec = struct<Guarantee>({
   watch: oneOf(WATCH),
 });
 
+const skipCodec: Codec<Skips[number]> = {
+  encode: (writer, skip) => skip.forEach((revision) => uintCodec.encode(writer, revision)),
+  decode: (reader) => [uintCodec.decode(reader), uintCodec.decode(reader)],
+};
+
 const serverCodec: Codec<ServerMessage> = union<ServerMessage>({
   hello: struct({ guarantee: guaranteeCodec, hasSql: booleanCodec }),
   response: responseCodec,
@@ -111,6 +120,7 @@ const serverCodec: Codec<ServerMessage> = union<ServerMessage>({
   started: struct({ revision: uintCodec }),
   batch: struct({ batch: watchBatchCodec }),
   ping: struct<object>({}),
+  lineage: struct<Lineage>({ store: uintCodec, skips: listOf(skipCodec) }),
 } as Parameters<typeof union<ServerMessage>>[0]);
 
 /** Returns the body of a request. Throws if a field does not have its declared type. */

@@ -4,6 +4,7 @@ import { appendFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
+import { handling, listen } from "../../backends/http/gateway.ts";
 import { startPostgres } from "../../backends/postgres/postgres-process.ts";
 import { startRedis } from "../../backends/redis/redis-process.ts";
 import { replicate, VOLATILE } from "../../backends/redis/topologies.ts";
@@ -91,4 +92,32 @@ export async function postgresFailover(): Promise<Failover> {
     link.close();
   };
   return await failover([primary, standby], detach, () => valueOf(standby, "select pg_promote()"));
+}
+
+/** Puts the client behind HTTP. After the failover, it reaches a handler that has seen no lost write. */
+export async function overHttp(direct: Failover): Promise<Failover> {
+  const options = { authorize: () => ({ access: "write", keyspace: true }) as const };
+  let handler = handling(direct.q, options);
+  let other = direct.q;
+  const [gateway, log] = [await listen((...call) => handler(...call)), [] as string[]];
+  const q = await connect(gateway.url(), {
+    ...OPTIONS,
+    logger: { warn: (line) => log.push(line) },
+  });
+  LOGS.set(q.commitment.keyspace, log);
+  return {
+    q,
+    detachReplica: direct.detachReplica,
+    failOver: async () => (other = await direct.failOver()),
+    reconnect: async () => {
+      handler = handling(other, options);
+      await q.kv.get("reconnected", { timeoutMs: 60_000 });
+      await direct.reconnect();
+    },
+    async [Symbol.asyncDispose]() {
+      await q.close();
+      await gateway.close();
+      await direct[Symbol.asyncDispose]();
+    },
+  };
 }

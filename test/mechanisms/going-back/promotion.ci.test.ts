@@ -9,7 +9,7 @@ import { define } from "../../../src/sdk/index.ts";
 import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing } from "../../backends/redis/redis-process.ts";
 import { leaveWaiting } from "../../support/shorthands.ts";
-import { LOGS, postgresFailover, redisFailover } from "./failovers.ts";
+import { LOGS, overHttp, postgresFailover, redisFailover } from "./failovers.ts";
 import { eventually, inTime, runScenarios, type Scenario, type Stage } from "./scenario.ts";
 
 const LOST = ["lost1", "lost2", "lost3"];
@@ -212,3 +212,4 @@ const SCENARIOS: Record<string, Scenario> = {
 const scenarios = Object.entries(SCENARIOS);
 runScenarios("a promoted standby of PostgreSQL", postgresMissing, postgresFailover, scenarios);
 runScenarios("a promoted replica of Redis", redisMissing, redisFailover, scenarios);
+runScenarios("a client of HTTP", redisMissing, () => redisFailover().then(overHttp), scenarios);

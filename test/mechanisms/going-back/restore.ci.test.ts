@@ -95,26 +95,27 @@ function sceneTest(
 }
 
 describe("a store that changes under its clients", { concurrency: true, timeout: 240_000 }, () => {
-  sceneTest(
-    "[EPO-1] [EPO-5] clients notice a restored snapshot of a server",
-    false,
-    async (scene) => {
-      const directory = directoryOf(scene);
-      const [file, restored] = [join(directory, "backup"), join(directory, "restored")];
-      let server = await startServer({ listen: "127.0.0.1:0", dataDir: join(directory, "data") });
-      scene.atEnd(0, () => server.close());
-      const { url } = server;
-      await assertNoticed(scene, {
-        url,
-        save: () => quorate("snapshot", "save", file, "--url", url),
-        restore: async () => {
-          await quorate("snapshot", "restore", file, "--data-dir", restored);
-          await server.close();
-          server = await startServer({ listen: new URL(url).host, dataDir: restored });
-        },
-      });
-    },
-  );
+  for (const scheme of ["quorate:", "http:"])
+    sceneTest(
+      `[EPO-1] [EPO-5] clients of ${scheme} notice a restored snapshot of a server`,
+      false,
+      async (scene) => {
+        const directory = directoryOf(scene);
+        const [file, restored] = [join(directory, "backup"), join(directory, "restored")];
+        let server = await startServer({ listen: "127.0.0.1:0", dataDir: join(directory, "data") });
+        scene.atEnd(0, () => server.close());
+        const { url } = server;
+        await assertNoticed(scene, {
+          url: url.replace("quorate:", scheme),
+          save: () => quorate("snapshot", "save", file, "--url", url),
+          restore: async () => {
+            await quorate("snapshot", "restore", file, "--data-dir", restored);
+            await server.close();
+            server = await startServer({ listen: new URL(url).host, dataDir: restored });
+          },
+        });
+      },
+    );
 
   sceneTest(
     "[EPO-1] [PG-7] clients notice restored files of PostgreSQL",
