@@ -58,9 +58,14 @@ export function hasLost(tx: Tx, revision = 0, tokenBase: number = tx.tokenBase):
   return tokenBase !== tx.tokenBase || isSkipped(tx.skips, revision);
 }
 
+/** Returns the revision at which the latest skip has ended, or 0. */
+export function latestSkip(skips: Skips): number {
+  return skips[0]?.[1] ?? 0;
+}
+
 /** For a caller that keeps no revision. It changes whenever the store may have lost writes. */
 export function storeEpoch(tx: Tx): number {
-  return tx.tokenBase + (tx.skips[0]?.[1] ?? 0);
+  return tx.tokenBase + latestSkip(tx.skips);
 }
 
 /** See `Keyspace.epoch`. Keep it beside anything that you remember of the store, and compare it. */

@@ -5,7 +5,7 @@
  * Source: JasperFx/marten#3865.
  */
 import assert from "node:assert/strict";
-import { define } from "../../../src/sdk/index.ts";
+import { define, otServer } from "../../../src/sdk/index.ts";
 import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing } from "../../backends/redis/redis-process.ts";
 import { leaveWaiting } from "../../support/shorthands.ts";
@@ -196,6 +196,25 @@ const SCENARIOS: Record<string, Scenario> = {
     const own = await take(stage.q);
     assert.deepEqual([others.number, own.number], [1, 11]);
     assert.notEqual(own.machine, others.machine);
+  },
+
+  "[EPO-6] an operation that is sent during the failover does not damage the text": async (
+    stage,
+  ) => {
+    const server = otServer(stage.q, "a");
+    const { generation } = await server.open({ initial: "a" });
+    const first = { generation, position: 1, client: "ann", sequence: 1 };
+    await stage.detachReplica();
+    await server.submit({ ...first, operation: [1, "lost"] });
+    const other = otServer(await stage.failOver(), "a");
+    await other.submit({ ...first, client: "bob", operation: [1, "b"] });
+    const second = { ...first, position: 2, sequence: 2, operation: [5, "!"] };
+    const [result] = await Promise.all([
+      server.submit(second, { timeoutMs: 60_000 }),
+      stage.reconnect(),
+    ]);
+    assert.equal((await other.open()).text, "ab");
+    assert.equal(result.ok || result.reason, "too-old");
   },
 
   "[EPO-1] the client logs the loss once": async ({ q, detachReplica, failOver, reconnect }) => {

@@ -197,6 +197,20 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
     },
   );
 
+  sceneTest(
+    "[EPO-1] ifPosition holds after a restart that loses nothing",
+    redisMissing,
+    async (scene) => {
+      const server = await scene.server();
+      const document = (await scene.client(server.url)).document("a");
+      await document.append(Uint8Array.of(1));
+      await server.kill();
+      const appending = document.append(Uint8Array.of(2), { ifPosition: 1, timeoutMs: 60_000 });
+      await server.restart();
+      assert.deepEqual(await appending, { ok: true, position: 2, generation: 1 });
+    },
+  );
+
   sceneTest("[EPO-9] done rejects when Redis has a new store", redisMissing, async (scene) => {
     const server = await scene.server();
     await assertDoneRejects(await scene.client(server.url, LONG_SESSION), async () => {

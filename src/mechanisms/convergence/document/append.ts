@@ -13,6 +13,7 @@ import { QuorateError } from "../../../base/errors.ts";
 import { retry } from "../../../base/ports/backoff.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { formatValue, requireCallOptions } from "../../../contract/call-options.ts";
+import { epochOf, latestSkip } from "../../../contract/epoch.ts";
 import { type Keyspace, TIMEOUT_MS } from "../../../contract/keyspace.ts";
 import { isByteArray } from "../../../structures/arguments.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
@@ -26,9 +27,13 @@ import { orDeleted } from "./read.ts";
 import { batched } from "./batches.ts";
 
 const REPEAT_MS_MAX = KEEP_WRITER_MS / 2;
+/** The store refuses this, and returns the current position. */
+const NO_SUCH_SKIP = Number.MAX_SAFE_INTEGER;
 
 interface Item extends Pick<AppendStep, "generation" | "ifPosition" | "count"> {
   readonly packed: Uint8Array;
+  /** The epoch in which the call began. */
+  readonly epoch: number;
 }
 
 /** Throws INVALID unless `given` is a whole number from 0. */
@@ -56,7 +61,7 @@ export async function appendUpdates(
   const packed = layout.packUpdates(updates);
   // Each page is a round trip, so a fixed limit would never let a large update reach a far backend.
   const { signal, timeoutMs = TIMEOUT_MS * layout.pageCount({ bytes: packed.length }) } = options;
-  const item = { packed, count: updates.length, generation, ifPosition };
+  const item = { packed, count: updates.length, generation, ifPosition, epoch: epochOf(on.layer) };
   return await sendInBatch(on, item, { signal, timeoutMs });
 }
 
@@ -69,10 +74,10 @@ const sendInBatch = batched<Item, Appended>({
       (bytes += packed.length) <= layout.ENTRY_BYTES_MAX;
   },
   send: async (on, items, signal) => {
-    const [{ packed, generation, ifPosition }] = items;
+    const [{ packed, generation, ifPosition, epoch }] = items;
     const count = items.reduce((sum, item) => sum + item.count, 0);
     const send = (entry: AppendStep["entry"]): Promise<AppendOutcome> =>
-      sendOnce(on, { prefix: on.prefix, generation, ifPosition, count, entry }, signal);
+      sendInEpoch(on, epoch, { prefix: on.prefix, generation, ifPosition, count, entry }, signal);
     const inline = (): Bytes => items.map((item) => fromArray(item.packed)).join("") as Bytes;
     const storing =
       packed.length <= layout.ENTRY_BYTES_MAX
@@ -96,6 +101,26 @@ const sendInBatch = batched<Item, Appended>({
 function refusal({ refused = "conflict", generation, position }: AppendOutcome): Appended {
   const why = refused === "deleted" ? "was deleted" : `is at position ${position}`;
   return { ok: false, reason: refused, why, generation, position };
+}
+
+/** Refuses an append with `ifPosition` if the store has lost writes since `epoch`. */
+async function sendInEpoch(
+  on: PrimitiveObject,
+  epoch: number,
+  entry: Omit<AppendStep, "writer" | "sequence">,
+  signal: AbortSignal,
+): Promise<AppendOutcome> {
+  if (!entry.ifPosition) return await sendOnce(on, entry, signal);
+  for (;;) {
+    const skips = on.layer.keyspace.lineage?.()?.skips;
+    const isLost = epoch !== epochOf(on.layer);
+    const ifSkip = isLost ? NO_SUCH_SKIP : skips && latestSkip(skips);
+    const outcome = await sendOnce(on, { ...entry, ifSkip }, signal);
+    if (isLost || outcome.refused !== "conflict" || outcome.position !== entry.ifPosition)
+      return outcome;
+    // A read shows whether the new skip has lost anything that this client has seen.
+    await on.read(on.key(layout.HEAD), { signal });
+  }
 }
 
 const WRITERS = new WeakMap<Keyspace, { readonly id: string; sequence: number }>();

@@ -12,6 +12,7 @@
 import { fromBase64 } from "../../../base/base64.ts";
 import { type Bytes, toArray, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
+import { latestSkip } from "../../../contract/epoch.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
 import { byPrefix, deadlineProcedure, procedure } from "../../kit/procedure.ts";
@@ -36,6 +37,8 @@ const appendStep = is.shape({
   isRepeat: is.optional(is.flag),
   generation: is.optional(is.count),
   ifPosition: is.optional(is.count),
+  /** The latest skip that the caller knows. After another, other updates may end at `ifPosition`. */
+  ifSkip: is.optional(is.count),
   /** The number of updates. */
   count: is.integerBetween(1, layout.BLOB_BYTES_MAX),
   /** The packed updates in base64, or the blob that has them. */
@@ -90,7 +93,8 @@ function appendEntry(tx: Tx, step: AppendStep): AppendOutcome {
   const head = kv === undefined ? layout.EMPTY_HEAD : layout.headRecord.decode(kv);
   const before = { generation, position: head.position };
   if ((step.generation ?? generation) !== generation) return { ...before, refused: "deleted" };
-  if ((step.ifPosition ?? head.position) !== head.position)
+  const hasSkipped = step.ifSkip !== undefined && step.ifSkip !== latestSkip(tx.skips);
+  if (hasSkipped || (step.ifPosition ?? head.position) !== head.position)
     return { ...before, refused: "conflict" };
   const isInline = typeof entry === "string";
   const value = isInline ? inlineEntry(entry, count) : layout.blobRecord.encode(entry);

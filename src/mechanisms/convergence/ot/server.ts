@@ -123,7 +123,8 @@ export class OtServer {
     const checked = { ...entry, ...this.#requireVersion(submission) };
     if (entry.operation.length > STEPS_MAX || sizeOf(entry.operation) > SIZE_MAX)
       throw this.#tooLarge(`the operation has over ${STEPS_MAX} steps or ${SIZE_MAX} characters`);
-    const result = await this.#inOrder(options, async () => {
+    const epoch = epochOf(layer);
+    const result = await this.#inOrder(options, async (): Promise<OtSubmitted> => {
       const backoff = new Backoff(layer, { minMs: 2, maxMs: 200 });
       for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
         // One conflict only shows that the cache was old. More show a race with another server.
@@ -134,6 +135,8 @@ export class OtServer {
           position < checked.position ||
           this.#epoch !== epochOf(this.#on.layer);
         if (attempt > 0 || isBehind) await this.#refresh(options);
+        if (epoch !== epochOf(layer))
+          return { ok: false, reason: "too-old", why: `${object} may have lost operations` };
         const outcome = await this.#tryAppend(checked, options);
         if (outcome !== undefined) return outcome;
       }
