@@ -200,6 +200,11 @@ export class Link {
     return () => this.#listeners.delete(listener);
   }
 
+  /** Calls the observers, although the state is the same. */
+  notify(): void {
+    for (const listener of this.#listeners) listener(this.#state);
+  }
+
   /** Sets whether the connection keeps the process alive. */
   keepAlive(hold: boolean): void {
     if (hold === this.#keepsAlive) return;

@@ -22,7 +22,13 @@
  */
 import { fail, failure, type Failure, type QuorateError } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
-import { clusterLineage, type Lineage, lostEventsFailure } from "../../contract/epoch.ts";
+import {
+  clusterLineage,
+  dataRevision,
+  type Lineage,
+  lostEventsFailure,
+  showsLatest,
+} from "../../contract/epoch.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import {
   TIMEOUT_MS,
@@ -74,6 +80,8 @@ interface PendingRequest {
    * How many times the request was sent, not counting attempts that were certainly not executed.
    */
   sends: number;
+  /** What the client had seen when the call began. Replies can overtake each other. */
+  seen: number;
   /** True while the application waits for the reply. */
   wanted: boolean;
   /** True while the request waits to be resent after a rejection by a non-leader. */
@@ -148,6 +156,8 @@ class Remote implements Keyspace {
   readonly #followerReads: FollowerReads;
   readonly #waiting = new Slots<PendingRequest>();
   #epoch = 0;
+  /** The highest revision at which this client has seen keys in this epoch. */
+  #seen = 0;
   #wanted = 0;
   #places = 0;
   /** True if any request was resent. An earlier copy may then still reach the server. */
@@ -161,13 +171,13 @@ class Remote implements Keyspace {
     this.#callers = new CallerWindow(options.entropy);
     this.#link = new Link(options, {
       connected: () => this.#resend(),
-      replaced: () => {
-        this.#epoch++;
-        this.#watches.endAll(lostEventsFailure(this.label));
-      },
+      replaced: () => this.#onLoss(),
       replied: (id, reply) => this.#onReply(id, reply),
       watch: (message) => {
-        if (message.kind === "watchBatch") this.#followerReads.saw(message.batch.revision);
+        if (message.kind === "watchBatch") {
+          this.#followerReads.saw(message.batch.revision);
+          this.#seen = Math.max(this.#seen, message.batch.events.at(-1)?.kv.modRevision ?? 0);
+        }
         this.#watches.handleMessage(message);
       },
       interrupted: () => this.#onDisconnect(),
@@ -339,6 +349,7 @@ class Remote implements Keyspace {
       id: 0,
       place: ++this.#places,
       sends: 0,
+      seen: this.#seen,
       isParked: false,
       ...call,
     };
@@ -422,12 +433,27 @@ class Remote implements Keyspace {
     if (!reply.ok && this.#retryIfSafe(waiting, reply.failure)) return;
     this.#remove(waiting);
     if (reply.ok) {
+      const revision = dataRevision(waiting.request.kind, reply.response);
+      // An old copy of a server's files has the same cluster id.
+      if (revision < waiting.seen && showsLatest(waiting.request)) {
+        this.#watches.cancelAll();
+        this.#onLoss();
+        this.#link.notify();
+      }
+      this.#seen = Math.max(this.#seen, revision);
       if ("revision" in reply.response) this.#followerReads.saw(reply.response.revision);
       return waiting.done(reply);
     }
     const { failure: reason } = reply;
     const reported = callerOpenError(waiting, reason) ?? accountForResends(waiting, reason);
     waiting.done({ ok: false, failure: reported });
+  }
+
+  #onLoss(): void {
+    this.#epoch++;
+    this.#seen = 0;
+    for (const waiting of this.#waiting.all()) waiting.seen = 0;
+    this.#watches.endAll(lostEventsFailure(this.label));
   }
 
   #remove(waiting: PendingRequest): void {

@@ -123,6 +123,11 @@ export class RemoteWatches {
     this.#open.clear();
   }
 
+  /** Cancels every watch at the server. Call it before `endAll` if the connection stays in use. */
+  cancelAll(): void {
+    for (const id of this.#open.keys()) this.#send({ kind: "watchCancel", id });
+  }
+
   #handleBatch(watch: RemoteWatch, batch: WatchBatch): void {
     const events = batch.events.slice(watch.skip);
     watch.skip = Math.max(0, watch.skip - batch.events.length);

@@ -211,6 +211,30 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
     },
   );
 
+  sceneTest(
+    "[EPO-1] clients notice a server that runs on an old copy of its files",
+    false,
+    async (scene) => {
+      const directory = directoryOf(scene);
+      const [dataDir, copy] = [join(directory, "data"), join(directory, "copy")];
+      let server = await startServer({ listen: "127.0.0.1:0", dataDir });
+      scene.atEnd(0, () => server.close());
+      const [q, listen] = [await scene.client(server.url, LONG_SESSION), new URL(server.url).host];
+      const kept = await q.lock("kept").acquire();
+      await server.close();
+      execFileSync("cp", ["-a", dataDir, copy]);
+      server = await startServer({ listen, dataDir });
+      await q.kv.get("a", { timeoutMs: 60_000 });
+      kept.assertHeld();
+      const lost = await q.lock("lost").acquire();
+      await server.close();
+      server = await startServer({ listen, dataDir: copy });
+      await Promise.all(["a", "b"].map((key) => q.kv.get(key, { timeoutMs: 60_000 })));
+      assert.throws(() => lost.assertHeld(), { code: "LOST" });
+      assert.equal(scene.warnings.filter((line) => /has lost ack/.test(line)).length, 1);
+    },
+  );
+
   sceneTest("[EPO-9] done rejects when Redis has a new store", redisMissing, async (scene) => {
     const server = await scene.server();
     await assertDoneRejects(await scene.client(server.url, LONG_SESSION), async () => {
