@@ -8,7 +8,7 @@
  * - I2 Every endpoint is tried in turn.
  * - I3 Each time a server reports the leader, the next attempt goes to the leader.
  */
-import type { Address } from "../../base/ports/network.ts";
+import { type Address, addressText } from "../../base/ports/network.ts";
 
 const DEFAULT_PORT = 2379;
 /** The maximum number of advertised endpoints to keep. */
@@ -20,6 +20,8 @@ export class Endpoints {
   /** The endpoint most recently tried or disconnected from. The rotation continues after it. */
   #last: Address;
   #preferred: Address | undefined;
+  /** The endpoints that have failed since the last connection, and the other cluster that each has. */
+  readonly #failed = new Map<string, string | undefined>();
 
   constructor(configured: readonly Address[]) {
     this.#configured = configured;
@@ -69,6 +71,18 @@ export class Endpoints {
    */
   markDisconnected(address: Address): void {
     this.#last = address;
+    this.#failed.clear();
+  }
+
+  /**
+   * Records a failed attempt. Returns true if `cluster` has replaced the client's: every endpoint
+   * has failed, and most of the configured ones belong to `cluster`.
+   */
+  markFailed(address: Address, cluster: string | undefined): boolean {
+    const failed = this.#failed.set(addressText(address), cluster);
+    const taken = this.#configured.filter((each) => failed.get(addressText(each)) === cluster);
+    if (cluster === undefined || 2 * taken.length <= this.#configured.length) return false;
+    return this.#all.every((each) => failed.has(addressText(each)));
   }
 
   /** Returns the next endpoint to try. */

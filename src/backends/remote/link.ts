@@ -19,6 +19,7 @@
  */
 import { toArray } from "../../base/bytes.ts";
 import { QuorateError, type Failure } from "../../base/errors.ts";
+import { replacedFailure } from "../../contract/gone.ts";
 import type { WireState } from "../../contract/keyspace.ts";
 import type { Reply, Request } from "../../contract/requests.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
@@ -82,6 +83,8 @@ export interface LinkEvents {
   connected(): void;
   /** Called before `connected` if the server has another store, such as a restored one. */
   replaced(): void;
+  /** Called after each attempt that finds a cluster which this client refuses in place of its own. */
+  gone(failure: Failure): void;
   replied(id: number, reply: Reply): void;
   watch(message: WatchMessage): void;
   interrupted(): void;
@@ -271,7 +274,7 @@ export class Link {
       let opened: ByteStream | undefined;
       let greeted = false;
       let isOver = false;
-      const stop = (reason?: Error): void => {
+      const stop = (reason?: Error, otherCluster?: string): void => {
         if (isOver) return;
         isOver = true;
         cancelTimer();
@@ -281,6 +284,8 @@ export class Link {
         opened?.destroy();
         if (QuorateError.is(reason, "ABORTED")) return reject(reason);
         this.#lastError = unreachableError(address, reason);
+        if (this.#stream === undefined && this.#endpoints.markFailed(address, otherCluster))
+          this.#events.gone(replacedFailure(label, "a new or restored cluster has its addresses"));
         reject(this.#lastError);
       };
       const abandon = (): void => stop(connectAbortedError(label, signal?.reason));
@@ -295,7 +300,7 @@ export class Link {
           address,
           (hello) => {
             if (!this.#isSameCluster(hello.cluster))
-              return stop(new Error("it belongs to another cluster"));
+              return stop(new Error("it belongs to another cluster"), hello.cluster);
             greeted = true;
             this.#onHello(stream, address, hello);
             stop();

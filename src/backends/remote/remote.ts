@@ -172,6 +172,10 @@ class Remote implements Keyspace {
     this.#link = new Link(options, {
       connected: () => this.#resend(),
       replaced: () => this.#onLoss(),
+      gone: (reason) => {
+        this.#watches.endAll(reason);
+        this.#failAll(reason);
+      },
       replied: (id, reply) => this.#onReply(id, reply),
       watch: (message) => {
         if (message.kind === "watchBatch") {

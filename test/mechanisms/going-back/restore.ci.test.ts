@@ -235,6 +235,31 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
     },
   );
 
+  sceneTest(
+    "[EPO-9] done rejects when most endpoints have another cluster",
+    false,
+    async (scene) => {
+      const start = async () =>
+        scene.atEnd(await startServer({ listen: "127.0.0.1:0" }), (each) => each.close());
+      const [old, restored] = [await start(), await start()];
+      const proxies = await Promise.all([1, 2, 3].map(() => TcpProxy.start(old.url)));
+      for (const proxy of proxies) scene.atEnd(proxy, (each) => each.close());
+      const replace = (count: number): void => {
+        for (const proxy of proxies.slice(-count)) proxy.port = Number(new URL(restored.url).port);
+        for (const proxy of proxies) {
+          proxy.set("away");
+          proxy.set("up");
+        }
+      };
+      const hosts = proxies.map(({ url }) => new URL(url).host);
+      const q = await scene.client(`quorate://${hosts.join()}`, LONG_SESSION);
+      await q.kv.put("kept", "1");
+      replace(2);
+      assert.equal((await q.kv.get("kept", { timeoutMs: 60_000 }))?.value, "1");
+      await assertDoneRejects(q, async () => (await old.close(), replace(2)));
+    },
+  );
+
   sceneTest("[EPO-9] done rejects when Redis has a new store", redisMissing, async (scene) => {
     const server = await scene.server();
     await assertDoneRejects(await scene.client(server.url, LONG_SESSION), async () => {
