@@ -217,6 +217,22 @@ const SCENARIOS: Record<string, Scenario> = {
     assert.equal(result.ok || result.reason, "too-old");
   },
 
+  "[EPO-2] [REG-2] views drop a lost member, although nobody joins afterwards": async (stage) => {
+    const registry = stage.q.registry("a");
+    await registry.lease({ address: "kept", ttlMs: 600_000 });
+    await stage.detachReplica();
+    await registry.lease({ address: "lost", ttlMs: 600_000 });
+    const views = registry.views();
+    const before = (await views.next()).value ?? assert.fail();
+    const next = views.next();
+    const other = await stage.failOver();
+    await stage.reconnect();
+    const after = (await inTime("the view", next)).value ?? assert.fail();
+    assert.deepEqual([after.members.length, after.epoch > before.epoch], [1, true]);
+    assert.deepEqual(after, await other.registry("a").view());
+    await views.return();
+  },
+
   "[EPO-1] the client logs the loss once": async ({ q, detachReplica, failOver, reconnect }) => {
     await detachReplica();
     await q.kv.put("a", "lost");

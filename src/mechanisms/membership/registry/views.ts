@@ -3,16 +3,18 @@
  *
  * Invariants:
  * - I1 A view is the state of the keys at one revision, and its epoch is a function of that state.
- * - I2 The epochs that one loop yields grow. After a restore, it waits for the next write.
+ * - I2 The epochs that one loop yields grow. If the store has gone back, the loop raises the mark.
  * - I3 An unreadable member is set aside, and changes nothing else in the view.
  */
 import type { Bytes } from "../../../base/bytes.ts";
+import { retry } from "../../../base/ports/backoff.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { warn } from "../../kit/error-text.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import { followRange } from "../../kit/follow.ts";
 import { readPages } from "../../kit/pages.ts";
+import { isTransient } from "../../kit/transient.ts";
 import { MARK, markRecord, MEMBERS, VIEW } from "./procedures.ts";
 import type { Member, MemberInfo, StoredRegistry, UnreadableMember } from "./stored-registry.ts";
 
@@ -60,6 +62,8 @@ export async function* followViews<T>(
         if (kind === "put") await keys.put(kv);
         else keys.delete(kv.key);
     const view = keys.view();
+    if (update.kind === "current" && view.epoch < (last?.epoch ?? 0))
+      await keys.raiseAbove(last?.epoch ?? 0, call);
     if (last !== undefined && view.epoch <= last.epoch) continue;
     const known = new Set(last?.unreadable.map(({ address }) => address));
     for (const { address, problem } of view.unreadable)
@@ -105,6 +109,26 @@ class ViewKeys<T> {
   delete(key: Bytes): void {
     if (key === this.#markKey) this.#mark = undefined;
     else this.#members.delete(key);
+  }
+
+  /** Gives the view an epoch above `lost`, unless another process has written the mark meanwhile. */
+  async raiseAbove(lost: number, { signal }: CallOptions): Promise<void> {
+    const [on, key, kv] = [this.#on, this.#markKey, this.#mark];
+    if (kv === undefined) return;
+    // Other processes may have seen higher epochs. Those are below the time in microseconds.
+    const mark = Math.max(
+      lost + this.#members.size + 1,
+      Math.floor(on.layer.clock.wallMs()) * 1_000,
+    );
+    const request = {
+      kind: "txn",
+      compare: [{ key, result: "equal", target: { kind: "mod", value: kv.modRevision } }],
+      success: [{ kind: "put", key, value: markRecord.encode({ ...markRecord.decode(kv), mark }) }],
+      failure: [],
+    } as const;
+    const raise = (): Promise<unknown> => on.call(request, { signal });
+    // A process that may only read waits for the write of another.
+    await retry(on.layer, raise, { canRetry: isTransient, signal }).catch(() => {});
   }
 
   /** Throws LAYOUT (definite) if the mark is unreadable. */
