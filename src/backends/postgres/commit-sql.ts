@@ -190,8 +190,9 @@ begin
   end;
   select revision, at into kept, now_ms from present;
   -- Extend the leases, because clients could not renew them while the server was down.
-  update leases set expires = greatest(expires,
-    ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock));
+  -- A promoted standby, or the target of a restore, may have started long before it got this role.
+  update leases set expires = greatest(expires, ttl + case when seen <> (select lineage from meta) then now_ms
+    else (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock) end);
   if (select lineage from meta) is not null then
     -- Commits may have been lost, because a restored copy of the files looks like a restart. Their
     -- tokens are below the current time in microseconds, so new tokens start from that time.

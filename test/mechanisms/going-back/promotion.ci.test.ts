@@ -5,6 +5,7 @@
  * Source: JasperFx/marten#3865.
  */
 import assert from "node:assert/strict";
+import { test } from "node:test";
 import { define, otServer } from "../../../src/sdk/index.ts";
 import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing } from "../../backends/redis/redis-process.ts";
@@ -248,3 +249,23 @@ const scenarios = Object.entries(SCENARIOS);
 runScenarios("a promoted standby of PostgreSQL", postgresMissing, postgresFailover, scenarios);
 runScenarios("a promoted replica of Redis", redisMissing, redisFailover, scenarios);
 runScenarios("a client of HTTP", redisMissing, () => redisFailover().then(overHttp), scenarios);
+
+test(
+  "[PG-6] a lease outlasts a promotion that has lost its renewal",
+  { skip: postgresMissing },
+  async () => {
+    await using stage = await postgresFailover();
+    const { keyspace } = stage.q.commitment;
+    const { id, ttlMs } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 600_000 });
+    await stage.detachReplica();
+    const renewed = await keyspace.call({ kind: "status" });
+    await keyspace.call({ kind: "leaseKeepAlive", id });
+    const other = (await stage.failOver()).commitment.keyspace;
+    // Concurrent reads share one statement, so they see the same time.
+    const [left, { time }] = await Promise.all([
+      other.call({ kind: "leaseTimeToLive", id }),
+      other.call({ kind: "status" }),
+    ]);
+    assert.ok(time + left.ttlMs >= renewed.time + ttlMs);
+  },
+);
