@@ -93,15 +93,14 @@ begin
   lacking := concat_ws(', ', case when not exists (select from ${schema}.meta) then 'meta' end,
     case when not exists (select from ${schema}.keys where key = '') then 'keys' end,
     case when not exists (select from ${schema}.history) then 'history' end);
-  if lacking = '' then return true; end if;
-  if ${hasRows} then
+  if lacking <> '' and (${hasRows}) then
     raise data_corrupted using message = 'the schema ${schema} is incomplete: it has data, but rows are missing in ' || lacking;
   end if;
   -- pg_restore creates the triggers after it has loaded the rows.
   if not exists (select from pg_trigger where tgrelid = '${schema}.staged'::regclass and tgname = 'staged_order') then
     raise data_corrupted using message = 'the schema ${schema} is incomplete: its restore has not finished';
   end if;
-  return false;
+  return lacking = '';
 end $$;
 
 -- Inserts the first rows, if all tables are empty. The caller holds the commit lock.

@@ -12,9 +12,9 @@ async function use({ client }: Fixture): Promise<number> {
   return await q.lock("a").run(({ token }) => token);
 }
 
-/** Replaces the schema with the part of its dump that `flag` selects. */
-async function restore({ server, schema, pool }: Fixture, flag: string): Promise<void> {
-  const input = execFileSync(programPath("pg_dump"), [flag, "-n", schema, server.url]);
+/** Replaces the schema with the part of its dump that `flags` select. */
+async function restore({ server, schema, pool }: Fixture, ...flags: string[]): Promise<void> {
+  const input = execFileSync(programPath("pg_dump"), [...flags, "-n", schema, server.url]);
   await pool.query(`drop schema ${schema} cascade`);
   execFileSync(programPath("psql"), ["-Xq", "-v", "ON_ERROR_STOP=1", server.url], { input });
 }
@@ -82,6 +82,15 @@ onPostgres("a schema without its rows", 3, (test) => {
   test("[PG-31] a client creates no store while a dump is being restored", async (fixture) => {
     await use(fixture);
     await restore(fixture, "--section=pre-data");
+    await assert.rejects(fixture.client(), {
+      code: "DAMAGED",
+      message: /restore has not finished/,
+    });
+  });
+
+  test("[PG-31] a client refuses a restore that has stopped after its rows", async (fixture) => {
+    await use(fixture);
+    await restore(fixture, "--section=pre-data", "--section=data");
     await assert.rejects(fixture.client(), {
       code: "DAMAGED",
       message: /restore has not finished/,
