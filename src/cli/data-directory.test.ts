@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import {
   cpSync,
   lstatSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -178,6 +179,14 @@ describe("data directory maintenance", () => {
     const token = now.tokenBase + now.revision;
     assert.ok(token > last.tokenBase + last.revision);
     assert.ok(token <= Date.now() * 1_000, "the token must not be ahead of the clock");
+  });
+
+  test("[CLI-12] a snapshot is restored to the root of a new volume", async () => {
+    await populate("data");
+    const { keys } = await saveSnapshot(at("data"), at("all.snap"));
+    mkdirSync(at("new/lost+found"), { recursive: true });
+    await restoreSnapshot(at("all.snap"), at("new"));
+    assert.equal((await saveSnapshot(at("new"), at("again.snap"))).keys, keys);
   });
 
   test("[CLI-12] a restored store has a new cluster id", async () => {

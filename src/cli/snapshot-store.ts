@@ -149,7 +149,10 @@ export async function restoreSnapshot(file: string, directory: string): Promise<
 /** Returns the files that an unfinished restore has written. Throws INVALID if there are others. */
 function requireUnused(directory: string): readonly string[] {
   const all = existsSync(directory) ? readdirSync(directory) : [];
-  const names = all.filter((name) => name !== RESTORING && !isLockFile(name));
+  // The root of a new ext4 volume has the folder lost+found.
+  const names = all.filter(
+    (name) => name !== RESTORING && name !== "lost+found" && !isLockFile(name),
+  );
   if (names.length === 0 || all.includes(RESTORING)) return names;
   throw invalid(
     `directory ${directory}`,
