@@ -579,21 +579,20 @@ begin
   lacking := concat_ws(', ', case when not exists (select from quorate.meta) then 'meta' end,
     case when not exists (select from quorate.keys where key = '') then 'keys' end,
     case when not exists (select from quorate.history) then 'history' end);
-  if lacking = '' then return true; end if;
-  if exists (select from quorate.meta)
+  if lacking <> '' and (exists (select from quorate.meta)
     or exists (select from quorate.keys)
     or exists (select from quorate.history)
     or exists (select from quorate.leases)
     or exists (select from quorate.staged)
     or exists (select from quorate.once)
-    or exists (select from quorate.guards) then
+    or exists (select from quorate.guards)) then
     raise data_corrupted using message = 'the schema quorate is incomplete: it has data, but rows are missing in ' || lacking;
   end if;
   -- pg_restore creates the triggers after it has loaded the rows.
   if not exists (select from pg_trigger where tgrelid = 'quorate.staged'::regclass and tgname = 'staged_order') then
     raise data_corrupted using message = 'the schema quorate is incomplete: its restore has not finished';
   end if;
-  return false;
+  return lacking = '';
 end $$;
 
 
@@ -1094,8 +1093,9 @@ begin
   end;
   select revision, at into kept, now_ms from present;
   -- Extend the leases, because clients could not renew them while the server was down.
-  update leases set expires = greatest(expires,
-    ttl + (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock));
+  -- A promoted standby, or the target of a restore, may have started long before it got this role.
+  update leases set expires = greatest(expires, ttl + case when seen <> (select lineage from meta) then now_ms
+    else (date_part('epoch', pg_postmaster_start_time()) * 1000)::bigint + (select lead from clock) end);
   if (select lineage from meta) is not null then
     -- Commits may have been lost, because a restored copy of the files looks like a restart. Their
     -- tokens are below the current time in microseconds, so new tokens start from that time.
@@ -1870,12 +1870,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798505355467	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798505355508	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798505355508	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530353335353439307d",3,3,1,0)
-3	3	1798505355508	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798505355508	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798505355508	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798512879051	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798512879086	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798512879086	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531323837393037367d",3,3,1,0)
+3	3	1798512879086	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798512879086	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798512879086	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1887,7 +1887,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383530353335353439307d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531323837393037367d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1907,7 +1907,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	e19aebf6-f201-4b4f-8bfa-217a304aef76	1798505355352264	1	2026-12-29 00:49:15.031876+00	16406/00000001/7724497256872829025	[]	0	0	0	none		
+1	1	1d4283c8-27f2-4748-9972-1c4e6e888b1a	1798512878949785	1	2026-12-29 02:54:38.685909+00	16406/00000001/7724551163142306186	[]	0	0	0	none		
 \.
 
 
@@ -1916,7 +1916,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1bw05lqeu6ibrvehu459lapjm","salt":"fad333b828ddc8dafab365d9842ab77e","attempt":1,"until":1798505355555,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1mh0j92dzt2d1fsoomi1y9b5g","salt":"8f137aeea209ce8776360574df575197","attempt":1,"until":1798512879117,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1933,9 +1933,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-7692445534538238856	1	1798505355402	[]
-7692445534538238856	2	1798505355467	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-2369362467567121760	1	1798505355508	"2"
+1192377635265178847	1	1798512878994	[]
+1192377635265178847	2	1798512879051	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+3385234945212109555	1	1798512879086	"2"
 \.
 
 
@@ -1944,8 +1944,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798505355558	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1bw05lqeu6ibrvehu459lapjm","state":{"print":"","claim":"1bw05lqeu6ibrvehu459lapjm","salt":"fad333b828ddc8dafab365d9842ab77e","attempt":1,"until":1798505355555,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798505355572	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"5tl58nicay9k1mv184eifxahw","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798512879123	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1mh0j92dzt2d1fsoomi1y9b5g","state":{"print":"","claim":"1mh0j92dzt2d1fsoomi1y9b5g","salt":"8f137aeea209ce8776360574df575197","attempt":1,"until":1798512879117,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798512879132	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"16hjfyuxyo83x1fk7cc2kceb6w","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
