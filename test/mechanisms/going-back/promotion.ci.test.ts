@@ -5,11 +5,12 @@
  * Source: JasperFx/marten#3865.
  */
 import assert from "node:assert/strict";
-import { define } from "../../../src/sdk/index.ts";
+import { test } from "node:test";
+import { define, otServer } from "../../../src/sdk/index.ts";
 import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing } from "../../backends/redis/redis-process.ts";
 import { leaveWaiting } from "../../support/shorthands.ts";
-import { LOGS, postgresFailover, redisFailover } from "./failovers.ts";
+import { LOGS, overHttp, postgresFailover, redisFailover } from "./failovers.ts";
 import { eventually, inTime, runScenarios, type Scenario, type Stage } from "./scenario.ts";
 
 const LOST = ["lost1", "lost2", "lost3"];
@@ -198,6 +199,41 @@ const SCENARIOS: Record<string, Scenario> = {
     assert.notEqual(own.machine, others.machine);
   },
 
+  "[EPO-6] an operation that is sent during the failover does not damage the text": async (
+    stage,
+  ) => {
+    const server = otServer(stage.q, "a");
+    const { generation } = await server.open({ initial: "a" });
+    const first = { generation, position: 1, client: "ann", sequence: 1 };
+    await stage.detachReplica();
+    await server.submit({ ...first, operation: [1, "lost"] });
+    const other = otServer(await stage.failOver(), "a");
+    await other.submit({ ...first, client: "bob", operation: [1, "b"] });
+    const second = { ...first, position: 2, sequence: 2, operation: [5, "!"] };
+    const [result] = await Promise.all([
+      server.submit(second, { timeoutMs: 60_000 }),
+      stage.reconnect(),
+    ]);
+    assert.equal((await other.open()).text, "ab");
+    assert.equal(result.ok || result.reason, "too-old");
+  },
+
+  "[EPO-2] [REG-2] views drop a lost member, although nobody joins afterwards": async (stage) => {
+    const registry = stage.q.registry("a");
+    await registry.lease({ address: "kept", ttlMs: 600_000 });
+    await stage.detachReplica();
+    await registry.lease({ address: "lost", ttlMs: 600_000 });
+    const views = registry.views();
+    const before = (await views.next()).value ?? assert.fail();
+    const next = views.next();
+    const other = await stage.failOver();
+    await stage.reconnect();
+    const after = (await inTime("the view", next)).value ?? assert.fail();
+    assert.deepEqual([after.members.length, after.epoch > before.epoch], [1, true]);
+    assert.deepEqual(after, await other.registry("a").view());
+    await views.return();
+  },
+
   "[EPO-1] the client logs the loss once": async ({ q, detachReplica, failOver, reconnect }) => {
     await detachReplica();
     await q.kv.put("a", "lost");
@@ -212,3 +248,24 @@ const SCENARIOS: Record<string, Scenario> = {
 const scenarios = Object.entries(SCENARIOS);
 runScenarios("a promoted standby of PostgreSQL", postgresMissing, postgresFailover, scenarios);
 runScenarios("a promoted replica of Redis", redisMissing, redisFailover, scenarios);
+runScenarios("a client of HTTP", redisMissing, () => redisFailover().then(overHttp), scenarios);
+
+test(
+  "[PG-6] a lease outlasts a promotion that has lost its renewal",
+  { skip: postgresMissing },
+  async () => {
+    await using stage = await postgresFailover();
+    const { keyspace } = stage.q.commitment;
+    const { id, ttlMs } = await keyspace.call({ kind: "leaseGrant", id: 0n, ttlMs: 600_000 });
+    await stage.detachReplica();
+    const renewed = await keyspace.call({ kind: "status" });
+    await keyspace.call({ kind: "leaseKeepAlive", id });
+    const other = (await stage.failOver()).commitment.keyspace;
+    // Concurrent reads share one statement, so they see the same time.
+    const [left, { time }] = await Promise.all([
+      other.call({ kind: "leaseTimeToLive", id }),
+      other.call({ kind: "status" }),
+    ]);
+    assert.ok(time + left.ttlMs >= renewed.time + ttlMs);
+  },
+);

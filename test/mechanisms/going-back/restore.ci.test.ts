@@ -95,26 +95,27 @@ function sceneTest(
 }
 
 describe("a store that changes under its clients", { concurrency: true, timeout: 240_000 }, () => {
-  sceneTest(
-    "[EPO-1] [EPO-5] clients notice a restored snapshot of a server",
-    false,
-    async (scene) => {
-      const directory = directoryOf(scene);
-      const [file, restored] = [join(directory, "backup"), join(directory, "restored")];
-      let server = await startServer({ listen: "127.0.0.1:0", dataDir: join(directory, "data") });
-      scene.atEnd(0, () => server.close());
-      const { url } = server;
-      await assertNoticed(scene, {
-        url,
-        save: () => quorate("snapshot", "save", file, "--url", url),
-        restore: async () => {
-          await quorate("snapshot", "restore", file, "--data-dir", restored);
-          await server.close();
-          server = await startServer({ listen: new URL(url).host, dataDir: restored });
-        },
-      });
-    },
-  );
+  for (const scheme of ["quorate:", "http:"])
+    sceneTest(
+      `[EPO-1] [EPO-5] clients of ${scheme} notice a restored snapshot of a server`,
+      false,
+      async (scene) => {
+        const directory = directoryOf(scene);
+        const [file, restored] = [join(directory, "backup"), join(directory, "restored")];
+        let server = await startServer({ listen: "127.0.0.1:0", dataDir: join(directory, "data") });
+        scene.atEnd(0, () => server.close());
+        const { url } = server;
+        await assertNoticed(scene, {
+          url: url.replace("quorate:", scheme),
+          save: () => quorate("snapshot", "save", file, "--url", url),
+          restore: async () => {
+            await quorate("snapshot", "restore", file, "--data-dir", restored);
+            await server.close();
+            server = await startServer({ listen: new URL(url).host, dataDir: restored });
+          },
+        });
+      },
+    );
 
   sceneTest(
     "[EPO-1] [PG-7] clients notice restored files of PostgreSQL",
@@ -193,6 +194,69 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
         [],
       );
       await events.return();
+    },
+  );
+
+  sceneTest(
+    "[EPO-1] ifPosition holds after a restart that loses nothing",
+    redisMissing,
+    async (scene) => {
+      const server = await scene.server();
+      const document = (await scene.client(server.url)).document("a");
+      await document.append(Uint8Array.of(1));
+      await server.kill();
+      const appending = document.append(Uint8Array.of(2), { ifPosition: 1, timeoutMs: 60_000 });
+      await server.restart();
+      assert.deepEqual(await appending, { ok: true, position: 2, generation: 1 });
+    },
+  );
+
+  sceneTest(
+    "[EPO-1] clients notice a server that runs on an old copy of its files",
+    false,
+    async (scene) => {
+      const directory = directoryOf(scene);
+      const [dataDir, copy] = [join(directory, "data"), join(directory, "copy")];
+      let server = await startServer({ listen: "127.0.0.1:0", dataDir });
+      scene.atEnd(0, () => server.close());
+      const [q, listen] = [await scene.client(server.url, LONG_SESSION), new URL(server.url).host];
+      const kept = await q.lock("kept").acquire();
+      await server.close();
+      execFileSync("cp", ["-a", dataDir, copy]);
+      server = await startServer({ listen, dataDir });
+      await q.kv.get("a", { timeoutMs: 60_000 });
+      kept.assertHeld();
+      const lost = await q.lock("lost").acquire();
+      await server.close();
+      server = await startServer({ listen, dataDir: copy });
+      await Promise.all(["a", "b"].map((key) => q.kv.get(key, { timeoutMs: 60_000 })));
+      assert.throws(() => lost.assertHeld(), { code: "LOST" });
+      assert.equal(scene.warnings.filter((line) => /has lost ack/.test(line)).length, 1);
+    },
+  );
+
+  sceneTest(
+    "[EPO-9] done rejects when most endpoints have another cluster",
+    false,
+    async (scene) => {
+      const start = async () =>
+        scene.atEnd(await startServer({ listen: "127.0.0.1:0" }), (each) => each.close());
+      const [old, restored] = [await start(), await start()];
+      const proxies = await Promise.all([1, 2, 3].map(() => TcpProxy.start(old.url)));
+      for (const proxy of proxies) scene.atEnd(proxy, (each) => each.close());
+      const replace = (count: number): void => {
+        for (const proxy of proxies.slice(-count)) proxy.port = Number(new URL(restored.url).port);
+        for (const proxy of proxies) {
+          proxy.set("away");
+          proxy.set("up");
+        }
+      };
+      const hosts = proxies.map(({ url }) => new URL(url).host);
+      const q = await scene.client(`quorate://${hosts.join()}`, LONG_SESSION);
+      await q.kv.put("kept", "1");
+      replace(2);
+      assert.equal((await q.kv.get("kept", { timeoutMs: 60_000 }))?.value, "1");
+      await assertDoneRejects(q, async () => (await old.close(), replace(2)));
     },
   );
 
