@@ -50,8 +50,8 @@ export interface RangeRequest {
    */
   readonly skipCount?: boolean | undefined;
   /**
-   * A backend that reads the range in pages throws TOO_LARGE once it holds more bytes than this.
-   * It is never sent to a server.
+   * PostgreSQL and Redis throw TOO_LARGE instead of loading far more bytes than this. Our own
+   * server has its own bound.
    */
   readonly bytesMax?: number | undefined;
   readonly minModRevision?: number | undefined;

@@ -15,7 +15,7 @@ import { checkRevision, selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { keyNotFound, keyTooLong, leaseNotFound } from "../../contract/validate.ts";
 import { bounds, DELETED_MAX, keyValue, type Dialect, type Row } from "./dialect.ts";
-import type { Page } from "./paged-range.ts";
+import { type Page, tooManyBytes } from "./paged-range.ts";
 
 /**
  * The result of an executed command. `answers` has one entry per step, which is null if the step
@@ -25,6 +25,8 @@ export interface Executed {
   readonly revision: number;
   readonly held: When;
   readonly answers: readonly unknown[];
+  /** Set if the answers were left out, because they exceed `Command.bytesMax`. */
+  readonly isTooLarge?: true;
 }
 interface Refused {
   readonly revision: number;
@@ -44,6 +46,8 @@ export class Command {
   readonly conditions: unknown[] = [];
   readonly needs: Fields[] = [];
   readonly steps: Fields[] = [];
+  /** Bounds all answers together. Redis ignores it, because each of its scripts has a bound. */
+  bytesMax: number | undefined;
   readonly #failures: ((refused: Refused) => Failure)[] = [];
   readonly #dialect: Dialect;
 
@@ -85,6 +89,7 @@ export class Command {
    */
   unwrap(result: Result): Executed {
     if ("failure" in result) throw new QuorateError(result.failure);
+    if ("isTooLarge" in result) throw tooManyBytes(this.bytesMax, this.changes);
     if (!("unmet" in result)) return result;
     throw new QuorateError(this.#failures[result.unmet]?.(result) as Failure);
   }
@@ -121,7 +126,7 @@ export function addTxn(
 
 /** Adds a read of the first page of `range`. See `paged-range.ts`. */
 export function addPage(command: Command, range: contract.RangeRequest): Reader<Page> {
-  const read = new Branch(command, {}).add(range);
+  const read = new Branch(command, {}).add({ ...range, bytesMax: undefined });
   command.steps[0] = { ...command.steps[0], paged: true };
   return (done) => {
     const { kind: _, ...page } = read(done) as contract.RangeResponse & { readonly kind: "range" };
@@ -200,6 +205,7 @@ class Branch {
 
   #range(request: contract.RangeRequest): Operation {
     const { key, revision = 0 } = request;
+    this.#command.bytesMax ??= request.bytesMax;
     const at = revision > 0 ? int64(revision) : undefined;
     if (revision > 0 && this.#isNew(revision))
       this.#command.needRevision(key, revision, this.#when);

@@ -28,10 +28,7 @@ export async function readPaged(
   const revision = given > 0 ? given : all.revision;
   try {
     for (let bytes = bytesOf(all); next !== undefined;) {
-      if (bytes > bytesMax) {
-        const what = `would return more than ${bytesMax} bytes`;
-        throw fail("TOO_LARGE", { object: "range", what, remedy: "Read in pages, with a limit." });
-      }
+      if (bytes > bytesMax) throw tooManyBytes(bytesMax, false);
       const left = limit > 0 ? limit - all.kvs.length : undefined;
       const countOnly = left === 0;
       const page: Page = await readPage({
@@ -50,4 +47,13 @@ export async function readPaged(
     return await readPaged(request, readPage);
   }
   return all;
+}
+
+export function tooManyBytes(bytesMax: number | undefined, mayHaveWritten: boolean): QuorateError {
+  return fail("TOO_LARGE", {
+    object: "range",
+    what: `would return more than ${bytesMax} bytes`,
+    remedy: "Read in pages, with a limit.",
+    outcome: mayHaveWritten ? "indefinite" : "definite",
+  });
 }

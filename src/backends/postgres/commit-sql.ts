@@ -20,7 +20,7 @@
 import { SKIPS_MAX } from "../../contract/epoch.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
-import { settingsSql } from "./read-sql.ts";
+import { RESULT_SQL, settingsSql } from "./read-sql.ts";
 
 /**
  * The maximum number of old rows that one commit deletes from `history`, and likewise from
@@ -158,7 +158,7 @@ begin
     end if;
     answers := answers || said;
   end loop;
-  result := json_build_object('revision', head, 'held', held, 'answers', answers);
+  ${RESULT_SQL}
 end $$;
 `;
 

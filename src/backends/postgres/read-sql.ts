@@ -39,6 +39,12 @@ set enable_seqscan = off set enable_bitmapscan = off set enable_hashjoin = off s
 set max_parallel_workers_per_gather = 0`;
 }
 
+/** Sets the result of a command. It leaves out answers above `bytesMax`. An escaped byte takes up to 5. */
+export const RESULT_SQL = `result := json_build_object('revision', head, 'held', held, 'answers', answers);
+  if command ? 'bytesMax' and octet_length(result::text) > 5 * (command->'bytesMax')::numeric then
+    result := json_build_object('revision', head, 'held', held, 'answers', '[]'::json, 'isTooLarge', true);
+  end if;`;
+
 export function readSql(schema: string): string {
   return [valuesSql, timeSql, conditionsSql, rangesSql, answerSql, entrySql]
     .map((part) => part(schema))
@@ -255,7 +261,7 @@ begin
         step := command->'steps'->s;
         answers := answers || case when held @> (step->'when') then answer(step, head, now_ms) end;
       end loop;
-      result := json_build_object('revision', head, 'held', held, 'answers', answers);
+      ${RESULT_SQL}
     end if;
     results := results || result;
     size := size + octet_length(result::text);

@@ -211,8 +211,8 @@ class Redis extends CommandClient {
   ): Promise<contract.RangeResponse> {
     if (isPaged({ ...range, keysOnly: false })) return await this.readRange(range, options);
     const keysOnly = range.keysOnly === true && range.sort?.target !== "value";
-    const { kind, key, end, revision } = range;
-    const all = await this.readRange({ kind, key, end, revision, keysOnly }, options);
+    const { kind, key, end, revision, bytesMax } = range;
+    const all = await this.readRange({ kind, key, end, revision, keysOnly, bytesMax }, options);
     return selectRange(all.kvs, range, all.revision);
   }
 
