@@ -6,6 +6,7 @@
  * - I2 A connection that began as a stranger is read in the fair scheduler's slices, and only while
  *   few of its requests are open.
  * - I3 A stranger is told to reconnect before its time ends, so that it loses no request.
+ * - I4 Node answers no request by itself, because such a request would not count as open.
  */
 import {
   createServer,
@@ -41,10 +42,14 @@ export class Http1Server {
     this.#scheduler = scheduler;
     this.#idleMs = idleMs;
     this.#serve = serve;
-    const options = { maxHeaderSize: HEAD_BYTES_MAX, keepAliveTimeout: idleMs };
-    this.#server = createServer(options, (request, response) =>
-      this.#onRequest.get(request.socket)?.(request, response),
-    );
+    const options = {
+      maxHeaderSize: HEAD_BYTES_MAX,
+      keepAliveTimeout: idleMs,
+      requireHostHeader: false,
+    };
+    const onRequest: RequestListener = (request, response) =>
+      this.#onRequest.get(request.socket)?.(request, response);
+    this.#server = createServer(options, onRequest).on("checkExpectation", onRequest);
     // Deno destroys each connection after one response, unless its server seems to listen.
     Object.defineProperty(this.#server, "listening", { value: true });
   }
@@ -80,11 +85,13 @@ export class Http1Server {
       });
       if (client.isStranger && performance.now() - client.sinceMs > STRANGER_KEEP_ALIVE_MS)
         response.setHeader("Connection", "close");
-      this.#serve(request, response, client);
+      const status = refusalOf(request);
+      if (status === undefined) this.#serve(request, response, client);
+      else response.writeHead(status, { Connection: "close" }).end();
     });
     client.heldBytes = () => {
-      const bodies = Math.min(socket.bytesRead - answeredBytes, open.size * BODY_BYTES_MAX);
-      let bytes = bodies + (sliced?.heldBytes ?? 0);
+      const inputMax = HEAD_BYTES_MAX + open.size * BODY_BYTES_MAX;
+      let bytes = Math.min(socket.bytesRead - answeredBytes, inputMax) + (sliced?.heldBytes ?? 0);
       for (const response of open) bytes += OPEN_REQUEST_BYTES + response.writableLength;
       return bytes;
     };
@@ -100,4 +107,14 @@ export class Http1Server {
     this.#server.emit("connection", socket);
     socket.resume();
   }
+}
+
+/** Returns the status for a request that lacks a host, or has an unknown expectation. */
+function refusalOf({
+  httpVersion,
+  headers: { host, expect },
+}: IncomingMessage): number | undefined {
+  if (httpVersion !== "1.1") return undefined;
+  if (host === undefined) return 400;
+  return expect === undefined || /100-continue/i.test(expect) ? undefined : 417;
 }
