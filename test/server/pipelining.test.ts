@@ -7,8 +7,11 @@ import { test, type TestContext } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { hostClock } from "../../src/host/clock.ts";
 import { Http1Server } from "../../src/server/http/http1.ts";
+import { serveProbes } from "../../src/server/http/probes.ts";
 import { ClientConnection } from "../../src/server/net/clients.ts";
 import { FairScheduler } from "../../src/store/service/fair-scheduler.ts";
+import { freePort } from "../support/free-ports.ts";
+import { RawConnection } from "./raw-connection.ts";
 
 const GET = "GET /livez HTTP/1.1\r\nHost: x\r\n\r\n";
 
@@ -38,3 +41,13 @@ for (const [what, fields] of [
     await once(socket.destroy(), "close");
     assert.ok(parsed() > 1 && parsed() < 20, `${parsed()} requests were parsed`);
   });
+
+test("[DEPLOY-2] the probe port reads one request per connection", async (t) => {
+  const parsed = countParsed(t);
+  const address = `127.0.0.1:${await freePort()}`;
+  using _probes = await serveProbes(address, () => Promise.resolve(true));
+  const connection = new RawConnection(address, GET.repeat(1_000)).read();
+  await connection.closed;
+  assert.deepEqual(String(connection.received).match(/HTTP.*/g), ["HTTP/1.1 200 OK"]);
+  assert.ok(parsed() <= 1, `${parsed()} requests were parsed`);
+});

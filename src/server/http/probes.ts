@@ -5,14 +5,17 @@
  * - I1 It serves only `/livez` and `/readyz`, and its replies contain only the verdict.
  * - I2 `/livez` passes from the start, so a server that loads its data is not restarted.
  * - I3 Connections are limited in number and duration.
+ * - I4 Only the start of one request is read. Node's parser would keep every pipelined request.
  */
-import { createServer } from "node:http";
+import { STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import { must } from "../../base/assert.ts";
+import { closeGracefully } from "../../host/graceful-close.ts";
 import { bindAll, parseListen } from "../net/addresses.ts";
 
 const CONNECTIONS_MAX = 64;
 const CONNECTION_MS = 10_000;
+const LINE_BYTES_MAX = 64;
 
 /** Listens on `HOST:PORT` until the result is disposed. Throws CONFIG or ADDRESS_IN_USE. */
 export async function serveProbes(
@@ -23,12 +26,15 @@ export async function serveProbes(
     if (path === "/readyz") return (await isReady()) ? 200 : 503;
     return path === "/livez" ? 200 : 404;
   };
-  const server = createServer((request, response) => {
-    void statusOf(request.url).then((status) =>
-      response.writeHead(status, { connection: "close" }).end(status === 200 ? "ok\n" : "not ok\n"),
-    );
-  });
-  server.maxRequestsPerSocket = 1;
+  const respond = async (socket: Socket, line: string): Promise<void> => {
+    const [method, path] = line.split(" ");
+    const status = await statusOf(path);
+    if (!socket.writable) return;
+    const body = status === 200 ? "ok\n" : "not ok\n";
+    const head = `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nConnection: close\r\nContent-Length: ${body.length}\r\n\r\n`;
+    socket.write(method === "HEAD" ? head : head + body);
+    closeGracefully(socket.resume());
+  };
   const { listener } = must((await bindAll([parseListen(listen)]))[0], "one address");
   const timers = new Map<Socket, NodeJS.Timeout>();
   const drop = (socket: Socket): void => {
@@ -41,10 +47,13 @@ export async function serveProbes(
     const [oldest] = timers.keys();
     if (oldest !== undefined && timers.size >= CONNECTIONS_MAX) drop(oldest);
     timers.set(socket, setTimeout(drop, CONNECTION_MS, socket));
-    server.emit(
-      "connection",
-      socket.once("close", () => drop(socket)),
-    );
+    socket.on("error", () => {}).once("close", () => drop(socket));
+    let line = "";
+    socket.on("data", function read(chunk: Buffer) {
+      line += chunk.toString("latin1", 0, LINE_BYTES_MAX);
+      if (line.includes("\n") || line.length >= LINE_BYTES_MAX)
+        void respond(socket.off("data", read).pause(), line);
+    });
   });
   return {
     [Symbol.dispose]() {
