@@ -1,6 +1,7 @@
 /** Tests what a client gets from a server with users before it has logged in. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
+import { connect as connectHttp2 } from "node:http2";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
@@ -9,6 +10,7 @@ import { SYSTEM } from "../../src/contract/auth.ts";
 import type { Reply } from "../../src/contract/requests.ts";
 import { hostPasswords } from "../../src/host/passwords.ts";
 import { connect } from "../../src/sdk/index.ts";
+import { JsonValues } from "../../src/server/etcd/json-values.ts";
 import { frame } from "../../src/server/grpc/framing.ts";
 import { HEALTH } from "../../src/server/grpc/health-messages.ts";
 import { FRAME } from "../../src/server/http/http2-frames.ts";
@@ -242,5 +244,24 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
     assert.equal(await codeOf(dial(nativeStart(login("p"), READ))), "ok");
     const checked = guesses.filter((each) => each.messages("reply").length > 0).length;
     assert.ok(checked < 50, `${checked} guesses went first`);
+  });
+
+  test("[TRN-1] a body that piled up behind an unread response is parsed over many turns", async (t) => {
+    const { mock } = t.mock.method(JsonValues.prototype, "push");
+    const session = connectHttp2(leader.clientUrls[0] ?? "", {
+      settings: { initialWindowSize: 0 },
+    });
+    t.after(() => session.destroy());
+    const stream = session.request({ ":method": "POST", ":path": "/v3/watch", token }).resume();
+    const body = `${'{"create_request":{}}'.repeat(1_000)}${"{}".repeat(100_000)}]`;
+    await new Promise((resolve) => stream.write(body, resolve));
+    session.settings({ initialWindowSize: 1 << 20 });
+    let most = 0;
+    while (!stream.readableEnded && !stream.closed) {
+      mock.resetCalls();
+      await new Promise(setImmediate);
+      most = Math.max(most, mock.callCount());
+    }
+    assert.ok(most > 0 && most < 50, `one turn parsed ${most} chunks`);
   });
 });

@@ -5,6 +5,7 @@
  * Invariants:
  * - I1 A body counts against the limit of its connection.
  * - I2 Closing a stream closes its response.
+ * - I3 A body that has piled up reaches its handler one chunk per step of the connection.
  *
  * Source: RFC 9113, §8.1. Trailers and server push are not supported.
  */
@@ -23,28 +24,57 @@ export interface HttpResponse extends Writable {
 
 export type ServeHttp = (request: HttpRequest, response: HttpResponse) => void;
 
+/** Input that waits for its connection's slice of time. */
+export interface PendingInput {
+  /** Processes one chunk. */
+  step(): void;
+}
+
 /** Serves the request on `stream`. */
 export function serveStream(
   stream: Http2Stream,
   headers: IncomingHttpHeaders,
   serve: ServeHttp,
+  schedule: (input: PendingInput) => void,
 ): void {
   const request = requestOf(stream, headers);
   const response = new StreamResponse(stream);
   let keptBytes = 0;
   let unreadBytes = 0;
+  /** Null ends the body. */
+  const unread: (Uint8Array | null)[] = [];
+  const canStep = (): boolean => unread.length > 0 && request.readableFlowing === true;
+  const changed = (): void => {
+    if (!stream.hold(keptBytes + unreadBytes)) stream.reset(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+    else if (canStep()) schedule(input);
+  };
+  const input: PendingInput = {
+    step() {
+      if (!canStep()) return;
+      const part = unread.shift();
+      if (part) {
+        unreadBytes -= part.length + CHUNK_OVERHEAD_BYTES;
+        // A handler buffers at most `JSON_BYTES_MAX` of a body.
+        keptBytes = Math.min(keptBytes + part.length, JSON_BYTES_MAX);
+      }
+      request.push(part);
+      changed();
+    },
+  };
+  request.on("resume", changed);
   stream.listen({
     received(part) {
-      request.push(part);
-      // A handler buffers at most `JSON_BYTES_MAX` of a body.
-      keptBytes = Math.min(keptBytes + part.length, JSON_BYTES_MAX);
-      if (request.readableLength === 0) unreadBytes = 0;
-      else unreadBytes += part.length + CHUNK_OVERHEAD_BYTES;
-      if (!stream.hold(keptBytes + unreadBytes)) stream.reset(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+      unread.push(part);
+      unreadBytes += part.length + CHUNK_OVERHEAD_BYTES;
+      changed();
     },
-    finished: () => void request.push(null),
+    finished() {
+      unread.push(null);
+      changed();
+    },
     drained: () => response.drained(),
     closed() {
+      unread.length = unreadBytes = keptBytes = 0;
       request.destroy();
       response.destroy();
     },

@@ -29,7 +29,7 @@ import type { Methods, MethodsFor, Sender } from "../grpc/method.ts";
 import type { RpcMetrics } from "../grpc/metrics.ts";
 import { httpRefusal, isGrpc, routeOf } from "../grpc/route.ts";
 import { type ClientConnection, OPEN_REQUEST_BYTES } from "../net/clients.ts";
-import { type ServeHttp, serveStream } from "./exchange.ts";
+import { type PendingInput, type ServeHttp, serveStream } from "./exchange.ts";
 import {
   CONNECTION_WINDOW,
   FloodGuard,
@@ -73,7 +73,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
   readonly #largeResponses = new SerialQueue();
   readonly #calls = new Set<GrpcCall>();
   /** Calls that have input to process, in the order of its arrival. */
-  readonly #ready = new Set<GrpcCall>();
+  readonly #ready = new Set<PendingInput>();
   /** The methods for the auth token of the last call. Most clients use a single token. */
   #methods: { readonly token: string | undefined; readonly of: Methods } | undefined;
   #openStreams = 0;
@@ -141,7 +141,7 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     this.#task.charge(ms);
   }
 
-  schedule(call: GrpcCall): void {
+  schedule(call: PendingInput): void {
     this.#ready.add(call);
     if (!this.#isWorking) this.#task.wait();
   }
@@ -204,7 +204,8 @@ export class Http2Connection implements CallOwner, StreamOwner, Guarded {
     token: string | undefined,
     sender: Sender,
   ): void {
-    if (!isGrpc(headers)) return serveStream(stream, headers, this.#parts.serveHttp);
+    if (!isGrpc(headers))
+      return serveStream(stream, headers, this.#parts.serveHttp, (input) => this.schedule(input));
     const status = httpRefusal(headers);
     if (status !== undefined) return stream.respondOnly({ ":status": status });
     const { methodsFor, metrics } = this.#parts;
