@@ -46,13 +46,31 @@ export class Authority {
     return { cert: join(this.#directory, at("pem")), key: join(this.#directory, at("key")) };
   }
 
+  /** Certifies `other` as an intermediate CA, and returns the path of that certificate. */
+  certify(other: Authority, days = 1): string {
+    writeFileSync(join(this.#directory, "sub.ext"), "basicConstraints=CA:true\n");
+    const by = ["-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-days", String(days)];
+    this.#openssl(
+      "x509",
+      "-in",
+      other.cert,
+      ...by,
+      "-clrext",
+      "-extfile",
+      "sub.ext",
+      "-out",
+      "sub.pem",
+    );
+    return join(this.#directory, "sub.pem");
+  }
+
   /** Makes the next certificate get the serial number after `hex`. */
   setLastSerial(hex: string): void {
     writeFileSync(join(this.#directory, "ca.srl"), `${hex}\n`);
   }
 
   /** Revokes `identities` and returns the path of the revocation list. */
-  revoke(...identities: readonly Identity[]): string {
+  revoke(...identities: readonly Pick<Identity, "cert">[]): string {
     for (const { cert } of identities) this.#openssl("ca", "-config", "ca.cnf", "-revoke", cert);
     this.#openssl("ca", "-config", "ca.cnf", "-gencrl", "-out", "crl.pem");
     return join(this.#directory, "crl.pem");

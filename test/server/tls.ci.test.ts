@@ -301,4 +301,31 @@ describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () =
     );
     await assertConnects(url, { ca: ours.cert });
   });
+
+  test("[TLS-3] a decoy in the client's chain does not hide a revoked intermediate CA", async () => {
+    const { cert: certFile, key: keyFile } = ours.issue("chains");
+    const team = new Authority(join(directory, "team"), "/CN=team");
+    const [real, decoy, client] = [ours.certify(team), other.certify(team, -1), team.issue("ann")];
+    const { url } = await start({
+      certFile,
+      keyFile,
+      trustedCaFile: ours.cert,
+      clientCrlFile: ours.revoke(),
+    });
+    let session: Buffer | undefined;
+    const isServed = (...issuers: readonly string[]): Promise<boolean> =>
+      new Promise((resolve) => {
+        const cert = Buffer.concat([client.cert, ...issuers].map((path) => readFileSync(path)));
+        const [ca, key] = [readFileSync(ours.cert), readFileSync(client.key)];
+        connectTls({ host: "127.0.0.1", port: portOf(url), ca, cert, key, session })
+          .on("session", (given: Buffer) => (session = given))
+          .on("data", () => resolve(true))
+          .on("error", () => {})
+          .on("close", () => resolve(false))
+          .write("GET /livez HTTP/1.0\r\n\r\n");
+      });
+    assert.deepEqual([await isServed(real), await isServed(real)], [true, true]);
+    ours.revoke({ cert: real });
+    assert.deepEqual([await isServed(real), await isServed(decoy, real)], [false, false]);
+  });
 });

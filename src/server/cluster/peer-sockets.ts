@@ -7,8 +7,7 @@
  * - I2 A peer listener serves only the peer protocol.
  * - I3 A client's certificate never passes as that of a peer.
  */
-import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
+import type { X509Certificate } from "node:crypto";
 import type { Server, Socket } from "node:net";
 import { fail } from "../../base/errors.ts";
 import { hostNetwork, streamOf } from "../../host/network.ts";
@@ -19,7 +18,13 @@ import type { DialPeer } from "../../store/service/peers/peer-dial.ts";
 import type { FairScheduler } from "../../store/service/fair-scheduler.ts";
 import { bindAll, type Address } from "../net/addresses.ts";
 import { detectProtocol } from "../net/detect-protocol.ts";
-import { peerNameOf, tlsGate, type TlsGate, type TlsOptions } from "../net/tls.ts";
+import {
+  peerNameOf,
+  readCertificates,
+  tlsGate,
+  type TlsGate,
+  type TlsOptions,
+} from "../net/tls.ts";
 
 /**
  * TLS options for peer connections, with the same meaning as etcd's flags. Files are in PEM format.
@@ -172,16 +177,10 @@ function acceptPeer(socket: Socket, first: Uint8Array, links: PeerLinks): void {
 /** Throws CONFIG if the files share a CA, or if a CA in one has signed a CA in the other. */
 function requireSeparateAuthorities(clients: string | undefined, peers: string | undefined): void {
   if (clients === undefined || peers === undefined) return;
-  const read = (path: string): X509Certificate[] =>
-    (
-      readFileSync(path, "latin1").match(
-        /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g,
-      ) ?? []
-    ).map((pem) => new X509Certificate(pem));
   const areRelated = (a: X509Certificate, b: X509Certificate): boolean =>
     a.publicKey.equals(b.publicKey) || a.verify(b.publicKey) || b.verify(a.publicKey);
-  const ofPeers = read(peers);
-  if (!read(clients).some((a) => ofPeers.some((b) => areRelated(a, b)))) return;
+  const ofPeers = readCertificates(peers);
+  if (!readCertificates(clients).some((a) => ofPeers.some((b) => areRelated(a, b)))) return;
   throw fail("CONFIG", {
     object: "--peer-trusted-ca-file",
     what: "shares a CA with --trusted-ca-file, so every client could act as a member",

@@ -8,6 +8,7 @@
  *
  * Source: RFC 5280, §4.1 and §5.1. Not supported: indirect lists, which one CA issues for another.
  */
+import { X509Certificate } from "node:crypto";
 import type { PeerCertificate, TLSSocket } from "node:tls";
 
 interface RevocationList {
@@ -20,6 +21,8 @@ interface RevocationList {
 }
 
 export interface Revocations {
+  /** The trusted certificates at which a chain ends. */
+  readonly roots: readonly X509Certificate[];
   readonly lists: readonly RevocationList[];
   /** The earliest `nextUpdateMs` of the lists. */
   readonly nextUpdateMs: number;
@@ -33,18 +36,19 @@ interface Value {
 const TAG = { integer: 0x02, sequence: 0x30, utcTime: 0x17, generalizedTime: 0x18 } as const;
 
 /** Parses all lists in a file. Throws `Error` if there is none or if a list is malformed. */
-export function readRevocations(file: Buffer): Revocations {
+export function readRevocations(file: Buffer, trusted: readonly X509Certificate[]): Revocations {
   const blocks = file.toString("latin1").matchAll(/-BEGIN X509 CRL-+([^-]+)-+END/g);
   const lists = [...blocks].map(([, base64 = ""]) => Buffer.from(base64, "base64"));
   const read = (lists.length > 0 ? lists : [file]).map(readList);
   return {
+    roots: trusted.filter(({ subject, issuer }) => subject === issuer),
     lists: read,
     nextUpdateMs: Math.min(...read.map(({ nextUpdateMs }) => nextUpdateMs)),
   };
 }
 
-/** Returns whether any certificate in the client's chain is revoked. */
-export function isRevoked(socket: TLSSocket, { lists }: Revocations): boolean {
+/** Returns whether any certificate in the client's chain is revoked, or cannot be checked. */
+export function isRevoked(socket: TLSSocket, { lists, roots }: Revocations): boolean {
   let certificate = socket.getPeerCertificate(true) as PeerCertificate | undefined;
   const seen = new Set<PeerCertificate>();
   while (certificate !== undefined && !seen.has(certificate)) {
@@ -55,6 +59,28 @@ export function isRevoked(socket: TLSSocket, { lists }: Revocations): boolean {
     for (const { issuer, serials } of lists)
       if (serials.has(serial) && mayBeIssuedBy(certificate, issuer)) return true;
     certificate = (certificate as { issuerCertificate?: PeerCertificate }).issuerCertificate;
+  }
+  return !leadsToRoot([...seen], roots);
+}
+
+/**
+ * Node links a client's certificates by their names, so its chain may not be the one that OpenSSL
+ * verified. A client could hide a revoked issuer behind a decoy with the same name.
+ */
+function leadsToRoot(
+  chain: readonly PeerCertificate[],
+  roots: readonly X509Certificate[],
+): boolean {
+  try {
+    let child: X509Certificate | undefined;
+    for (const { raw } of chain) {
+      const each = new X509Certificate(raw);
+      if (child !== undefined && !(each.ca && child.verify(each.publicKey))) return false;
+      if (roots.some(({ publicKey }) => each.verify(publicKey))) return true;
+      child = each;
+    }
+  } catch {
+    // A decoy may have an unreadable key.
   }
   return false;
 }

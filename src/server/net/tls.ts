@@ -9,7 +9,7 @@
  * - I2 The TLS files are checked before each handshake and reloaded if they changed. If they are
  *   invalid, the previous files stay in use and one warning is logged.
  */
-import { X509Certificate } from "node:crypto";
+import { constants, X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
 import { createServer, TLSSocket, type SecureContextOptions, type Server } from "node:tls";
@@ -231,11 +231,19 @@ function paths({ certFile, keyFile, trustedCaFile, clientCrlFile }: Files): read
   return [certFile, keyFile, trustedCaFile, clientCrlFile].filter((path) => path !== undefined);
 }
 
-function revocationsOf({ clientCrlFile }: Files): Revocations | undefined {
-  return clientCrlFile === undefined ? undefined : readRevocations(readFileSync(clientCrlFile));
+function revocationsOf({ clientCrlFile, trustedCaFile }: Files): Revocations | undefined {
+  if (clientCrlFile === undefined || trustedCaFile === undefined) return undefined;
+  return readRevocations(readFileSync(clientCrlFile), readCertificates(trustedCaFile));
 }
 
-function read({ certFile, keyFile, trustedCaFile }: Files): SecureContextOptions {
+export function readCertificates(path: string): readonly X509Certificate[] {
+  const blocks = readFileSync(path, "latin1").match(
+    /-+BEGIN [\w ]*CERTIFICATE-+[^-]+-+END [\w ]+-{5}/g,
+  );
+  return (blocks ?? []).map((pem) => new X509Certificate(pem));
+}
+
+function read({ certFile, keyFile, trustedCaFile, clientCrlFile }: Files): SecureContextOptions {
   // Validate the CA file. Node silently accepts a file without certificates, and then rejects every
   // client.
   if (trustedCaFile !== undefined) new X509Certificate(readFileSync(trustedCaFile));
@@ -243,6 +251,8 @@ function read({ certFile, keyFile, trustedCaFile }: Files): SecureContextOptions
     cert: readFileSync(certFile),
     key: readFileSync(keyFile),
     ...(trustedCaFile === undefined ? {} : { ca: readFileSync(trustedCaFile) }),
+    // A resumed session has no chain to check against the list.
+    ...(clientCrlFile === undefined ? {} : { secureOptions: constants.SSL_OP_NO_TICKET }),
   };
 }
 
