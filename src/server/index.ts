@@ -69,6 +69,7 @@ import {
   type VersionedOptions,
 } from "./options.ts";
 import { RpcMetrics } from "./grpc/metrics.ts";
+import { SocketLimit } from "./net/socket-limit.ts";
 import { tlsGate, type TlsGate } from "./net/tls.ts";
 
 export interface RunningServer {
@@ -92,6 +93,7 @@ export interface RunningServer {
 const WATCH_PROGRESS_MS = 600_000;
 /** How long a client may take to read its last bytes at shutdown. */
 const LAST_WRITE_MS = 1_000;
+const EARLY_CONNECTIONS_MAX = 1_024;
 const JOIN_POLL_MS = 50;
 const TOKENS_WITHOUT_USERS =
   "the token file protects only /v1, and the rest of this port is open. Enable users, or let tenants reach only /v1";
@@ -122,9 +124,8 @@ export async function startServer(options: ServerOptions = {}): Promise<RunningS
   const listeners = bound.map(({ listener }) => listener);
   // Queue the connections that arrive while the data is loading. Without a listener, they would be
   // lost.
-  const early: Socket[] = [];
-  const keep = (socket: Socket): void =>
-    void early.push(socket.on("error", () => socket.destroy()));
+  const early = new SocketLimit(EARLY_CONNECTIONS_MAX);
+  const keep = (socket: Socket): void => early.add(socket);
   for (const listener of listeners) listener.on("connection", keep);
   const log = options.log === undefined ? undefined : new OperatorLog(options.log);
   let member: Member | undefined;

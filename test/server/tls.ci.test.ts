@@ -26,6 +26,7 @@ import type { Quorate } from "../../src/sdk/quorate.ts";
 import { startServer, type RunningServer, type ServerOptions } from "../../src/server/index.ts";
 import { until } from "../support/until.ts";
 import { Authority, noOpenssl } from "./authority.ts";
+import { oneAddress, RawConnection } from "./raw-connection.ts";
 
 type Tls = NonNullable<ConnectOptions["tls"]>;
 
@@ -328,4 +329,24 @@ describe("TLS on the client port", { skip: noOpenssl(), timeout: 480_000 }, () =
     ours.revoke({ cert: real });
     assert.deepEqual([await isServed(real), await isServed(decoy, real)], [false, false]);
   });
+
+  test(
+    "[TLS-6] a flood does not cut off the handshake of another address",
+    { skip: oneAddress },
+    async (t) => {
+      const { cert: certFile, key: keyFile } = ours.issue("crowded");
+      const { url } = await start({ certFile, keyFile });
+      // No handshake times out, however slow the machine is.
+      t.mock.timers.enable({ apis: ["setTimeout"] });
+      const closed: Promise<string>[] = [];
+      for (const from of ["127.0.0.1", ...Array<string>(1_024).fill("127.0.0.2")]) {
+        const connection = new RawConnection(url, "", from).read();
+        closed.push(connection.closed.then(() => from));
+        await once(connection.socket, "connect");
+      }
+      const first = await Promise.race(closed);
+      t.mock.timers.reset();
+      assert.equal(first, "127.0.0.2");
+    },
+  );
 });

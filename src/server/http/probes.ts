@@ -12,6 +12,7 @@ import type { Socket } from "node:net";
 import { must } from "../../base/assert.ts";
 import { closeGracefully } from "../../host/graceful-close.ts";
 import { bindAll, parseListen } from "../net/addresses.ts";
+import { SocketLimit } from "../net/socket-limit.ts";
 
 const CONNECTIONS_MAX = 64;
 const CONNECTION_MS = 10_000;
@@ -36,18 +37,11 @@ export async function serveProbes(
     closeGracefully(socket.resume());
   };
   const { listener } = must((await bindAll([parseListen(listen)]))[0], "one address");
-  const timers = new Map<Socket, NodeJS.Timeout>();
-  const drop = (socket: Socket): void => {
-    clearTimeout(timers.get(socket));
-    timers.delete(socket);
-    socket.destroy();
-  };
+  const sockets = new SocketLimit(CONNECTIONS_MAX);
   listener.on("connection", (socket) => {
-    // Drop the oldest connection. If the newest were refused, idle ones could fail every probe.
-    const [oldest] = timers.keys();
-    if (oldest !== undefined && timers.size >= CONNECTIONS_MAX) drop(oldest);
-    timers.set(socket, setTimeout(drop, CONNECTION_MS, socket));
-    socket.on("error", () => {}).once("close", () => drop(socket));
+    sockets.add(socket);
+    const timer = setTimeout(() => socket.destroy(), CONNECTION_MS);
+    socket.once("close", () => clearTimeout(timer));
     let line = "";
     socket.on("data", function read(chunk: Buffer) {
       line += chunk.toString("latin1", 0, LINE_BYTES_MAX);
@@ -58,7 +52,7 @@ export async function serveProbes(
   return {
     [Symbol.dispose]() {
       listener.close();
-      for (const socket of timers.keys()) drop(socket);
+      for (const socket of sockets) socket.destroy();
     },
   };
 }

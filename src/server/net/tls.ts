@@ -3,9 +3,8 @@
  * mandatory.
  *
  * Invariants:
- * - I1 Pending handshakes are limited in duration and number. At the limit, the oldest is dropped,
- *   so a flood cannot lock out new clients. The fair scheduler starts each handshake after its
- *   ClientHello arrives.
+ * - I1 Pending handshakes are limited in duration and number. The fair scheduler starts each
+ *   handshake after its ClientHello arrives.
  * - I2 The TLS files are checked before each handshake and reloaded if they changed. If they are
  *   invalid, the previous files stay in use and one warning is logged.
  */
@@ -23,6 +22,7 @@ import {
 import { subnetOf } from "../http/reset-limiter.ts";
 import { waitForClientHello } from "./client-hello.ts";
 import { isRevoked, readRevocations, type Revocations } from "./crl.ts";
+import { SocketLimit } from "./socket-limit.ts";
 
 /** TLS options for client connections. Files are in PEM format. */
 export interface TlsOptions {
@@ -83,7 +83,7 @@ export class TlsGate {
   readonly #warn: (message: string) => void;
   readonly #server: Server;
   /** Connections that have not completed their handshake, oldest first. */
-  readonly #unfinished = new Set<Socket>();
+  readonly #unfinished = new SocketLimit(HANDSHAKES_MAX);
   /**
    * TCP sockets with a handshake in progress, keyed by local and remote address. The map is needed
    * because Node does not expose the TCP socket behind a TLS socket.
@@ -137,23 +137,16 @@ export class TlsGate {
 
   /** Runs the handshake. Calls `onSecure` on success, and destroys the socket on failure. */
   admit(socket: Socket): void {
-    const [oldest] = this.#unfinished;
-    if (oldest !== undefined && this.#unfinished.size >= HANDSHAKES_MAX) {
-      oldest.destroy();
-      this.#unfinished.delete(oldest);
-    }
     this.#unfinished.add(socket);
     // Node's own timeout measures inactivity, so a client could evade it by sending bytes slowly.
     const timer = setTimeout(() => {
-      if (this.#unfinished.has(socket)) socket.destroy();
+      if (this.#unfinished.delete(socket)) socket.destroy();
     }, HANDSHAKE_TIMEOUT_MS);
     timer.unref();
-    socket.on("error", () => socket.destroy());
     const address = subnetOf(socket.remoteAddress ?? "");
     socket.once("close", () => {
       clearTimeout(timer);
       this.#ready.delete(address, socket);
-      this.#unfinished.delete(socket);
     });
     waitForClientHello(socket, () => {
       this.#ready.add(address, socket);
