@@ -2,6 +2,7 @@
 import { setTimeout } from "node:timers/promises";
 
 const PAUSE_MS = 50;
+const WAITING_MAX = 256;
 
 /**
  * Wraps `render` so that it runs once at a time, with a pause in between. The callers that arrive
@@ -16,5 +17,21 @@ export function coalesce<T>(render: () => Promise<T>): () => Promise<T> {
     next = rested.then(() => ((next = undefined), render()));
     rested = next.then(pause, pause);
     return next;
+  };
+}
+
+/** Wraps `check` so that few calls wait at a time. Further callers get the last outcome at once. */
+export function limitWaiting(check: () => Promise<void>): () => Promise<void> {
+  let waiting = 0;
+  let last: Promise<void> | undefined;
+  return () => {
+    if (waiting >= WAITING_MAX)
+      return last ?? Promise.reject(new Error("too many checks are waiting"));
+    waiting++;
+    const outcome = check();
+    return outcome.finally(() => {
+      waiting--;
+      last = outcome;
+    });
   };
 }

@@ -40,7 +40,7 @@ import { withForwarding } from "../store/service/cluster/forwarding.ts";
 import type { Methods, MethodsFor } from "./grpc/method.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
 import { limitWatches } from "../store/service/watch-limit.ts";
-import { coalesce } from "./coalesce.ts";
+import { coalesce, limitWaiting } from "./coalesce.ts";
 import { ResetLimiter } from "./http/reset-limiter.ts";
 import {
   bindAll,
@@ -317,7 +317,7 @@ class Running implements RunningServer {
       metrics: (caller) => this.#renderMetrics(caller),
       isLearner: () => cluster.isLearner,
       ready: () => !this.#draining,
-      read: async () => void (await context.submit({ kind: "range", key: OPEN_END })),
+      read: limitWaiting(async () => void (await context.submit({ kind: "range", key: OPEN_END }))),
     };
     const gateway = this.#hasEtcdApi ? this.#etcdApi() : undefined;
     this.#http = new HttpRouter(gateway, this.#pages, scheduler, {

@@ -15,6 +15,7 @@ import { frame } from "../../src/server/grpc/framing.ts";
 import { HEALTH } from "../../src/server/grpc/health-messages.ts";
 import { FRAME } from "../../src/server/http/http2-frames.ts";
 import { type RunningServer, startServer } from "../../src/server/index.ts";
+import { Forwarder } from "../../src/store/service/peers/forwarder.ts";
 import { METHODS } from "../../src/wire/etcd/messages.ts";
 import type { ClientMessage } from "../../src/wire/native/messages.ts";
 import { until } from "../support/until.ts";
@@ -263,5 +264,25 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
       most = Math.max(most, mock.callCount());
     }
     assert.ok(most > 0 && most < 50, `one turn parsed ${most} chunks`);
+  });
+
+  test("[FWD-6] [PRE-8] strangers make few requests wait for a slow leader", async (t) => {
+    const { mock } = t.mock.method(Forwarder.prototype, "submit", () => {});
+    const flood = Array.from({ length: 100 }, () =>
+      dial(nativeStart(READ, READ, READ), undefined, follower),
+    );
+    await until(
+      () => mock.callCount() + flood.flatMap((each) => each.messages("reply")).length === 300,
+      () => `${mock.callCount()} requests wait`,
+    );
+    const questions = mock.callCount();
+    const probes = Array.from({ length: 300 }, () => follower.isReady());
+    await new Promise(setImmediate);
+    const calls = mock.calls;
+    mock.restore();
+    for (const call of calls)
+      (call.this as Forwarder).submit(...(call.arguments as Parameters<Forwarder["submit"]>));
+    await Promise.all(probes);
+    assert.deepEqual([questions, calls.length - questions], [256, 256]);
   });
 });
