@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { Socket } from "node:net";
 import { test } from "node:test";
 import { type Bytes, utf8 } from "../../src/base/bytes.ts";
+import { failure } from "../../src/base/errors.ts";
 import { hostClock } from "../../src/host/clock.ts";
 import { hostEntropy } from "../../src/host/entropy.ts";
 import { FORMATS } from "../../src/contract/formats.ts";
@@ -175,4 +176,47 @@ test("[PRE-8] concurrent requests for a page share a rendering that began after 
   const keptAlive = setInterval(() => {}, 1_000);
   assert.deepEqual(new Set([...(await burst()), ...(await burst())]), new Set([1, 2]));
   clearInterval(keptAlive);
+});
+
+test("[FWD-7] the leader encodes replies as fast as the follower reads them, and users take turns", async () => {
+  const clock = { ...hostClock, monotonicMs: () => 0 };
+  const writes: Buffer[] = [];
+  const write = (bytes: Uint8Array): boolean => (writes.push(Buffer.from(bytes)), false);
+  const stream = {
+    peer: "",
+    write,
+    pause() {},
+    resume() {},
+    keepAlive() {},
+    destroy() {},
+    end() {},
+  };
+  const served = new ServedRequests(stream, clock, new FairScheduler(clock), {
+    submit: (_request, _caller, done, identity) => {
+      const object = JSON.stringify(identity);
+      done({
+        ok: false,
+        failure: failure("INVALID", { object, what: "w".repeat(MIB), remedy: "" }),
+      });
+    },
+    submitCommand: () => {},
+  });
+  const send = (...names: readonly string[]): Promise<void> => {
+    const writer = new FrameWriter(withKeepalive(peerRequestCodec), MIB);
+    for (const name of names)
+      writer.add({ kind: "request", id: 1, request: { kind: "status" }, identity: user(name) });
+    served.received(writer.take());
+    return new Promise(setImmediate);
+  };
+  await send(...Array<string>(10).fill("ann"));
+  await send("ann", "bob");
+  assert.equal(Math.round(Buffer.concat(writes).length / MIB), 1);
+  await until(
+    () => (served.drained(), writes.length === 12),
+    () => `${writes.length} replies were sent`,
+  );
+  assert.equal(
+    writes.findIndex((each) => each.includes("bob")),
+    2,
+  );
 });

@@ -50,6 +50,7 @@ class Pair {
   readonly cluster = {
     urls: () => [],
     leaderUrls: () => this.leaderUrls.split(",").filter((url) => url !== ""),
+    isLeader: true,
     submitCommand: () => assert.fail("unexpected member command"),
     observe: (changed: () => void) => {
       this.listeners.add(changed);

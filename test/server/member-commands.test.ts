@@ -34,6 +34,7 @@ async function sendDuringDrain(
         urls: () => [],
         leaderUrls: () => [],
         observe: () => () => {},
+        isLeader: true,
         submitCommand: (_order, done) => {
           const connection = accepted.at(-1) ?? assert.fail("no connection was accepted");
           void connection.drain(SHUTDOWN);

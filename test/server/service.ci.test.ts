@@ -221,6 +221,7 @@ test("[NAT-10] a client of version 2 is told the members and the leader at once,
     const cluster = {
       urls: () => view.urls,
       leaderUrls: () => view.leaderUrls,
+      isLeader: true,
       submitCommand: () => assert.fail("unexpected member command"),
       observe: (listener: () => void) => {
         changed = listener;

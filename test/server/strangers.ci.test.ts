@@ -21,7 +21,7 @@ import type { ClientMessage } from "../../src/wire/native/messages.ts";
 import { until } from "../support/until.ts";
 import { RawClient } from "./etcd/grpc-client.ts";
 import * as by from "./http2/frames.ts";
-import { nativeStart, oneAddress, RawConnection } from "./raw-connection.ts";
+import { nativeFrames, nativeStart, oneAddress, RawConnection } from "./raw-connection.ts";
 
 const key = utf8("k");
 const LARGE = "v".repeat(1 << 20) as Bytes;
@@ -284,5 +284,18 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
       (call.this as Forwarder).submit(...(call.arguments as Parameters<Forwarder["submit"]>));
     await Promise.all(probes);
     assert.deepEqual([questions, calls.length - questions], [256, 256]);
+  });
+
+  test("[BUF-3] a follower does not keep every reply of the leader for a client that does not read", async () => {
+    const put = { kind: "request", id: 1, request: { kind: "put", key, value: LARGE } } as const;
+    assert.equal(await codeOf(dial(nativeStart(login("p"), put))), "ok");
+    const reads = Array<ClientMessage>(120).fill({ ...READ, forward: true });
+    const stalled = new RawConnection(follower.url, nativeStart(login("p"), ...reads));
+    opened.push(stalled);
+    // A client that does not read notices the end only when it writes.
+    await until(
+      () => (stalled.socket.write(nativeFrames({ kind: "ping" })), stalled.socket.destroyed),
+      () => "the connection stays open",
+    );
   });
 });

@@ -13,7 +13,8 @@
  * - I6 A request is not submitted if its client is known to have given up.
  * - I7 Without valid credentials, a client gets short frames, few requests in flight and one login.
  *   It learns nothing about the members.
- * - I8 While `CONGESTED_BYTES` of output are unread, no reply or watch event is encoded.
+ * - I8 While `CONGESTED_BYTES` of output are unread, no reply or watch event is encoded. A reply
+ *   from the leader shares no memory with the store, so it is encoded and counted at once.
  */
 import { fromArray } from "../../base/bytes.ts";
 import { Malformed, type ByteReader } from "../../base/codec.ts";
@@ -53,6 +54,8 @@ import {
 const IN_FLIGHT_MAX = 8_192;
 const STRANGER_IN_FLIGHT_MAX = 4;
 const CONGESTED_BYTES: number = 2 << 20;
+/** A connection ends if more than this piles up behind its congested output. */
+const PILED_BYTES_MAX: number = 64 << 20;
 /** Pings are not read during a login, so the server shows by itself that it is alive (REM-12). */
 const LOGIN_PONG_MS = 300;
 /** Maximum open watches per connection. */
@@ -77,7 +80,7 @@ export interface ServiceContext {
    * Provides the member list and runs membership commands. Without it, clients get no list and
    * those commands fail.
    */
-  readonly cluster?: (ClusterView & Pick<Cluster, "submitCommand">) | undefined;
+  readonly cluster?: (ClusterView & Pick<Cluster, "submitCommand" | "isLeader">) | undefined;
 }
 
 /** Thrown when the connection closes during a snapshot transfer. */
@@ -108,6 +111,8 @@ export class ServiceConnection implements StreamHandler {
   #blocked = false;
   /** The bytes written since the send buffer was last empty. */
   #unsentBytes = 0;
+  /** The part of `#unsentBytes` that was written while the connection was congested. */
+  #piledBytes = 0;
   /** Sends the replies that arrived while the connection was congested. */
   readonly #deferred: (() => void)[] = [];
   #paused = false;
@@ -226,7 +231,7 @@ export class ServiceConnection implements StreamHandler {
 
   drained(): void {
     this.#blocked = false;
-    this.#unsentBytes = 0;
+    this.#unsentBytes = this.#piledBytes = 0;
     for (const send of this.#deferred.splice(0)) send();
     for (const watch of this.#watches.values()) watch.resume();
     this.#onWritable?.();
@@ -390,8 +395,12 @@ export class ServiceConnection implements StreamHandler {
     this.#inFlight++;
     // A redirect would name the leader. A follower that forwards refuses a stranger itself.
     const driver = forward === true || this.#isStranger ? this.#forwarding : this.#driver;
+    const isForwarded = forward === true && this.#context.cluster?.isLeader === false;
     const respond = (reply: Reply): void => {
-      if (this.#owner.isCongested) return void this.#deferred.push(() => respond(reply));
+      if (this.#closed) return;
+      if (isForwarded && this.#piledBytes > PILED_BYTES_MAX) return this.#stream.destroy();
+      if (!isForwarded && this.#owner.isCongested)
+        return void this.#deferred.push(() => respond(reply));
       this.#inFlight--;
       const cluster = this.#isStranger ? undefined : this.#context.cluster;
       const payload: Reply = reply.ok
@@ -511,9 +520,10 @@ export class ServiceConnection implements StreamHandler {
   #flush(): void {
     if (this.#closed || this.#writer.length === 0) return;
     const bytes = this.#writer.take();
+    if (this.#owner.isCongested) this.#piledBytes += bytes.length;
     this.#unsentBytes += bytes.length;
     this.#blocked = !this.#stream.write(bytes);
-    if (!this.#blocked) this.#unsentBytes = 0;
+    if (!this.#blocked) this.#unsentBytes = this.#piledBytes = 0;
     this.#updateBackpressure();
   }
 

@@ -6,7 +6,10 @@
  * - I1 Reading pauses while `FORWARDED_MAX` requests are in flight or the send buffer is full.
  * - I2 Replies are discarded once the connection has closed.
  * - I3 The requests of each user run in order, as one task of the fair scheduler.
+ * - I4 Replies are encoded only as fast as the member reads them, and users take turns. A user whose
+ *   replies have piled up runs no further request.
  */
+import { RoundRobin } from "../../../base/round-robin.ts";
 import type { Identity } from "../../../contract/auth.ts";
 import type { ClusterCommand } from "../../../contract/cluster.ts";
 import type { CallerStamp, Reply, Request } from "../../../contract/requests.ts";
@@ -29,6 +32,9 @@ import { FORWARDED_MAX } from "./forwarder.ts";
 import { ownerOf } from "../../keyspace/auth/authority.ts";
 import type { FairScheduler, Task } from "../fair-scheduler.ts";
 
+/** One turn stops encoding replies at this size. */
+const FLUSH_BYTES: number = 1 << 20;
+
 /** Runs forwarded requests and commands. */
 export interface RequestHandler {
   submit(
@@ -43,7 +49,9 @@ export interface RequestHandler {
 /** The requests of one user that wait for their turn. */
 interface Backlog {
   readonly task: Task;
+  readonly owner: string;
   readonly requests: PeerRequest[];
+  unsentReplies: number;
 }
 
 export class ServedRequests implements LaneHandler {
@@ -54,6 +62,9 @@ export class ServedRequests implements LaneHandler {
   readonly #writer = new FrameWriter<PeerReply>(peerReplyCodec, REPLY_FRAME_BYTES_MAX);
   readonly #scheduler: FairScheduler;
   readonly #backlogs = new Map<string, Backlog>();
+  readonly #unsent = new RoundRobin<readonly [Backlog, PeerReply]>();
+  /** True if the last flush left replies unsent. */
+  #isBehind = false;
   #inFlight = 0;
   #isBlocked = false;
   #isPaused = false;
@@ -88,17 +99,20 @@ export class ServedRequests implements LaneHandler {
     const owner = message.kind === "order" ? "" : ownerOf(message.identity);
     const backlog: Backlog = this.#backlogs.get(owner) ?? {
       task: this.#scheduler.task(() => this.#run(backlog), { owner, isStranger: false }),
+      owner,
       requests: [],
+      unsentReplies: 0,
     };
     this.#backlogs.set(owner, backlog);
     backlog.requests.push(message);
     return backlog;
   }
 
-  #run({ task, requests }: Backlog): void {
-    if (this.#isClosed || !task.begin()) return;
+  #run(backlog: Backlog): void {
+    const { task, requests, unsentReplies } = backlog;
+    if (this.#isClosed || (this.#isBehind && unsentReplies > 0) || !task.begin()) return;
     for (let next; (next = requests.shift()) !== undefined;) {
-      this.#dispatch(next);
+      this.#dispatch(backlog, next);
       if (requests.length > 0 && task.isOver("large")) break;
     }
     task.end();
@@ -106,6 +120,7 @@ export class ServedRequests implements LaneHandler {
 
   drained(): void {
     this.#isBlocked = false;
+    this.#scheduleFlush();
     this.#updateBackpressure();
   }
 
@@ -113,11 +128,11 @@ export class ServedRequests implements LaneHandler {
     this.#isClosed = true;
   }
 
-  #dispatch(message: PeerRequest): void {
+  #dispatch(backlog: Backlog, message: PeerRequest): void {
     const { id } = message;
     if (message.kind === "order") {
       this.#requestHandler.submitCommand(message.order, (reply) =>
-        this.#send({ kind: "ordered", id, reply }),
+        this.#send(backlog, { kind: "ordered", id, reply }),
       );
       return;
     }
@@ -126,27 +141,40 @@ export class ServedRequests implements LaneHandler {
     this.#requestHandler.submit(
       request,
       caller,
-      (reply) => this.#send({ kind: "reply", id, of, reply }),
+      (reply) => this.#send(backlog, { kind: "reply", id, of, reply }),
       identity,
     );
   }
 
-  #send(reply: PeerReply): void {
-    this.#inFlight--;
+  #send(backlog: Backlog, reply: PeerReply): void {
     if (this.#isClosed) return;
-    if (!this.#writer.add(reply) && reply.kind === "reply") {
-      const failure = replyTooLarge("leader", reply.of);
-      this.#writer.add({ ...reply, reply: { ok: false, failure } });
-    }
-    this.#updateBackpressure();
-    if (this.#flushScheduled) return;
+    backlog.unsentReplies++;
+    this.#unsent.add(backlog.owner, [backlog, reply]);
+    this.#scheduleFlush();
+  }
+
+  #scheduleFlush(): void {
+    if (this.#flushScheduled || this.#isBlocked || this.#unsent.isEmpty) return;
     this.#flushScheduled = true;
-    this.#clock.soon(() => {
-      this.#flushScheduled = false;
-      if (this.#isClosed || this.#writer.length === 0) return;
-      this.#isBlocked = !this.#stream.write(this.#writer.take());
-      this.#updateBackpressure();
-    });
+    this.#clock.soon(() => this.#flush());
+  }
+
+  #flush(): void {
+    this.#flushScheduled = false;
+    if (this.#isClosed) return;
+    for (let next; this.#writer.length < FLUSH_BYTES && (next = this.#unsent.take());) {
+      const [backlog, reply] = next;
+      this.#inFlight--;
+      if (--backlog.unsentReplies === 0 && backlog.requests.length > 0) backlog.task.wait();
+      if (!this.#writer.add(reply) && reply.kind === "reply") {
+        const failure = replyTooLarge("leader", reply.of);
+        this.#writer.add({ ...reply, reply: { ok: false, failure } });
+      }
+    }
+    this.#isBehind = !this.#unsent.isEmpty;
+    this.#isBlocked = !this.#stream.write(this.#writer.take());
+    this.#updateBackpressure();
+    this.#scheduleFlush();
   }
 
   #updateBackpressure(): void {
