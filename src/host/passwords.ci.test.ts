@@ -30,3 +30,26 @@ test("[PRE-7] clients with an outdated password do not slow down the others", as
   const burst = Array.from({ length: 20 }, () => check("right", "c"));
   assert.deepEqual(new Set(await Promise.all(burst)), new Set([true]));
 });
+
+test("[PRE-7] guesses that arrive together are slowed down too", async () => {
+  const results = await Promise.all(Array.from({ length: 100 }, (_, at) => check(`${at}`, "d")));
+  const checked = results.filter((each) => each === false).length;
+  assert.ok(checked < 20, `${checked} guesses were checked`);
+});
+
+test("[PRE-7] an outdated password does not use up the checks of a slowed user", async () => {
+  for (const guess of ["a", "b", "c", "d", "outdated"]) await check(guess, "e");
+  const repeats = Array.from({ length: 20 }, () => check("outdated", "e"));
+  assert.equal(await check("right", "e"), true);
+  assert.deepEqual(new Set(await Promise.all(repeats)), new Set([false]));
+});
+
+test("[PRE-6] addresses that guess do not queue in front of another address", async () => {
+  const addresses = Array.from({ length: 60 }, (_, at) => `guesser ${at}`);
+  await Promise.all(addresses.map((address) => check("first", address)));
+  let checked = 0;
+  const guesses = addresses.map((address) => check("second", address).then(() => checked++));
+  assert.equal(await check("right", "f"), true);
+  assert.ok(checked < 50, `${checked} guesses went first`);
+  await Promise.all(guesses);
+});
