@@ -304,3 +304,24 @@ test("[TRN-4] a serial queue runs jobs one at a time, and continues after a job 
   await assert.rejects(first, /first/);
   assert.equal(await second, 2);
 });
+
+test("[TRN-6] strangers together get a quarter of the time", () => {
+  for (const pieceMs of [0.1, 1, 10]) {
+    const loop = new Loop();
+    const scheduler = new FairScheduler(loop.clock);
+    let workedMs = 0;
+    for (const owner of "abcdef") {
+      const work = (): void => {
+        if (!task.begin()) return;
+        loop.nowMs += pieceMs;
+        workedMs += pieceMs;
+        task.end();
+        task.wait();
+      };
+      const task = scheduler.task(work, { owner, isStranger: true });
+      work();
+    }
+    while (loop.nowMs < 2_000) loop.turn(() => {});
+    assert.ok(workedMs > 500 && workedMs < 650, `strangers worked for ${workedMs} ms`);
+  }
+});

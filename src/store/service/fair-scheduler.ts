@@ -16,6 +16,7 @@
  *   costs add up to a shared delay of at most `DEBT_MAX_MS`. Heavy tasks that added to the delay
  *   wait until it has passed.
  * - I6 Clients that have not logged in share a third budget, which is served with the heavy tasks.
+ *   Beyond a burst, they get `STRANGERS_SHARE` of the time.
  * - I7 In each queue, the tasks' owners take turns, so more connections do not give a larger share.
  *
  * Deferred costs that a task does not report are not counted.
@@ -75,6 +76,10 @@ const DEBT_MAX_MS = 250;
  * another process.
  */
 const CHARGED_MS: number = TURN_MS;
+const STRANGERS_SHARE = 0.25;
+const STRANGERS_BURST_MS = 100;
+/** Strangers pay for pauses too, up to this per turn, so they get less of a machine that is busy. */
+const STRANGERS_CHARGED_MS = 20;
 
 /**
  * Estimates how much later work, mostly GC, a new watch causes. `open` is the number of watches
@@ -89,6 +94,7 @@ export class FairScheduler {
   readonly #light = new RunQueue();
   readonly #heavy = new RunQueue();
   readonly #strangers = new RunQueue();
+  readonly #strangersUsage = new LeakyBucket(STRANGERS_BURST_MS, 1_000 * STRANGERS_SHARE);
   /**
    * Busy tasks that are delayed because they caused later work, such as GC. They join the heavy
    * queue at `#paidMs`.
@@ -195,15 +201,28 @@ export class FairScheduler {
   #next(): void {
     this.#scheduled = false;
     this.#light.serve();
+    this.#restStrangers();
     this.#heavy.spentMs = this.#strangers.spentMs = 0;
     const debtMs = this.#debtors.size === 0 ? 0 : this.#paidMs - this.nowMs();
     if (debtMs <= 0) this.#releaseDebtors();
     const hasBacklog = (): boolean =>
-      !this.#heavy.waiting.isEmpty || !this.#strangers.waiting.isEmpty;
+      !this.#heavy.waiting.isEmpty ||
+      !(this.#strangers.waiting.isEmpty || this.#strangers.isResting);
     this.#served = !this.#served && hasBacklog();
     if (this.#served) for (const queue of [this.#heavy, this.#strangers]) queue.serve();
     if (!this.#light.waiting.isEmpty || hasBacklog()) this.#schedule();
     else if (this.#debtors.size > 0) this.#sleep(debtMs);
+  }
+
+  /** Makes strangers rest if the last turn took them over their share. */
+  #restStrangers(): void {
+    const { spentMs } = this.#strangers;
+    if (spentMs === 0 || this.#strangersUsage.spend(this.nowMs(), spentMs)) return;
+    this.#strangers.isResting = true;
+    this.#clock.after(Math.ceil(spentMs / STRANGERS_SHARE), () => {
+      this.#strangers.isResting = false;
+      this.#schedule();
+    });
   }
 
   #releaseDebtors(): void {
@@ -237,9 +256,10 @@ type TaskClient = Pick<Client, "isStranger" | "owner">;
 class RunQueue {
   readonly waiting: RoundRobin<Task> = new RoundRobin();
   spentMs = 0;
+  isResting = false;
 
   get hasTime(): boolean {
-    return this.spentMs < TURN_MS;
+    return this.spentMs < TURN_MS && !this.isResting;
   }
 
   /** Resets the time budget, then runs queued tasks until the budget is spent. */
@@ -332,7 +352,10 @@ export class Task {
     const nowMs = this.#scheduler.nowMs();
     const tookMs = Math.min(nowMs - this.#beganMs, CHARGED_MS);
     if (!this.#usage.spend(nowMs, tookMs + this.#deferredMs)) this.#isLight = false;
-    this.#scheduler.spend(this.#began, tookMs, this.#deferredMs, nowMs);
+    const spentMs = this.#began.isStranger
+      ? Math.min(nowMs - this.#beganMs, STRANGERS_CHARGED_MS)
+      : tookMs;
+    this.#scheduler.spend(this.#began, spentMs, this.#deferredMs, nowMs);
   }
 
   /** Queues the task. */
