@@ -29,6 +29,7 @@ import { DRAIN_MS } from "../store/service/acceptor.ts";
 import { FairScheduler } from "../store/service/fair-scheduler.ts";
 import { Http1Server } from "./http/http1.ts";
 import { loggingIn } from "./http/identify.ts";
+import { refuseBadEscapes } from "./http/router.ts";
 import { addressNeedingAuth, bindAll, parseListen } from "./net/addresses.ts";
 import { Clients } from "./net/clients.ts";
 import { tlsGate } from "./net/tls.ts";
@@ -95,6 +96,7 @@ export async function startGateway(
 
   const running = new Set<Promise<unknown>>();
   const server = new Http1Server(scheduler, KEEP_ALIVE_MS, (request, response, client) => {
+    if (refuseBadEscapes(request, response)) return;
     request.url = withoutBasePath(request.url, basePath);
     const served = Promise.all([
       serveNode(app, request, response, client),

@@ -298,4 +298,9 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
       () => "the connection stays open",
     );
   });
+
+  test("[PRE-8] a URL with a bad escape is refused before it is routed", async () => {
+    for (const path of ["/?%ff", "/health?%ff", "/v1/%ff"])
+      assert.equal((await fetch(`${leader.clientUrls[0]}${path}`)).status, 400);
+  });
 });

@@ -19,7 +19,7 @@ import type { ProtocolParts, ServeProtocol } from "./protocol.ts";
 import { onDemand } from "../on-demand.ts";
 import { Http1Server } from "./http1.ts";
 import { senderOf } from "./identify.ts";
-import { asFailure, type Failure, QuorateError } from "../../base/errors.ts";
+import { asFailure, type Failure, failure, QuorateError } from "../../base/errors.ts";
 import { withoutBasePath } from "../../protocol/base-path.ts";
 import { refuseForeignName } from "../../protocol/browsers.ts";
 import { HEADERS, PROBLEM_TYPE, problemOf, STATUSES } from "../../protocol/problem.ts";
@@ -83,6 +83,7 @@ export class HttpRouter {
   }
 
   serve(request: HttpRequest, response: HttpResponse, client: Client): void {
+    if (refuseBadEscapes(request, response)) return;
     request.url = withoutBasePath(request.url, this.#protocol.basePath);
     const [path = "", search = ""] = request.url.split("?", 2);
     const isProtocol = PROTOCOL_PATH.test(path);
@@ -158,6 +159,24 @@ export class HttpRouter {
     const length = Buffer.byteLength(body);
     response.writeHead(status, { ...HEADERS, "Content-Type": type, "Content-Length": length });
     response.end(method === "HEAD" ? undefined : body);
+  }
+}
+
+/**
+ * Reports whether it has refused the request. Routers and `URLSearchParams` catch an exception for
+ * each bad escape, which makes one URL as costly as hundreds of requests.
+ */
+export function refuseBadEscapes({ url = "" }: HttpRequest, response: HttpResponse): boolean {
+  try {
+    decodeURIComponent(url);
+    return false;
+  } catch {
+    const what = "has a URL that is not percent-encoded UTF-8";
+    sendProblem(
+      response,
+      failure("INVALID", { object: "request", what, remedy: "Encode each value, and % as %25." }),
+    );
+    return true;
   }
 }
 

@@ -155,6 +155,11 @@ export function attacksOn(asset: string): Readonly<Record<string, Attack>> {
           ).join(""),
         ),
     },
+    "bad escapes": { connections: 20, bytes: repeated(get(`/?${"%ff&".repeat(4_000)}`), 10) },
+    "refused requests behind an open one": {
+      connections: 100,
+      bytes: Buffer.concat([post("/v3/watch", "{}"), repeated(get("/", "Expect: a\r\n"), 150)]),
+    },
     "unfinished headers": {
       connections: 200,
       bytes: Buffer.from(`GET / HTTP/1.1\r\nA: ${text(16_000)}`),
