@@ -119,6 +119,7 @@ export async function startGateway(
   const clients = new Clients(hostHeapBytes() / 4, () => tokenFile !== undefined, warn);
   const accept = (socket: Socket): void => server.accept(clients.admit(socket), Buffer.alloc(0));
   if (tls !== undefined) tls.onSecure = accept;
+  listener.on("connection", () => scheduler.accepted());
   listener.on("connection", (socket) => (tls === undefined ? accept(socket) : tls.admit(socket)));
   return {
     url: `${tls === undefined ? "http" : "https"}://${authority}`,

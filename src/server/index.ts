@@ -332,9 +332,11 @@ class Running implements RunningServer {
     });
     if (tls !== undefined) tls.onSecure = (socket): void => this.#accept(socket);
     for (const listener of this.#listeners)
-      listener.on("connection", (socket) =>
-        tls === undefined ? this.#accept(socket) : tls.admit(socket),
-      );
+      listener.on("connection", (socket) => {
+        scheduler.accepted();
+        if (tls === undefined) this.#accept(socket);
+        else tls.admit(socket);
+      });
   }
 
   /** Runs an auth command on the leader. */

@@ -325,3 +325,20 @@ test("[TRN-6] strangers together get a quarter of the time", () => {
     assert.ok(workedMs > 500 && workedMs < 650, `strangers worked for ${workedMs} ms`);
   }
 });
+
+test("[TRN-6] new connections go before queued strangers, but do not starve them", () => {
+  const loop = new Loop();
+  const scheduler = new FairScheduler(loop.clock);
+  let runs = 0;
+  const work = (): void => {
+    if (!task.begin()) return;
+    loop.nowMs += 2 * TURN_MS;
+    runs++;
+    task.end();
+    task.wait();
+  };
+  const task = scheduler.task(work, { owner: "a", isStranger: true });
+  task.wait();
+  while (loop.count < 170) loop.turn(() => scheduler.accepted());
+  assert.equal(runs, 10);
+});

@@ -80,6 +80,8 @@ const STRANGERS_SHARE = 0.25;
 const STRANGERS_BURST_MS = 100;
 /** Strangers pay for pauses too, up to this per turn, so they get less of a machine that is busy. */
 const STRANGERS_CHARGED_MS = 20;
+/** While connections keep arriving, strangers run after each group of this size. */
+const ACCEPTS_IN_A_ROW = 16;
 
 /**
  * Estimates how much later work, mostly GC, a new watch causes. `open` is the number of watches
@@ -106,6 +108,9 @@ export class FairScheduler {
   #sleeping = false;
   /** Whether queued heavy (busy) tasks ran in the last event-loop turn. */
   #served = false;
+  #hasAccepted = false;
+  /** The connections accepted since queued strangers last ran. */
+  #accepts = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -143,6 +148,14 @@ export class FairScheduler {
       });
       task.resume();
     });
+  }
+
+  /**
+   * Reports a new connection. Node accepts only one per turn, and a user may be far back in the
+   * kernel's queue. So queued strangers wait, which keeps the turns short.
+   */
+  accepted(): void {
+    this.#hasAccepted = ++this.#accepts < ACCEPTS_IN_A_ROW;
   }
 
   /** Returns the monotonic time. Used only by `Task`. */
@@ -209,7 +222,12 @@ export class FairScheduler {
       !this.#heavy.waiting.isEmpty ||
       !(this.#strangers.waiting.isEmpty || this.#strangers.isResting);
     this.#served = !this.#served && hasBacklog();
-    if (this.#served) for (const queue of [this.#heavy, this.#strangers]) queue.serve();
+    if (this.#served) this.#heavy.serve();
+    if (this.#served && !this.#hasAccepted) {
+      if (this.#strangers.hasTime) this.#accepts = 0;
+      this.#strangers.serve();
+    }
+    this.#hasAccepted = false;
     if (!this.#light.waiting.isEmpty || hasBacklog()) this.#schedule();
     else if (this.#debtors.size > 0) this.#sleep(debtMs);
   }
