@@ -15,6 +15,7 @@ import { frame } from "../../src/server/grpc/framing.ts";
 import { HEALTH } from "../../src/server/grpc/health-messages.ts";
 import { FRAME } from "../../src/server/http/http2-frames.ts";
 import { type RunningServer, startServer } from "../../src/server/index.ts";
+import { Task } from "../../src/store/service/fair-scheduler.ts";
 import { Forwarder } from "../../src/store/service/peers/forwarder.ts";
 import { METHODS } from "../../src/wire/etcd/messages.ts";
 import type { ClientMessage } from "../../src/wire/native/messages.ts";
@@ -302,5 +303,15 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
   test("[PRE-8] a URL with a bad escape is refused before it is routed", async () => {
     for (const path of ["/?%ff", "/health?%ff", "/v1/%ff"])
       assert.equal((await fetch(`${leader.clientUrls[0]}${path}`)).status, 400);
+  });
+
+  test("[PRE-6] the server shows that it is alive while a login waits for its turn", async (t) => {
+    t.mock.getter(Task.prototype, "waits", () => true);
+    const connection = dial(nativeStart(login("p")));
+    await until(
+      () => connection.socket.destroyed || connection.messages("pong").length > 1,
+      () => "no pong",
+    );
+    assert.ok(connection.messages("pong").length > 1);
   });
 });

@@ -97,6 +97,7 @@ export class ServiceConnection implements StreamHandler {
   #authenticated: Identity | undefined;
   /** True while a password is being checked. Later messages wait for the result. */
   #authenticating = false;
+  #pongScheduled = false;
   readonly #stream: ByteStream;
   readonly #reader = new FrameReader<ClientMessage>(clientCodec, REQUEST_FRAME_BYTES_MAX, (head) =>
     this.#refuseLongFrame(head),
@@ -182,6 +183,7 @@ export class ServiceConnection implements StreamHandler {
       this.#reader.push(rest);
       this.#owesTurn = this.#isStranger;
       this.#processInput();
+      this.#showAlive();
     });
   }
 
@@ -352,18 +354,27 @@ export class ServiceConnection implements StreamHandler {
     return known.kind === "user" ? authenticator.revalidate(known) : known;
   }
 
+  /** Sends pongs while a login waits for its check, or may be in input that waits for its turn. */
+  #showAlive(): void {
+    const isWaiting = (): boolean =>
+      !this.#closed && (this.#authenticating || (this.#isStranger && this.#task.waits));
+    if (this.#pongScheduled || !isWaiting()) return;
+    this.#pongScheduled = true;
+    const pong = (): void => {
+      this.#pongScheduled = false;
+      if (isWaiting()) this.#send({ kind: "pong" });
+      this.#showAlive();
+    };
+    this.#context.clock.after(LOGIN_PONG_MS, pong, { idle: true });
+  }
+
   #authenticate(user: string, password: string): void {
-    const { authenticator, client, clock } = this.#context;
+    const { authenticator, client } = this.#context;
     if (authenticator === undefined) return;
     if (this.#authenticated !== undefined) throw new Malformed("a second login");
     this.#authenticating = true;
     this.#updateBackpressure();
-    const pong = (): void => {
-      if (!this.#authenticating || this.#closed) return;
-      this.#send({ kind: "pong" });
-      clock.after(LOGIN_PONG_MS, pong, { idle: true });
-    };
-    clock.after(LOGIN_PONG_MS, pong, { idle: true });
+    this.#showAlive();
     const done = (identity: Identity): void => {
       this.#authenticated = identity;
       this.#authenticating = false;
