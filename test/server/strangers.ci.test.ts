@@ -1,6 +1,7 @@
 /** Tests what a client gets from a server with users before it has logged in. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
+import { connect as connectHttp2 } from "node:http2";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, afterEach, before, describe, test } from "node:test";
@@ -9,16 +10,19 @@ import { SYSTEM } from "../../src/contract/auth.ts";
 import type { Reply } from "../../src/contract/requests.ts";
 import { hostPasswords } from "../../src/host/passwords.ts";
 import { connect } from "../../src/sdk/index.ts";
+import { JsonValues } from "../../src/server/etcd/json-values.ts";
 import { frame } from "../../src/server/grpc/framing.ts";
 import { HEALTH } from "../../src/server/grpc/health-messages.ts";
 import { FRAME } from "../../src/server/http/http2-frames.ts";
 import { type RunningServer, startServer } from "../../src/server/index.ts";
+import { Task } from "../../src/store/service/fair-scheduler.ts";
+import { Forwarder } from "../../src/store/service/peers/forwarder.ts";
 import { METHODS } from "../../src/wire/etcd/messages.ts";
 import type { ClientMessage } from "../../src/wire/native/messages.ts";
 import { until } from "../support/until.ts";
 import { RawClient } from "./etcd/grpc-client.ts";
 import * as by from "./http2/frames.ts";
-import { nativeStart, oneAddress, RawConnection } from "./raw-connection.ts";
+import { nativeFrames, nativeStart, oneAddress, RawConnection } from "./raw-connection.ts";
 
 const key = utf8("k");
 const LARGE = "v".repeat(1 << 20) as Bytes;
@@ -242,5 +246,72 @@ describe("before the login", { skip: oneAddress, timeout: 240_000 }, () => {
     assert.equal(await codeOf(dial(nativeStart(login("p"), READ))), "ok");
     const checked = guesses.filter((each) => each.messages("reply").length > 0).length;
     assert.ok(checked < 50, `${checked} guesses went first`);
+  });
+
+  test("[TRN-1] a body that piled up behind an unread response is parsed over many turns", async (t) => {
+    const { mock } = t.mock.method(JsonValues.prototype, "push");
+    const session = connectHttp2(leader.clientUrls[0] ?? "", {
+      settings: { initialWindowSize: 0 },
+    });
+    t.after(() => session.destroy());
+    const stream = session.request({ ":method": "POST", ":path": "/v3/watch", token }).resume();
+    const body = `${'{"create_request":{}}'.repeat(1_000)}${"{}".repeat(100_000)}]`;
+    await new Promise((resolve) => stream.write(body, resolve));
+    session.settings({ initialWindowSize: 1 << 20 });
+    let most = 0;
+    while (!stream.readableEnded && !stream.closed) {
+      mock.resetCalls();
+      await new Promise(setImmediate);
+      most = Math.max(most, mock.callCount());
+    }
+    assert.ok(most > 0 && most < 50, `one turn parsed ${most} chunks`);
+  });
+
+  test("[FWD-6] [PRE-8] strangers make few requests wait for a slow leader", async (t) => {
+    const { mock } = t.mock.method(Forwarder.prototype, "submit", () => {});
+    const flood = Array.from({ length: 100 }, () =>
+      dial(nativeStart(READ, READ, READ), undefined, follower),
+    );
+    await until(
+      () => mock.callCount() + flood.flatMap((each) => each.messages("reply")).length === 300,
+      () => `${mock.callCount()} requests wait`,
+    );
+    const questions = mock.callCount();
+    const probes = Array.from({ length: 300 }, () => follower.isReady());
+    await new Promise(setImmediate);
+    const calls = mock.calls;
+    mock.restore();
+    for (const call of calls)
+      (call.this as Forwarder).submit(...(call.arguments as Parameters<Forwarder["submit"]>));
+    await Promise.all(probes);
+    assert.deepEqual([questions, calls.length - questions], [256, 256]);
+  });
+
+  test("[BUF-3] a follower does not keep every reply of the leader for a client that does not read", async () => {
+    const put = { kind: "request", id: 1, request: { kind: "put", key, value: LARGE } } as const;
+    assert.equal(await codeOf(dial(nativeStart(login("p"), put))), "ok");
+    const reads = Array<ClientMessage>(120).fill({ ...READ, forward: true });
+    const stalled = new RawConnection(follower.url, nativeStart(login("p"), ...reads));
+    opened.push(stalled);
+    // A client that does not read notices the end only when it writes.
+    await until(
+      () => (stalled.socket.write(nativeFrames({ kind: "ping" })), stalled.socket.destroyed),
+      () => "the connection stays open",
+    );
+  });
+
+  test("[PRE-8] a URL with a bad escape is refused before it is routed", async () => {
+    for (const path of ["/?%ff", "/health?%ff", "/v1/%ff"])
+      assert.equal((await fetch(`${leader.clientUrls[0]}${path}`)).status, 400);
+  });
+
+  test("[PRE-6] the server shows that it is alive while a login waits for its turn", async (t) => {
+    t.mock.getter(Task.prototype, "waits", () => true);
+    const connection = dial(nativeStart(login("p")));
+    await until(
+      () => connection.socket.destroyed || connection.messages("pong").length > 1,
+      () => "no pong",
+    );
+    assert.ok(connection.messages("pong").length > 1);
   });
 });

@@ -3,13 +3,12 @@
  * mandatory.
  *
  * Invariants:
- * - I1 Pending handshakes are limited in duration and number. At the limit, the oldest is dropped,
- *   so a flood cannot lock out new clients. The fair scheduler starts each handshake after its
- *   ClientHello arrives.
+ * - I1 Pending handshakes are limited in duration and number. The fair scheduler starts each
+ *   handshake after its ClientHello arrives.
  * - I2 The TLS files are checked before each handshake and reloaded if they changed. If they are
  *   invalid, the previous files stay in use and one warning is logged.
  */
-import { X509Certificate } from "node:crypto";
+import { constants, X509Certificate } from "node:crypto";
 import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
 import { createServer, TLSSocket, type SecureContextOptions, type Server } from "node:tls";
@@ -23,6 +22,7 @@ import {
 import { subnetOf } from "../http/reset-limiter.ts";
 import { waitForClientHello } from "./client-hello.ts";
 import { isRevoked, readRevocations, type Revocations } from "./crl.ts";
+import { SocketLimit } from "./socket-limit.ts";
 
 /** TLS options for client connections. Files are in PEM format. */
 export interface TlsOptions {
@@ -83,7 +83,7 @@ export class TlsGate {
   readonly #warn: (message: string) => void;
   readonly #server: Server;
   /** Connections that have not completed their handshake, oldest first. */
-  readonly #unfinished = new Set<Socket>();
+  readonly #unfinished = new SocketLimit(HANDSHAKES_MAX);
   /**
    * TCP sockets with a handshake in progress, keyed by local and remote address. The map is needed
    * because Node does not expose the TCP socket behind a TLS socket.
@@ -137,23 +137,16 @@ export class TlsGate {
 
   /** Runs the handshake. Calls `onSecure` on success, and destroys the socket on failure. */
   admit(socket: Socket): void {
-    const [oldest] = this.#unfinished;
-    if (oldest !== undefined && this.#unfinished.size >= HANDSHAKES_MAX) {
-      oldest.destroy();
-      this.#unfinished.delete(oldest);
-    }
     this.#unfinished.add(socket);
     // Node's own timeout measures inactivity, so a client could evade it by sending bytes slowly.
     const timer = setTimeout(() => {
-      if (this.#unfinished.has(socket)) socket.destroy();
+      if (this.#unfinished.delete(socket)) socket.destroy();
     }, HANDSHAKE_TIMEOUT_MS);
     timer.unref();
-    socket.on("error", () => socket.destroy());
     const address = subnetOf(socket.remoteAddress ?? "");
     socket.once("close", () => {
       clearTimeout(timer);
       this.#ready.delete(address, socket);
-      this.#unfinished.delete(socket);
     });
     waitForClientHello(socket, () => {
       this.#ready.add(address, socket);
@@ -231,11 +224,19 @@ function paths({ certFile, keyFile, trustedCaFile, clientCrlFile }: Files): read
   return [certFile, keyFile, trustedCaFile, clientCrlFile].filter((path) => path !== undefined);
 }
 
-function revocationsOf({ clientCrlFile }: Files): Revocations | undefined {
-  return clientCrlFile === undefined ? undefined : readRevocations(readFileSync(clientCrlFile));
+function revocationsOf({ clientCrlFile, trustedCaFile }: Files): Revocations | undefined {
+  if (clientCrlFile === undefined || trustedCaFile === undefined) return undefined;
+  return readRevocations(readFileSync(clientCrlFile), readCertificates(trustedCaFile));
 }
 
-function read({ certFile, keyFile, trustedCaFile }: Files): SecureContextOptions {
+export function readCertificates(path: string): readonly X509Certificate[] {
+  const blocks = readFileSync(path, "latin1").match(
+    /-+BEGIN [\w ]*CERTIFICATE-+[^-]+-+END [\w ]+-{5}/g,
+  );
+  return (blocks ?? []).map((pem) => new X509Certificate(pem));
+}
+
+function read({ certFile, keyFile, trustedCaFile, clientCrlFile }: Files): SecureContextOptions {
   // Validate the CA file. Node silently accepts a file without certificates, and then rejects every
   // client.
   if (trustedCaFile !== undefined) new X509Certificate(readFileSync(trustedCaFile));
@@ -243,6 +244,8 @@ function read({ certFile, keyFile, trustedCaFile }: Files): SecureContextOptions
     cert: readFileSync(certFile),
     key: readFileSync(keyFile),
     ...(trustedCaFile === undefined ? {} : { ca: readFileSync(trustedCaFile) }),
+    // A resumed session has no chain to check against the list.
+    ...(clientCrlFile === undefined ? {} : { secureOptions: constants.SSL_OP_NO_TICKET }),
   };
 }
 
