@@ -83,7 +83,7 @@ begin
     when 'status' then
       return (select json_strip_nulls(json_build_object('compactRevision', compacted, 'tokenBase', token_base, 'time', now_ms,
           'version', 'PostgreSQL ' || current_setting('server_version'),
-          'executor', (select name from executor where renewed > now_ms - 1000),
+          'executor', (select name from executor where renewed > now_ms - 1000 * slowness),
           'leases', (select count(*) from leases),
           'bytes', pg_table_size('keys') + pg_table_size('history'),
           'keys', (select case when count(*) < 10000 then count(*)
@@ -150,6 +150,9 @@ begin
     answers := answers || said;
   end loop;
   result := json_build_object('revision', head, 'held', held, 'answers', answers);
+  if command ? 'bytesMax' and octet_length(result::text) > 5 * (command->'bytesMax')::numeric then
+    result := json_build_object('revision', head, 'held', held, 'answers', '[]'::json, 'isTooLarge', true);
+  end if;
 end $$;
 
 
@@ -289,9 +292,11 @@ begin
   select * into old from executor where one;
   if old.holder = sender and abs(now_ms - old.renewed) < 20 then return; end if;
   if old.holder is distinct from sender then perform evict_stuck(); end if;
-  insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint)
-  on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms
-    where abs(now_ms - executor.renewed) > 1000 or (executor.holder = (request#>>'{claim,replaces}')::bigint
+  insert into executor values (true, sender, request#>>'{claim,name}', now_ms, (request#>>'{claim,lagMs}')::bigint,
+    (request#>>'{claim,slowness}')::bigint)
+  on conflict (one) do update set holder = sender, name = excluded.name, renewed = now_ms, lag_ms = excluded.lag_ms,
+    slowness = excluded.slowness
+    where abs(now_ms - executor.renewed) > 1000 * executor.slowness or (executor.holder = (request#>>'{claim,replaces}')::bigint
       and greatest(0, now_ms - executor.renewed) >= (request#>>'{claim,ifSilentMs}')::bigint);
   if found and old.holder is distinct from sender then
     delete from posts where ctid = any (array(select ctid from posts where until < now_ms for update skip locked));
@@ -1047,6 +1052,9 @@ begin
         answers := answers || case when held @> (step->'when') then answer(step, head, now_ms) end;
       end loop;
       result := json_build_object('revision', head, 'held', held, 'answers', answers);
+  if command ? 'bytesMax' and octet_length(result::text) > 5 * (command->'bytesMax')::numeric then
+    result := json_build_object('revision', head, 'held', held, 'answers', '[]'::json, 'isTooLarge', true);
+  end if;
     end if;
     results := results || result;
     size := size + octet_length(result::text);
@@ -1474,8 +1482,8 @@ CREATE FUNCTION quorate.term(now_ms bigint) RETURNS json
     LANGUAGE plpgsql STABLE
     AS $$
 begin
-  return (select json_build_object('holder', holder::text, 'silentMs', now_ms - renewed, 'lagMs', lag_ms)
-    from executor where one and renewed between now_ms - 1000 and now_ms + 1000);
+  return (select json_build_object('holder', holder::text, 'silentMs', now_ms - renewed, 'lagMs', lag_ms, 'slowness', slowness)
+    from executor where one and abs(now_ms - renewed) <= 1000 * slowness);
 end $$;
 
 
@@ -1734,6 +1742,7 @@ CREATE UNLOGGED TABLE quorate.executor (
     name text NOT NULL,
     renewed bigint NOT NULL,
     lag_ms bigint NOT NULL,
+    slowness bigint NOT NULL,
     CONSTRAINT executor_one_check CHECK (one)
 );
 
@@ -1851,7 +1860,7 @@ ALTER TABLE quorate.staged ALTER COLUMN id ADD GENERATED ALWAYS AS IDENTITY (
 -- Data for Name: executor; Type: TABLE DATA; Schema: quorate; Owner: -
 --
 
-COPY quorate.executor (one, holder, name, renewed, lag_ms) FROM stdin;
+COPY quorate.executor (one, holder, name, renewed, lag_ms, slowness) FROM stdin;
 \.
 
 
@@ -1870,12 +1879,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798512879051	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798512879086	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798512879086	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531323837393037367d",3,3,1,0)
-3	3	1798512879086	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798512879086	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798512879086	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798513908227	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798513908245	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798513908245	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531333930383233387d",3,3,1,0)
+3	3	1798513908245	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798513908245	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798513908245	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1887,7 +1896,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531323837393037367d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531333930383233387d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1907,7 +1916,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	1d4283c8-27f2-4748-9972-1c4e6e888b1a	1798512878949785	1	2026-12-29 02:54:38.685909+00	16406/00000001/7724551163142306186	[]	0	0	0	none		
+1	1	d160684c-d0c4-41ce-903b-237fba284aad	1798513908189194	1	2026-12-29 03:11:46.608973+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
 \.
 
 
@@ -1916,7 +1925,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1mh0j92dzt2d1fsoomi1y9b5g","salt":"8f137aeea209ce8776360574df575197","attempt":1,"until":1798512879117,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"zco0c1fomkex1u4ssix4vf20q","salt":"b415fae778d939c5958ba480e8776cdb","attempt":1,"until":1798513908268,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1933,9 +1942,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-1192377635265178847	1	1798512878994	[]
-1192377635265178847	2	1798512879051	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-3385234945212109555	1	1798512879086	"2"
+1888103281597012928	1	1798513908211	[]
+1888103281597012928	2	1798513908227	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+4585151825981899888	1	1798513908245	"2"
 \.
 
 
@@ -1944,8 +1953,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798512879123	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1mh0j92dzt2d1fsoomi1y9b5g","state":{"print":"","claim":"1mh0j92dzt2d1fsoomi1y9b5g","salt":"8f137aeea209ce8776360574df575197","attempt":1,"until":1798512879117,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798512879132	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"16hjfyuxyo83x1fk7cc2kceb6w","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798513908270	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"zco0c1fomkex1u4ssix4vf20q","state":{"print":"","claim":"zco0c1fomkex1u4ssix4vf20q","salt":"b415fae778d939c5958ba480e8776cdb","attempt":1,"until":1798513908268,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798513908275	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"djc8ykjdfsgo18qfdyajh94ga","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
