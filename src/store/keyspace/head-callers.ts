@@ -19,7 +19,7 @@
  */
 import { fail, failure, type Failure } from "../../base/errors.ts";
 import type { Identity } from "../../contract/auth.ts";
-import type { CallerStamp, Reply } from "../../contract/requests.ts";
+import type { CallerStamp, Command, Reply } from "../../contract/requests.ts";
 import { ownerOf, type Authority } from "./auth/authority.ts";
 import type { Base } from "./base.ts";
 import { Callers, type Caller, type StoredReply } from "./callers.ts";
@@ -56,7 +56,7 @@ export class HeadCallers {
    * command is a retry, or an error if it is refused. Returns undefined if the command is new and
    * must be evaluated.
    */
-  recall(stamp: CallerStamp, identity: Identity): Reply | undefined {
+  recall(command: Command, stamp: CallerStamp, identity: Identity): Reply | undefined {
     if (!this.#isOwner(stamp.id, identity)) {
       // A refused login owns no caller. Report the login, so that the client keeps its caller.
       const login =
@@ -73,9 +73,11 @@ export class HeadCallers {
       cached.newest = sequence;
       return checkWindow(stamp);
     }
-    const known = this.#overlay.reply(id, sequence) ?? cached.replies.get(sequence)?.reply;
-    if (known !== undefined) return known;
-    if (sequence < cached.firstUnacked) return { ok: false, failure: alreadyAcknowledged(stamp) };
+    const known = this.#overlay.reply(id, sequence) ?? cached.replies.get(sequence);
+    // The reply to a command of another kind could not be encoded.
+    if (known?.request === command.kind) return known.reply;
+    if (known !== undefined) return reused(stamp, "as another kind of command");
+    if (sequence < cached.firstUnacked) return reused(stamp, "after it was acknowledged");
     if (sequence < Math.max(cached.trimmedBelow, stored?.trimmedBelow ?? 0))
       return { ok: false, failure: replyTrimmed(stamp) };
     return checkWindow(stamp);
@@ -172,12 +174,11 @@ function replyTrimmed(stamp: CallerStamp): Failure {
   });
 }
 
-function alreadyAcknowledged(stamp: CallerStamp): Failure {
-  return failure("PROTOCOL", {
-    object: `caller ${stamp.id.toString(16)}`,
-    what: `command ${stamp.sequence} was sent again after it was acknowledged`,
-    remedy: "Give each command a new sequence number.",
-  });
+function reused(stamp: CallerStamp, how: string): Reply {
+  const object = `caller ${stamp.id.toString(16)}`;
+  const what = `command ${stamp.sequence} was sent again ${how}`;
+  const remedy = "Give each command a new sequence number.";
+  return { ok: false, failure: failure("PROTOCOL", { object, what, remedy }) };
 }
 
 function windowFull(stamp: CallerStamp): Failure {

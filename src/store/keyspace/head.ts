@@ -153,7 +153,8 @@ export class Head {
     time: number,
     identity: Identity = NOBODY,
   ): Evaluation {
-    const known = caller === undefined ? undefined : this.#callers.recall(caller, identity);
+    const known =
+      caller === undefined ? undefined : this.#callers.recall(command, caller, identity);
     if (known !== undefined) return { reply: known, wrote: false, recalled: true };
     const overloaded = this.#checkOverload();
     if (overloaded !== undefined) {

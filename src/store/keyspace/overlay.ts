@@ -11,7 +11,7 @@ import { assert } from "../../base/assert.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { KEY_STEPS, spend } from "../../contract/budget.ts";
 import type { MoveState } from "../../contract/move.ts";
-import type { AlarmKind, KeyValue, Reply } from "../../contract/requests.ts";
+import type { AlarmKind, KeyValue } from "../../contract/requests.ts";
 import {
   roleBytes,
   userBytes,
@@ -24,6 +24,7 @@ import type { Base } from "./base.ts";
 import type { Change, Effects, MetaChange, MoveMeta } from "./effects.ts";
 import { Layer } from "./layer.ts";
 import type { RangeSource } from "../../contract/range.ts";
+import type { StoredReply } from "./callers.ts";
 import { replyBytes } from "./reply-bytes.ts";
 import { VERSION_OVERHEAD_BYTES, versionBytes } from "./versions.ts";
 
@@ -147,14 +148,13 @@ export class Overlay {
   /**
    * Finds a stored reply. This scans all uncommitted effects, but only retried commands need it.
    */
-  reply(id: bigint, sequence: number): Reply | undefined {
+  reply(id: bigint, sequence: number): StoredReply | undefined {
     for (const mark of [this.#open, ...this.#sealed.map((sealed) => sealed.mark)]) {
       for (const meta of mark.meta) {
-        if (meta.kind === "replied" && meta.sequence === sequence && meta.id === id)
-          return meta.reply;
+        if (meta.kind === "replied" && meta.sequence === sequence && meta.id === id) return meta;
       }
     }
-    return this.#base.callers.get(id)?.replies.get(sequence)?.reply;
+    return this.#base.callers.get(id)?.replies.get(sequence);
   }
   alarm(kind: AlarmKind): boolean {
     return this.#alarms.get(kind)?.value ?? this.#base.alarms.has(kind);

@@ -89,3 +89,12 @@ test("[CALLER-BYTES] many callers with small replies stay within the same share"
   const kept = ids.reduce((sum, id) => sum + (store.base.callers.get(id)?.replies.size ?? 0), 0);
   assert.ok(kept > 5_000 && kept < 20_000, `${kept} replies`);
 });
+
+test("[CALLER-WINDOW] a command never gets the stored reply of another kind of command", () => {
+  const store = storeWithCallers(7n);
+  const grant = { kind: "leaseGrant", id: 1n, ttlMs: 1_000 } as const;
+  store.ok(put("k", ""), stamp(1));
+  store.ok({ kind: "deleteRange", key: b("missing") }, stamp(2));
+  for (const sequence of [1, 2])
+    assert.equal(outcomeOf(store.send(grant, stamp(sequence))), "PROTOCOL definite");
+});

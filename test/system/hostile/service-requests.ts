@@ -29,9 +29,15 @@ const times = <T>(length: number, make: (at: number) => T): T[] =>
 const txn = (success: readonly TxnOperation[]) =>
   ({ kind: "txn", compare: [], success, failure: [] }) as const;
 
-export function serviceRequest(random: Prng): Request {
-  const request = random.chance(1, 5) ? largeRequest(random) : ordinaryRequest(random);
-  return random.chance(1, 4) ? (mutated(request, random) as Request) : request;
+/** Large requests take a hundred times as long, so they become rare after this many. */
+const DENSE_REQUESTS = 500;
+
+/** Returns request number `at`. Four of five are mutated. */
+export function serviceRequest(at: number, random: Prng): Request {
+  const isValid = at % 5 === 0;
+  const isLarge = random.chance(isValid ? 8 : 1, at < DENSE_REQUESTS ? 12 : 150);
+  const request = isLarge ? largeRequest(random) : ordinaryRequest(random);
+  return isValid ? request : (mutated(request, random) as Request);
 }
 
 function ordinaryRequest(random: Prng): Request {

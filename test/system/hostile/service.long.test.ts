@@ -1,6 +1,6 @@
 /**
  * A service attacks three small servers, through the leader and a follower, natively and through
- * the etcd API. It sends 250 requests, multiplied by `--effort`.
+ * the etcd API. It sends 400 mutated requests and 100 valid ones, multiplied by `--effort`.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -17,7 +17,7 @@ import { ProcessCluster, type Process } from "../cluster/processes.ts";
 import { CHEAP_HASH, PASSWORD, ServiceClient } from "./service-client.ts";
 import { HOME, serviceRequest } from "./service-requests.ts";
 
-const REQUESTS = 250 * EFFORT_FACTOR;
+const REQUESTS = 500 * EFFORT_FACTOR;
 const AT_ONCE = 8;
 const USERS: readonly AuthCommand[] = [
   { kind: "addUser", name: "root", password: CHEAP_HASH },
@@ -66,7 +66,7 @@ test(
     let sent = 0;
     const attack = async (random: Prng): Promise<void> => {
       while (sent++ < REQUESTS) {
-        const outcome = await random.pick(clients).send(serviceRequest(random), random);
+        const outcome = await random.pick(clients).send(serviceRequest(sent, random), random);
         outcomes.set(outcome, (outcomes.get(outcome) ?? 0) + 1);
         requireAlive();
       }
