@@ -15,7 +15,7 @@ import * as is from "../mechanisms/kit/method-schemas.ts";
 import { requireWrite } from "./access.ts";
 import type { Exchange } from "./exchange.ts";
 import { keyBytesOf } from "./growth.ts";
-import { isRepetition, runOnce } from "./idempotency.ts";
+import { claimFieldOf, isRepetition, runOnce } from "./idempotency.ts";
 import { parametersOf, validate } from "./input.ts";
 import type { Growth } from "./ledger.ts";
 import { withTraceContext } from "./trace-context.ts";
@@ -39,7 +39,8 @@ const WAITING = {
 };
 const NO_PARAMETERS = is.object({});
 
-type Body = z.output<z.ZodObject<typeof ADDRESSING>> & { readonly waitMs?: number };
+type Body = z.output<z.ZodObject<typeof ADDRESSING>> &
+  Readonly<Partial<Record<"waitMs" | "claimMs" | "ttlMs", number>>>;
 
 /** A method with the schema of its request body. */
 export interface Call {
@@ -88,9 +89,11 @@ export async function runCall(call: Call, exchange: Exchange): Promise<string> {
     method.room === "none" || load.ledger === undefined
       ? run()
       : load.ledger.run(growth, method.room, grant.tenant?.quotaBytes, run);
+  const field = claimFieldOf(method);
+  const claimMs = field && (input[field] ?? 0);
   const result = await (key === null
     ? first()
-    : admitKey(exchange, method, key, () => runOnce(grant, key, [object, given], first)));
+    : admitKey(exchange, method, key, () => runOnce(grant, key, [object, given], first, claimMs)));
   const isRead = method.access === "read";
   const json = isRead ? exchange.serialize(result, method.result) : JSON.stringify(result ?? null);
   try {

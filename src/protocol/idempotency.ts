@@ -8,23 +8,35 @@
  */
 import { fail, QuorateError } from "../base/errors.ts";
 import type { OnCommitment } from "../contract/layer.ts";
+import type { Method } from "../mechanisms/kit/method.ts";
 import { objectOf } from "../mechanisms/kit/object.ts";
 import { newClaim } from "../mechanisms/suppression/once/begin.ts";
 import { sendStep } from "../mechanisms/suppression/once/beside-transactions.ts";
-import { claimAndRun, ONCE, once } from "../mechanisms/suppression/once/once.ts";
+import { claimAndRun, ONCE, once, type OnceAttempt } from "../mechanisms/suppression/once/once.ts";
 
 export const KEYS_NAME = "idempotency-keys";
 const POLICY = { keepMs: 86_400_000, onUnknown: "hold" } as const;
+/** Longer than the default length of every claim and lease. */
+const CLAIM_KEEP_MS = 120_000;
 const KEY_LENGTH_MAX = 255;
 /** A repetition waits this long for a first request that is still running. */
 const WAIT_MS = 30_000;
 
-/** Returns the result of `call`, or the result of the first request that had this key. */
+/** Returns the field with the length of the claim or lease that a method grants or extends. */
+export function claimFieldOf({ input }: Method): "claimMs" | "ttlMs" | undefined {
+  return (["claimMs", "ttlMs"] as const).find((field) => field in input.shape);
+}
+
+/**
+ * Returns the result of `call`, or the result of the first request that had this key. Give `claimMs`
+ * if the result is a claim. It is useless after its deadline, so its key is kept only briefly.
+ */
 export async function runOnce(
   on: OnCommitment,
   key: string,
   request: unknown,
   call: () => Promise<object>,
+  claimMs?: number,
 ): Promise<unknown> {
   const object = `Idempotency-Key ${key}`;
   if (key === "" || key.length > KEY_LENGTH_MAX) {
@@ -35,17 +47,24 @@ export async function runOnce(
   if (closing.aborted) throw closing.reason;
   const keys = objectOf(on, ONCE, KEYS_NAME);
   const options = { payload: request, waitMs: WAIT_MS, timeoutMs: 3 * WAIT_MS };
-  const wanted = newClaim(keys, POLICY, key, options);
+  // With "hold", the key of a lost result would never expire. `work` refuses the rerun instead.
+  const brief = {
+    keepMs: Math.max(CLAIM_KEEP_MS, Math.ceil(claimMs ?? 0)),
+    onUnknown: "rerun",
+  } as const;
+  const wanted = newClaim(keys, claimMs === undefined ? POLICY : brief, key, options);
   // The result is stored as a value, not as text, so that `redact` finds its fields.
   const asData = (result: object): unknown => JSON.parse(JSON.stringify(result));
   const release = { do: "release", key: wanted.step.key, claim: wanted.step.claim } as const;
-  const work = (): Promise<unknown> =>
-    call().then(asData, async (error: unknown) => {
+  const work = async ({ attempt }: OnceAttempt): Promise<unknown> => {
+    if (claimMs !== undefined && attempt > 1) throw resultLost(object);
+    return await call().then(asData, async (error: unknown) => {
       // This leaves no record. If it fails, a repetition gets an indefinite error, which is safe.
       if (QuorateError.is(error) && error.outcome === "definite")
         await sendStep(keys, release, 0, undefined).catch(() => {});
       throw error;
     });
+  };
   const ran = await claimAndRun(keys, wanted, work).finally(keys.layer.trackCallback(keys.object));
   if (ran.ok) return ran.value;
   if (ran.reason === "mismatch")
@@ -60,7 +79,11 @@ export async function runOnce(
       what: "the first request with this key is still running",
       remedy: "Repeat the request with the same key.",
     });
-  throw fail("CALLER_UNKNOWN", {
+  throw resultLost(object);
+}
+
+function resultLost(object: string): QuorateError {
+  return fail("CALLER_UNKNOWN", {
     object,
     what: "the result of the first request with this key was lost",
     remedy: "Read the state. If the request had no effect, send it with a new key.",

@@ -81,7 +81,7 @@ export class Ledger {
     if (room === "deletion") return "Send this request without an Idempotency-Key.";
     const remedy = "Finish work or delete data, or ask the operator to raise quotaBytes.";
     if (this.#idempotencyKeys === 0) return remedy;
-    return `${remedy} The results of ${this.#idempotencyKeys} idempotency keys count too: call once/delete with the name ${KEYS_NAME}.`;
+    return `${remedy} The results of ${this.#idempotencyKeys} idempotency keys count too, until they expire.`;
   }
 
   async #count(quota: () => number): Promise<void> {

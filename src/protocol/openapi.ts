@@ -4,6 +4,7 @@ import { apis } from "../mechanisms/apis.ts";
 import { type Call, calls } from "./calls.ts";
 import { descriptionSchema } from "./describe.ts";
 import { eventsInput } from "./events.ts";
+import { claimFieldOf } from "./idempotency.ts";
 import { inputSchema, type JsonSchema, resultSchema } from "./json-schema.ts";
 import { loginInput, loginResult } from "./login.ts";
 import { problemSchema } from "./problem-schema.ts";
@@ -31,7 +32,8 @@ const PARAMETERS = {
   idempotencyKey: {
     name: "Idempotency-Key",
     in: "header",
-    description: "For 24 hours, a repetition gets the first result and has no second effect.",
+    description:
+      "For 24 hours, a repetition gets the first result and has no second effect. Claims and leases state a shorter time.",
     schema: inputSchema(z.string().min(1).max(255)),
   },
 };
@@ -52,9 +54,11 @@ export function openApiDocument(): object {
   });
   const post = ({ kind, name, method, body }: Call): object => {
     const id = camelCase(`${kind}-${name}`);
+    const field = claimFieldOf(method);
+    const kept = field && ` Its Idempotency-Key lasts 2 minutes, or ${field} if that is longer.`;
     return {
       ...operation(id, kind, method.summary, method.result),
-      description: `Needs ${method.access} access. Cost: ${method.cost}.`,
+      description: `Needs ${method.access} access. Cost: ${method.cost}.${kept ?? ""}`,
       parameters:
         method.access === "write" ? [NAMESPACE, IDEMPOTENCY_KEY, TRACEPARENT] : [NAMESPACE],
       requestBody: requestBody(id, body),

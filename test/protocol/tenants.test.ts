@@ -412,12 +412,12 @@ test("[PRO-16] beyond the reserve, a repetition gets its result, and a deletion 
   assert.equal((await ask("config/delete", { name: "a" }, { "idempotency-key": "d" }))["ok"], true);
 });
 
-test("[PRO-16] the error says when idempotency keys fill the quota, and its remedy works", async (t) => {
+test("[PRO-16] the error says when idempotency keys fill the quota, and their end makes room", async (t) => {
   const { ask } = await setUp(t, { ...TENANT, quotaBytes: 20_000 });
   for (let at = 0; at < 35; at++)
     await ask("queue/claim", { name: "a" }, { "idempotency-key": `${at}` });
   const add = (): Promise<Body> => ask("queue/add", { name: "a" });
-  assert.match(String((await add())["remedy"]), /once\/delete.*idempotency-keys/);
+  assert.match(String((await add())["remedy"]), /idempotency keys count too/);
   for (let at = 0; at < 35; at++)
     await ask("once/delete", { name: "idempotency-keys", key: `${at}` });
   await until(
