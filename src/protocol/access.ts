@@ -123,6 +123,16 @@ export function unauthenticated(): QuorateError {
   });
 }
 
+/** The error for a mistake of the operator. The caller's credentials may be valid. */
+export function cannotAuthorize(): QuorateError {
+  return fail("UNAVAILABLE", {
+    object: "request",
+    what: "the server cannot check credentials now, and its log has the cause",
+    remedy: "Try again later, or tell the operator.",
+    outcome: "definite",
+  });
+}
+
 /** Throws PERMISSION_DENIED unless the caller may write. */
 export function requireWrite({ access }: Grant, object: string): void {
   if (access === "write") return;

@@ -108,7 +108,8 @@ export async function startGateway(
   app.get("/metrics", async (c) => {
     // The page is public, so it has names only for a caller who may read the whole store.
     const grant = await grantOf(on, authorize, c.req.raw).catch((error: unknown) => {
-      if (!QuorateError.is(error, "UNAUTHENTICATED")) throw error;
+      if (!QuorateError.is(error, "UNAUTHENTICATED") && !QuorateError.is(error, "UNAVAILABLE"))
+        throw error;
     });
     const showsNames = grant?.commitment.prefix === on.commitment.prefix;
     const text = (await objects(showsNames)) + (showsNames ? await own.text() : "");

@@ -3,7 +3,7 @@
  *
  * Invariants:
  * - I1 A change of the file applies to the next check, so removing a token ends its streams.
- * - I2 While the file is missing or invalid, none of its tokens is valid.
+ * - I2 While the file is missing or invalid, no token is accepted. Callers are told to retry.
  * - I3 Tokens are compared by their digests, so the time of a comparison reveals nothing.
  */
 import { createHash } from "node:crypto";
@@ -11,18 +11,14 @@ import { readFileSync, statSync } from "node:fs";
 import * as z from "zod";
 import { fail } from "../base/errors.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
-import { type Permission, permissionSchema } from "../protocol/access.ts";
+import { cannotAuthorize, type Permission, permissionSchema } from "../protocol/access.ts";
 import type { RequestHead } from "../protocol/exchange.ts";
 
-const entries = z.array(
-  permissionSchema.safeExtend({
-    token: z
-      .string()
-      .regex(/^[\x21-\x7e]{16,}$/, "expected at least 16 characters, without spaces"),
-    namespace: is.word.optional(),
-    expiresAt: is.instant.optional(),
-  }),
-);
+const entrySchema = permissionSchema.safeExtend({
+  token: z.string().regex(/^[\x21-\x7e]{16,}$/, "expected at least 16 characters, without spaces"),
+  namespace: is.word.optional(),
+  expiresAt: is.instant.optional(),
+});
 
 type Entry = Permission & { readonly token: string; readonly expiresAt?: Date };
 type Tokens = ReadonlyMap<string, { readonly permission: Permission; readonly untilMs: number }>;
@@ -31,25 +27,32 @@ export function digestOf(secret: string): string {
   return createHash("sha256").update(secret).digest("base64");
 }
 
-/** Throws CONFIG if the file is missing or invalid now. Later problems go to `warn`. */
+/**
+ * Throws CONFIG if the file is missing or invalid now. Later problems go to `warn`, and the returned
+ * function then throws UNAVAILABLE for every bearer token.
+ */
 export function authorizeByFile(
   path: string,
   warn: (message: string) => void,
 ): (request: RequestHead) => Permission | undefined {
   let version = versionOf(path);
-  let tokens = readTokens(path);
+  let tokens: Tokens | undefined = readTokens(path, warn);
   return ({ headers }) => {
     const current = versionOf(path);
     if (current !== version) {
-      [version, tokens] = [current, new Map()];
+      const wasInvalid = tokens === undefined;
+      [version, tokens] = [current, undefined];
       try {
-        tokens = readTokens(path);
+        tokens = readTokens(path, warn);
+        if (wasInvalid) warn(`token file ${path} is valid again`);
       } catch (error) {
         warn(`every token of the file is refused: ${(error as Error).message}`);
       }
     }
     const token = /^bearer (.*)$/i.exec(headers.get("authorization") ?? "")?.[1];
-    const found = tokens.get(digestOf(token ?? ""));
+    if (token === undefined) return undefined;
+    if (tokens === undefined) throw cannotAuthorize();
+    const found = tokens.get(digestOf(token));
     return found !== undefined && Date.now() < found.untilMs ? found.permission : undefined;
   };
 }
@@ -64,7 +67,7 @@ function versionOf(path: string): string {
   }
 }
 
-function readTokens(path: string): Tokens {
+function readTokens(path: string, warn: (message: string) => void): Tokens {
   const invalid = (what: string): Error => {
     const remedy = 'Write a list such as [{"token":"…","access":"write","namespace":"acme"}].';
     return fail("CONFIG", { object: `token file ${path}`, what, remedy });
@@ -76,17 +79,31 @@ function readTokens(path: string): Tokens {
     // The message of a syntax error quotes the text, which has secrets.
     throw invalid(error instanceof SyntaxError ? "is not JSON" : (error as Error).message);
   }
-  const { data, error } = entries.safeParse(json);
-  if (data === undefined)
-    throw invalid(
-      error.issues.map(({ path, message }) => `${path.join(".")}: ${message}`).join("; "),
-    );
-  const tokens = (data as unknown as readonly Entry[]).map(
-    ({ token, expiresAt, ...permission }) => {
-      return [digestOf(token), { permission, untilMs: expiresAt?.getTime() ?? Infinity }] as const;
-    },
-  );
-  const byDigest = new Map(tokens);
-  if (byDigest.size < tokens.length) throw invalid("has a token twice");
-  return byDigest;
+  if (!Array.isArray(json)) throw invalid("is not a list");
+  const places = new Map<string, string>();
+  const tokens = json.map((given: Partial<Entry> | null, at) => {
+    const named = typeof given?.namespace === "string" ? ` (namespace ${given.namespace})` : "";
+    const place = `entry ${at + 1}${named}`;
+    const { data, error } = entrySchema.safeParse(given);
+    if (data === undefined)
+      throw invalid(
+        error.issues.map(({ path, message }) => [place, ...path, message].join(": ")).join("; "),
+      );
+    const { token, expiresAt, ...permission } = data as unknown as Entry;
+    if (places.has(token)) throw invalid(`${place} has the same token as ${places.get(token)}`);
+    places.set(token, place);
+    return {
+      digest: digestOf(token),
+      place,
+      permission,
+      untilMs: expiresAt?.getTime() ?? Infinity,
+    };
+  });
+  if (tokens.some(({ permission }) => "namespace" in permission))
+    for (const { place, permission } of tokens)
+      if (!("namespace" in permission) && permission.keyspace !== true)
+        warn(
+          `token file ${path}: ${place} has no namespace, so it reaches all namespaces. Give it one, or "keyspace": true if you trust its holder.`,
+        );
+  return new Map(tokens.map((each) => [each.digest, each]));
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
@@ -101,7 +102,7 @@ test("[PRO-8] our server accepts a user's password in each request, until it cha
   assert.equal(await statusWith("secret"), 401);
 });
 
-test("[PRO-8] [PRO-15] our server takes the tokens of a file, with and without users", async (t) => {
+test("[PRO-8] [PRO-15] [PRO-25] our server takes the tokens of a file, with and without users", async (t) => {
   const directory = mkdtempSync(join(tmpdir(), "quorate-tokens-"));
   t.after(() => rmSync(directory, { recursive: true }));
   const [tokenFile, tenant, service] = [join(directory, "tokens"), "t".repeat(16), "s".repeat(16)];
@@ -128,6 +129,22 @@ test("[PRO-8] [PRO-15] our server takes the tokens of a file, with and without u
     assert.equal(await q.counter("sales").get(), 1);
   }
   assert.equal((await secured.writer.post("counter/get", { name: "sales" })).body["value"], 1);
+
+  const gateway = await startGateway(secured.q, {
+    listen: "127.0.0.1:0",
+    tokenFile,
+    warn: () => {},
+  });
+  t.after(() => gateway.close());
+  const writer = new Caller(secured.writer.url, tenant);
+  const delivered = await streamAfter({ ...secured, writer }, () => writeFile(tokenFile, "broken"));
+  assert.doesNotMatch(delivered, /4712/);
+  assert.match(delivered, /event: end\n.*"UNAVAILABLE"/);
+  for (const url of [writer.url, open.clientUrls[0] ?? "", gateway.url])
+    assert.equal((await new Caller(url, tenant).send("objects")).status, 503);
+  assert.equal((await secured.writer.send("objects")).status, 200);
+  const headers = { authorization: `Bearer ${tenant}` };
+  assert.equal((await fetch(`${gateway.url}/metrics`, { headers })).status, 200);
 });
 
 test("[PRO-8] nothing is open by default, except on loopback", async () => {

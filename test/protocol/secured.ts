@@ -170,7 +170,7 @@ export async function gatewayWithTokens(options: SecuredOptions = {}): Promise<S
     revocations: {
       "its token is removed": () => write([reader]),
       "its token gets another namespace": () => write([{ ...writer, namespace: "other" }]),
-      "the token file becomes invalid": () => write("broken"),
+      "its token gets a past expiry": () => write([{ ...writer, expiresAt: new Date(1) }]),
     },
     async [Symbol.asyncDispose]() {
       await gateway.close();

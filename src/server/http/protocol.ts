@@ -63,10 +63,20 @@ export function protocolServer(parts: ProtocolParts): ServeProtocol {
   const callers = new Map<string, Caller>();
   const system = callerOf(parts, () => SYSTEM);
   const grant = async (request: RequestHead, { client }: Transport): Promise<Grant> => {
-    const { headers } = request;
-    const isOpen = !driver.users.state.enabled;
-    if (byToken !== undefined && (isOpen || byToken(request) !== undefined))
+    if (byToken === undefined) return await grantToUser(request, client);
+    try {
       return { ...(await grantOf(system, byToken, request)), members };
+    } catch (refusal) {
+      if (!driver.users.state.enabled) throw refusal;
+      return await grantToUser(request, client).catch((error: unknown) => {
+        // While the file is invalid, a token that no user has may still be a good one.
+        const isUndecided = QuorateError.is(refusal, "UNAVAILABLE");
+        throw isUndecided && QuorateError.is(error, "UNAUTHENTICATED") ? refusal : error;
+      });
+    }
+  };
+  const grantToUser = async ({ headers }: RequestHead, client?: Client): Promise<Grant> => {
+    const isOpen = !driver.users.state.enabled;
     const header = isOpen ? undefined : (headers.get("authorization") ?? undefined);
     const key = header === undefined ? `peer ${client?.peerName ?? ""}` : digestOf(header);
     const caller =
