@@ -52,7 +52,8 @@ export const permissionSchema: z.ZodObject = is
 
 /**
  * Returns the permission of a request, or undefined to refuse it with status 401. It is called
- * again after a long poll and before each event of a stream, so it must not read the body.
+ * again after a long poll and before each event of a stream, so it must not read the body. If it throws
+ * or returns an invalid permission, the handler logs that and responds with status 503.
  */
 export type Authorize = (
   request: Request,
@@ -75,7 +76,29 @@ export interface Grant extends OnCommitment {
   readonly meshes?: readonly MeshSource[] | undefined;
 }
 
-/** Returns the grant that `authorize` gives to a request. Throws UNAUTHENTICATED. */
+/** Wraps a user's function. Its errors and invalid results go to the log, and become UNAVAILABLE. */
+export function checkedAuthorize(
+  authorize: Authorize,
+  logger: CommitmentLayer["logger"],
+): Authorize {
+  return async (request) => {
+    try {
+      const permission = await authorize(request);
+      if (!permission) return undefined;
+      validate("its result", permissionSchema, permission);
+      if (!("namespace" in permission)) return permission;
+      if (typeof permission.namespace !== "string" && !Array.isArray(permission.namespace))
+        throw new TypeError(`namespace must be text or a list, not ${typeof permission.namespace}`);
+      nameText(permission.namespace, "namespace");
+      return permission;
+    } catch (error) {
+      logger?.warn(`protocol: authorize failed: ${String(error)}`);
+      throw cannotAuthorize();
+    }
+  };
+}
+
+/** Returns the grant of a request. `authorize` must validate its result. Throws UNAUTHENTICATED. */
 export async function grantOf<R>(
   on: OnCommitment,
   authorize: (request: R) => ReturnType<Authorize>,
@@ -85,7 +108,6 @@ export async function grantOf<R>(
   const decide = async (): Promise<Omit<Grant, "check">> => {
     const permission = await authorize(request);
     if (permission?.access !== "read" && permission?.access !== "write") throw unauthenticated();
-    validate("the permission of this caller", permissionSchema, permission);
     const { access, keyspace: hasKeyspace = false, quotaBytes } = permission;
     // An empty or missing name must never give access to the whole store.
     const names = "namespace" in permission ? [permission.namespace as Name] : [];

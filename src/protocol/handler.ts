@@ -2,7 +2,7 @@
 import { fail } from "../base/errors.ts";
 import { requireKnownOptions } from "../contract/call-options.ts";
 import type { OnCommitment } from "../contract/layer.ts";
-import { type Authorize, grantOf } from "./access.ts";
+import { type Authorize, checkedAuthorize, grantOf } from "./access.ts";
 import { type App, createApp, type SharedOptions } from "./app.ts";
 import { type NodeRequest, type NodeResponse, serveNode } from "./node.ts";
 import { fetchTransport } from "./transport.ts";
@@ -39,9 +39,10 @@ export function appFor(on: OnCommitment, options: HandlerOptions): App {
       remedy: 'Give a function that returns { access: "read" }, { access: "write" } or undefined.',
     });
   const { closing, logger, standardError } = on.commitment;
+  const checked = checkedAuthorize(authorize, logger ?? standardError);
   return createApp({
     ...shared,
-    grant: (_, { request }) => grantOf(on, authorize, request(), shared.meshes),
+    grant: (_, { request }) => grantOf(on, checked, request(), shared.meshes),
     stopping: closing,
     logger: logger ?? standardError,
   });

@@ -163,7 +163,7 @@ test("[PRO-9] a namespace that is undefined or empty gives no access to the whol
       authorize: () => ({ access: "read", namespace }) as never,
     });
     const response = await fetch(new Request("http://localhost/v1/objects"));
-    assert.equal(response.status, 400);
+    assert.equal(response.status, 503);
   }
 });
 

@@ -90,7 +90,7 @@ test("[PRO-9] a permission with an unknown or unusable field grants nothing", as
     { quotaBytes: 1 },
   ]) {
     const { ask } = await setUp(t, { access: "read", ...fields } as never);
-    assert.equal((await ask("objects"))["code"], "INVALID", JSON.stringify(fields));
+    assert.equal((await ask("objects"))["code"], "UNAVAILABLE", JSON.stringify(fields));
   }
 });
 
