@@ -27,7 +27,7 @@ import { Load } from "./load.ts";
 import { loginInput } from "./login.ts";
 import { type MeshSource, requireMeshes } from "./meshes.ts";
 import { openApiDocument } from "./openapi.ts";
-import { failureOf, problemResponse, withoutAddress } from "./problem.ts";
+import { failureFor, failureOf, problemResponse } from "./problem.ts";
 import { queries } from "./queries.ts";
 import { redacting } from "./redact.ts";
 import type { Transport } from "./transport.ts";
@@ -156,8 +156,7 @@ function routeOf(
       load.holdOnly(response.length);
       return env.jsonResponse(response);
     } catch (error) {
-      const { commitment } = load.grant;
-      return problemResponse(withoutAddress(failureOf(error, options.logger), commitment));
+      return problemResponse(failureFor(load.grant, error, options.logger));
     } finally {
       if (!isStream) env.whenSent(() => load.end());
     }

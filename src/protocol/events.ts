@@ -22,7 +22,7 @@ import { objectOf } from "../mechanisms/kit/object.ts";
 import { fingerprint } from "../mechanisms/kit/fingerprint.ts";
 import { type Exchange, UNREAD_MS } from "./exchange.ts";
 import { parametersOf, validate } from "./input.ts";
-import { failureOf, HEADERS, problemOf, withoutAddress } from "./problem.ts";
+import { failureFor, HEADERS, problemOf } from "./problem.ts";
 import { anyExplanation, kindSchema } from "./queries.ts";
 
 const PAUSE_MS = 300;
@@ -63,7 +63,7 @@ export async function streamEvents(exchange: Exchange): Promise<Response> {
           if (cancelled.signal.aborted) return;
           stop();
           const problem = problemOf(
-            withoutAddress(failureOf(error, commitment.logger), commitment),
+            failureFor(exchange.grant, error, commitment.logger ?? commitment.standardError),
           );
           out.enqueue(encoder.encode(`event: end\ndata: ${JSON.stringify(problem)}\n\n`));
           out.close();

@@ -6,7 +6,7 @@
  * - I2 A response never contains the message or stack of an unexpected error.
  */
 import { type ErrorCode, type Failure, failure, QuorateError } from "../base/errors.ts";
-import type { CommitmentLayer } from "../contract/layer.ts";
+import type { CommitmentLayer, OnCommitment } from "../contract/layer.ts";
 
 export const STATUSES: Readonly<Record<ErrorCode, number>> = {
   INVALID: 400,
@@ -83,10 +83,51 @@ export const HEADERS: Readonly<Record<string, string>> = {
 
 export const JSON_HEADERS: typeof HEADERS = { ...HEADERS, "content-type": "application/json" };
 
-/** Removes the address of the backend from an error, because a tenant need not know it. */
+/** Removes the address of the backend from an error, because a caller need not know it. */
 export function withoutAddress(failed: Failure, { keyspace }: CommitmentLayer): Failure {
   const hide = (text: string): string => text.replaceAll(keyspace.label, "the backend");
   return { ...failed, object: hide(failed.object), what: hide(failed.what) };
+}
+
+const LOG_PAUSE_MS = 60_000;
+const loggedAt = new WeakMap<object, number>();
+
+/**
+ * Returns an error as this caller may see it. A driver's text can have an address in any form. So
+ * a tenant gets no text of an error of the backend, and the log gets it once a minute.
+ */
+export function failureFor(
+  { commitment, tenant }: OnCommitment & { readonly tenant?: object | undefined },
+  error: unknown,
+  logger: CommitmentLayer["logger"],
+): Failure {
+  const failed = failureOf(error, logger);
+  const { keyspace, clock } = commitment;
+  const shown = withoutAddress(failed, commitment);
+  if (tenant === undefined || !isOfBackend(shown, keyspace.label)) return shown;
+  if (clock.monotonicMs() >= (loggedAt.get(keyspace) ?? -Infinity) + LOG_PAUSE_MS) {
+    loggedAt.set(keyspace, clock.monotonicMs());
+    logger?.warn(`protocol: a tenant got ${new QuorateError(failed).message}`);
+  }
+  const { code, outcome, retry } = failed;
+  const remedy = "If this lasts, ask the operator to read the server's log.";
+  return {
+    code,
+    outcome,
+    retry,
+    object: "the backend",
+    what: "could not serve the request",
+    remedy,
+  };
+}
+
+function isOfBackend(failed: Failure, label: string): boolean {
+  const { code, object, what } = failed;
+  const hosts = label.match(/[^\s/,@]+:\d+/g) ?? [];
+  if ([label, ...hosts].some((address) => JSON.stringify(failed).includes(address))) return true;
+  if (/^(this tenant$|Idempotency-Key )/.test(object) || what === "the server stops") return false;
+  if (STATUSES[code] === 401) return object !== "request";
+  return STATUSES[code] >= 500 || code === "MOVED";
 }
 
 /** Converts a thrown value. Logs an unexpected error, and hides it from the caller (I2). */
