@@ -158,11 +158,11 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   QUOTA: {
     cause:
-      "The store is full: new data is refused at 85 % of --quota-bytes. Or etcd or the disk of PostgreSQL is full. Or a mesh has too many objects or presence entries.",
+      "The store is full: new data is refused at 85 % of --quota-bytes. Or etcd or the disk of PostgreSQL is full. Or a tenant has reached its own quota. Or a mesh has too many objects or presence entries.",
     effect:
       "The write was refused. Only etcd may still have applied it, and the error is then indefinite. Reads and deletes still work. On a Quorate store, so do workers, expiry, locks and elections.",
     remedy:
-      "A Quorate store accepts data again as soon as it has room. Wait for workers and expiry, delete data, or raise --quota-bytes. The log names the largest objects. On PostgreSQL, free some disk space.",
+      "A Quorate store accepts data again as soon as it has room. Wait for workers and expiry, delete data, or raise --quota-bytes. The log names the largest objects. On PostgreSQL, free some disk space. For a tenant, raise quotaBytes in its token or permission. GET /v1/status?usage=true shows a tenant what it stores.",
   },
   COMPACTED: {
     cause: "The requested revision is older than the history that is kept.",

@@ -98,7 +98,7 @@ export function createApp(options: AppOptions): App {
       `/v1/${path}`,
       route(async ({ grant, query, load }) => {
         const input = validate(path, each.input, parametersOf(query));
-        return serialize(await each.call(load.reading(grant), input), each.result);
+        return serialize(await each.call(load.reading(grant), input, load.ledger), each.result);
       }),
     );
   for (const call of calls)

@@ -5,11 +5,11 @@
  * Invariants:
  * - I1 It counts again once the calls since the last count may have added an eighth of the quota.
  * - I2 New data may fill the quota. Other writes may fill twice the quota. Deletions always pass.
- * - I3 Refused calls cause counts for at most a tenth of the time.
+ * - I3 Refused calls and `usage` cause counts for at most a tenth of the time.
  *
  * Cost: a count reads the namespace, and the keys of all deadlines.
  */
-import { after, type Bytes } from "../base/bytes.ts";
+import { after, type Bytes, text } from "../base/bytes.ts";
 import { fail, QuorateError } from "../base/errors.ts";
 import { DEADLINE_PREFIX, deadlineKey, deadlineTime } from "../contract/deadline.ts";
 import type { CommitmentLayer } from "../contract/layer.ts";
@@ -22,6 +22,11 @@ import { weigh } from "./input.ts";
 /** Estimates the bytes that a call stores. Its result can make the estimate more exact. */
 export type Growth<T> = (result?: T) => number;
 
+export interface Usage {
+  readonly usedBytes: number;
+  readonly quotaBytes: number;
+}
+
 /** In quotas. A deletion needs room only for its idempotency key. */
 const ROOMS = { quota: 1, reserve: 2, deletion: 2.5 };
 const QUOTA_BYTES = 64 << 20;
@@ -32,7 +37,10 @@ export class Ledger {
   readonly #layer: CommitmentLayer;
   #defaultQuota = QUOTA_BYTES;
   #counted = 0;
-  #hasCounted = false;
+  /** The largest quota that the count serves. A count stops early if it is far above its quota. */
+  #servesQuota = 0;
+  /** Negative until a refusal is logged, and again once the tenant has freed half of its data. */
+  #warnedAtBytes = -1;
   #idempotencyKeys = 0;
   /** Estimates for the calls that run, and for those that have ended since the last count began. */
   #pending = 0;
@@ -55,16 +63,15 @@ export class Ledger {
     const quota = (): number => given ?? this.#defaultQuota;
     const stored = (): number => this.#counted + this.#pending;
     const fits = (): boolean => stored() + bytes <= ROOMS[room] * quota();
-    const count = (): Promise<void> =>
-      (this.#counting ??= this.#count(quota).finally(() => (this.#counting = undefined)));
-    if (!fits() && this.#layer.clock.monotonicMs() >= this.#restsUntil) await count();
-    while (!this.#hasCounted || this.#added > quota() / 8) await count();
-    if (!fits())
-      throw fail("QUOTA", {
-        object: "this tenant",
-        what: `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`,
-        remedy: this.#remedy(room),
-      });
+    if (!fits() && this.#hasRested()) await this.#countOnce(quota);
+    while (this.#isStale(quota())) await this.#countOnce(quota);
+    if (!fits()) {
+      const what = `stores ${stored()} bytes, and ${bytes} more would exceed its quota of ${quota()}`;
+      const { prefix, logger = this.#layer.standardError } = this.#layer;
+      if (this.#warnedAtBytes < 0) logger?.warn(`protocol: the tenant "${text(prefix)}" ${what}`);
+      this.#warnedAtBytes = this.#counted;
+      throw fail("QUOTA", { object: "this tenant", what, remedy: this.#remedy(room) });
+    }
     this.#pending += bytes;
     try {
       const result = await call();
@@ -75,6 +82,25 @@ export class Ledger {
       this.#pending -= bytes;
       this.#added += bytes;
     }
+  }
+
+  /** Returns the stored bytes and the quota. */
+  async usage(given: number | undefined): Promise<Usage> {
+    const quota = (): number => given ?? this.#defaultQuota;
+    if (this.#hasRested() || this.#isStale(quota())) await this.#countOnce(quota);
+    return { usedBytes: this.#counted, quotaBytes: quota() };
+  }
+
+  #isStale(quota: number): boolean {
+    return this.#servesQuota < quota || this.#added > quota / 8;
+  }
+
+  #countOnce(quota: () => number): Promise<void> {
+    return (this.#counting ??= this.#count(quota).finally(() => (this.#counting = undefined)));
+  }
+
+  #hasRested(): boolean {
+    return this.#layer.clock.monotonicMs() >= this.#restsUntil;
   }
 
   #remedy(room: keyof typeof ROOMS): string {
@@ -100,7 +126,9 @@ export class Ledger {
       if (key.startsWith(deadlineKey(deadlineTime(key), prefix)))
         bytes += KEY_BYTES + 2 * key.length;
     const now = clock.monotonicMs();
-    [this.#counted, this.#hasCounted, this.#restsUntil] = [bytes, true, now + 10 * (now - beganAt)];
+    [this.#counted, this.#restsUntil] = [bytes, now + 10 * (now - beganAt)];
+    this.#servesQuota = bytes > ROOMS.deletion * quota() ? quota() : Infinity;
+    if (bytes < this.#warnedAtBytes / 2) this.#warnedAtBytes = -1;
     this.#added -= added;
     this.#idempotencyKeys = idempotencyKeys;
   }

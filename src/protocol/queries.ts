@@ -11,6 +11,7 @@ import { waitGraph } from "../mechanisms/selection/contention/wait-graph.ts";
 import { waitGraphSchema } from "../mechanisms/selection/contention/wait-graph-schema.ts";
 import { fail } from "../base/errors.ts";
 import type { Grant } from "./access.ts";
+import type { Ledger } from "./ledger.ts";
 import { meshesSchema, readMeshes } from "./meshes.ts";
 import { readStatus, statusSchema } from "./status.ts";
 
@@ -19,7 +20,7 @@ export interface Query {
   /** The query parameters, which arrive as text. */
   readonly input: z.ZodObject;
   readonly result: z.ZodType;
-  call(on: Grant, input: Readonly<Record<string, unknown>>): Promise<unknown>;
+  call(on: Grant, input: Readonly<Record<string, unknown>>, ledger?: Ledger): Promise<unknown>;
 }
 
 function query<Input extends z.ZodRawShape, Result extends z.ZodType>(given: {
@@ -29,6 +30,7 @@ function query<Input extends z.ZodRawShape, Result extends z.ZodType>(given: {
   call(
     on: Grant,
     input: z.output<z.ZodObject<Input>>,
+    ledger?: Ledger,
   ): Promise<NoInfer<Returned<z.output<Result>>>>;
 }): Query {
   return { ...given, input: is.object(given.input) } as Query;
@@ -132,7 +134,7 @@ export const queries: Readonly<Record<string, Query>> = {
     summary: "Show the health of the store",
     input: { usage: z.stringbool().optional().describe("also estimate what takes the space") },
     result: statusSchema,
-    call: (on, { usage = false }) => readStatus(on, usage),
+    call: (on, { usage = false }, ledger) => readStatus(on, usage, ledger),
   }),
   meshes: query({
     summary: "Show the meshes that this server was given",

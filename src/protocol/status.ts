@@ -16,6 +16,7 @@ import {
 } from "../contract/requests.ts";
 import * as is from "../mechanisms/kit/method-schemas.ts";
 import type { Grant } from "./access.ts";
+import type { Ledger, Usage } from "./ledger.ts";
 import { largestParts, type Part } from "./usage.ts";
 
 interface Member {
@@ -43,6 +44,7 @@ export interface Status {
   readonly at: Date;
   readonly alarms: readonly AlarmKind[];
   readonly store?: Store | undefined;
+  readonly tenant?: Usage | undefined;
   readonly largest?: readonly Part[] | undefined;
 }
 
@@ -78,6 +80,10 @@ export const statusSchema: z.ZodType<Status> = is.ok({
     })
     .optional()
     .describe("only for a caller who may read every key, outside any namespace"),
+  tenant: is
+    .object({ usedBytes: is.count, quotaBytes: is.count })
+    .optional()
+    .describe("with `usage`, for a tenant: what counts against its quota"),
   largest: z
     .array(
       is.object({
@@ -91,7 +97,7 @@ export const statusSchema: z.ZodType<Status> = is.ok({
     .describe("with `usage`: what takes the most space in this namespace"),
 });
 
-export async function readStatus(on: Grant, withUsage: boolean): Promise<Status> {
+export async function readStatus(on: Grant, withUsage: boolean, ledger?: Ledger): Promise<Status> {
   const [status, seesAll] = await Promise.all([
     on.commitment.keyspace.call({ kind: "status" }),
     mayReadAll(on),
@@ -101,6 +107,7 @@ export async function readStatus(on: Grant, withUsage: boolean): Promise<Status>
     at: new Date(status.time),
     alarms: status.alarms,
     store: seesAll ? storeOf(status, on) : undefined,
+    tenant: withUsage ? await ledger?.usage(on.tenant?.quotaBytes) : undefined,
     largest: withUsage ? await largestParts(on) : undefined,
   };
 }
