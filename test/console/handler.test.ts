@@ -57,7 +57,12 @@ for (const [title, start] of SECURED)
       return status;
     };
     const before = (await read()) as Status;
-    assert.deepEqual(Object.keys(before), ["ok", "alarms", "largest"]);
+    assert.deepEqual(Object.keys(before), [
+      "ok",
+      "alarms",
+      ...(start === serverWithUsers ? [] : ["tenant"]),
+      "largest",
+    ]);
     assert.deepEqual(
       before.largest?.map(({ name }) => name),
       ["own"],

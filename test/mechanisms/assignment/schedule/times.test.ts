@@ -209,6 +209,7 @@ test("[SCH-13] an AWS expression is refused, and ? is accepted for days", async 
   const store = (cron: string): Promise<unknown> => q.schedule("a", { cron }).addTo("jobs", {});
   for (const cron of ["0 12 * * ? *", "*/5 * * * ? *", "0 12 ? * 2 *"])
     await assert.rejects(store(cron), { code: "INVALID", message: /seconds here.*year at AWS/ });
+  await assert.rejects(store("0 0 12 * * * 2030"), { code: "INVALID", message: /5 or 6 parts/ });
   await assert.rejects(store("? 12 * * *"), { code: "INVALID" });
   for (const cron of ["0 12 * * ?", "0 12 ? * MON", "0 0 12 * * ?", "0 0 12 ? * MON"])
     await store(cron);

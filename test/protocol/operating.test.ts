@@ -1,0 +1,206 @@
+/** Tests what tenants and their operator see over time, and after the operator's mistakes. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test, type TestContext } from "node:test";
+import { utf8 } from "../../src/base/bytes.ts";
+import { fail } from "../../src/base/errors.ts";
+import { runOnce } from "../../src/protocol/idempotency.ts";
+import { type Authorize, protocolHandler } from "../../src/protocol/index.ts";
+import { openApiDocument } from "../../src/protocol/openapi.ts";
+import { authorizeByFile } from "../../src/server/token-file.ts";
+import { virtual } from "../../src/testing/virtual.ts";
+
+type Body = Readonly<Record<string, unknown>>;
+
+const TENANT = { access: "write", namespace: "acme", quotaBytes: 50_000 } as const;
+
+async function setUp(t: TestContext, authorize: Authorize = () => TENANT) {
+  const world = await virtual();
+  t.after(() => world.close());
+  const { q, clock } = world;
+  const log: string[] = [];
+  const logger = { warn: (line: string) => void log.push(line) };
+  const { fetch } = protocolHandler({ commitment: { ...q.commitment, logger } }, { authorize });
+  const ask = (path: string, body?: Body, key?: string): Promise<Body> => {
+    const headers = { "content-type": "application/json", ...(key && { "idempotency-key": key }) };
+    const init = body && { method: "POST", body: JSON.stringify(body), headers };
+    const sent = fetch(new Request(`http://localhost/v1/${path}`, init));
+    return sent.then((response) => response.json() as Promise<Body>);
+  };
+  return { q, clock, log, ask };
+}
+
+test("[PRO-5] a worker that sends a key with each claim stays within its quota", async (t) => {
+  const { ask, clock } = await setUp(t);
+  const add = (key?: string): Promise<Body> => ask("counter/add", { name: "a", by: 1 }, key);
+  const first = await add("k");
+  for (let at = 0; at < 120; at++) {
+    assert.equal((await ask("queue/claim", { name: "a" }, `${at}`))["code"], undefined);
+    await clock.advance(20_000);
+  }
+  assert.deepEqual(await add("k"), first);
+  assert.equal((await add())["value"], 2);
+});
+
+for (const [path, input, keptMs] of [
+  ["queue/claim", {}, 120_000],
+  ["queue/claim", { claimMs: 600_000 }, 600_000],
+  ["lock/lease", { ttlMs: 600_000 }, 600_000],
+] as const)
+  test(`[PRO-5] the key of ${path} ends after ${keptMs} ms`, async (t) => {
+    const { ask, clock } = await setUp(t);
+    await ask("queue/add", { name: "a" });
+    const claim = (): Promise<Body> => ask(path, { name: "a", ...input }, "k");
+    const first = await claim();
+    await clock.advance(keptMs - 1_000);
+    assert.deepEqual(await claim(), first);
+    await clock.advance(2_000);
+    assert.notDeepEqual(await claim(), first);
+  });
+
+test("[PRO-5] the key of a claim whose result was lost refuses a repetition, and then ends", async (t) => {
+  const { q, clock } = await setUp(t);
+  const claim = (call: () => Promise<object>) => runOnce(q, "k", 1, call, 10_000);
+  const lost = fail("TIMEOUT", { object: "a", what: "", remedy: "" });
+  await assert.rejects(
+    claim(() => Promise.reject(lost)),
+    lost,
+  );
+  for (let at = 0; at < 2; at++)
+    await assert.rejects(
+      claim(() => Promise.resolve({})),
+      { code: "CALLER_UNKNOWN" },
+    );
+  await clock.advance(121_000);
+  assert.deepEqual(await claim(() => Promise.resolve({})), {});
+});
+
+test("[PRO-5] only claims and leases have brief keys, and OpenAPI says so", () => {
+  const { paths } = openApiDocument() as { paths: Record<string, { post?: Body }> };
+  const names = Object.keys(paths);
+  assert.deepEqual(
+    names.filter((path) => /2 minutes/.test(String(paths[path]?.post?.["description"]))),
+    names.filter((path) =>
+      /\/(lease|extendLease|(queue|outbox|once)\/(claim|begin|extend))$/.test(path),
+    ),
+  );
+});
+
+test("[PRO-16] the status shows what a tenant stores, and a full tenant is logged once", async (t) => {
+  let quotaBytes = 100;
+  const { q, ask, log } = await setUp(t, () => ({ ...TENANT, quotaBytes }));
+  for (let at = 0; at < 6; at++) await q.namespace("acme").queue("a").add("x".repeat(10_000));
+  // The count for a small quota stops early, and must not serve a larger one.
+  await ask("status?usage=true");
+  quotaBytes = 50_000;
+  for (let at = 0; at < 2; at++)
+    assert.equal((await ask("queue/add", { name: "a" }))["code"], "QUOTA");
+  assert.equal(log.filter((line) => /acme.*quota of 50000/.test(line)).length, 1);
+  const tenant = (await ask("status?usage=true"))["tenant"] as Body;
+  assert.equal(tenant["quotaBytes"], quotaBytes);
+  assert.ok(Number(tenant["usedBytes"]) > 60_000);
+});
+
+test("[PRO-9] a mistake in authorize goes to the log, and the caller gets a definite 503", async (t) => {
+  for (const [authorize, logged] of [
+    [() => ({ ...TENANT, quotaBytes: "1000" }), /quotaBytes/],
+    [() => ({ ...TENANT, namespace: 42 }), /namespace must be text/],
+    [() => ({ access: "admin" }), /access/],
+    [() => Promise.reject(new Error("jwt expired")), /jwt expired/],
+    [() => Promise.reject(fail("TIMEOUT", { object: "db:1", what: "", remedy: "" })), /db:1/],
+  ] as const) {
+    const { ask, log } = await setUp(t, authorize as Authorize);
+    const problem = await ask("objects");
+    assert.deepEqual([problem["status"], problem["outcome"]], [503, "definite"]);
+    assert.doesNotMatch(JSON.stringify(problem), logged);
+    assert.match(log.join(), logged);
+  }
+});
+
+test("[PRO-24] a tenant learns the code of a backend's error, but not its address", async (t) => {
+  const { q, ask, log } = await setUp(t);
+  const { keyspace } = q.commitment;
+  const what = "connect ECONNREFUSED db.internal:5432";
+  for (const code of [
+    "TIMEOUT",
+    "UNAVAILABLE",
+    "MOVED",
+    "UNAUTHENTICATED",
+    "QUOTA",
+    "BUG",
+  ] as const) {
+    const error = fail(code, { object: what, what, remedy: what, details: { what } });
+    const { mock } = t.mock.method(keyspace, "call", () => Promise.reject(error));
+    const problem = await ask("status");
+    mock.restore();
+    assert.deepEqual([problem["code"], problem["outcome"]], [code, error.outcome]);
+    assert.doesNotMatch(JSON.stringify(problem), /internal|5432/);
+  }
+  assert.equal(log.filter((line) => line.includes(what)).length, 1);
+});
+
+test("[PRO-22] the deadlines of a deleted namespace store nothing, and end", async (t) => {
+  const { q, ask, clock } = await setUp(t);
+  for (const [path, body] of Object.entries({
+    "schedule/addTo": { queue: "a", everyMs: 1_000 },
+    "queue/add": { delayMs: 9_000 },
+    "queue/claim": {},
+    "lock/lease": { ttlMs: 9_000 },
+  })) {
+    assert.equal((await ask(path, { name: "a", ...body }, path))["ok"], true);
+    await clock.advance(1_500);
+  }
+  await q.commitment.keyspace.call({
+    kind: "deleteRange",
+    key: utf8("ns/acme/"),
+    end: utf8("ns/acme0"),
+  });
+  await clock.advance(2 * 86_400_000);
+  const { kvs } = await q.commitment.keyspace.call({
+    kind: "range",
+    key: utf8("a"),
+    end: utf8("z"),
+  });
+  assert.deepEqual(
+    kvs.filter(({ key }) => key.includes("acme")),
+    [],
+  );
+});
+
+const ENTRY = { ...TENANT, token: "t".repeat(16) };
+
+function tokenFile(t: TestContext) {
+  const directory = mkdtempSync(join(tmpdir(), "quorate-tokens-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const [path, log] = [join(directory, "tokens"), [] as string[]];
+  writeFileSync(path, "[]");
+  const authorize = authorizeByFile(path, (line) => log.push(line));
+  const headers = { authorization: `Bearer ${ENTRY.token}` };
+  const loadWith = (...others: object[]): unknown => {
+    writeFileSync(path, JSON.stringify([ENTRY, ...others]));
+    return authorize(new Request("http://localhost", { headers }));
+  };
+  return { log, loadWith };
+}
+
+test("[PRO-25] an invalid token file asks for a retry, and the log names the entry and the recovery", (t) => {
+  const { log, loadWith } = tokenFile(t);
+  const refused = { code: "UNAVAILABLE", outcome: "definite", retry: "backoff" };
+  assert.throws(() => loadWith({ ...ENTRY, namespace: "shop", token: "short" }), refused);
+  assert.match(log.pop() ?? "", /entry 2 \(namespace shop\): token: /);
+  assert.throws(() => loadWith(ENTRY), refused);
+  assert.match(log.pop() ?? "", /entry 2 .* same token as entry 1/);
+  assert.deepEqual(loadWith(), TENANT);
+  assert.match(log.join(), /valid again/);
+});
+
+test("[PRO-25] an entry without a namespace among tenants causes a warning, unless it is a service", (t) => {
+  const { log, loadWith } = tokenFile(t);
+  const entry = { token: "a".repeat(16), access: "read" };
+  loadWith({ ...entry, keyspace: true });
+  assert.equal(log.length, 0);
+  loadWith(entry);
+  assert.match(log.join(), /entry 2 has no namespace/);
+});
