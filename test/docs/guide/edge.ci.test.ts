@@ -88,7 +88,7 @@ describe("a worker in workerd", { timeout: 300_000 }, () => {
   before(async () => {
     [port, gatewayPort] = [await freePort(), await freePort()];
     recipe = new Recipe("edge", {
-      "tenants.mjs": `export const tenantOf = (header) => header === "Bearer secret" ? "shop" : undefined;`,
+      "services.mjs": `export const serviceOf = (header) => header === "Bearer secret" ? "shop" : undefined;`,
       "main.mjs": MAIN,
       "config.capnp": configFor(port, gatewayPort),
     });

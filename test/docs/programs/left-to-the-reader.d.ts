@@ -80,8 +80,8 @@ declare module "*/report.mjs" {
 declare module "*/send.mjs" {
   function send(email: unknown): Promise<void>;
 }
-declare module "*/tenants.mjs" {
-  function tenantOf(authorization: string | null): Promise<string | undefined>;
+declare module "*/services.mjs" {
+  function serviceOf(authorization: string | null): Promise<string | undefined>;
 }
 declare module "cloudflare:workers" {
   const env: Readonly<Record<string, string>>;
