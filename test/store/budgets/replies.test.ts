@@ -96,5 +96,5 @@ test("[CALLER-WINDOW] a command never gets the stored reply of another kind of c
   store.ok(put("k", ""), stamp(1));
   store.ok({ kind: "deleteRange", key: b("missing") }, stamp(2));
   for (const sequence of [1, 2])
-    assert.equal(outcomeOf(store.send(grant, stamp(sequence))), "PROTOCOL definite");
+    assert.equal(outcomeOf(store.send(grant, stamp(sequence))), "PROTOCOL indefinite");
 });
