@@ -1,9 +1,9 @@
 /** A seed that finds each injected bug. `npm run injected-bugs` rewrites this file. */
 export const SEEDS: Readonly<Record<string, number>> = {
-  E1: 24,
+  E1: 15,
   E2: 1595,
-  E3: 8,
-  E4: 438,
+  E3: 27,
+  E4: 219,
   E5: 16,
   E6: 44,
   E7: 848,

@@ -49,7 +49,7 @@ test("[ONC-9] a deleted key keeps no trace of its earlier attempts", async () =>
   const pay = world.q.once("pay", OPTIONS);
   const used: string[] = [];
   const use = ({ effectKey }: OnceAttempt): number => used.push(effectKey);
-  for (const remove of [() => pay.delete("k"), () => pay.deleteAll(), () => {}]) {
+  for (const remove of [() => pay.delete("k"), () => pay.deleteAll(), () => pay.get("k")]) {
     await pay.run("k", (attempt) => use(attempt) && attempt.forget());
     await world.clock.runUntil(world.transaction((tx) => pay.run("k", use, { tx })));
     await remove();
