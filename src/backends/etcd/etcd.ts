@@ -170,8 +170,9 @@ class Etcd implements Keyspace {
     for (const listener of this.#listeners) listener(this.#state);
   }
 
-  lineage(): Lineage {
-    return { store: this.#tokenBase, skips: [] };
+  lineage(): Lineage | undefined {
+    // A base that has not been read yet would look like another store.
+    return this.#tokenBase === 0 ? undefined : { store: this.#tokenBase, skips: [] };
   }
 
   epoch(): number {

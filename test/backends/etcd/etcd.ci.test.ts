@@ -1,11 +1,15 @@
 /** Tests the etcd backend against a real etcd, including interoperation with `etcdctl`. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { utf8, type Bytes } from "../../../src/base/bytes.ts";
 import { QuorateError } from "../../../src/base/errors.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
+import { protocolHandler } from "../../../src/protocol/index.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { etcd } from "../../../src/sdk/etcd.ts";
 import { Ctl } from "./etcdctl.ts";
@@ -62,6 +66,32 @@ describe("etcd as the backend", { timeout: 240_000, skip: etcdMissing }, () => {
     const raw = await q.lock("growing", { etcdName: true }).run((held) => held.token);
     assert.ok(raw < base);
     await other.close();
+  });
+
+  test("[EPO-1] a handler that reads the token base late takes no lock from its clients", async (t) => {
+    const own = await startEtcd();
+    t.after(() => own.stop());
+    await using first = await connect(`etcd://${own.endpoint}`);
+    let serving = first;
+    const authorize = () => ({ access: "write", keyspace: true }) as const;
+    const http = createServer(
+      (...both) => void protocolHandler(serving, { authorize }).node(...both),
+    );
+    t.after(() => http.close());
+    await once(http.listen(0, "127.0.0.1"), "listening");
+    await using client = await connect(`http://127.0.0.1:${(http.address() as AddressInfo).port}`);
+    const held = await client.lock("a").acquire();
+
+    // The second handler starts without a base, as it does if its first read is slow or fails.
+    const [{ keyspace }, key] = [first.commitment, utf8("quorate/token-base")];
+    const { prevKv } = await keyspace.call({ kind: "put", key, value: utf8("x"), prevKv: true });
+    await using second = await connect(`etcd://${own.endpoint}`);
+    await second.counter("a").add(1);
+    await keyspace.call({ kind: "put", key, value: prevKv?.value as Bytes });
+
+    for (serving of [second, first]) await client.commitment.keyspace.call({ kind: "range", key });
+    assert.deepEqual([held.signal.aborted, client.commitment.keyspace.epoch?.()], [false, 0]);
+    await held.release();
   });
 
   test("[ETCD-1] etcdctl lock and a lock with etcdName exclude each other", async (t) => {
