@@ -18,6 +18,8 @@ const MARK = "VICTIM";
 const DEADLINES_FIRED = 4;
 const EVERYTHING = { key: OPEN_END, end: OPEN_END };
 const OWN_KEY = new RegExp(`^(due/\\d{16}/)?${HOME}`);
+/** The victims' deadlines are unreadable, so the handler's poller writes these notes at any time. */
+const VICTIM_NOTE = new RegExp(`^(due/\\d{16}/)?(${VICTIM})?trouble/`);
 const LEASE = /"lease":"[1-9]\d*"/g;
 const procedures = procedureSet(allProcedures);
 
@@ -131,5 +133,8 @@ async function fireDeadlines(root: Keyspace): Promise<void> {
 async function contents(root: Keyspace): Promise<Record<"own" | "others", readonly KeyValue[]>> {
   const { kvs } = await root.call({ kind: "range", ...EVERYTHING });
   const isOwn = ({ key }: KeyValue): boolean => OWN_KEY.test(key);
-  return { own: kvs.filter(isOwn), others: kvs.filter((kv) => !isOwn(kv)) };
+  return {
+    own: kvs.filter(isOwn),
+    others: kvs.filter((kv) => !isOwn(kv) && !VICTIM_NOTE.test(kv.key)),
+  };
 }
