@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { until } from "../../support/until.ts";
 import { isQuota } from "../../store/capacity/small-store.ts";
+import { put } from "../../store/keyspace/head-fixture.ts";
 import { ACCEPT, type Scene } from "./scene.ts";
-import { onRedis, put } from "./store.ts";
+import { onRedis } from "./store.ts";
 import { VOLATILE } from "./topologies.ts";
 
 const DAY_MS = 86_400_000;
@@ -53,9 +54,10 @@ onRedis("the reserves of a full Redis", (test) => {
     // Each candidate that lets the offer expire makes the job's record grow.
     const to = Array.from({ length: 64 }, (_, n) => `driver ${n}`);
     const rides = q.dispatch("rides");
-    await rides.offer("ride", { to, respondMs: 500, waitMs: 0 });
+    await rides.offer("ride", { to, respondMs: 2_000, waitMs: 0 });
     await server.command("CONFIG", "SET", "maxmemory", 1);
-    for (let at = 0; at < 16; at++) await put(keyspace, `k/${at}`, MIB, lease);
+    for (let at = 0; at < 16; at++)
+      await keyspace.call(put(`k/${at}`, MIB, lease), { timeoutMs: 60_000 });
     await assert.rejects(q.lock("deploy").tryAcquire(), isQuota);
     const asked = async (): Promise<number> => (await rides.get("ride"))?.asked.length ?? 0;
     const before = await asked();
