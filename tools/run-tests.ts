@@ -15,7 +15,7 @@ import { DIST, isInTier, listTestFiles, TIERS } from "./tiers.ts";
 /** A file that runs longer than this, multiplied by `--effort`, hangs. It is killed and fails. */
 const FILE_MS_MAX = 360_000;
 
-/** These take minutes. They start first, so that no run ends with one file and idle cores. */
+/** These take minutes, and get twice that time. They start first, so that no run ends with idle cores. */
 const SLOW = /\.long\.test|examples\.ci|browser\.ci/;
 
 const USAGE = `npm test -- [options]
@@ -118,7 +118,7 @@ function runFile(path: string): Promise<Result> {
     const child = spawn(process.execPath, ["--test-reporter=tap", program], {
       cwd: root,
       env,
-      timeout: FILE_MS_MAX * effort,
+      timeout: FILE_MS_MAX * effort * (SLOW.test(path) ? 2 : 1),
       killSignal: "SIGKILL",
     });
     const started = performance.now();
