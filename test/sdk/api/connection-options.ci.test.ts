@@ -160,7 +160,11 @@ const ROWS: Readonly<Record<string, Row>> = {
     usedBy: /^(quorate|http|redis.*)$/,
     probe: sends({ credentials: LOGIN }, HAS_LOGIN),
   },
-  credentials: { usedBy: /^redis/, probe: sends({ credentials: () => LOGIN }, HAS_LOGIN) },
+  // A request of the previous row may still arrive, so this one has another password.
+  credentials: {
+    usedBy: /^redis/,
+    probe: sends({ credentials: () => ({ ...LOGIN, password: "fr3sh" }) }, /fr3sh|YW5uOmZyM3No/),
+  },
   token: { usedBy: /^http$/, probe: sends({ token: "s3cret" }, /Bearer s3cret/) },
   logger: {
     usedBy: ALL,
