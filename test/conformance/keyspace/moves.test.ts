@@ -96,7 +96,8 @@ for (const variant of variants) {
 
       test("[MOVE-7] the pages of etcd have its keys and their leases", async () => {
         await store.call({ kind: "leaseGrant", id: lease, ttlMs: 600_000 });
-        const kvs = await keysOf(source);
+        // The copies have no values, and an unreadable deadline would add keys of its own.
+        const kvs = (await keysOf(source)).filter((kv) => !kv.key.startsWith("due/"));
         await Promise.all(kvs.map((kv) => store.call(put(kv.key, kv.lease))));
         const leases = (await pagesOf(store)).flatMap((page) => page.leases);
         assert.deepEqual(leases, [{ id: lease, ttlMs: 600_000 }]);
