@@ -97,7 +97,9 @@ function sends(options: ConnectOptions, pattern: RegExp): Row["probe"] {
       () => `${pattern}`,
     );
     stop.abort();
-    await opening;
+    const { error } = await opening;
+    // After a refusal, any match comes from the late bytes of an earlier connection.
+    if (QuorateError.is(error, "CONFIG") || QuorateError.is(error, "INVALID")) throw error;
     if (!pattern.test(sent)) throw ended?.error ?? new Error("the option was ignored");
   };
 }
