@@ -61,12 +61,15 @@ export async function findStore(
     throw fail("CONFIG", { object: label, what, remedy: "Connect to the primary." });
   }
   if (server?.["found"] !== "true") return undefined;
-  const isUsed = server["checks"] === "true" ? `${schema}.has_store()` : "true";
+  if (server["checks"] === "true") {
+    const [used] = await connection.query(`${BEGIN} select 1 where ${schema}.has_store()`);
+    if (used === undefined) return undefined;
+  }
+  // `has_store` sees a store that is newer than the snapshot of its own statement.
   const [row] = await connection.query(
-    `${BEGIN} select (select to_json(m)::text from ${schema}.meta m limit 1) as meta where ${isUsed}`,
+    `select to_json(m)::text as meta from ${schema}.meta m limit 1`,
   );
-  if (row === undefined) return undefined;
-  const text = (row["meta"] ?? "{}") as string;
+  const text = (row?.["meta"] ?? "{}") as string;
   const meta = JSON.parse(text) as Partial<Meta>;
   const { id, layout, oldest_client: oldestClient, token_base: tokenBase } = meta;
   if (

@@ -87,13 +87,17 @@ function firstRowsSql(schema: string, migrations: readonly Migration[]): string 
 create or replace function ${schema}.has_store() returns boolean language plpgsql as $$
 declare
   lacking text;
+  has_rows boolean;
 begin
   -- The lock must precede the snapshot (see rewrite_keys).
   lock table ${schema}.keys in access share mode;
-  lacking := concat_ws(', ', case when not exists (select from ${schema}.meta) then 'meta' end,
+  -- One statement has one snapshot. Another client may be creating the store.
+  select concat_ws(', ', case when not exists (select from ${schema}.meta) then 'meta' end,
     case when not exists (select from ${schema}.keys where key = '') then 'keys' end,
-    case when not exists (select from ${schema}.history) then 'history' end);
-  if lacking <> '' and (${hasRows}) then
+    case when not exists (select from ${schema}.history) then 'history' end),
+    ${hasRows}
+  into lacking, has_rows;
+  if lacking <> '' and has_rows then
     raise data_corrupted using message = 'the schema ${schema} is incomplete: it has data, but rows are missing in ' || lacking;
   end if;
   -- pg_restore creates the triggers after it has loaded the rows.

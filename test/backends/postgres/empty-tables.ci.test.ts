@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { LAYOUT, MIGRATIONS, schemaSql } from "../../../src/backends/postgres/schema.ts";
+import { until } from "../../support/until.ts";
 import { type Fixture, onPostgres, quorate } from "./fixture.ts";
 import { programPath } from "./postgres-process.ts";
 
@@ -62,6 +63,24 @@ onPostgres("a schema without its rows", 3, (test) => {
       (await (await client(url.replace("test@", `${schema}@`))).counter("visits").add(1)).value;
     assert.deepEqual(new Set(await Promise.all([add(), add(), add()])), new Set([1, 2, 3]));
   });
+
+  // A client reads these tables in turn, so a lock on one stops it between two of its snapshots.
+  for (const table of ["keys", "guards"])
+    test(`[PG-31] a client that waits for ${table} finds the store that was created meanwhile`, async (fixture) => {
+      const { pool, schema, count } = fixture;
+      await use(fixture);
+      await truncate(fixture);
+      const other = await pool.connect();
+      await other.query(`begin; lock table ${schema}.${table}; select ${schema}.create_store()`);
+      const using = use(fixture);
+      const waiting = `select count(*) from pg_locks where not granted and relation = '${schema}.${table}'::regclass`;
+      await until(
+        async () => (await count(waiting)) > 0,
+        () => "no client waits",
+      );
+      await other.query("commit").finally(() => other.release());
+      await using;
+    });
 
   for (const tables of [["meta"], ["keys"], ["history"], ["keys", "history"]])
     test(`[PG-31] missing rows in ${tables.join(" and ")} are named, and nothing changes`, async (fixture) => {

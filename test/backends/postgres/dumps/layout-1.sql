@@ -578,19 +578,23 @@ CREATE FUNCTION quorate.has_store() RETURNS boolean
     AS $$
 declare
   lacking text;
+  has_rows boolean;
 begin
   -- The lock must precede the snapshot (see rewrite_keys).
   lock table quorate.keys in access share mode;
-  lacking := concat_ws(', ', case when not exists (select from quorate.meta) then 'meta' end,
+  -- One statement has one snapshot. Another client may be creating the store.
+  select concat_ws(', ', case when not exists (select from quorate.meta) then 'meta' end,
     case when not exists (select from quorate.keys where key = '') then 'keys' end,
-    case when not exists (select from quorate.history) then 'history' end);
-  if lacking <> '' and (exists (select from quorate.meta)
+    case when not exists (select from quorate.history) then 'history' end),
+    exists (select from quorate.meta)
     or exists (select from quorate.keys)
     or exists (select from quorate.history)
     or exists (select from quorate.leases)
     or exists (select from quorate.staged)
     or exists (select from quorate.once)
-    or exists (select from quorate.guards)) then
+    or exists (select from quorate.guards)
+  into lacking, has_rows;
+  if lacking <> '' and has_rows then
     raise data_corrupted using message = 'the schema quorate is incomplete: it has data, but rows are missing in ' || lacking;
   end if;
   -- pg_restore creates the triggers after it has loaded the rows.
@@ -1879,12 +1883,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798513908227	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798513908245	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798513908245	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531333930383233387d",3,3,1,0)
-3	3	1798513908245	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798513908245	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798513908245	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798523989047	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798523989065	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798523989065	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383532333938393035387d",3,3,1,0)
+3	3	1798523989065	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798523989065	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798523989065	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1896,7 +1900,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383531333930383233387d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383532333938393035387d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1916,7 +1920,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	d160684c-d0c4-41ce-903b-237fba284aad	1798513908189194	1	2026-12-29 03:11:46.608973+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
+1	1	75bfa4bb-7a86-42e4-b02f-751bdaca1296	1798523988969998	1	2026-12-29 05:59:46.654176+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
 \.
 
 
@@ -1925,7 +1929,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"zco0c1fomkex1u4ssix4vf20q","salt":"b415fae778d939c5958ba480e8776cdb","attempt":1,"until":1798513908268,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"to3ufh5xy5yaib7rw3rq4jbm","salt":"5bc69fd76253008e2c3185de8a9f6ab1","attempt":1,"until":1798523989100,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1942,9 +1946,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-1888103281597012928	1	1798513908211	[]
-1888103281597012928	2	1798513908227	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-4585151825981899888	1	1798513908245	"2"
+6098648247090157150	1	1798523989013	[]
+6098648247090157150	2	1798523989047	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+531446528967583372	1	1798523989065	"2"
 \.
 
 
@@ -1953,8 +1957,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798513908270	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"zco0c1fomkex1u4ssix4vf20q","state":{"print":"","claim":"zco0c1fomkex1u4ssix4vf20q","salt":"b415fae778d939c5958ba480e8776cdb","attempt":1,"until":1798513908268,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798513908275	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"djc8ykjdfsgo18qfdyajh94ga","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798523989101	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"to3ufh5xy5yaib7rw3rq4jbm","state":{"print":"","claim":"to3ufh5xy5yaib7rw3rq4jbm","salt":"5bc69fd76253008e2c3185de8a9f6ab1","attempt":1,"until":1798523989100,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798523989108	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"etr0lt10c6th10n837mqcc5d3","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
