@@ -69,10 +69,11 @@ export async function runInTransaction(
     const until = Math.ceil(seen.now + clock.monotonicMs() - beganAt);
     const ended = { print, claim, salt, counter, attempt, until, keep: UNTIL_STORED, keepMs };
     // An `effectKey` stays if this attempt has not used it, or if an earlier one may have.
-    const keepsKey = isForgotten && (attempt > 1 || (await isFirstUse?.()) !== true);
-    const write = keepsKey
-      ? undefined
-      : writeOf(key, { ...ended, done: true, result: copy.value }, isForgotten);
+    let write: StagedWrite | undefined;
+    if (!isForgotten) write = store(key, { ...ended, done: true, result: copy.value });
+    else if (attempt > 1)
+      write = store(key, { ...seen.state, ...ended, claim: "", until: seen.now, rerun: true });
+    else if ((await isFirstUse?.()) === true) write = raiseCounter(key, ended);
     await joined.finish(key, write).catch((error: unknown) => {
       if (!QuorateError.is(error, "TOO_LARGE")) throw error;
       throw unstorable("result is too large", "Return less data.");
@@ -120,13 +121,13 @@ function obstacleIn({ state, now }: Seen, step: Wanted["step"]): layout.Obstacle
   return layout.obstacleIn(held, step, now);
 }
 
-/** Returns the write that ends an attempt. */
-function writeOf(key: Bytes, state: layout.OnceState, isForgotten: boolean): StagedWrite {
+function store(key: Bytes, state: layout.OnceState): StagedWrite {
+  const call = onceSteps.defer({ do: "store", key, claim: state.claim, state });
+  return { key, value: layout.onceState.encode(state), call };
+}
+
+function raiseCounter(key: Bytes, state: layout.OnceState): StagedWrite {
   const { claim, salt, counter, keepMs } = state;
-  if (!isForgotten) {
-    const call = onceSteps.defer({ do: "store", key, claim, state });
-    return { key, value: layout.onceState.encode(state), call };
-  }
   const left = { ...layout.afterForget(state, 0), keep: UNTIL_STORED };
   const call = onceSteps.defer({ do: "raise", key, claim, salt, counter, keepMs });
   return {

@@ -47,7 +47,7 @@ export type OnceStep = {
   | { readonly do: "release" }
   /** Resolves an unknown outcome. Unless it is `done`, the next call runs the work again. */
   | { readonly do: "decide"; readonly done: boolean; readonly result?: unknown }
-  /** Stores what a committed SQL transaction has left: a finished record, or a raised counter. */
+  /** Stores what a committed SQL transaction has left: a record, or a raised counter. */
   | { readonly do: "store"; readonly state: OnceState }
   | ({ readonly do: "raise" } & Pick<OnceState, "salt" | "counter" | "keepMs">)
   /** An attempt with `tx` has used its `effectKey`. The reply is "lost" unless it is the first. */

@@ -155,3 +155,15 @@ test("[ONC-20] a use that arrives after keepMs does not bring back an expired co
   await pay.run("k", ({ effectKey }) => void keys.add(effectKey));
   assert.equal(keys.size, 1);
 });
+
+test("[ONC-11] forget with tx keeps an unknown outcome for another keepMs", async () => {
+  await using world = await virtual();
+  const [pay, keys] = [world.q.once("pay", OPTIONS), new Set<string>()];
+  await pay.run("k", ({ forget }) => forget());
+  await assert.rejects(pay.run("k", ({ effectKey }) => (keys.add(effectKey), assert.fail())));
+  const slow = ({ forget }: OnceAttempt) => world.clock.sleep(OPTIONS.keepMs + 1).then(forget);
+  const running = world.transaction((tx) => pay.run("k", slow, { tx }));
+  await world.clock.runUntil(running, { withinMs: 2 * OPTIONS.keepMs });
+  const next = await pay.run("k", ({ effectKey, attempt }) => (keys.add(effectKey), attempt));
+  assert.deepEqual([keys.size, next.ok && next.value], [1, 3]);
+});
