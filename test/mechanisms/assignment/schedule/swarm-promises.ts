@@ -27,6 +27,8 @@ interface Request {
   readonly at: number;
   readonly askedAt: number;
   readonly isNow: boolean;
+  /** The run that was in progress before the request. */
+  readonly claimed?: number;
 }
 
 export class History {
@@ -108,11 +110,14 @@ export class History {
   }
 
   /** "A worker starts it as soon as no other run is in progress." */
-  #checkRunNow({ at, askedAt }: Request): void {
+  #checkRunNow({ at, askedAt, claimed }: Request): void {
     const own = this.attempts.findIndex((each) => each.at === at);
     const overtakes = this.attempts.slice(0, Math.max(0, own)).some((each, index) => {
       const before = this.attempts[index - 1];
       if (wakesAt(each.worker, each.from)) return false;
+      // "A run is in progress from its first claim, even if that worker stops before the handler begins."
+      const hasStopped = ({ to }: Worker): boolean => to >= each.at && to <= askedAt;
+      if (each.at === claimed && this.workers.some(hasStopped)) return false;
       return each.from > askedAt + this.#edgeMs && before !== undefined && before.at !== each.at;
     });
     const what = (): string => `another run began before ${at - this.first}`;
