@@ -17,8 +17,11 @@ import type { Keyspace } from "./keyspace.ts";
 import type { Tx } from "./procedure.ts";
 import type { Request, Response } from "./requests.ts";
 
-/** The latest skips of a store, newest first. The revisions between `kept` and `resumed` are lost. */
-export type Skips = readonly (readonly [kept: number, resumed: number])[];
+/**
+ * The latest skips of a store, newest first. The revisions between `kept` and `resumed` are lost.
+ * A skip has `replaced` if it comes from a restart of a durable server. See `latestReplacement`.
+ */
+export type Skips = readonly (readonly [kept: number, resumed: number, replaced?: number])[];
 
 /** What shows whether a store still has a revision. */
 export interface Lineage {
@@ -61,6 +64,11 @@ export function hasLost(tx: Tx, revision = 0, tokenBase: number = tx.tokenBase):
 /** Returns the revision at which the latest skip has ended, or 0. */
 export function latestSkip(skips: Skips): number {
   return skips[0]?.[1] ?? 0;
+}
+
+/** Like `latestSkip`, but ignores each restart of a server that flushes every commit. */
+export function latestReplacement(skips: Skips): number {
+  return skips[0]?.[2] ?? latestSkip(skips);
 }
 
 /** For a caller that keeps no revision. It changes whenever the store may have lost writes. */

@@ -5,6 +5,7 @@
 import type { Bytes } from "../../src/base/bytes.ts";
 import { encodeResult } from "../../src/contract/commit-revision.ts";
 import { DEADLINE_PREFIX, deadlineTime, fireDeadline } from "../../src/contract/deadline.ts";
+import type { Skips } from "../../src/contract/epoch.ts";
 import { decodeData } from "../../src/contract/json-data.ts";
 import { procedureSet, type Procedure, type TxRangeOptions } from "../../src/contract/procedure.ts";
 import type { KeyValue } from "../../src/contract/requests.ts";
@@ -18,6 +19,7 @@ export class ProcedureStore {
   revision = 1;
   now = 1_000;
   tokenBase = 0;
+  skips: Skips = [];
   mayWrite = (_key: Bytes): boolean => true;
 
   run<A, R>(procedure: Procedure<A, R>, args: A): R {
@@ -25,6 +27,7 @@ export class ProcedureStore {
       [...this.kvs.values()].filter((kv) => kv.key >= key && kv.key < end);
     const reads = {
       tokenBase: this.tokenBase,
+      skips: this.skips,
       may: (access: string, key: Bytes) => access === "read" || this.mayWrite(key),
       get: (key: Bytes) => this.kvs.get(key),
       range: (key: Bytes, end: Bytes, { limit, reverse = false }: TxRangeOptions) =>

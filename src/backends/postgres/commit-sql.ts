@@ -198,7 +198,8 @@ begin
     -- tokens are below the current time in microseconds, so new tokens start from that time.
     head := greatest(kept + 1, now_ms * 1000 - (select token_base from meta));
     insert into history values (head, 0, now_ms, '');
-    update meta set skips = (jsonb_build_array(jsonb_build_array(kept, head)) || skips) - ${SKIPS_MAX};
+    update meta set skips = (jsonb_build_array(jsonb_build_array(kept, head)
+      || case when seen = lineage then coalesce(skips->0->(-1), '0') else '[]' end) || skips) - ${SKIPS_MAX};
     if seen <> (select lineage from meta) then perform compact(head); end if;
   end if;
   update meta set server_started = pg_postmaster_start_time(), lineage = seen;

@@ -109,7 +109,8 @@ const guaranteeCodec = struct<Guarantee>({
 });
 
 const skipCodec: Codec<Skips[number]> = {
-  encode: (writer, skip) => skip.forEach((revision) => uintCodec.encode(writer, revision)),
+  encode: (writer, [kept, resumed]) =>
+    [kept, resumed].forEach((revision) => uintCodec.encode(writer, revision)),
   decode: (reader) => [uintCodec.decode(reader), uintCodec.decode(reader)],
 };
 

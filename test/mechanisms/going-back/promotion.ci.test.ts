@@ -6,10 +6,12 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { twoPhase } from "../../../src/mechanisms/agreement/two-phase/two-phase.ts";
 import { define, otServer } from "../../../src/sdk/index.ts";
 import { postgresMissing } from "../../backends/postgres/postgres-process.ts";
 import { redisMissing } from "../../backends/redis/redis-process.ts";
 import { leaveWaiting } from "../../support/shorthands.ts";
+import { failing, MemoryParticipant, overdue } from "../agreement/two-phase/participant.ts";
 import { LOGS, overHttp, postgresFailover, redisFailover } from "./failovers.ts";
 import { eventually, inTime, runScenarios, type Scenario, type Stage } from "./scenario.ts";
 
@@ -46,7 +48,46 @@ const reader =
     await done;
   };
 
+/** One participant has committed. The store loses the decision, or the whole record. */
+const halfCommitted =
+  (lost: "decision" | "record"): Scenario =>
+  async ({ q, detachReplica, failOver, reconnect }) => {
+    const [east, west] = [new MemoryParticipant(), new MemoryParticipant()];
+    const options = { participants: { east, west } };
+    await q.twoPhase("bank", options).run({ east: "first" });
+    if (lost === "record") await detachReplica();
+    else west.after = (method) => method === "prepare" && detachReplica();
+    west.before = failing("commit");
+    const work = { east: "debit", west: "credit" };
+    assert.ok((await twoPhase(overdue(q), "bank", options).run(work, { timeoutMs: 120_000 })).ok);
+    west.before = () => {};
+    const bank = (await failOver()).twoPhase("bank", options);
+    await reconnect();
+    await assert.rejects(bank.recover(), { code: "LOST", message: /may have lost the decision/ });
+    assert.match((await bank.explain()).trouble ?? "", /1 may have lost the decision/);
+    for (const id of west.held.keys()) await west.commit(id);
+    await bank.recover();
+    assert.deepEqual([west.committed, (await bank.explain()).oldest], [["credit"], undefined]);
+  };
+
 const SCENARIOS: Record<string, Scenario> = {
+  "[TPC-14] recovery does not take a lost decision for an abort": halfCommitted("decision"),
+  "[TPC-14] nor does it take a lost record for an abort": halfCommitted("record"),
+
+  "[TPC-14] a coordinator that is in time aborts its transaction after a failover": async (
+    stage,
+  ) => {
+    const east = new MemoryParticipant();
+    east.after = (method) =>
+      method === "prepare" && stage.detachReplica().then(stage.failOver).then(stage.reconnect);
+    const bank = stage.q.twoPhase("bank", { participants: { east } });
+    await assert.rejects(bank.run({ east: "debit" }, { timeoutMs: 120_000 }), {
+      code: "UNAVAILABLE",
+      outcome: "definite",
+    });
+    assert.deepEqual([east.held.size, (await bank.explain()).oldest], [0, undefined]);
+  },
+
   "[EPO-5] a topic's worker handles the events that take the positions of lost ones": reader(
     (q, see, signal) =>
       q.topic(orders).work(({ payload }) => see(payload), { group: "g", signal }).done,

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
 import pg from "pg";
+import { twoPhase } from "../../../src/mechanisms/agreement/two-phase/two-phase.ts";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { startServer } from "../../../src/server/index.ts";
 import { etcdctlMissing, startEtcd } from "../../backends/etcd/etcd-process.ts";
@@ -15,6 +16,7 @@ import { redisMissing } from "../../backends/redis/redis-process.ts";
 import { Scene } from "../../backends/redis/scene.ts";
 import { leaveWaiting } from "../../support/shorthands.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
+import { gate, MemoryParticipant, overdue } from "../agreement/two-phase/participant.ts";
 import { PROFILES } from "../profiles.ts";
 import { eventually, inTime } from "./scenario.ts";
 
@@ -194,6 +196,31 @@ describe("a store that changes under its clients", { concurrency: true, timeout:
         [],
       );
       await events.return();
+    },
+  );
+
+  sceneTest(
+    "[TPC-7] recovery goes on after restarts of PostgreSQL",
+    postgresMissing,
+    async (scene) => {
+      const server = await postgresOf(scene);
+      const [q, paused, call] = [
+        await scene.client(server.url),
+        gate("prepare"),
+        { timeoutMs: 120_000 },
+      ];
+      const options = {
+        participants: { east: Object.assign(new MemoryParticipant(), { after: paused.hook }) },
+      };
+      const running = twoPhase(overdue(q), "bank", options).run({ east: "debit" }, call);
+      await paused.reached;
+      for (const value of ["1", "2"]) {
+        await server.restart();
+        await q.kv.put("w", value, call);
+      }
+      assert.deepEqual(await q.twoPhase("bank", options).recover(), { committed: 0, aborted: 1 });
+      paused.open();
+      await assert.rejects(running, { outcome: "definite" });
     },
   );
 

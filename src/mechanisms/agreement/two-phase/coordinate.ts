@@ -16,8 +16,9 @@ import { processName } from "../../kit/attempt-history.ts";
 import { errorText, warn } from "../../kit/error-text.ts";
 import type { PrimitiveObject, Refused } from "../../kit/object.ts";
 import { asDefinite, TimeLimit } from "../time-limit.ts";
+import { lostDecision } from "./in-doubt.ts";
 import { branchId, callParticipant, type Participant } from "./participant.ts";
-import { type Decision, twoPhaseSteps } from "./procedures.ts";
+import { type Decision, type StepResult, twoPhaseSteps } from "./procedures.ts";
 
 export type TwoPhaseResult =
   | {
@@ -43,6 +44,8 @@ export async function coordinate(
   options: CallOptions,
 ): Promise<TwoPhaseResult> {
   return await TimeLimit.run(on, options, async (limit) => {
+    const { clock } = on.layer;
+    const recoverAt = clock.monotonicMs() + limit.call.timeoutMs;
     const id = await begin(on, branches, limit);
     /** The participants that may have prepared. */
     const asked: Branch[] = [];
@@ -70,17 +73,21 @@ export async function coordinate(
         return { ok: false, reason: "refused", why, participant: name, error };
       }
     }
+    let decision: StepResult["decision"];
     try {
       const step = { do: "commit", prefix: on.prefix, id } as const;
       // With only the time that is left, a slow prepare would often end in an indefinite error.
-      const { decision } = await on.step(twoPhaseSteps, step, options);
-      if (decision !== "commit") throw abortedByRecovery(on, id);
+      ({ decision } = await on.step(twoPhaseSteps, step, options));
     } catch (error) {
       if (!QuorateError.is(error) || error.outcome === "indefinite") throw inDoubt(id, error);
       await finish("abort");
       throw error;
     }
-    return { ok: true, id, waitingFor: await finish("commit") };
+    if (decision === "commit") return { ok: true, id, waitingFor: await finish("commit") };
+    // The request may have succeeded before a failover. Recovery acts on that only from `recoverAt`.
+    if (decision !== "abort" && clock.monotonicMs() >= recoverAt) throw lostDecision(on, id);
+    await finish("abort");
+    throw decision === "abort" ? abortedByRecovery(on, id) : abortedByLoss(on, id);
   });
 }
 
@@ -119,7 +126,7 @@ interface Decided {
  */
 async function applyDecision(
   on: PrimitiveObject,
-  { id, decision, branches, asked, failedToPrepare }: Decided,
+  { id, decision, branches, asked, failedToPrepare: silent }: Decided,
   timeoutMs: number | undefined,
 ): Promise<readonly string[]> {
   const failed = new Set<string>();
@@ -127,16 +134,18 @@ async function applyDecision(
     TimeLimit.run(on, { timeoutMs }, (limit) =>
       callParticipant(limit, name, (call) => participant[decision](branchId(id, name), call)),
     ).catch((error: unknown) => {
-      // A participant that is down would otherwise leave a record for every call. If it has
-      // prepared after all, recovery finds that without a record.
-      if (name !== failedToPrepare) failed.add(name);
+      failed.add(name);
       warn(on, `left it to recovery to ${decision} ${branchId(id, name)}`, error);
     });
   await Promise.all(asked.map(apply));
   const names = branches.map(({ name }) => name);
   const participants = names.filter((name) => !failed.has(name));
   await on
-    .step(twoPhaseSteps, { do: "settle", prefix: on.prefix, id, participants }, { timeoutMs })
+    .step(
+      twoPhaseSteps,
+      { do: "settle", prefix: on.prefix, id, participants, silent },
+      { timeoutMs },
+    )
     .catch((error: unknown) => warn(on, `left it to recovery to delete the record ${id}`, error));
   return names.filter((name) => failed.has(name));
 }
@@ -145,6 +154,11 @@ function abortedByRecovery({ object }: PrimitiveObject, id: string): QuorateErro
   const what = `transaction ${id} was aborted, because it was not decided within its time limit`;
   const remedy = "Try again, or raise timeoutMs.";
   return fail("TIMEOUT", { object, what, remedy, outcome: "definite" });
+}
+
+function abortedByLoss({ object }: PrimitiveObject, id: string): QuorateError {
+  const what = `transaction ${id} was aborted, because the store may have lost writes`;
+  return fail("UNAVAILABLE", { object, what, remedy: "Try again.", outcome: "definite" });
 }
 
 function inDoubt(id: string, error: unknown): unknown {

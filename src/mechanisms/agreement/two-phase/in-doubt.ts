@@ -1,5 +1,6 @@
 /** Reads the transactions in doubt: those that have begun, and have not ended everywhere. */
 import { text } from "../../../base/bytes.ts";
+import { fail, type QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { dateOf } from "../../kit/date-of.ts";
@@ -17,11 +18,14 @@ import { RECORDS, type State, STATES, transactionRecord, twoPhaseSteps } from ".
 export interface InDoubt {
   /** A participant knows the transaction as this id, a dot, and its own name. */
   readonly id: string;
-  /** `preparing` means that nothing is decided yet. The other two states are final decisions. */
+  /**
+   * `preparing` means that nothing is decided yet. `unknown` means that the store may have lost the
+   * decision, so an operator must finish the transaction. The other two states are final decisions.
+   */
   readonly state: State;
   /** The participants that have not confirmed the decision. */
   readonly waitingFor: readonly string[];
-  /** The process that began the transaction, as `service@host`. */
+  /** The process that began the transaction, as `service@host`. Empty if the record was lost. */
   readonly coordinator: string;
   readonly begunAt: Date;
   /** From this time on, recovery takes the transaction over. */
@@ -30,7 +34,7 @@ export interface InDoubt {
 
 export interface TwoPhaseExplanation
   extends Explanation<"two-phase">, Readonly<Record<State, number>> {
-  /** The start of the ids that recovery may abort. Undefined before the first transaction. */
+  /** The start of the ids of new transactions. Undefined before the first transaction. */
   readonly idPrefix?: string | undefined;
   /** The transaction that has been in doubt longest. */
   readonly oldest?: InDoubt | undefined;
@@ -79,6 +83,8 @@ export async function explainTwoPhase(
     ...STATES.map((state) => count(state) > 0 && `${count(state)} ${state}`),
   );
   const trouble = joinFacts(
+    count("unknown") > 0 &&
+      `${count("unknown")} may have lost the decision, and must be finished by hand`,
     describeStuck(oldestFirst, scope.now ?? 0),
     unreadable.length > 0 && `${unreadable.length} unreadable`,
   );
@@ -88,9 +94,17 @@ export async function explainTwoPhase(
     preparing: count("preparing"),
     committing: count("committing"),
     aborting: count("aborting"),
+    unknown: count("unknown"),
     oldest: oldestFirst[0],
     ...(unreadable.length > 0 && { unreadable }),
   };
+}
+
+export function lostDecision({ object }: PrimitiveObject, id: string): QuorateError {
+  const what = `the store may have lost the decision of transaction ${id}`;
+  const remedy =
+    "If any participant has its change, commit it at the others. Otherwise roll it back at all.";
+  return fail("LOST", { object, what, remedy, outcome: "indefinite", details: { id } });
 }
 
 /** Describes the transactions that recovery should have ended by now, if there are any. */

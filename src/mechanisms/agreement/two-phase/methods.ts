@@ -11,7 +11,9 @@ import { twoPhase } from "./two-phase.ts";
 const state = z.enum(STATES);
 const inDoubt = {
   id: z.string(),
-  state: state.describe("`preparing` is undecided; the other two are final decisions"),
+  state: state.describe(
+    "`preparing` is undecided, `unknown` needs an operator, and the other two are final decisions",
+  ),
   waitingFor: z.array(z.string()).describe("the participants that have not confirmed"),
   coordinator: z.string().describe("the process that began the transaction"),
   begunAt: is.instant,
@@ -26,8 +28,9 @@ export const twoPhaseApi: Api = {
       preparing: is.count,
       committing: is.count,
       aborting: is.count,
+      unknown: is.count,
       oldest: is.object(inDoubt).optional().describe("the transaction in doubt for longest"),
-      idPrefix: z.string().optional().describe("the start of the ids that recovery may abort"),
+      idPrefix: z.string().optional().describe("the start of the ids of new transactions"),
       unreadable: z.array(z.string()).optional().describe("the ids of unreadable records"),
     }),
   ),

@@ -2,14 +2,17 @@
  * The decision records of two-phase commit. A record is written before any participant prepares.
  *
  *     preparing ──► committing ──► no record
- *         └───────► aborting ────► no record
+ *         ├───────► aborting ────► no record
+ *         └───────► unknown ─────► no record
  *
  * Invariants:
  * - I1 Only a record in the state `preparing` can be decided, so a decision never changes.
  * - I2 A record is deleted only when every participant that has voted yes has applied the decision.
  * - I3 By I1 and I2, work that is prepared without a record can never commit. It is presumed aborted.
- * - I4 I3 holds only in the store that began the transaction. So an id starts with a scope, and no
- *   step decides a transaction of another scope.
+ * - I4 I3 holds only in the store that began the transaction. So an id names its object, and no
+ *   step touches a transaction of another object.
+ * - I5 A store that may have lost the decision decides nothing. So an id also has the store's epoch.
+ *   Such a transaction is `unknown` until an operator has finished it at the participants.
  *
  * Source: Mohan, Lindsay and Obermarck, "Transaction Management in the R* Distributed Database
  * Management System" (1986), for presumed abort. There only the coordinator reads the log. Here any
@@ -17,13 +20,15 @@
  */
 import { must } from "../../../base/assert.ts";
 import type { Bytes } from "../../../base/bytes.ts";
+import { latestReplacement, latestSkip } from "../../../contract/epoch.ts";
 import type { Tx } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
 import { type BatchProcedure, batchProcedure } from "../../kit/batch.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import { participantName, PARTICIPANTS_MAX } from "./participant.ts";
 
-export const STATES = ["preparing", "committing", "aborting"] as const;
+export const STATES = ["preparing", "committing", "aborting", "unknown"] as const;
 export type State = (typeof STATES)[number];
 export type Decision = "commit" | "abort";
 
@@ -66,9 +71,15 @@ export type Step = { readonly prefix: string } & (
   /** Decides to commit, unless recovery has decided to abort. */
   | { readonly do: "commit"; readonly id: string }
   /** Returns the decision that recovery must apply. Aborts the transaction if it is overdue. */
-  | { readonly do: "recover"; readonly id: string }
+  | { readonly do: "recover"; readonly id: string; readonly participant: string }
   /** Notes who has applied the decision, and leaves the rest to recovery. */
-  | { readonly do: "settle"; readonly id: string; readonly participants: readonly string[] }
+  | {
+      readonly do: "settle";
+      readonly id: string;
+      readonly participants: readonly string[];
+      /** It has confirmed neither its prepare nor its abort. */
+      readonly silent?: string | undefined;
+    }
   | { readonly do: "scope" }
 );
 
@@ -76,7 +87,7 @@ export interface StepResult {
   /** For `begin`, the transaction's id. For `scope`, the start of all ids, if there is one yet. */
   readonly id?: string | undefined;
   /** For `commit` and `recover`. If it is missing, recovery must leave the transaction alone. */
-  readonly decision?: Decision | undefined;
+  readonly decision?: Decision | "unknown" | undefined;
   /** For `scope`, the backend's time. */
   readonly now?: number | undefined;
 }
@@ -92,8 +103,8 @@ const step = is.variants<Step, "do", "prefix">(
       timeoutMs: is.between(0, 2 ** 31),
     },
     commit: { id: transactionId },
-    recover: { id: transactionId },
-    settle: { id: transactionId, participants: names },
+    recover: { id: transactionId, participant: participantName },
+    settle: { id: transactionId, participants: names, silent: is.optional(participantName) },
     scope: {},
   },
 );
@@ -102,39 +113,71 @@ export const twoPhaseSteps: BatchProcedure<Step, StepResult> = batchProcedure(
   "agreement/two-phase/steps@1",
   step,
   (tx, given): StepResult => {
-    if (given.do === "scope") return { id: scopeOf(tx, given.prefix), now: tx.now };
+    if (given.do === "scope") return { id: scopeOf(tx, given.prefix)?.idPrefix, now: tx.now };
     if (given.do === "begin") return { id: begin(tx, given) };
     tx.useReserve("work");
     const key = (given.prefix + RECORDS + given.id) as Bytes;
     const kv = tx.get(key);
     const found = kv && transactionRecord.decode(kv);
-    if (given.do === "settle") {
-      if (found !== undefined) settle(tx, key, found, given.participants);
-      return {};
-    }
-    if (given.do === "recover" && found !== undefined && tx.now < found.recoverAt) return {};
-    if (found !== undefined && found.state !== "preparing")
-      return { decision: found.state === "committing" ? "commit" : "abort" };
-    const scope = scopeOf(tx, given.prefix);
-    if (scope === undefined || !given.id.startsWith(scope)) return {};
-    if (found === undefined) return { decision: "abort" };
-    const state = given.do === "commit" ? "committing" : "aborting";
-    tx.put(key, transactionRecord.encode({ ...found, state }));
-    return { decision: given.do === "commit" ? "commit" : "abort" };
+    if (given.do !== "settle") return { decision: decide(tx, key, found, given) };
+    if (found !== undefined) settle(tx, key, found, given);
+    return {};
   },
 );
 
-/**
- * Returns the start of the object's ids. The identity differs between stores, namespaces and names.
- * The token base changes when a snapshot is restored, which loses the later decisions.
- */
-function scopeOf(tx: Tx, prefix: string): string | undefined {
-  const kv = tx.get((prefix + IDENTITY) as Bytes);
-  if (kv === undefined) return undefined;
-  const { id, tokenBase: first } = identityRecord.decode(kv);
-  // On etcd the base never changes, but a client without permission to read it sees 0.
+interface Scope {
+  readonly identity: KeyValue;
+  /** The start of all ids of the object. It differs between stores, namespaces and names. */
+  readonly owner: string;
+  /** The start of the ids of the current epoch. */
+  readonly idPrefix: string;
+  /** From this epoch on, the store has only been restarted. */
+  readonly intactSince: number;
+}
+
+function scopeOf(tx: Tx, prefix: string): Scope | undefined {
+  const identity = tx.get((prefix + IDENTITY) as Bytes);
+  if (identity === undefined) return undefined;
+  const { id, tokenBase: first } = identityRecord.decode(identity);
+  // On etcd, a client without permission to read the base sees 0.
   const base = first === 0 || tx.tokenBase === 0 ? first : tx.tokenBase;
-  return `quorate.${id}.${base.toString(36)}.`;
+  const owner = `quorate.${id}.`;
+  const idPrefix = `${owner}${(base + latestSkip(tx.skips)).toString(36)}.`;
+  return { identity, owner, idPrefix, intactSince: base + latestReplacement(tx.skips) };
+}
+
+function decide(
+  tx: Tx,
+  key: Bytes,
+  found: TransactionRecord | undefined,
+  given: Step & { readonly do: "commit" | "recover" },
+): StepResult["decision"] {
+  if (given.do === "recover" && found !== undefined && tx.now < found.recoverAt) return undefined;
+  if (found?.state === "committing") return "commit";
+  if (found?.state === "aborting") return "abort";
+  const scope = scopeOf(tx, given.prefix);
+  if (scope === undefined || !given.id.startsWith(scope.owner)) return undefined;
+  const epoch = Number.parseInt(given.id.slice(scope.owner.length), 36);
+  if (found?.state === "preparing" && epoch >= scope.intactSince) {
+    const state = given.do === "commit" ? "committing" : "aborting";
+    tx.put(key, transactionRecord.encode({ ...found, state }));
+    return given.do === "commit" ? "commit" : "abort";
+  }
+  // An old copy of the files looks like a restart, so a missing record needs the same epoch.
+  if (found === undefined && given.id.startsWith(scope.idPrefix)) {
+    // A new primary may change its epoch only in its first commit.
+    tx.put(scope.identity.key, scope.identity.value);
+    return "abort";
+  }
+  if (given.do === "recover") markUnknown(tx, key, found, given.participant);
+  return "unknown";
+}
+
+function markUnknown(tx: Tx, key: Bytes, found: TransactionRecord | undefined, name: string): void {
+  if (found?.state === "unknown" && found.waitingFor.includes(name)) return;
+  const waitingFor = [...new Set(found?.waitingFor).add(name)].slice(0, PARTICIPANTS_MAX);
+  const known = found ?? { coordinator: "", begunAt: tx.now, recoverAt: tx.now };
+  tx.put(key, transactionRecord.encode({ ...known, state: "unknown", waitingFor }));
 }
 
 function begin(tx: Tx, given: Step & { readonly do: "begin" }): string {
@@ -142,7 +185,7 @@ function begin(tx: Tx, given: Step & { readonly do: "begin" }): string {
   const identity = (prefix + IDENTITY) as Bytes;
   if (tx.get(identity) === undefined)
     tx.put(identity, identityRecord.encode({ id: given.random, tokenBase: tx.tokenBase }));
-  const id = must(scopeOf(tx, prefix), "the identity is stored") + given.random;
+  const id = must(scopeOf(tx, prefix), "the identity is stored").idPrefix + given.random;
   const key = (prefix + RECORDS + id) as Bytes;
   const times = { begunAt: tx.now, recoverAt: tx.now + given.timeoutMs };
   if (tx.get(key) === undefined)
@@ -153,8 +196,19 @@ function begin(tx: Tx, given: Step & { readonly do: "begin" }): string {
   return id;
 }
 
-function settle(tx: Tx, key: Bytes, found: TransactionRecord, settled: readonly string[]): void {
-  const waitingFor = found.waitingFor.filter((name) => !settled.includes(name));
+function settle(
+  tx: Tx,
+  key: Bytes,
+  found: TransactionRecord,
+  { prefix, id, participants, silent }: Step & { readonly do: "settle" },
+): void {
+  // A participant that is down would leave a record for every call. If it has prepared after all,
+  // recovery aborts that without a record, but only in the same epoch.
+  const isPresumed = (name: string): boolean =>
+    name === silent && id.startsWith(scopeOf(tx, prefix)?.idPrefix ?? "");
+  const waitingFor = found.waitingFor.filter(
+    (name) => !participants.includes(name) && !isPresumed(name),
+  );
   if (waitingFor.length === 0) return tx.delete(key);
   // Only the coordinator settles without a stored decision, after it has given up.
   const state = found.state === "preparing" ? "aborting" : found.state;

@@ -15,7 +15,7 @@ import { errorText, warn } from "../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import { TimeLimit } from "../time-limit.ts";
-import { readInDoubt } from "./in-doubt.ts";
+import { lostDecision, readInDoubt } from "./in-doubt.ts";
 import {
   branchId,
   callParticipant,
@@ -126,11 +126,19 @@ class Recovery {
   async #finish(id: string): Promise<Decision | undefined> {
     const [on, name, options] = [this.#on, this.#name, this.#options];
     const { prefix } = on;
-    const { decision } = await on.step(twoPhaseSteps, { do: "recover", prefix, id }, options);
+    const { decision } = await on.step(
+      twoPhaseSteps,
+      { do: "recover", prefix, id, participant: name },
+      options,
+    );
     if (decision === undefined) return undefined;
-    await this.#call((call) => this.#participant[decision](branchId(id, name), call));
+    const branch = branchId(id, name);
+    if (decision !== "unknown")
+      await this.#call((call) => this.#participant[decision](branch, call));
+    else if ((await this.#call((call) => this.#participant.prepared(call))).includes(branch))
+      throw lostDecision(on, id);
     await on.step(twoPhaseSteps, { do: "settle", prefix, id, participants: [name] }, options);
-    return decision;
+    return decision === "unknown" ? undefined : decision;
   }
 
   async #call<T>(method: (call: ParticipantCall) => Promise<T>): Promise<T> {

@@ -60,6 +60,7 @@ export interface TwoPhaseHandle<P extends Participants = Participants> {
    *
    * Errors: TIMEOUT, ABORTED, UNAVAILABLE, QUOTA, and CONFIG if a participant throws it. After a
    * definite error, no participant commits. After an indefinite one, recovery commits all or none.
+   * LOST (indefinite) means that the store may have lost the decision, so an operator must do that.
    */
   run(work: WorkOf<P>, options?: CallOptions): Promise<TwoPhaseResult>;
   /**
@@ -69,6 +70,7 @@ export interface TwoPhaseHandle<P extends Participants = Participants> {
    * Cost for each participant: one call and one round trip, and two more per transaction in doubt.
    *
    * If a participant or the backend fails, it finishes what it can and throws an indefinite error.
+   * The error is LOST if the store may have lost the decision of a prepared transaction.
    */
   recover(options?: CallOptions): Promise<Recovered>;
   /**

@@ -1113,7 +1113,8 @@ begin
     -- tokens are below the current time in microseconds, so new tokens start from that time.
     head := greatest(kept + 1, now_ms * 1000 - (select token_base from meta));
     insert into history values (head, 0, now_ms, '');
-    update meta set skips = (jsonb_build_array(jsonb_build_array(kept, head)) || skips) - 4;
+    update meta set skips = (jsonb_build_array(jsonb_build_array(kept, head)
+      || case when seen = lineage then coalesce(skips->0->(-1), '0') else '[]' end) || skips) - 4;
     if seen <> (select lineage from meta) then perform compact(head); end if;
   end if;
   update meta set server_started = pg_postmaster_start_time(), lineage = seen;
@@ -1883,12 +1884,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798523989047	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798523989065	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798523989065	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383532333938393035387d",3,3,1,0)
-3	3	1798523989065	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798523989065	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798523989065	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798540226283	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798540226334	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798540226334	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534303232363332317d",3,3,1,0)
+3	3	1798540226334	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798540226334	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798540226334	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1900,7 +1901,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383532333938393035387d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534303232363332317d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1920,7 +1921,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	75bfa4bb-7a86-42e4-b02f-751bdaca1296	1798523988969998	1	2026-12-29 05:59:46.654176+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
+1	1	c7529aad-aac0-4162-af5f-8fa5152c4660	1798540226216408	1	2026-12-29 10:30:23.148983+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
 \.
 
 
@@ -1929,7 +1930,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"to3ufh5xy5yaib7rw3rq4jbm","salt":"5bc69fd76253008e2c3185de8a9f6ab1","attempt":1,"until":1798523989100,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1atx4p6k4jbz71uxkzxdntr4fi","salt":"6d650c0e9319cb3f32f4ef4548ece652","attempt":1,"until":1798540226380,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1946,9 +1947,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-6098648247090157150	1	1798523989013	[]
-6098648247090157150	2	1798523989047	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-531446528967583372	1	1798523989065	"2"
+5786716722938943396	1	1798540226257	[]
+5786716722938943396	2	1798540226283	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+4170141266115578431	1	1798540226334	"2"
 \.
 
 
@@ -1957,8 +1958,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798523989101	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"to3ufh5xy5yaib7rw3rq4jbm","state":{"print":"","claim":"to3ufh5xy5yaib7rw3rq4jbm","salt":"5bc69fd76253008e2c3185de8a9f6ab1","attempt":1,"until":1798523989100,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798523989108	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"etr0lt10c6th10n837mqcc5d3","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798540226383	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1atx4p6k4jbz71uxkzxdntr4fi","state":{"print":"","claim":"1atx4p6k4jbz71uxkzxdntr4fi","salt":"6d650c0e9319cb3f32f4ef4548ece652","attempt":1,"until":1798540226380,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798540226399	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"14ez75frc0xcbc4fgd2kc5jr2","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 

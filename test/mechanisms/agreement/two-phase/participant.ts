@@ -1,5 +1,8 @@
 /** A participant of two-phase commit that lives in memory. Its work is a label that it records. */
+import type { OnCommitment } from "../../../../src/contract/layer.ts";
 import type { Participant } from "../../../../src/mechanisms/agreement/two-phase/participant.ts";
+import type { Step } from "../../../../src/mechanisms/agreement/two-phase/procedures.ts";
+import { wrapped } from "../../../support/wrapped.ts";
 
 type Method = keyof Participant;
 type Hook = (method: Method) => unknown;
@@ -61,4 +64,13 @@ export function failing(method: Method): Hook {
   return (called) => {
     if (called === method) throw new Error(`${method} failed`);
   };
+}
+
+/** Returns a connection whose transactions recovery may take over at once. */
+export function overdue(on: OnCommitment): OnCommitment {
+  const hurry = (step: Step): Step => (step.do === "begin" ? { ...step, timeoutMs: 0 } : step);
+  return wrapped(on, (inner) => ({
+    run: (procedure, steps, options) =>
+      inner.run(procedure, (steps as Step[]).map(hurry) as never, options),
+  }));
 }

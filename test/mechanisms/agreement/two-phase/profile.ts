@@ -6,7 +6,8 @@ import { failing, MemoryParticipant } from "./participant.ts";
 export const twoPhaseProfile: Profile = {
   introduction: {
     guide: "two-phase-commit",
-    afterLoss: "a decision may be missing, so a transaction may end half committed",
+    afterLoss:
+      "a decision may be missing, so a transaction stays prepared until an operator finishes it",
     example: `import pg from "pg";
 import { postgresParticipant } from "quorate/postgres";
 

@@ -208,7 +208,7 @@ test("[TPC-7] clients that can and cannot read the token base recover each other
     const { store, prefix, run, begin } = stepsOn(first);
     const id = begin("a");
     store.tokenBase = 7 - first;
-    assert.equal(run({ do: "recover", prefix, id }).decision, "abort");
+    assert.equal(run({ do: "recover", prefix, id, participant: "east" }).decision, "abort");
   }
 });
 
@@ -219,10 +219,26 @@ test("[TPC-7] a restored store finishes the decisions that it has, and presumes 
   run({ do: "settle", prefix, id: lost, participants: ["east"] });
   store.tokenBase++;
   assert.deepEqual(
-    [decided, undecided, lost, begin("d")].map((id) => run({ do: "recover", prefix, id }).decision),
-    ["commit", undefined, undefined, "abort"],
+    [decided, undecided, lost, begin("d")].map(
+      (id) => run({ do: "recover", prefix, id, participant: "east" }).decision,
+    ),
+    ["commit", "unknown", "unknown", "abort"],
   );
-  assert.equal(run({ do: "commit", prefix, id: undecided }).decision, undefined);
+  assert.equal(run({ do: "commit", prefix, id: undecided }).decision, "unknown");
+});
+
+test("[TPC-7] after a restart, recovery aborts only the transactions that have a record", () => {
+  const { store, prefix, run, begin } = stepsOn(7);
+  const [undecided, missing, silent] = [begin("a"), begin("b"), begin("c")];
+  run({ do: "settle", prefix, id: missing, participants: ["east"] });
+  store.skips = [[10, 100, 0]];
+  run({ do: "settle", prefix, id: silent, participants: [], silent: "east" });
+  assert.deepEqual(
+    [undecided, missing, silent].map(
+      (id) => run({ do: "recover", prefix, id, participant: "east" }).decision,
+    ),
+    ["abort", "unknown", "abort"],
+  );
 });
 
 test("[TPC-8] recovery outlasts an outage and a participant that hangs, and logs each once", async () => {
