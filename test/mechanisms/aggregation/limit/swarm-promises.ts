@@ -150,10 +150,29 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
   // "A pod knows the database's time only to within one round trip."
   const clockErrorMs = world.isExact ? 0 : 2 + world.roundTripMs;
   const scopes = new Map<string, Use[]>();
+  /** What each call may have reserved in advance. */
+  const [shares, lastsMs] = [new Map<Call, number>(), rule.periodMs / 20];
   for (const call of calls) {
     const { runsAt: to, cost, cancelled, askedAt } = call;
     // `cancel`: "Cancels an unused reservation and refunds its capacity."
     if (to === undefined || cancelled !== undefined) continue;
+    // "`reset` also forgives what the pods have reserved, and they still use it."
+    const share = [...shares].find(
+      ([other, left]) =>
+        left >= cost &&
+        other.step < call.step &&
+        askedAt <= (other.runsAt ?? 0) + lastsMs &&
+        other.user === call.user &&
+        other.group === call.group &&
+        rule.scopeOf(other) !== rule.scopeOf(call),
+    );
+    if (call.method === "allow" && excess >= 1) {
+      shares.set(call, Math.floor(excess));
+      if (share !== undefined) {
+        shares.set(share[0], share[1] - cost);
+        continue;
+      }
+    }
     const uses = scopes.get(rule.scopeOf(call)) ?? [];
     scopes.set(rule.scopeOf(call), uses);
     uses.push({
