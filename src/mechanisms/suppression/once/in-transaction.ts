@@ -72,7 +72,13 @@ export async function runInTransaction(
     let write: StagedWrite | undefined;
     if (!isForgotten) write = store(key, { ...ended, done: true, result: copy.value });
     else if (attempt > 1)
-      write = store(key, { ...seen.state, ...ended, claim: "", until: seen.now, rerun: true });
+      write = store(key, {
+        ...seen.state,
+        ...ended,
+        error: undefined,
+        until: seen.now,
+        rerun: true,
+      });
     else if ((await isFirstUse?.()) === true) write = raiseCounter(key, ended);
     await joined.finish(key, write).catch((error: unknown) => {
       if (!QuorateError.is(error, "TOO_LARGE")) throw error;

@@ -173,6 +173,24 @@ describe(
       }
     });
 
+    test("[UTX-11] a forget that commits does not replace an accepted result of resolve", async () => {
+      await using other = await connect(fixture.url);
+      const once = fixture.q.once("raced", ONCE);
+      for (let delayMs = 0; delayMs < 15; delayMs++) {
+        const key = `k${delayMs}`;
+        await assert.rejects(once.run(key, () => assert.fail()));
+        await once.run(key, ({ forget }) => forget());
+        await using tx = await fixture.begin();
+        await once.run(key, ({ forget }) => forget(), { tx });
+        const [{ ok }] = await Promise.all([
+          other.once("raced", ONCE).resolve(key, { result: "paid" }),
+          sleep(delayMs).then(() => tx.query("commit")),
+        ]);
+        await fixture.untilMoved();
+        assert.equal((await once.get(key))?.result, ok ? "paid" : undefined);
+      }
+    });
+
     test("[ONC-20] forget sees a rollback that is newer than its snapshot", async () => {
       const [once, keys] = [fixture.q.once("snapshot", ONCE), new Set<string>()];
       const charge = ({ effectKey }: OnceAttempt): void => void keys.add(effectKey);
