@@ -16,6 +16,7 @@ import { asFailure, fail, QuorateError } from "../../base/errors.ts";
 import { type Clock, sleep } from "../../base/ports/clock.ts";
 import { plural } from "../../base/plural.ts";
 import { isServing, OTHER_LENGTH_MAX } from "../../contract/move.ts";
+import { readAdapted } from "./adapt.ts";
 import { carry, sessionTtlOf } from "./carry.ts";
 import { type Finding, findingsOf } from "./findings.ts";
 import {
@@ -99,7 +100,7 @@ export async function inspect(
   verb: string,
   nowMs: number = clock.wallMs(),
 ): Promise<{ readonly data: Survey; readonly findings: readonly Finding[] }> {
-  const data = await new Survey(target.kind, nowMs).addAll(source.read(), progress(verb));
+  const data = await new Survey(target.kind, nowMs).addAll(readAdapted(source), progress(verb));
   return { data, findings: await judge({ source, target }, data) };
 }
 
@@ -225,7 +226,7 @@ async function copy(move: Move, id: string, newRevision = Infinity): Promise<Cop
     if (batch.kind === "keys") last = batch.kvs.at(-1)?.key ?? last;
   note(last === "" ? "copying" : "copying the rest");
   const report = progress("copied");
-  for await (const batch of source.read()) {
+  for await (const batch of readAdapted(source)) {
     let [rest, isLoaded] = [batch, false];
     if (batch.kind === "keys") {
       report((keys += batch.kvs.length));

@@ -11,6 +11,7 @@ import {
   type PostgresProcess,
 } from "../../backends/postgres/postgres-process.ts";
 import { Shell } from "../../cli/shell.ts";
+import { failing, MemoryParticipant } from "../../mechanisms/agreement/two-phase/participant.ts";
 import { until } from "../../support/until.ts";
 import { moveAlong } from "./chain.ts";
 
@@ -38,6 +39,20 @@ describe("moves on PostgreSQL", { skip: postgresMissing, timeout: 300_000 }, () 
 
   test("[MIG-1] [MIG-8] live data goes from file: to PostgreSQL, with the command killed once", () =>
     moveAlong([{ url: urlOf("live"), killAt: /copying/ }]));
+
+  test("[TPC-14] the target does not presume an abort, because the source may have lost writes", async () => {
+    const east = Object.assign(new MemoryParticipant(), { before: failing("commit") });
+    const old = await connect(urlOf("doubt"));
+    const result = await old.twoPhase("bank", { participants: { east } }).run({ east: "credit" });
+    await old.kv.delete(`two-phase/bank/t/${result.ok && result.id}`);
+    await old.close();
+    await quorate(`migrate --from '${urlOf("doubt")}' --to '${urlOf("moved")}' --yes`, 0);
+    await using q = await connect(urlOf("moved"));
+    await assert.rejects(q.twoPhase("bank", { participants: { east } }).recover(), {
+      code: "LOST",
+    });
+    assert.equal(east.held.size, 1);
+  });
 
   test("[MIG-9] the records of { tx } come along, or the move is refused", async () => {
     const [from, to] = [urlOf("old"), urlOf("fresh")];

@@ -143,7 +143,7 @@ async function applyDecision(
   await on
     .step(
       twoPhaseSteps,
-      { do: "settle", prefix: on.prefix, id, participants, silent },
+      { do: "settle", prefix: on.prefix, id, decision, participants, silent },
       { timeoutMs },
     )
     .catch((error: unknown) => warn(on, `left it to recovery to delete the record ${id}`, error));

@@ -31,6 +31,7 @@ import { participantName, PARTICIPANTS_MAX } from "./participant.ts";
 export const STATES = ["preparing", "committing", "aborting", "unknown"] as const;
 export type State = (typeof STATES)[number];
 export type Decision = "commit" | "abort";
+const STATE_OF = { commit: "committing", abort: "aborting", unknown: "unknown" } as const;
 
 /** The key of a record is the object's prefix, this part, and the transaction's id. */
 export const RECORDS = "t/";
@@ -38,7 +39,7 @@ const IDENTITY = "identity";
 
 const random = is.where(is.text, "1 to 32 letters or digits", (id) => /^[a-z\d]{1,32}$/.test(id));
 export const transactionId: is.Schema<string> = is.where(is.text, "a transaction's id", (id) =>
-  /^quorate(\.[a-z\d]{1,32}){3}$/.test(id),
+  /^quorate(\.[a-z\d]{1,32}){4}$/.test(id),
 );
 const names = is.list(participantName, PARTICIPANTS_MAX);
 
@@ -57,7 +58,18 @@ export const transactionRecord = record(
 );
 export type TransactionRecord = RecordOf<typeof transactionRecord>;
 
-const identityRecord = record("two-phase", is.shape({ id: random, tokenBase: is.count }));
+const identityRecord = record(
+  "two-phase",
+  is.shape({ id: random, tokenBase: is.count, moves: is.optional(is.count) }),
+);
+const IDENTITY_KEY = /^(ns\/[^/]+\/)*two-phase\/[^/]+\/identity$/;
+
+/** For a move that leaves the skips of a store behind (I5). Changes only the key of an identity. */
+export function endEpoch(kv: KeyValue): KeyValue {
+  const found = IDENTITY_KEY.test(kv.key) ? identityRecord.read(kv) : undefined;
+  if (found === undefined) return kv;
+  return { ...kv, value: identityRecord.encode({ ...found, moves: (found.moves ?? 0) + 1 }) };
+}
 
 export type Step = { readonly prefix: string } & (
   | {
@@ -77,6 +89,7 @@ export type Step = { readonly prefix: string } & (
       readonly do: "settle";
       readonly id: string;
       readonly participants: readonly string[];
+      readonly decision: Decision | "unknown";
       /** It has confirmed neither its prepare nor its abort. */
       readonly silent?: string | undefined;
     }
@@ -104,7 +117,12 @@ const step = is.variants<Step, "do", "prefix">(
     },
     commit: { id: transactionId },
     recover: { id: transactionId, participant: participantName },
-    settle: { id: transactionId, participants: names, silent: is.optional(participantName) },
+    settle: {
+      id: transactionId,
+      participants: names,
+      decision: is.oneOf("commit", "abort", "unknown"),
+      silent: is.optional(participantName),
+    },
     scope: {},
   },
 );
@@ -129,21 +147,21 @@ interface Scope {
   readonly identity: KeyValue;
   /** The start of all ids of the object. It differs between stores, namespaces and names. */
   readonly owner: string;
+  /** The start of the ids since the last restored snapshot or move. Their skip follows it. */
+  readonly copy: string;
   /** The start of the ids of the current epoch. */
   readonly idPrefix: string;
-  /** From this epoch on, the store has only been restarted. */
-  readonly intactSince: number;
 }
 
 function scopeOf(tx: Tx, prefix: string): Scope | undefined {
   const identity = tx.get((prefix + IDENTITY) as Bytes);
   if (identity === undefined) return undefined;
-  const { id, tokenBase: first } = identityRecord.decode(identity);
+  const { id, tokenBase: first, moves = 0 } = identityRecord.decode(identity);
   // On etcd, a client without permission to read the base sees 0.
   const base = first === 0 || tx.tokenBase === 0 ? first : tx.tokenBase;
   const owner = `quorate.${id}.`;
-  const idPrefix = `${owner}${(base + latestSkip(tx.skips)).toString(36)}.`;
-  return { identity, owner, idPrefix, intactSince: base + latestReplacement(tx.skips) };
+  const copy = `${owner}${(base + moves).toString(36)}.`;
+  return { identity, owner, copy, idPrefix: `${copy}${latestSkip(tx.skips).toString(36)}.` };
 }
 
 function decide(
@@ -157,11 +175,12 @@ function decide(
   if (found?.state === "aborting") return "abort";
   const scope = scopeOf(tx, given.prefix);
   if (scope === undefined || !given.id.startsWith(scope.owner)) return undefined;
-  const epoch = Number.parseInt(given.id.slice(scope.owner.length), 36);
-  if (found?.state === "preparing" && epoch >= scope.intactSince) {
-    const state = given.do === "commit" ? "committing" : "aborting";
-    tx.put(key, transactionRecord.encode({ ...found, state }));
-    return given.do === "commit" ? "commit" : "abort";
+  const skip = Number.parseInt(given.id.slice(scope.copy.length), 36);
+  const isIntact = given.id.startsWith(scope.copy) && skip >= latestReplacement(tx.skips);
+  if (found?.state === "preparing" && isIntact) {
+    const decision = given.do === "commit" ? "commit" : "abort";
+    tx.put(key, transactionRecord.encode({ ...found, state: STATE_OF[decision] }));
+    return decision;
   }
   // An old copy of the files looks like a restart, so a missing record needs the same epoch.
   if (found === undefined && given.id.startsWith(scope.idPrefix)) {
@@ -200,7 +219,7 @@ function settle(
   tx: Tx,
   key: Bytes,
   found: TransactionRecord,
-  { prefix, id, participants, silent }: Step & { readonly do: "settle" },
+  { prefix, id, participants, decision, silent }: Step & { readonly do: "settle" },
 ): void {
   // A participant that is down would leave a record for every call. If it has prepared after all,
   // recovery aborts that without a record, but only in the same epoch.
@@ -210,8 +229,9 @@ function settle(
     (name) => !participants.includes(name) && !isPresumed(name),
   );
   if (waitingFor.length === 0) return tx.delete(key);
-  // Only the coordinator settles without a stored decision, after it has given up.
-  const state = found.state === "preparing" ? "aborting" : found.state;
+  // The store lacks the decision if the coordinator has given up, or if a failover has lost it.
+  const isDecided = found.state === "committing" || found.state === "aborting";
+  const state = isDecided ? found.state : STATE_OF[decision];
   const recoverAt = Math.min(found.recoverAt, tx.now);
   tx.put(key, transactionRecord.encode({ ...found, state, waitingFor, recoverAt }));
 }

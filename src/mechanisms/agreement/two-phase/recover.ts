@@ -137,7 +137,11 @@ class Recovery {
       await this.#call((call) => this.#participant[decision](branch, call));
     else if ((await this.#call((call) => this.#participant.prepared(call))).includes(branch))
       throw lostDecision(on, id);
-    await on.step(twoPhaseSteps, { do: "settle", prefix, id, participants: [name] }, options);
+    await on.step(
+      twoPhaseSteps,
+      { do: "settle", prefix, id, decision, participants: [name] },
+      options,
+    );
     return decision === "unknown" ? undefined : decision;
   }
 

@@ -216,8 +216,8 @@ test("[TPC-7] a restored store finishes the decisions that it has, and presumes 
   const { store, prefix, run, begin } = stepsOn(7);
   const [decided, undecided, lost] = [begin("a"), begin("b"), begin("c")];
   run({ do: "commit", prefix, id: decided });
-  run({ do: "settle", prefix, id: lost, participants: ["east"] });
-  store.tokenBase++;
+  run({ do: "settle", decision: "abort", prefix, id: lost, participants: ["east"] });
+  store.tokenBase--;
   assert.deepEqual(
     [decided, undecided, lost, begin("d")].map(
       (id) => run({ do: "recover", prefix, id, participant: "east" }).decision,
@@ -227,12 +227,20 @@ test("[TPC-7] a restored store finishes the decisions that it has, and presumes 
   assert.equal(run({ do: "commit", prefix, id: undecided }).decision, "unknown");
 });
 
+test("[TPC-14] a coordinator's report brings back a decision that a failover has lost", () => {
+  const { store, prefix, run, begin } = stepsOn(7);
+  const id = begin("a");
+  store.skips = [[10, 100]];
+  run({ do: "settle", decision: "commit", prefix, id, participants: [] });
+  assert.equal(run({ do: "recover", prefix, id, participant: "east" }).decision, "commit");
+});
+
 test("[TPC-7] after a restart, recovery aborts only the transactions that have a record", () => {
   const { store, prefix, run, begin } = stepsOn(7);
   const [undecided, missing, silent] = [begin("a"), begin("b"), begin("c")];
-  run({ do: "settle", prefix, id: missing, participants: ["east"] });
+  run({ do: "settle", decision: "abort", prefix, id: missing, participants: ["east"] });
   store.skips = [[10, 100, 0]];
-  run({ do: "settle", prefix, id: silent, participants: [], silent: "east" });
+  run({ do: "settle", decision: "abort", prefix, id: silent, participants: [], silent: "east" });
   assert.deepEqual(
     [undecided, missing, silent].map(
       (id) => run({ do: "recover", prefix, id, participant: "east" }).decision,
