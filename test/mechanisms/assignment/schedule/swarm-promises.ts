@@ -229,7 +229,12 @@ export class History {
     const gapMs = 1_000 + (addTo ? this.#edgeMs : 1);
     const isBehind = addTo === true || next?.isExtra === true || Number(next?.at) <= to;
     const follows = next !== undefined && isBehind && next.from <= to + gapMs;
-    return { from, to: follows ? Math.max(to, next.from) : to };
+    if (follows) return { from, to: Math.max(to, next.from) };
+    // A pause can come before that check.
+    const pause = this.pauses.find(
+      (each) => addTo && within(each.from, { from: to, to: to + gapMs }, 0),
+    );
+    return { from, to: pause?.from ?? to };
   }
 
   #isHealthy(attempt: Attempt): boolean {
