@@ -94,12 +94,19 @@ export class Compaction {
     if (this.#running || base.isCompactionDone) return;
     this.#running = true;
     this.#compactedTo = base.compactRevision;
-    runInSlices(this.#clock, base.compactWork()).then(() => {
+    runInSlices(this.#clock, this.#stepsUntilReplaced(base)).then(() => {
       this.#running = false;
       this.#releaseReplies();
       if (this.#mustRepeat) this.#work();
       else this.applied();
     }, this.#failed);
+  }
+
+  /** Stops early for a replaced state, because the removal would keep that state in memory. */
+  *#stepsUntilReplaced(base: Base): Generator<undefined, undefined> {
+    const work = base.compactWork();
+    while (base === this.#base && work.next().done !== true) yield;
+    return undefined;
   }
 
   /** Fails all waiting requests with `reason`. */

@@ -50,7 +50,8 @@ export class Deliveries {
     this.#isScheduled = true;
     this.#clock.soon(() => {
       this.#isScheduled = false;
-      const { move } = this.#hub.base;
+      const { move, isLoaded } = this.#hub.base;
+      if (!isLoaded) return;
       if (!isServing(move)) return this.endAll(movedFailure(move));
       // Wait one more event-loop turn, so that pending writes and replies run first.
       if (this.#hub.deliver()) this.#clock.soon(() => this.schedule());

@@ -70,3 +70,11 @@ export function directoryUnusable(disk: Disk, error: unknown): unknown {
     error,
   );
 }
+
+export function backupInterrupted(label: string): Failure {
+  return failure("UNAVAILABLE", {
+    object: label,
+    what: "cannot send its state, because a newer snapshot from the leader replaces it",
+    remedy: "Try again, or use another member.",
+  });
+}

@@ -8,6 +8,7 @@
  * - I2 After a failed write, all pending and new requests fail with SHUTDOWN.
  * - I3 A slice of long-running work lasts at most a few milliseconds.
  * - I4 Elapsed ticks are processed before any other input.
+ * - I5 Queries, watches and backups wait while a received snapshot is being loaded.
  */
 import { QuorateError, type Failure } from "../../base/errors.ts";
 import { Slots } from "../../base/slots.ts";
@@ -23,6 +24,7 @@ import type {
 } from "../../contract/requests.ts";
 import type { Operation } from "../keyspace/auth/authority.ts";
 import type { TokenView } from "../keyspace/auth/users.ts";
+import type { Base } from "../keyspace/base.ts";
 import { type KeyspaceTime, SLEW } from "../keyspace/keyspace-time.ts";
 import { resultBytesMax, type QuotaOptions } from "../keyspace/quota.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
@@ -42,7 +44,14 @@ import { Deadlines } from "./deadlines.ts";
 import { Deliveries } from "./deliveries.ts";
 import type { DriverOptions } from "./driver.ts";
 import type { Driver, MemberState } from "./api.ts";
-import { bug, closingError, directoryLost, diskFailed, formatTooNew } from "./errors.ts";
+import {
+  backupInterrupted,
+  bug,
+  closingError,
+  directoryLost,
+  diskFailed,
+  formatTooNew,
+} from "./errors.ts";
 import { LongQueries } from "./long-queries.ts";
 import { addressesOf } from "./member-list.ts";
 import type { ClusterOptions, PeerAddress } from "./peers.ts";
@@ -91,6 +100,8 @@ export class Pump implements Driver {
   readonly #usage: Usage;
   readonly #flushSeconds: { record(value: number): void };
   readonly #entries: { add(by?: number): void };
+  readonly #backups = new Set<Generator<Uint8Array, undefined>>();
+  readonly #waitingForLoad: (() => void)[] = [];
   #pumpScheduled = false;
   #writing = false;
   #stopped: Failure | undefined;
@@ -275,7 +286,18 @@ export class Pump implements Driver {
   }
 
   async snapshot(each: (frame: Uint8Array) => Promise<void>): Promise<void> {
-    for (const frame of snapshotFrames(this.#replica.base)) await each(frame);
+    if (!this.#replica.base.isLoaded && this.#refusal() === undefined)
+      await new Promise<void>((resolve) => this.#waitingForLoad.push(resolve));
+    const { base } = this.#replica;
+    if (!base.isLoaded) throw new QuorateError(backupInterrupted(this.label));
+    const frames = snapshotFrames(base);
+    this.#backups.add(frames);
+    try {
+      for (const frame of frames) await each(frame);
+    } finally {
+      this.#backups.delete(frames);
+    }
+    if (base !== this.#replica.base) throw new QuorateError(backupInterrupted(this.label));
   }
 
   close(): Promise<void> {
@@ -296,7 +318,7 @@ export class Pump implements Driver {
     try {
       await this.#snapshotTransfer?.close();
       await this.#directoryMaintenance?.close();
-      if (before === undefined) {
+      if (before === undefined && this.#replica.base.isLoaded) {
         if (storage.isSnapshotting) await storage.snapshot(this.#replica.base);
         await storage.snapshot(this.#replica.base);
       }
@@ -398,8 +420,7 @@ export class Pump implements Driver {
       case "applied":
         return this.#applied();
       case "replaced":
-        this.#compaction.replaceBase(output.base);
-        return this.#deliveries.replaceBase(output.base);
+        return this.#replaced(output.base);
       case "ready":
         return this.#onReady();
       case "standing":
@@ -421,6 +442,14 @@ export class Pump implements Driver {
     }
   }
 
+  #replaced(base: Base): void {
+    this.#compaction.replaceBase(base);
+    this.#deliveries.replaceBase(base);
+    // A slow client could keep the old state in memory for any length of time.
+    for (const frames of this.#backups) frames.return(undefined);
+    for (const resume of this.#waitingForLoad.splice(0)) resume();
+  }
+
   #reply(id: number, reply: Reply): void {
     this.#done.take(id)?.(reply);
     this.#onIdle?.();
@@ -430,6 +459,8 @@ export class Pump implements Driver {
     const { base } = this.#replica;
     const refused = base.authority.authorize(identity, query);
     if (refused !== undefined) return this.#reply(id, { ok: false, failure: refused });
+    if (!base.isLoaded)
+      return void this.#waitingForLoad.push(() => this.#query(id, query, identity));
     if (query.kind === "status") return this.#reply(id, { ok: true, response: this.status() });
     const found = runQuery(base, query, this.#clock.monotonicMs(), resultBytesMax(this.#quota));
     if ("failure" in found) return this.#reply(id, { ok: false, failure: found.failure });
@@ -496,7 +527,7 @@ export class Pump implements Driver {
     this.#restIfIdle(nowMs);
     this.#deadlines.schedule();
     this.#deadlines.measure();
-    this.#usage.measure(this.#replica.base);
+    if (this.#replica.base.isLoaded) this.#usage.measure(this.#replica.base);
   }
 
   /** Skips maintenance until a lease or a deadline may end, or until the next commit. */
@@ -530,5 +561,6 @@ export class Pump implements Driver {
     const indefinite: Failure = { ...reason, outcome: "indefinite" };
     for (const done of pending) done({ ok: false, failure: indefinite });
     this.#compaction.stop(indefinite);
+    for (const resume of this.#waitingForLoad.splice(0)) resume();
   }
 }

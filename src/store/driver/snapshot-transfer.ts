@@ -6,8 +6,8 @@
  * - I1 If a requested snapshot does not exist, the transfer restarts with a newer snapshot. If
  *   there is none, this member writes one.
  * - I2 An incoming snapshot keeps a temporary name until it is complete, flushed and verified.
- * - I3 It is loaded only after that. If it does not fit into the heap beside the old state, the next
- *   start loads it alone.
+ * - I3 It is loaded only after Raft has installed it and the old state is freed, because two states
+ *   may not fit into the heap. No further chunk is written meanwhile.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -15,7 +15,13 @@ import type { Disk, DiskFile } from "../../base/ports/disk.ts";
 import type { ChunkRead, ChunkWrite } from "../raft/inputs.ts";
 import type { ReplicaInput } from "../replica/inputs.ts";
 import { Importer } from "../keyspace/snapshot/import.ts";
-import { importFile, snapshotIndex, snapshotName, snapshotNames } from "./snapshot-files.ts";
+import {
+  importFile,
+  readSnapshot,
+  snapshotIndex,
+  snapshotName,
+  snapshotNames,
+} from "./snapshot-files.ts";
 import type { Storage } from "./storage.ts";
 
 const INCOMING = "incoming.new";
@@ -88,7 +94,8 @@ export class SnapshotTransfer {
     const { disk, storage, base } = this.#options;
     const newest = snapshotNames(await disk.list())[0];
     const newestIndex = newest === undefined ? 0 : snapshotIndex(newest);
-    return newestIndex > index ? newestIndex : await storage.snapshot(base());
+    if (newestIndex > index) return newestIndex;
+    return base().isLoaded ? await storage.snapshot(base()) : base().appliedIndex;
   }
 
   /** Writes an incoming chunk to disk. */
@@ -104,7 +111,7 @@ export class SnapshotTransfer {
 
   async #write({ snapshot, offset, data, last }: ChunkWrite): Promise<void> {
     const { index } = snapshot;
-    const { step } = this.#options;
+    const { disk, step, base } = this.#options;
     const file = await this.#file(index, offset);
     await file.write(offset, data);
     const next = offset + data.length;
@@ -112,8 +119,15 @@ export class SnapshotTransfer {
     await file.sync();
     await file.close();
     this.#incoming = undefined;
-    const base = await this.#finishIncoming(index);
-    step({ kind: "chunkWritten", index, next, valid: base !== undefined, base });
+    const received = await this.#verifyIncoming(index);
+    if (received === undefined) return step({ kind: "chunkWritten", index, next, valid: false });
+    const name = await this.#keepIncoming(index);
+    const old = base();
+    step({ kind: "chunkWritten", index, next, valid: true, base: received });
+    // Raft may no longer need the snapshot.
+    if (base() === old) return;
+    await new Promise<void>((resolve) => old.unload(resolve));
+    step({ kind: "loaded", base: await readSnapshot(disk, name) });
   }
 
   async #file(index: number, offset: number): Promise<DiskFile> {
@@ -126,31 +140,27 @@ export class SnapshotTransfer {
     return file;
   }
 
-  /**
-   * Gives the received snapshot its final name, and loads it. Returns undefined if the snapshot is
-   * invalid.
-   */
-  async #finishIncoming(index: number): Promise<Base | undefined> {
-    const { disk, storage, base } = this.#options;
-    const load = (name: string): Promise<Base> =>
-      importFile(disk, name, new Importer("load", base()));
+  /** Returns the received state without loading its data, or undefined if it is invalid. */
+  async #verifyIncoming(index: number): Promise<Base | undefined> {
     try {
-      const { appliedIndex } = await importFile(disk, INCOMING, new Importer("verify"));
-      if (appliedIndex !== index || this.#isClosed) return undefined;
+      const base = await importFile(this.#options.disk, INCOMING, new Importer("verify"));
+      return base.appliedIndex === index && !this.#isClosed ? base : undefined;
     } catch (error) {
       if (QuorateError.is(error, "DAMAGED")) return undefined;
       throw error;
     }
+  }
+
+  /** Gives the received snapshot its final name, and returns the name under which to read it. */
+  async #keepIncoming(index: number): Promise<string> {
+    const { disk, storage } = this.#options;
     // If a local snapshot is at least as new as the received one, this member has already caught up
     // through the log.
-    if (index <= storage.snapshotIndex) return await load(INCOMING);
+    if (index <= storage.snapshotIndex) return INCOMING;
     await disk.rename(INCOMING, snapshotName(index));
     await disk.syncDirectory();
     storage.received(index);
-    storage.pinned = index;
-    const loaded = await load(snapshotName(index));
-    if (storage.pinned === index) storage.pinned = undefined;
-    return loaded;
+    return snapshotName(index);
   }
 
   #track(work: () => Promise<void>): Promise<void> {

@@ -45,9 +45,9 @@ export const CALLER_BYTES = 768;
 const HASHED_BITS = 8;
 
 export class Base {
-  readonly versions: Versions = new Versions();
-  readonly leases: Leases = new Leases();
-  readonly callers: Callers = new Callers();
+  versions: Versions = new Versions();
+  leases: Leases = new Leases();
+  callers: Callers = new Callers();
   readonly users: Users = new Users();
   /** Checks permissions against the committed state. */
   readonly authority: Authority = new Authority(
@@ -60,6 +60,8 @@ export class Base {
   readonly #pins = new Map<number, number>();
   /** Called when the last reader of a pinned revision releases it. Compaction can then continue. */
   onReleased: () => void = () => {};
+  /** If false, the keys, leases and callers are absent, and must not be read. */
+  isLoaded = true;
   appliedIndex = 0;
   term = 0;
   /** The timestamp of the last applied entry, in ms since 1970. */
@@ -269,6 +271,24 @@ export class Base {
       this.#pins.delete(revision);
       this.onReleased();
     };
+  }
+
+  /**
+   * Frees the data of a replaced state once no revision is pinned, and then calls `done`. Remaining
+   * references to this object then keep little memory alive.
+   */
+  unload(done: () => void): void {
+    this.onReleased = (): void => {
+      if (this.#pins.size > 0) return;
+      this.isLoaded = false;
+      this.versions = new Versions();
+      this.leases = new Leases();
+      this.callers = new Callers();
+      for (const { name } of this.users.users()) this.users.deleteUser(name);
+      for (const { name } of this.users.roles()) this.users.deleteRole(name);
+      done();
+    };
+    this.onReleased();
   }
 
   /**

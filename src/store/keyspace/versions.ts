@@ -79,12 +79,6 @@ export class Adopted extends Version {
   }
 }
 
-/** Returns `kv` as a version without an older one. That never changes, so two states can share it. */
-export function firstVersion(kv: KeyValue): Version {
-  const isFirst = kv instanceof Version && !(kv instanceof Adopted) && kv.older === undefined;
-  return isFirst ? kv : new Version(kv, undefined);
-}
-
 /** A key and its newest version. */
 export interface KeyEntry {
   newest: Version;
@@ -445,7 +439,7 @@ export class Versions {
   /** Appends a loaded change to the key at `entry`. */
   loadChange(entry: KeyEntry, kv: KeyValue): void {
     const before = entry.newest === NO_VERSION ? undefined : entry.newest;
-    const version = before === undefined ? firstVersion(kv) : new Version(kv, before);
+    const version = new Version(kv, before);
     const wasLive = before !== undefined && !before.deleted;
     this.#liveKeys += (version.deleted ? 0 : 1) - (wasLive ? 1 : 0);
     this.#account(version, before);

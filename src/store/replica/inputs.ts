@@ -70,9 +70,11 @@ export type ReplicaInput =
       readonly index: number;
       readonly next: number;
       readonly valid: boolean;
-      /** The state loaded from the received snapshot. Present only after the last chunk. */
+      /** The received state, which need not be loaded yet. Present only after the last chunk. */
       readonly base?: Base | undefined;
     }
+  /** Supplies the data of the installed snapshot. No entry is applied until then. */
+  | { readonly kind: "loaded"; readonly base: Base }
   /** A snapshot of the state at `index` can be read in chunks. */
   | { readonly kind: "snapshotTaken"; readonly index: number };
 

@@ -90,8 +90,6 @@ export class Replica {
   /** Committed entries from Raft that are not applied yet. */
   #committed: readonly RaftEntry[] = [];
   #roleState: RoleState;
-  /** A received snapshot that Raft has not installed yet. */
-  #incoming: { readonly index: number; readonly base: Base } | undefined;
   readonly #memberInfo = new Map<MemberId, MemberInfo>();
   #notifiedMembersVersion = -1;
   #reads = 0;
@@ -132,7 +130,7 @@ export class Replica {
   }
   /** Whether committed entries are waiting for the `apply` input. */
   get hasUnapplied(): boolean {
-    return this.#committed.length > 0;
+    return this.#committed.length > 0 && this.#base.isLoaded;
   }
   /**
    * The best target for a leadership transfer. Of the other active voters, it is the one that has
@@ -229,6 +227,8 @@ export class Replica {
         return;
       case "chunkWritten":
         return this.#onChunkWritten(input);
+      case "loaded":
+        return this.#replaceBase(input.base);
       case "snapshotTaken":
         return this.#drive({ ...input, dropTo: this.#tail.dropLimit(input.index) });
       default:
@@ -242,12 +242,11 @@ export class Replica {
    */
   #onChunkWritten(input: Extract<ReplicaInput, { readonly kind: "chunkWritten" }>): void {
     const { index, base } = input;
-    const before = this.#incoming;
-    if (base !== undefined) this.#incoming = { index, base };
-    this.#drive(input);
+    this.#raft.step(input);
     const { log } = this.#raft;
-    const isWanted = log.awaitsInstall && log.snapshot.index === index;
-    if (base !== undefined && this.#incoming?.base === base && !isWanted) this.#incoming = before;
+    if (base !== undefined && log.awaitsInstall && log.snapshot.index === index)
+      this.#install(base);
+    this.#handleReady(this.#raft.ready());
   }
 
   /** Passes an input to Raft and handles its output. */
@@ -277,7 +276,6 @@ export class Replica {
           end,
         },
       });
-      if (install !== undefined) this.#install(install.index);
     }
     if (ready.messages.length > 0)
       this.#outputs.push({ kind: "send", messages: this.#withWallClock(ready.messages) });
@@ -558,23 +556,22 @@ export class Replica {
   }
 
   /** Replaces the state with the received snapshot. */
-  #install(index: number): void {
-    const { base, index: at } = must(this.#incoming, "the snapshot to install was received");
-    assert(
-      at === index && base.appliedIndex === index,
-      "the received snapshot has the index to install",
-    );
-    this.#incoming = undefined;
+  #install(base: Base): void {
     this.#committed = [];
+    this.#newest = base.appliedIndex;
+    this.#tail.installed();
+    this.#parts.time.follow(base.time, this.#now.monotonicMs);
+    this.#replaceBase(base);
+  }
+
+  #replaceBase(base: Base): void {
+    assert(base.appliedIndex === this.#raft.log.snapshot.index, "Raft has installed this snapshot");
     this.#base = base;
     this.#head = new Head(base, this.#parts.head);
     this.#deadlines = new DeadlineRunner(base, this.#head, this.#deadlines);
-    this.#newest = index;
     // Force a membership notification. The new state has its own membership version counter, which
     // cannot be compared with the version last notified.
     this.#notifiedMembersVersion = -1;
-    this.#tail.installed();
-    this.#parts.time.follow(base.time, this.#now.monotonicMs);
     this.#outputs.push({ kind: "replaced", base });
     this.#notifyMembers();
   }

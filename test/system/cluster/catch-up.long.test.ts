@@ -1,4 +1,4 @@
-/** A member of a small, full cluster catches up from a snapshot, beside its old state. */
+/** A member of a small, full cluster catches up from a snapshot. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
@@ -50,10 +50,9 @@ test("[REP-28] a member of a full cluster catches up from a snapshot within its 
   await member.start();
   assert.ok(await catchesUp(), member.output);
 
-  // Two states that share nothing do not fit. The member must then start from the new one.
+  // Every key changes, so the old state and the new one have nothing in common.
   await member.kill();
   await fill("b");
   await member.start();
-  if (!(await catchesUp())) await member.start();
   assert.ok(await catchesUp(), member.output);
 });

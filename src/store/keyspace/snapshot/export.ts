@@ -50,6 +50,7 @@ const LEASES_PER_RECORD = 4_096;
  * steps.
  */
 export function* exportWork(base: Base): Generator<Uint8Array, undefined> {
+  assert(base.isLoaded, "only a loaded state is exported");
   const meta = metaOf(base);
   const first = encodeMeta(meta, base.timeline.instants);
   const leases = [...base.leases.all()];

@@ -11,16 +11,13 @@ import type { Bytes } from "../../../base/bytes.ts";
 import { ByteReader, Malformed, textCodec } from "../../../base/codec.ts";
 import { Sequence } from "../../../base/sequence.ts";
 import { decodeReply, requestKindCodec } from "../../../contract/request-codec.ts";
-import type { KeyValue } from "../../../contract/requests.ts";
 import { INITIAL_AUTH_STATE, roleCodec, userCodec } from "../auth/users.ts";
 import { Base } from "../base.ts";
 import type { StoredReply } from "../callers.ts";
 import { NO_MEMBERS } from "../members.ts";
-import { firstVersion, type KeyEntry } from "../versions.ts";
+import { Version, type KeyEntry } from "../versions.ts";
 import { decodeMeta, clusterMetadataOf, type SnapshotMeta } from "./meta.ts";
 import { ORDER, readKey, RECORD, USERS } from "./records.ts";
-
-const FIELDS = ["modRevision", "createRevision", "version", "lease", "value"] as const;
 
 /**
  * Rebuilds the committed state from the records of a snapshot, in order. Throws `Malformed` for
@@ -42,14 +39,9 @@ export class Importer {
   #lastKind = 0;
   #lastRevision = 0;
   readonly #keepsKeys: boolean;
-  readonly #replaced: Base | undefined;
 
-  /**
-   * With `verify`, the records are checked and then dropped, so they take almost no memory. The
-   * loaded state shares its unchanged versions with `replaced`, so that both fit into the heap.
-   */
-  constructor(purpose: "load" | "verify" = "load", replaced?: Base) {
-    this.#replaced = replaced;
+  /** With `verify`, the records are checked and then dropped, so they take almost no memory. */
+  constructor(purpose: "load" | "verify" = "load") {
     this.#keepsKeys = purpose === "load";
   }
 
@@ -113,8 +105,7 @@ export class Importer {
   }
 
   #addKey(reader: ByteReader): void {
-    const read = reader.bytes();
-    const key = this.#replaced?.versions.get(read)?.key ?? read;
+    const key = reader.bytes();
     if (this.#lastKey !== undefined && this.#lastKey >= key)
       throw new Malformed("keys out of order");
     this.#lastKey = key;
@@ -123,17 +114,11 @@ export class Importer {
       throw new Malformed("a base version newer than the compacted revision");
     this.#hasVersion.push(kv !== undefined);
     if (!this.#keepsKeys) return;
-    const version = kv && firstVersion(this.#shared(kv));
+    const version = kv === undefined ? undefined : new Version(kv, undefined);
     const entry = this.base.versions.loadKey(key, version);
     this.#keys.push(key);
     this.#entries.push(entry);
     if (version !== undefined && version.lease !== 0n) this.#leased.add(entry);
-  }
-
-  /** Returns the version of the replaced state that equals `kv`, or else `kv`. */
-  #shared(kv: KeyValue): KeyValue {
-    const old = this.#replaced?.versions.get(kv.key);
-    return old && FIELDS.every((field) => old[field] === kv[field]) ? old : kv;
   }
 
   #addEdge(reader: ByteReader): void {
@@ -166,7 +151,7 @@ export class Importer {
     const entry = must(this.#entries.at(ordinal), "every key has an entry");
     const key = must(this.#keys.at(ordinal), "every key was kept");
     const kv = { key, value, createRevision, modRevision, version, lease };
-    this.base.versions.loadChange(entry, this.#shared(kv));
+    this.base.versions.loadChange(entry, kv);
     if (lease !== 0n) this.#leased.add(entry);
   }
 
@@ -220,6 +205,7 @@ export class Importer {
     for (const { newest } of this.#leased)
       if (newest.lease !== 0n) base.leases.attach(newest.lease, newest.key);
     base.versions.revision = meta.revision;
+    base.isLoaded = this.#keepsKeys;
     base.appliedIndex = meta.index;
     base.term = meta.term;
     base.time = meta.time;
