@@ -201,7 +201,15 @@ export class History {
       within(at, { from: from - claimMs, to: Math.min(to, from + 2 * claimMs) }, edgeMs);
     const faults = (each: Attempt): Period[] =>
       each.worker.faults.filter((fault) => intersect(fault, each));
-    return this.attempts.some((each) => faults(each).some(isStalled));
+    if (this.attempts.some((each) => faults(each).some(isStalled))) return true;
+    // "A run is in progress from its first claim, even if that worker stops before the handler begins."
+    const holdsClaim = ({ from, to }: Period): boolean => {
+      const next = this.attempts.find((each) => each.from > from);
+      const held = { from, to: Math.min(to, from + claimMs) };
+      const waits = next !== undefined && next.at <= from && next.from >= held.to - edgeMs - 1;
+      return waits && within(at, held, edgeMs);
+    };
+    return this.workers.some((worker) => worker.faults.some(holdsClaim));
   }
 
   #isInRun(at: number, isExtra: boolean): boolean {
@@ -216,7 +224,11 @@ export class History {
     const { retry, addTo } = this.#options;
     // "no job is added until the previous one has ended", also while a busy machine delays its start.
     const waitedMs = addTo ? Math.min(attempt.from - at, 4 * this.#world.stallMs) : 0;
-    const from = attempt.from - Math.max(0, waitedMs);
+    // "A run is in progress from its first claim, even if that worker stops before the handler begins."
+    const before = this.attempts[this.attempts.indexOf(attempt) - 1];
+    const due = { from: Math.max(at, before?.to ?? 0, attempt.from - 1_001), to: attempt.from };
+    const claimer = this.workers.find((each) => within(each.to, due, 0));
+    const from = claimer?.to ?? attempt.from - Math.max(0, waitedMs);
     let to = Math.min(attempt.to, worker.faults.find((f) => f.to === Infinity)?.from ?? Infinity);
     // The store learns of the end only when a frozen process wakes.
     for (const fault of worker.faults)

@@ -127,8 +127,6 @@ class Deployment {
 
   async #runNow(): Promise<void> {
     const [world, history] = [this.#world, this.#history];
-    const { running } = await world.wait("explain", world.q.schedule("s").explain());
-    const claimed = Number(running?.plannedAt);
     // Only its time tells the run from a planned one.
     while ([0, 1].some((ms) => history.isPlanned(world.now() + ms))) await world.advance(1);
     const askedAt = world.now();
@@ -137,8 +135,11 @@ class Deployment {
     const isPaused = history.pauses.some((pause) => pause.to === Infinity);
     const isTrue = (!reply.ok && reply.reason === "paused") === isPaused;
     world.check("true-replies", isTrue, () => JSON.stringify(reply));
-    if (reply.ok && !reply.duplicate)
-      history.requests.push({ at: Number(reply.plannedAt), askedAt, isNow: true, claimed });
+    if (!reply.ok || reply.duplicate) return;
+    const { running } = await world.wait("explain", world.q.schedule("s").explain());
+    const at = Number(reply.plannedAt);
+    const claimed = Number(running?.startedAt) <= at ? Number(running?.plannedAt) : NaN;
+    history.requests.push({ at, askedAt, isNow: true, claimed });
   }
 
   async #backfill(back: number, count: number): Promise<void> {
