@@ -398,7 +398,11 @@ export class ClusterRun {
   /** Reports whether all members have the same commit index. */
   hasConverged(): boolean {
     const members = this.members();
-    const applied = members.map(({ driver }) => driver?.status().commitIndex);
+    const applied = members.map(({ driver }) => {
+      const status = driver?.status();
+      // A member shows no keys while it loads a snapshot.
+      return status && `${status.commitIndex} ${status.keys > 0}`;
+    });
     return (
       members.length > 0 && applied.every((index) => index !== undefined && index === applied[0])
     );
