@@ -175,7 +175,7 @@ describe(
 
     test("[UTX-11] a forget that commits does not replace an accepted result of resolve", async () => {
       await using other = await connect(fixture.url);
-      const once = fixture.q.once("raced", ONCE);
+      const once = fixture.q.once("overtaken", ONCE);
       for (let delayMs = 0; delayMs < 15; delayMs++) {
         const key = `k${delayMs}`;
         await assert.rejects(once.run(key, () => assert.fail()));
@@ -183,7 +183,7 @@ describe(
         await using tx = await fixture.begin();
         await once.run(key, ({ forget }) => forget(), { tx });
         const [{ ok }] = await Promise.all([
-          other.once("raced", ONCE).resolve(key, { result: "paid" }),
+          other.once("overtaken", ONCE).resolve(key, { result: "paid" }),
           sleep(delayMs).then(() => tx.query("commit")),
         ]);
         await fixture.untilMoved();
