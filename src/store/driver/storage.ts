@@ -40,6 +40,7 @@ export class Storage {
   /** Size of the last snapshot written since the directory was opened, or 0 if there was none. */
   #snapshotBytes = 0;
   #snapshotting: Promise<number> | undefined;
+  #trimming: Promise<void> = Promise.resolve();
   /** The index of the snapshot that is being sent to another member. */
   pinned: number | undefined;
 
@@ -126,9 +127,13 @@ export class Storage {
     return index;
   }
 
-  async #trimTo(index: number): Promise<void> {
-    await removeSnapshots(this.#disk, index, this.pinned);
-    await this.#opened.log.trim(index);
+  /** Waits for the previous trim, because two at once would remove the same file. */
+  #trimTo(index: number): Promise<void> {
+    this.#trimming = this.#trimming.then(async () => {
+      await removeSnapshots(this.#disk, index, this.pinned);
+      await this.#opened.log.trim(index);
+    });
+    return this.#trimming;
   }
 
   /** Call after a snapshot from another member has been stored under its final name. */

@@ -164,7 +164,11 @@ export class SimDisk {
           // new name.
           this.#change({ name: `${from}\0${to}`, content });
         }),
-      remove: (name) => soon(() => this.#change({ name, content: undefined })),
+      remove: (name) =>
+        soon(() => {
+          assert(this.#names.has(name), `remove: no ${name}`);
+          this.#change({ name, content: undefined });
+        }),
       syncDirectory: () =>
         soon(() => {
           for (const change of this.#changes) apply(this.#stableNames, change);

@@ -4,7 +4,11 @@ import { test } from "node:test";
 import { prng } from "../../../src/base/prng.ts";
 import { SnapshotTransfer } from "../../../src/store/driver/snapshot-transfer.ts";
 import { openDirectory } from "../../../src/store/driver/data-directory.ts";
-import { snapshotName, writeSnapshot } from "../../../src/store/driver/snapshot-files.ts";
+import {
+  snapshotName,
+  snapshotNames,
+  writeSnapshot,
+} from "../../../src/store/driver/snapshot-files.ts";
 import { Storage } from "../../../src/store/driver/storage.ts";
 import { hostClock } from "../../../src/host/clock.ts";
 import { Base } from "../../../src/store/keyspace/base.ts";
@@ -121,4 +125,25 @@ test("[DRV-8] close() waits while a received snapshot is read back, and does not
 
 test("[DRV-8] closing while the last chunk of a snapshot is written reports no disk error", async () => {
   assert.deepEqual(await closeDuring("write"), ["chunkWritten"]);
+});
+
+test("[DRV-9] a local and a received snapshot that finish together remove an old file once", async () => {
+  const disk = new SimDisk({ random: prng(1) }).mount(hostClock);
+  const opened = await openDirectory(disk, hostClock, prng(2), { segmentBytes: 16 * 512 });
+  await writeSnapshot(disk, hostClock, baseAt(3));
+  const record = { hardState: { term: 1, vote: 0 }, commit: 9, entries: [], end: 9 };
+  let installing: Promise<void> | undefined;
+  const remove = async (name: string): Promise<void> => {
+    if (installing === undefined) {
+      await writeSnapshot(disk, hostClock, baseAt(9));
+      installing = storage.write({ ...record, install: { index: 9, term: 1 } });
+      // Delay this removal by more disk operations than the installation needs.
+      for (let turn = 0; turn < 50; turn++) await disk.list();
+    }
+    await disk.remove(name);
+  };
+  const storage = new Storage({ ...disk, remove }, hostClock, opened);
+  await storage.snapshot(baseAt(5));
+  await installing;
+  assert.deepEqual(snapshotNames(await disk.list()), [snapshotName(9)]);
 });
