@@ -316,6 +316,7 @@ class Running implements RunningServer {
       status: () => driver.status(),
       metrics: (caller) => this.#renderMetrics(caller),
       isLearner: () => cluster.isLearner,
+      awaitsSnapshot: () => driver.memberState().awaitsSnapshot,
       ready: () => !this.#draining,
       read: limitWaiting(async () => void (await context.submit({ kind: "range", key: OPEN_END }))),
     };

@@ -55,3 +55,14 @@ test("[DEPLOY-4] [MOVE-2] while a move has closed the store, servers are alive b
   await keyspace.call({ kind: "move", step: { kind: "reopen", id: "m" } });
   assert.deepEqual(await statuses(), [200, 200, 200, 200]);
 });
+
+test("[CLS-15] a member that waits for a snapshot is live but not ready", async (t) => {
+  const server = await startServer({ listen: "127.0.0.1:0" });
+  t.after(() => server.close());
+  const statusOf = async (path: string): Promise<number> =>
+    (await fetch(`http://${new URL(server.url).host}${path}`, { method: "HEAD" })).status;
+  assert.equal(await statusOf("/readyz"), 200);
+  const state = { ...server.driver.memberState(), awaitsSnapshot: true };
+  t.mock.method(server.driver, "memberState", () => state);
+  assert.deepEqual([await statusOf("/livez"), await statusOf("/readyz")], [200, 503]);
+});

@@ -22,6 +22,8 @@ export interface PageSource {
   metrics(caller: Caller): Promise<string>;
   /** Returns whether this member is a non-voting learner. */
   isLearner(): boolean;
+  /** Returns whether this member is receiving or loading a snapshot. */
+  awaitsSnapshot(): boolean;
   /** False while the server drains. */
   ready(): boolean;
   /** Performs a linearizable read, and rejects if it fails. */
@@ -55,6 +57,8 @@ const CHECKS: Readonly<Record<string, Check>> = {
     ),
   non_learner: (source) =>
     Promise.resolve(source.isLearner() ? "this member is a learner" : undefined),
+  snapshot: (source) =>
+    Promise.resolve(source.awaitsSnapshot() ? "this member is catching up" : undefined),
   serving: (source) => Promise.resolve(source.ready() ? undefined : "draining"),
 };
 const LIVE = ["serializable_read"];
@@ -63,6 +67,7 @@ const READY = [
   "serializable_read",
   "linearizable_read",
   "non_learner",
+  "snapshot",
   "serving",
 ];
 

@@ -27,6 +27,8 @@ export interface MemberState {
   readonly leader: MemberId;
   /** Set while the member replaces corrupt data with copies from other members. */
   readonly isRepairing: boolean;
+  /** Set while the member receives or loads a snapshot. It acknowledges no writes meanwhile. */
+  readonly awaitsSnapshot: boolean;
   /** The data format that the cluster writes, or 0 if it is not known yet. */
   readonly format: number;
 }

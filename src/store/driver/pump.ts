@@ -102,6 +102,8 @@ export class Pump implements Driver {
   readonly #entries: { add(by?: number): void };
   readonly #backups = new Set<Generator<Uint8Array, undefined>>();
   readonly #waitingForLoad: (() => void)[] = [];
+  /** What `status` reports about the data while a received snapshot is being loaded. */
+  #beforeLoad: Partial<StatusResponse> = {};
   #pumpScheduled = false;
   #writing = false;
   #stopped: Failure | undefined;
@@ -149,7 +151,13 @@ export class Pump implements Driver {
       disk,
       storage,
       base: () => this.#replica.base,
-      step: (input) => this.#step(input),
+      step: (input) => {
+        if (input.kind === "chunkWritten" && input.base !== undefined) {
+          const { keys, bytes, leases, alarms } = this.status();
+          this.#beforeLoad = { keys, bytes, leases, alarms };
+        }
+        this.#step(input);
+      },
       failed,
       chunkBytes: options.cluster?.chunkBytes,
     });
@@ -258,7 +266,8 @@ export class Pump implements Driver {
     const { monotonicMs, wallMs } = this.#now();
     const nowMs = this.#time.advance(monotonicMs, wallMs);
     const of = { ids: this.#ids, quota: this.#quota, watchers: this.#deliveries.count };
-    return statusOf(this.#replica, of, nowMs);
+    const status = statusOf(this.#replica, of, nowMs);
+    return this.#replica.base.isLoaded ? status : { ...status, ...this.#beforeLoad };
   }
 
   members(): readonly PeerAddress[] {

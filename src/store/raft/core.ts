@@ -125,6 +125,8 @@ export class Core {
   acknowledged = 0;
   ackDue = false;
   reception: Reception | undefined;
+  /** Whether the host is still loading the installed snapshot. */
+  isLoading = false;
 
   applied: number;
   handedToApply: number;

@@ -41,7 +41,9 @@ function eligibleCandidates({
 }
 
 export function mayCampaign(core: Core): boolean {
-  return core.lost === undefined && eligibleCandidates(core.log).includes(core.id);
+  return (
+    core.lost === undefined && !core.isLoading && eligibleCandidates(core.log).includes(core.id)
+  );
 }
 
 /**

@@ -39,6 +39,7 @@ export function fingerprint(core: Core): string {
     core.verified,
     core.acknowledged,
     core.ackDue,
+    core.isLoading,
     JSON.stringify(core.lost ?? null),
     core.reads.fingerprint(),
     JSON.stringify([core.held, core.messages, core.readsDone, core.readsRefused]),

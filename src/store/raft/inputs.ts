@@ -57,7 +57,11 @@ export type RaftInput =
       readonly index: number;
       readonly next: number;
       readonly valid: boolean;
-    };
+      /** Set if the host must still load the snapshot after Raft has installed it. */
+      readonly needsLoad?: boolean;
+    }
+  /** Reports that the installed snapshot is loaded. */
+  | { readonly kind: "loaded" };
 
 /** The immediate result of a proposal, membership change, read or transfer. */
 export type Admitted =

@@ -79,6 +79,7 @@ describe("§7 Log compaction", () => {
       );
     });
     assert.deepEqual(next, [[4], [4], [4], [8]]);
+    assert.ok(member.raft.awaitsSnapshot);
   });
 
   test("[RAFT-7-6] a snapshot that completes late does not replace entries from a newer leader", () => {

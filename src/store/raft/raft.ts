@@ -97,6 +97,11 @@ export class Raft {
   get isRepairing(): boolean {
     return this.#core.lost !== undefined;
   }
+  /** Whether this member is receiving a snapshot that it needs, or loading one. */
+  get awaitsSnapshot(): boolean {
+    const { isLoading, reception, log } = this.#core;
+    return isLoading || (reception?.snapshot.index ?? 0) > log.commit;
+  }
   /** The id of the disk write in progress, or 0 if there is none. */
   get writing(): number {
     return this.#core.writing;

@@ -127,6 +127,7 @@ export function heartbeat(core: Core): void {
 
 export function onAppend(core: Core, append: MessageOf<"append">): void {
   const { log } = core;
+  if (core.isLoading) return;
   if (append.entries.some(({ index }, at) => index !== append.prevIndex + 1 + at)) return;
   if (append.prevIndex < log.commit) {
     core.verified = Math.max(core.verified, log.commit);
@@ -205,7 +206,7 @@ export function acknowledge(core: Core): void {
   const stable = core.rules.entriesFirst ? core.log.written : core.log.last;
   const index = Math.min(stable, core.verified);
   const isDue = index > core.acknowledged || (core.ackDue && core.verified <= stable);
-  if (!isDue) return;
+  if (!isDue || core.isLoading) return;
   core.ackDue = false;
   core.acknowledged = index;
   core.send(core.leader, { kind: "appendReply", index });

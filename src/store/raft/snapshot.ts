@@ -10,6 +10,8 @@
  * - I2 A snapshot at or below the commit index is acknowledged and discarded.
  * - I3 A snapshot replaces the log only when it is complete and the host has verified it. The
  *   follower acknowledges it once the replacement is durable.
+ * - I4 While the host loads it, the follower votes and replies to heartbeats. It stores no entries,
+ *   acknowledges nothing and does not campaign.
  *
  * Source: Raft §7. A snapshot is identified by its index, term and source member, because two
  * members' snapshots may have different bytes.
@@ -122,7 +124,7 @@ export function onChunkWritten(core: Core, input: InputOf<"chunkWritten">): void
   if (reception.snapshot.index !== input.index) return;
   if (input.valid && reception.writing === "last") {
     core.reception = undefined;
-    if (core.role === "follower") install(core, reception.snapshot);
+    if (core.role === "follower") install(core, reception.snapshot, input.needsLoad === true);
     return;
   }
   const next = input.valid ? input.next : 0;
@@ -131,11 +133,12 @@ export function onChunkWritten(core: Core, input: InputOf<"chunkWritten">): void
     core.send(core.leader, { kind: "chunkReply", index: input.index, next });
 }
 
-function install(core: Core, snapshot: SnapshotMeta): void {
+function install(core: Core, snapshot: SnapshotMeta, needsLoad: boolean): void {
   // The entries may have arrived through normal replication while the last chunk was being written.
   if (snapshot.index <= core.log.commit && core.rules.snapshotsGoForward) return;
   if (core.rules.keepsLogThatHoldsSnapshot && commitIfInLog(core, snapshot)) return;
   core.log.install(snapshot);
+  core.isLoading = needsLoad;
   core.applied = core.handedToApply = snapshot.index;
   core.verified = snapshot.index;
   core.ackDue = true;

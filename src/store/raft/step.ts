@@ -62,6 +62,9 @@ function dispatch(core: Core, input: RaftInput): Admitted | undefined {
     case "chunkWritten":
       onChunkWritten(core, input);
       return undefined;
+    case "loaded":
+      core.isLoading = false;
+      return undefined;
     default:
       return unreachable(input);
   }

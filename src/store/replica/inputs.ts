@@ -73,7 +73,7 @@ export type ReplicaInput =
       /** The received state, which need not be loaded yet. Present only after the last chunk. */
       readonly base?: Base | undefined;
     }
-  /** Supplies the data of the installed snapshot. No entry is applied until then. */
+  /** Supplies the data of the installed snapshot. No entry is accepted until then. */
   | { readonly kind: "loaded"; readonly base: Base }
   /** A snapshot of the state at `index` can be read in chunks. */
   | { readonly kind: "snapshotTaken"; readonly index: number };

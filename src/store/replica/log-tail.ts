@@ -4,8 +4,8 @@
  *
  * Invariants:
  * - I1 A replica without other members keeps no applied entries.
- * - I2 More entries are kept during a snapshot transfer. Otherwise the receiver would need another
- *   snapshot right afterwards.
+ * - I2 More entries are kept during a snapshot transfer, and until they are sent. Otherwise the
+ *   receiver would need another snapshot right afterwards.
  */
 import { entryBytes, type Entry } from "../raft/messages.ts";
 import type { Raft } from "../raft/raft.ts";
@@ -18,6 +18,7 @@ export class LogTail {
   readonly #bytesMax: number;
   /** Total size of the retained applied entries. */
   #bytes = 0;
+  #keepsMore = false;
 
   constructor(raft: Raft, bytesMax: number) {
     this.#raft = raft;
@@ -47,8 +48,9 @@ export class LogTail {
       this.#bytes = 0;
       return index;
     }
+    this.#keepsMore = this.isSendingSnapshot || (this.#keepsMore && this.#hasUnsent(index));
     // Allow 25% over the limit, so that entries are dropped in batches.
-    const bytesMax = this.#bytesMax * (this.isSendingSnapshot ? TRANSFER_FACTOR : 1);
+    const bytesMax = this.#bytesMax * (this.#keepsMore ? TRANSFER_FACTOR : 1);
     if (this.#bytes <= bytesMax * 1.25) return undefined;
     const { log } = this.#raft;
     let at = log.first;
@@ -58,6 +60,11 @@ export class LogTail {
       this.#bytes -= entryBytes(entry);
     }
     return at - 1;
+  }
+
+  #hasUnsent(index: number): boolean {
+    const followers = [...this.#raft.progress.values()];
+    return followers.some(({ state, next }) => state === "replicate" && next <= index);
   }
 
   /** Whether a snapshot is being sent to any member. */

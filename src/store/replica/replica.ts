@@ -80,7 +80,7 @@ export class Replica {
    * the store's clock may need to jump forward.
    */
   #isColdStart = true;
-  /** Set when another member connects. It may have restarted, from the last time in the log. */
+  /** Set when another member connects or catches up. It continues from the last logged time. */
   #mustLogTime = false;
   readonly #writer = new ByteWriter(64 << 10);
   /** Entries that this leader has proposed and not yet applied, oldest first. */
@@ -130,7 +130,7 @@ export class Replica {
   }
   /** Whether committed entries are waiting for the `apply` input. */
   get hasUnapplied(): boolean {
-    return this.#committed.length > 0 && this.#base.isLoaded;
+    return this.#committed.length > 0;
   }
   /**
    * The best target for a leadership transfer. Of the other active voters, it is the one that has
@@ -218,6 +218,8 @@ export class Replica {
       case "fire":
         return this.#fire();
       case "message":
+        if (input.message.kind === "appendReply" && this.leading)
+          this.#mustLogTime ||= this.#raft.progress.get(input.message.from)?.state !== "replicate";
         if (input.message.wallMs !== undefined)
           this.#clocks.record(input.message.from, input.message.wallMs, this.#now);
         return this.#drive(input);
@@ -228,7 +230,8 @@ export class Replica {
       case "chunkWritten":
         return this.#onChunkWritten(input);
       case "loaded":
-        return this.#replaceBase(input.base);
+        this.#replaceBase(input.base);
+        return this.#drive(input);
       case "snapshotTaken":
         return this.#drive({ ...input, dropTo: this.#tail.dropLimit(input.index) });
       default:
@@ -242,7 +245,7 @@ export class Replica {
    */
   #onChunkWritten(input: Extract<ReplicaInput, { readonly kind: "chunkWritten" }>): void {
     const { index, base } = input;
-    this.#raft.step(input);
+    this.#raft.step({ ...input, needsLoad: base?.isLoaded === false });
     const { log } = this.#raft;
     if (base !== undefined && log.awaitsInstall && log.snapshot.index === index)
       this.#install(base);

@@ -7,7 +7,16 @@ import { LeaderTerms } from "./leader-terms.ts";
 
 function standing(role: MemberState["role"], term: number): MemberState {
   const leader = role === "leader" ? 1 : 0;
-  return { id: 1, identity: "", role, term, leader, isRepairing: false, format: FORMATS.newest };
+  return {
+    id: 1,
+    identity: "",
+    role,
+    term,
+    leader,
+    isRepairing: false,
+    awaitsSnapshot: false,
+    format: FORMATS.newest,
+  };
 }
 
 test("[SIM-LEAD-1] two leaders in one term are a violation; a leader in a new term counts as a change", () => {

@@ -13,6 +13,7 @@ import { readIdentity } from "../../../src/store/driver/identity.ts";
 import type { Factories } from "../../../src/store/driver/factories.ts";
 import type { PeerAddress } from "../../../src/store/driver/peers.ts";
 import type { MemberId } from "../../../src/store/raft/messages.ts";
+import type { RaftOptions } from "../../../src/store/raft/options.ts";
 import type { Raft } from "../../../src/store/raft/raft.ts";
 import { SimDisk } from "../../../src/testing/simulator/sim-disk.ts";
 import type { SimNetwork } from "./network.ts";
@@ -40,6 +41,8 @@ export interface NodeOptions {
   /** The initial members, or `undefined` if the node joins an existing cluster. */
   readonly initial: readonly PeerAddress[] | undefined;
   readonly procedures: ProcedureSet;
+  readonly quotaBytes?: number;
+  readonly raft?: Partial<RaftOptions>;
   readonly tailBytes: number;
   readonly chunkBytes: number;
   readonly snapshotLogBytes: number;
@@ -167,7 +170,7 @@ export class Node {
     const peers = network.peers(id, incarnation, shown);
     const factories = factoriesFor(injection);
     const raft: Factories["raft"] = (options, durable) => {
-      this.raft = factories.raft(options, durable);
+      this.raft = factories.raft({ ...options, ...this.options.raft }, durable);
       return this.raft;
     };
     return openDriverWith(
@@ -181,6 +184,7 @@ export class Node {
         formats: this.formats,
         segmentBytes: SEGMENT_BYTES,
         snapshotLogBytes: this.options.snapshotLogBytes,
+        quotaBytes: this.options.quotaBytes,
         minLeaseTtlMs: LEASE_TTL_MIN_MS,
         cluster: {
           ...membership,

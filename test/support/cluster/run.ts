@@ -82,7 +82,7 @@ export interface RunOptions {
 /** The settings that control snapshot frequency, snapshot transfer and elections. */
 export type Shape = Pick<
   NodeOptions,
-  "tailBytes" | "chunkBytes" | "snapshotLogBytes" | "electionMs"
+  "quotaBytes" | "raft" | "tailBytes" | "chunkBytes" | "snapshotLogBytes" | "electionMs"
 >;
 
 export interface RunReport {
@@ -398,11 +398,9 @@ export class ClusterRun {
   /** Reports whether all members have the same commit index. */
   hasConverged(): boolean {
     const members = this.members();
-    const applied = members.map(({ driver }) => {
-      const status = driver?.status();
-      // A member shows no keys while it loads a snapshot.
-      return status && `${status.commitIndex} ${status.keys > 0}`;
-    });
+    const applied = members.map(({ driver }) =>
+      driver?.memberState().awaitsSnapshot === false ? driver.status().commitIndex : undefined,
+    );
     return (
       members.length > 0 && applied.every((index) => index !== undefined && index === applied[0])
     );
