@@ -119,6 +119,7 @@ export function driverOptions(
     onExpired: log?.expired,
     onDeadlineFailed: log?.deadlineFailed,
     onNearlyFull: log?.nearlyFull,
+    onSnapshotDamaged: options.warn,
     pauseDeadlines: options.pauseDeadlines,
     cluster,
     formats: options.formats,

@@ -93,6 +93,8 @@ export interface DriverOptions {
   readonly onDeadlineFailed?: ((warning: string) => void) | undefined;
   /** Receives a warning that names the largest objects, from 80 % of the quota on. */
   readonly onNearlyFull?: ((warning: string) => void) | undefined;
+  /** Receives a warning when a sent or received snapshot is damaged. */
+  readonly onSnapshotDamaged?: ((warning: string) => void) | undefined;
   /** Fires no deadlines. They stay stored. */
   readonly pauseDeadlines?: boolean | undefined;
   /**

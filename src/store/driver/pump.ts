@@ -159,6 +159,7 @@ export class Pump implements Driver {
         this.#step(input);
       },
       failed,
+      warn: options.onSnapshotDamaged,
       chunkBytes: options.cluster?.chunkBytes,
     });
   }

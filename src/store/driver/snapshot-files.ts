@@ -103,12 +103,13 @@ export interface WrittenSnapshot {
 
 /**
  * Writes a snapshot of the current state and keeps older snapshots. Entries may be applied
- * meanwhile.
+ * meanwhile. An existing file of the same index is kept, unless `replaces` is set.
  */
 export async function writeSnapshot(
   disk: Disk,
   clock: Clock,
   base: Base,
+  replaces = false,
 ): Promise<WrittenSnapshot> {
   const index = base.appliedIndex;
   const frames = snapshotFrames(base);
@@ -116,7 +117,11 @@ export async function writeSnapshot(
   // that no entry is applied in between.
   const first = frames.next();
   try {
-    return { index, bytes: await writeFrames(disk, clock, snapshotName(index), first, frames) };
+    const name = snapshotName(index);
+    const names = await disk.list();
+    if (names.includes(name) && !replaces) return { index, bytes: 0 };
+    if (names.includes(`${name}.new`)) await disk.remove(`${name}.new`);
+    return { index, bytes: await writeFrames(disk, clock, name, first, frames) };
   } finally {
     frames.return(undefined);
   }
@@ -129,9 +134,6 @@ async function writeFrames(
   first: IteratorResult<Uint8Array>,
   frames: Generator<Uint8Array, undefined>,
 ): Promise<number> {
-  const names = await disk.list();
-  if (names.includes(name)) return 0;
-  if (names.includes(`${name}.new`)) await disk.remove(`${name}.new`);
   const file = await disk.open(`${name}.new`, { mode: "create" });
   let at = 0;
   try {

@@ -8,6 +8,7 @@
  * - I2 An incoming snapshot keeps a temporary name until it is complete, flushed and verified.
  * - I3 It is loaded only after Raft has installed it and the old state is freed, because two states
  *   may not fit into the heap. No further chunk is written meanwhile.
+ * - I4 A file is verified before a member gets all of it again. A damaged one counts as missing.
  */
 import { QuorateError } from "../../base/errors.ts";
 import type { Base } from "../keyspace/base.ts";
@@ -25,6 +26,7 @@ import {
 import type { Storage } from "./storage.ts";
 
 const INCOMING = "incoming.new";
+const SENT_AGAIN = "The leader sends a new copy. Check the disks of the leader and the receiver.";
 /** Chunk size. It is small enough that a chunk barely delays other messages. */
 export const CHUNK_BYTES: number = 256 << 10;
 
@@ -34,6 +36,7 @@ export interface SnapshotTransferOptions {
   readonly base: () => Base;
   readonly step: (input: ReplicaInput) => void;
   readonly failed: (error: unknown) => void;
+  readonly warn?: ((warning: string) => void) | undefined;
   readonly chunkBytes?: number | undefined;
 }
 
@@ -41,6 +44,8 @@ export class SnapshotTransfer {
   readonly #options: SnapshotTransferOptions;
   #incoming: { readonly file: DiskFile; readonly index: number } | undefined;
   readonly #pending = new Set<Promise<void>>();
+  /** For each member, the index of the snapshot whose last chunk it was sent. */
+  readonly #sent = new Map<number, number>();
   #writing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
@@ -55,7 +60,9 @@ export class SnapshotTransfer {
 
   async #read({ to, index, offset }: ChunkRead): Promise<void> {
     const { storage, step, chunkBytes = CHUNK_BYTES } = this.#options;
-    const file = await this.#openPinned(index);
+    const isRepeat = offset === 0 && this.#sent.get(to) === index;
+    this.#sent.delete(to);
+    const file = await this.#openPinned(index, isRepeat);
     if (file === undefined) {
       const made = await this.#newerThan(index);
       storage.pinned = made;
@@ -65,6 +72,7 @@ export class SnapshotTransfer {
     try {
       const data = await file.read(offset, chunkBytes);
       const last = offset + data.length >= (await file.size());
+      if (last) this.#sent.set(to, index);
       step({ kind: "chunkRead", to, index, offset, data, last });
     } finally {
       await file.close();
@@ -73,14 +81,15 @@ export class SnapshotTransfer {
 
   /**
    * Opens the snapshot at `index` and protects it from cleanup. Returns undefined if it does not
-   * exist.
+   * exist, or if `verifies` is set and it is damaged.
    */
-  async #openPinned(index: number): Promise<DiskFile | undefined> {
+  async #openPinned(index: number, verifies: boolean): Promise<DiskFile | undefined> {
     const { disk, storage } = this.#options;
     const name = snapshotName(index);
     if (!(await disk.list()).includes(name)) return undefined;
     storage.pinned = index;
     try {
+      if (verifies && (await this.#verify(name, index)) === undefined) return undefined;
       return await disk.open(name, { mode: "read" });
     } catch (error) {
       // A cleanup that was already running may have removed the file.
@@ -89,13 +98,13 @@ export class SnapshotTransfer {
     }
   }
 
-  /** Returns the index of a snapshot newer than `index`. Writes one if necessary. */
+  /** Returns the index of a snapshot newer than `index`. If there is none, writes the current state. */
   async #newerThan(index: number): Promise<number> {
     const { disk, storage, base } = this.#options;
     const newest = snapshotNames(await disk.list())[0];
     const newestIndex = newest === undefined ? 0 : snapshotIndex(newest);
     if (newestIndex > index) return newestIndex;
-    return base().isLoaded ? await storage.snapshot(base()) : base().appliedIndex;
+    return base().isLoaded ? await storage.snapshot(base(), true) : base().appliedIndex;
   }
 
   /** Writes an incoming chunk to disk. */
@@ -119,8 +128,9 @@ export class SnapshotTransfer {
     await file.sync();
     await file.close();
     this.#incoming = undefined;
-    const received = await this.#verifyIncoming(index);
-    if (received === undefined) return step({ kind: "chunkWritten", index, next, valid: false });
+    const received = await this.#verify(INCOMING, index);
+    if (received === undefined || this.#isClosed)
+      return step({ kind: "chunkWritten", index, next, valid: false });
     const name = await this.#keepIncoming(index);
     const old = base();
     step({ kind: "chunkWritten", index, next, valid: true, base: received });
@@ -140,14 +150,16 @@ export class SnapshotTransfer {
     return file;
   }
 
-  /** Returns the received state without loading its data, or undefined if it is invalid. */
-  async #verifyIncoming(index: number): Promise<Base | undefined> {
+  /** Returns a file's state without loading its data, or undefined if it is invalid. */
+  async #verify(name: string, index: number): Promise<Base | undefined> {
+    const { disk, warn } = this.#options;
     try {
-      const base = await importFile(this.#options.disk, INCOMING, new Importer("verify"));
-      return base.appliedIndex === index && !this.#isClosed ? base : undefined;
+      const base = await importFile(disk, name, new Importer("verify"), SENT_AGAIN);
+      return base.appliedIndex === index ? base : undefined;
     } catch (error) {
-      if (QuorateError.is(error, "DAMAGED")) return undefined;
-      throw error;
+      if (!QuorateError.is(error, "DAMAGED")) throw error;
+      warn?.(error.message);
+      return undefined;
     }
   }
 

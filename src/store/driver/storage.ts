@@ -107,8 +107,8 @@ export class Storage {
   }
 
   /** Writes a snapshot, or waits for the one in progress. Returns its index. */
-  snapshot(base: Base): Promise<number> {
-    this.#snapshotting ??= this.#snapshot(base).finally(() => {
+  snapshot(base: Base, replaces = false): Promise<number> {
+    this.#snapshotting ??= this.#snapshot(base, replaces).finally(() => {
       this.#snapshotting = undefined;
     });
     return this.#snapshotting;
@@ -118,8 +118,8 @@ export class Storage {
     return this.#snapshotting !== undefined;
   }
 
-  async #snapshot(base: Base): Promise<number> {
-    const { index, bytes } = await writeSnapshot(this.#disk, this.#clock, base);
+  async #snapshot(base: Base, replaces: boolean): Promise<number> {
+    const { index, bytes } = await writeSnapshot(this.#disk, this.#clock, base, replaces);
     if (bytes > 0) this.#snapshotBytes = bytes;
     // A newer snapshot may have arrived from the leader meanwhile.
     this.#snapshotIndex = Math.max(this.#snapshotIndex, index);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/bytes.ts";
 import { segmentName, segmentNumbers } from "../../../src/store/driver/log.ts";
-import { snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
+import { snapshotName, snapshotNames } from "../../../src/store/driver/snapshot-files.ts";
 import { FaultFreeCluster, must, put } from "../../support/cluster/fault-free.ts";
 import { type Node, recordOf } from "../../support/cluster/node.ts";
 import type { Shape } from "../../support/cluster/run.ts";
@@ -188,3 +188,23 @@ test("[REP-23] the only member of a cluster refuses to start with a corrupt log"
   assert.match(node.failure ?? "", /remedy|remove|restore|sector/i);
   assert.ok(!node.disk.names().includes("repair.json"), "no repair must have started");
 });
+
+for (const chunkBytes of [64, 1 << 20])
+  test(`[REP-29] a leader replaces a damaged snapshot that it sends in chunks of ${chunkBytes} bytes`, async () => {
+    const run = new FaultFreeCluster({
+      shape: { tailBytes: 1, snapshotLogBytes: 1 << 20, chunkBytes },
+    });
+    const leader = await run.waitForLeader();
+    const member = run.others(leader)[0] ?? assert.fail();
+    await run.pass(300);
+    run.network.cut.add(`${leader.id}>${member.id}`);
+    for (let at = 0; at < 10; at++) await run.ok(leader, put("a"));
+    run.network.cut.clear();
+    const name = snapshotName(must(leader.driver).status().commitIndex);
+    await run.until("the leader has a snapshot", () => leader.disk.names().includes(name));
+    leader.disk.damage(name, (bytes) => bytes.fill(255, 20, 24));
+    await run.until("the member catches up", () => run.hasConverged());
+    for (const { warnings } of [leader, member]) assert.match(warnings.join(), /does not verify/);
+    assert.equal(leader.warnings.length, 1);
+    await run.checkSameState();
+  });

@@ -79,6 +79,7 @@ export class Node {
   formats: Formats = FORMATS;
   /** The longest time that `pendingWriteMs` has returned so far. */
   longestWriteMs = 0;
+  readonly warnings: string[] = [];
   #incarnations = 0;
   #write: { readonly raft: Raft; readonly ticket: number; readonly sinceMs: number } | undefined;
 
@@ -186,6 +187,7 @@ export class Node {
         snapshotLogBytes: this.options.snapshotLogBytes,
         quotaBytes: this.options.quotaBytes,
         minLeaseTtlMs: LEASE_TTL_MIN_MS,
+        onSnapshotDamaged: (warning) => this.warnings.push(warning),
         cluster: {
           ...membership,
           name: shown.name,
