@@ -150,6 +150,8 @@ export interface Keyspace {
    * and does not queue behind writes. Never rejects.
    */
   checkHealth?(): Promise<boolean>;
+  /** Reports whether `procedure` depends on no deadline, lease or other client. */
+  runsApart?(procedure: { readonly name: string }): boolean;
   /** Ends all watches with CLOSED and waits a limited time for calls in flight. Idempotent. */
   close(): Promise<void>;
 }

@@ -304,3 +304,11 @@ export function keyTooLong(key: Bytes, bytesMax: number): Error {
     remedy: "Use a shorter name, or a hash of it.",
   });
 }
+
+export function unversionedKey(key: Bytes): QuorateError {
+  return fail("GUARANTEE", {
+    object: `key ${printable(key)}`,
+    what: "belongs to a rate limit, and changes without a revision on this backend",
+    remedy: "Use the methods of the limit. Keep your own keys outside of l/.",
+  });
+}

@@ -59,7 +59,11 @@ export async function withBackgroundWork(
     batchesCalls: keyspace.batchesCalls,
     call: (request, options) => activity.call(options, (left) => keyspace.call(request, left)),
     run: (procedure, args, options) =>
-      activity.call(options, (left) => keyspace.run(procedure, args, left)),
+      activity.call(
+        options,
+        (left) => keyspace.run(procedure, args, left),
+        keyspace.runsApart?.(procedure),
+      ),
     watch: (request, options) =>
       untilEnded(
         platform.detached(() => keyspace.watch(request, options)),
@@ -106,14 +110,16 @@ class Activity {
     };
   }
 
-  /** Calls `send` with the time that is left of `options`. */
+  /** Calls `send` with the time that is left of `options`. With `isApart`, it waits for nothing. */
   async call<O extends CallOptions, R>(
     options: O | undefined,
     send: (left: O | undefined) => Promise<R>,
+    isApart = false,
   ): Promise<R> {
     const end = this.begin();
     try {
-      const canSend = this.#caughtUp.signal.aborted || findInvalidCallOption(options) !== undefined;
+      const canSend =
+        isApart || this.#caughtUp.signal.aborted || findInvalidCallOption(options) !== undefined;
       const left = canSend ? options : await this.#catchUp(options);
       return await platform.detached(() => send(left));
     } finally {

@@ -252,6 +252,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
     command: Command,
     read: Reader<contract.Response>,
     options: keyspace.CallOptions | undefined,
+    lane: Lane = command.changes ? this.commits : this.reads,
   ): Promise<contract.ResponseOf[R["kind"]]> {
     if (this.#state === "closed") return Promise.reject(closedError(this.label));
     if (command.changes) this.requireWritable();
@@ -273,7 +274,7 @@ export abstract class CommandClient implements keyspace.Keyspace {
       };
       const deadline = this.#options.clock.monotonicMs() + (options?.timeoutMs ?? TIMEOUT_MS);
       entry = { command, bytes, state, isWanted: true, deadline, onResult, onError };
-      (command.changes ? this.commits : this.reads).add(entry);
+      lane.add(entry);
     };
     return awaitReply(this.#options.clock, this.label, request, options, send, onAbandon);
   }
@@ -376,7 +377,9 @@ export abstract class CommandClient implements keyspace.Keyspace {
       const probed = (): void => void this.#probed.delete(lane);
       this.#submitInBackground(lane, new Command(this.#options.dialect)).then(probed, probed);
     }
-    const fault = lane.fault ?? this.reads.fault ?? this.commits.fault;
+    const fault =
+      lane.fault ??
+      [...this.#probed, this.reads, this.commits].find((each) => each.fault !== undefined)?.fault;
     if (fault === undefined) this.#options.dialer.reset();
     this.#connectionError =
       fault === undefined

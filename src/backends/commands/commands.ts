@@ -14,7 +14,14 @@ import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts"
 import { checkRevision, selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { keyNotFound, keyTooLong, leaseNotFound } from "../../contract/validate.ts";
-import { bounds, DELETED_MAX, keyValue, type Dialect, type Row } from "./dialect.ts";
+import {
+  bounds,
+  DELETED_MAX,
+  keyValue,
+  requireVersioned,
+  type Dialect,
+  type Row,
+} from "./dialect.ts";
 import { type Page, tooManyBytes } from "./paged-range.ts";
 
 /**
@@ -40,7 +47,16 @@ type When = Readonly<Record<number, boolean>>;
 type Fields = Readonly<Record<string, unknown>>;
 
 /** Steps that change state. Only a commit can run them. */
-const WRITE_STEPS = new Set(["write", "clear", "revoke", "grant", "renew", "set guard", "compact"]);
+const WRITE_STEPS = new Set([
+  "write",
+  "clear",
+  "revoke",
+  "grant",
+  "renew",
+  "set guard",
+  "compact",
+  "take",
+]);
 
 export class Command {
   readonly conditions: unknown[] = [];
@@ -138,6 +154,7 @@ export function addPage(command: Command, range: contract.RangeRequest): Reader<
 function condition(dialect: Dialect, compare: contract.Compare): unknown {
   const { key, end } = bounds(dialect, compare);
   const { target, result } = compare;
+  requireVersioned(dialect, compare.key, compare.end);
   const value = target.kind === "value" ? dialect.encode(target.value) : int64(target.value);
   return [key, end, target.kind, SIGNS[result], value];
 }
@@ -233,6 +250,7 @@ class Branch {
 
   #put(put: contract.PutRequest): Operation {
     const { key, lease = 0n, ignoreValue = false, ignoreLease = false } = put;
+    requireVersioned(this.#dialect, key);
     const { keyBytesMax } = this.#dialect;
     if (key.length > keyBytesMax) throw keyTooLong(key, keyBytesMax);
     if (ignoreValue || ignoreLease)

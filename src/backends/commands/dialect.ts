@@ -2,6 +2,7 @@
 import { after, type Bytes } from "../../base/bytes.ts";
 import type { Failure, Outcome } from "../../base/errors.ts";
 import { OPEN_END, type KeyValue } from "../../contract/requests.ts";
+import { unversionedKey } from "../../contract/validate.ts";
 
 /** The maximum number of keys that one range deletion may remove. */
 export const DELETED_MAX = 10_000;
@@ -14,8 +15,14 @@ export interface Dialect {
   /** The server's name in errors. */
   readonly name: string;
   readonly keyBytesMax: number;
+  /** Selects the keys that change without a revision. They can only be read and deleted. */
+  readonly isUnversioned?: (key: Bytes, end?: Bytes) => boolean;
   readonly encode: (bytes: Bytes) => string;
   readonly decode: (text: string) => Bytes;
+}
+
+export function requireVersioned({ isUnversioned }: Dialect, key: Bytes, end?: Bytes): void {
+  if (isUnversioned?.(key, end) === true) throw unversionedKey(key);
 }
 
 /** Classifies the errors of a server and its driver. */

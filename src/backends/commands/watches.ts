@@ -18,7 +18,7 @@ import { OPEN_END } from "../../contract/requests.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { Command, int64, type Executed } from "./commands.ts";
-import { bounds, keyValue, type Dialect, type Row } from "./dialect.ts";
+import { bounds, keyValue, requireVersioned, type Dialect, type Row } from "./dialect.ts";
 import { decodeNotice, type Notice, type Noticed } from "./notices.ts";
 
 /**
@@ -133,7 +133,8 @@ export class Watches {
   }
 
   async #start(watcher: Watcher): Promise<void> {
-    const { startRevision = 0 } = watcher.request;
+    const { key, end, startRevision = 0 } = watcher.request;
+    requireVersioned(this.#dialect, key, end);
     const known = Promise.resolve({ revision: this.#head });
     const { revision } = await (startRevision > 0 ? known : this.#read(new Command(this.#dialect)));
     watcher.position = startRevision > 0 ? startRevision - 1 : revision;

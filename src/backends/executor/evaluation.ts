@@ -20,7 +20,7 @@ import {
 } from "../../contract/procedure-tx.ts";
 import { QuotaTx } from "../../contract/quota-tx.ts";
 import type { KeyValue, Reply } from "../../contract/requests.ts";
-import { keyTooLong, leaseNotFound } from "../../contract/validate.ts";
+import { keyTooLong, leaseNotFound, unversionedKey } from "../../contract/validate.ts";
 import type { Call } from "./calls.ts";
 import type { Mirror } from "./mirror.ts";
 import type { ExecutorBackend, Expectation, Range, Scan, Write } from "./port.ts";
@@ -120,6 +120,10 @@ export class Evaluation implements ReadSource {
     this.#backend.requireWritable?.();
   }
 
+  may(_access: unknown, key: Bytes): boolean {
+    return this.#backend.isUnversioned?.(key) !== true;
+  }
+
   get(key: Bytes): KeyValue | undefined {
     const kv = this.#lookUp(key);
     if (kv !== undefined) this.#see(kv);
@@ -142,6 +146,7 @@ export class Evaluation implements ReadSource {
     if (from >= to || (limit !== undefined && !(limit >= 1))) return kvs;
     let range: Range = { from, to };
     this.#mirror.scan(range, reverse, (kv) => {
+      if (!this.may("read", kv.key)) throw unversionedKey(kv.key);
       this.#see(kv);
       if (kvs.push(kv) < (limit ?? Infinity) && this.bytes <= bytesMax) return true;
       range = reverse ? { from: kv.key, to } : { from, to: after(kv.key) };
@@ -231,6 +236,7 @@ export class Evaluation implements ReadSource {
 
   #lookUp(key: Bytes): KeyValue | undefined {
     if (!this.#keysRead.has(key)) {
+      if (!this.may("read", key)) throw unversionedKey(key);
       this.#keysRead.add(key);
       const scan = { from: key, to: after(key), limit: 1, reverse: false };
       this.#record(scan, scan);

@@ -28,6 +28,8 @@ export interface ExecutorBackend {
   /** A round is refused if the store has skipped revisions since. */
   readonly skips: Skips;
   readonly keyBytesMax: number;
+  /** Selects the keys that change without a revision. A mirror cannot follow them. */
+  readonly isUnversioned?: ((key: Bytes) => boolean) | undefined;
   /** Estimates the store's time, in ms since 1970. */
   now(): number;
   /** Throws a definite error if this client may only read. */

@@ -18,13 +18,14 @@ import type { Epoch } from "../commands/epoch.ts";
 import { parseNotice } from "../commands/notices.ts";
 import type { StoreTime } from "../commands/store-time.ts";
 import { codeOf, isTransient, Postponed } from "./errors.ts";
+import { LIMITS_BODY } from "./limits/script.ts";
 import { BODY, HEADERS, type Variant } from "./lua/script.ts";
 import { KEY_NAMES } from "./lua/state.ts";
-import { bytesOf } from "./replies.ts";
+import { bytesOf, type List } from "./replies.ts";
 
-/** Returns the hashes of the variants without loading them. A replica refuses it. */
+/** Returns the hashes of both scripts in each variant, without loading them. A replica refuses it. */
 const HASHES_LUA = `${HEADERS.usual}local hashes = {}
-for i = 2, #ARGV do hashes[i - 1] = redis.sha1hex(ARGV[i] .. ARGV[1]) end
+for i = 3, #ARGV do hashes[i - 2] = {redis.sha1hex(ARGV[i] .. ARGV[1]), redis.sha1hex(ARGV[i] .. ARGV[2])} end
 return hashes`;
 
 /** Every string in it must be a byte string. */
@@ -97,7 +98,7 @@ export class Connection {
   hasEndedLease = false;
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
-  #hashes: Readonly<Record<string, string>> = {};
+  #hashes: Readonly<Record<string, readonly string[]>> = {};
   #socket: RedisConnection | undefined;
   #isGreeted = false;
   #opening: Promise<void> | undefined;
@@ -153,9 +154,16 @@ export class Connection {
 
   async #greet(socket: RedisConnection): Promise<void> {
     const variants = Object.keys(HEADERS);
-    const args = [HASHES_LUA, 1, this.#keys[0] as string, BODY, ...Object.values(HEADERS)];
-    const hashes = (await socket.send("EVAL", args)) as readonly RedisReply[];
-    this.#hashes = Object.fromEntries(hashes.map((hash, at) => [variants[at], bytesOf(hash)]));
+    const args = [
+      HASHES_LUA,
+      1,
+      this.#keys[0] as string,
+      BODY,
+      LIMITS_BODY,
+      ...Object.values(HEADERS),
+    ];
+    const hashes = (await socket.send("EVAL", args)) as readonly List[];
+    this.#hashes = Object.fromEntries(hashes.map((both, at) => [variants[at], both.map(bytesOf)]));
     const { creates, entropy } = this.#options;
     const hello = { op: "hello", newId: creates ? String(id63(entropy)) : undefined };
     await this.#run(socket, hello, { variant: "hello" });
@@ -172,6 +180,7 @@ export class Connection {
   async #run(socket: RedisConnection, request: Request, options: SendOptions): Promise<RedisReply> {
     const { time, epoch, onReply, usesNotices } = this.#options;
     const { variant = "usual", text = "" } = options;
+    const isLimit = request.op === "take";
     const argsWith = (isUncached?: true): (string | number | Uint8Array)[] => {
       const { client, store } = this;
       const common = { client, store: store?.id, hasInfo: store?.hasInfo, isUncached };
@@ -189,16 +198,20 @@ export class Connection {
     };
     const [noteTime, checkEpoch] = [time.measure(), epoch.expectReply()];
     const reply = await socket
-      .send("EVALSHA", [this.#hashes[variant] as string, ...argsWith()])
+      .send("EVALSHA", [this.#hashes[variant]?.[Number(isLimit)] as string, ...argsWith()])
       .catch((error: unknown) => {
         if (codeOf(error) !== "NOSCRIPT") throw error;
         // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
-        return socket.send("EVAL", [HEADERS[variant] + BODY, ...argsWith(true)]);
+        return socket.send("EVAL", [
+          HEADERS[variant] + (isLimit ? LIMITS_BODY : BODY),
+          ...argsWith(true),
+        ]);
       });
     const [revision, now, nextExpiry, notice, result] = reply as Envelope;
     noteTime(now);
     const hasLost = variant === "hello" && this.#meet(result as Hello);
     checkEpoch(revision, this.store?.skips ?? [], hasLost);
+    if (isLimit) return result;
     this.hasEndedLease = nextExpiry === 0;
     const parsed = notice !== null && usesNotices() ? parseNotice(bytesOf(notice)) : undefined;
     onReply({ revision, time: now, nextExpiry, notice: parsed });

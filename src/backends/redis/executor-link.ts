@@ -36,6 +36,7 @@ interface LinkOptions {
 export class ExecutorLink implements port.ExecutorBackend, port.Link {
   readonly caller: string;
   readonly keyBytesMax: number = DIALECT.keyBytesMax;
+  readonly isUnversioned = DIALECT.isUnversioned;
   readonly #options: LinkOptions;
   readonly #independence = new Independence();
   /** True from a round for which Redis had no room until its calls run again. */

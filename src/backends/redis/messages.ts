@@ -1,4 +1,4 @@
-/** Sends the batches of the lanes: plain reads and plain commits. */
+/** Sends the batches of the lanes: plain reads, plain commits and rate limits. */
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
 import type { RedisReply } from "../../base/ports/redis.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
@@ -7,6 +7,7 @@ import type { StoreTime } from "../commands/store-time.ts";
 import type { Capacity } from "./capacity.ts";
 import type { CommitLock } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
+import { takeResult } from "./limits/calls.ts";
 import { resultOf, type List } from "./replies.ts";
 
 /** These steps change no key, so they need not wait for the commit lock. */
@@ -25,7 +26,7 @@ interface MessagesOptions {
 
 export class Messages {
   readonly #options: MessagesOptions;
-  /** Plain commits and procedure calls number their messages separately. */
+  /** Each lane that writes needs its own instance, because a caller has one message at a time. */
   readonly #caller: string;
   #sequence = 0;
 
@@ -41,24 +42,47 @@ export class Messages {
   }
 
   commit(entries: readonly Entry[]): Send {
-    const { time, capacity } = this.#options;
     const commands = entries.map(({ command }) => command);
     const steps = commands.flatMap((command) => command.steps.map((step) => step["do"]));
     // An empty commit is sent to end the leases that are due.
     const needsLock = steps.length === 0 || !steps.every((step) => LEASE_STEPS.has(step));
-    const message = { op: "commit", caller: this.#caller, sequence: ++this.#sequence, needsLock };
-    // After this time a retry is unsafe, because the reply to the first attempt may have been deleted.
-    const repeatUntil = time.now() + RETENTION_MS / 2;
-    return async (limitMs, isRepeated) => {
-      // JSON turns an infinite deadline into null, which never passes.
-      const deadlines = entries.map((entry) => (entry.isWanted ? time.at(entry.deadline) : 0));
-      const request = { ...message, commands, deadlines, ...(isRepeated && { repeatUntil }) };
-      const { reply } =
-        (await capacity.sendIfRoom(request, limitMs)) ??
-        (await capacity.sendToFull(request, limitMs));
+    return this.#write(entries, { op: "commit", commands, needsLock }, async (reply, limitMs) => {
       // The commit stands even if this fails. Any later request deletes the remaining keys.
       if (steps.includes("revoke")) await this.#deleteEndedKeys(limitMs).catch(() => {});
       return this.#resultsOf(entries, reply);
+    });
+  }
+
+  take(entries: readonly Entry[]): Send {
+    const batches = entries.map(({ command }) => command.steps);
+    return this.#write(entries, { op: "take", batches }, (reply) =>
+      reply.map((each) => takeResult(each, this.#options.label)),
+    );
+  }
+
+  #write(
+    entries: readonly Entry[],
+    message: Request,
+    read: (reply: List, limitMs: number) => Results | Promise<Results>,
+  ): Send {
+    const { time, capacity } = this.#options;
+    const [caller, sequence] = [this.#caller, ++this.#sequence];
+    // After this time a retry is unsafe, because the reply to the first attempt may have been deleted.
+    const until = time.now() + RETENTION_MS / 2;
+    return async (limitMs, isRepeated) => {
+      // JSON turns an infinite deadline into null, which never passes.
+      const deadlines = entries.map((entry) => (entry.isWanted ? time.at(entry.deadline) : 0));
+      const request = {
+        caller,
+        sequence,
+        deadlines,
+        repeatUntil: isRepeated ? until : undefined,
+        ...message,
+      };
+      const { reply } =
+        (await capacity.sendIfRoom(request, limitMs)) ??
+        (await capacity.sendToFull(request, limitMs));
+      return await read(reply as List, limitMs);
     };
   }
 

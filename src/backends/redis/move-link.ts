@@ -2,6 +2,7 @@
 import { text, utf8 } from "../../base/bytes.ts";
 import { QuorateError } from "../../base/errors.ts";
 import type { MovePhase } from "../../contract/move.ts";
+import { isEntryKey } from "../../mechanisms/aggregation/limit/entry.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
 import type { MoveLink, Shown } from "../commands/moves.ts";
 import type { Capacity } from "./capacity.ts";
@@ -15,7 +16,8 @@ export function moveLink(connection: Connection, capacity: Capacity, label: stri
     show: async (request) => shownOf((await connection.send({ op: "show", ...request })) as List),
     change: async ({ from, to, ...change }) => {
       const states = { from: { ...from, other: "" }, to: { ...to, other: utf8(to.other) } };
-      const request = { op: "move", ...change, ...states };
+      const entryKeys = change.rows?.map(([key]) => key).filter(isEntryKey);
+      const request = { op: "move", entryKeys, ...change, ...states };
       // A full Redis can still be closed, opened and emptied.
       const reply =
         change.do === "load"

@@ -1,6 +1,6 @@
 /**
- * The Redis backend: implements the Keyspace contract on one Lua script (`lua/script.ts`). It adds the
- * connections to `commands/client.ts`.
+ * The Redis backend: implements the Keyspace contract on a Lua script (`lua/script.ts`). It adds the
+ * connections to `commands/client.ts`. Rate limits have a script of their own (`limits/script.ts`).
  *
  * Invariants:
  * - I1 The client keeps two connections: one for the script, and one for notifications.
@@ -9,7 +9,7 @@
  *
  * Not supported: users, alarms and quotas. Use the ACL and `maxmemory` of Redis instead.
  */
-import type { Bytes } from "../../base/bytes.ts";
+import { type Bytes, EMPTY } from "../../base/bytes.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { QuorateError } from "../../base/errors.ts";
 import { retry } from "../../base/ports/backoff.ts";
@@ -19,13 +19,20 @@ import type { RedisConnect } from "../../base/ports/redis.ts";
 import { connectStep } from "../../contract/await-reply.ts";
 import type { Lineage } from "../../contract/epoch.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
-import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
+import type {
+  CallOptions,
+  Keyspace,
+  ProcedureResult,
+  RunOptions,
+} from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
-import type { ProcedureSet } from "../../contract/procedure.ts";
+import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import { selectRange } from "../../contract/range.ts";
 import type * as contract from "../../contract/requests.ts";
 import { OPEN_END } from "../../contract/requests.ts";
+import { take } from "../../mechanisms/aggregation/limit/procedures.ts";
 import { CommandClient } from "../commands/client.ts";
+import type { Executed } from "../commands/commands.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
 import { Dialer } from "../commands/dialer.ts";
 import type { Lane } from "../commands/lane.ts";
@@ -38,6 +45,7 @@ import { CommitLock } from "./commit-lock.ts";
 import { Connection } from "./connection.ts";
 import { failureOf, FAULTS, isTransient, Postponed } from "./errors.ts";
 import { ExecutorLink } from "./executor-link.ts";
+import { takeCommand } from "./limits/calls.ts";
 import { Listener } from "./listener.ts";
 import { LOCK_PASSED } from "./lua/callers.ts";
 import { EMPTY_READ, Messages } from "./messages.ts";
@@ -46,6 +54,8 @@ import { DIALECT } from "./replies.ts";
 
 /** How long to retry the first connection, because Redis may still be starting. */
 const CONNECT_MS = 5_000;
+
+const TAKE = { kind: "run", procedure: take.name, args: EMPTY, prefix: EMPTY } as const;
 
 const NO_NOTIFICATIONS =
   "refuses SSUBSCRIBE on the channels of its prefix. This process polls instead, and cannot use the executor. Allow these channels to make it faster.";
@@ -101,6 +111,7 @@ class Redis extends CommandClient {
   protected readonly listener: Listener;
   protected readonly runner: Runner;
   protected readonly moves: MoveLink;
+  readonly #limits: Lane;
   readonly #connection: Connection;
   readonly #server: RedisOptions["server"];
 
@@ -147,6 +158,12 @@ class Redis extends CommandClient {
       limitMs: SILENCE_MS,
       message: (entries) => messages.commit(entries),
     });
+    const limitMessages = new Messages({ ...shared, ...senders });
+    this.#limits = this.addLane({
+      connection: { open, release: () => undefined },
+      limitMs: SILENCE_MS,
+      message: (entries) => limitMessages.take(entries),
+    });
     this.runner = new Runner({
       ...options,
       backend: new ExecutorLink({ ...shared, ...senders, name, lane: this.commits }),
@@ -185,9 +202,24 @@ class Redis extends CommandClient {
     }
   }
 
+  runsApart(procedure: { readonly name: string }): boolean {
+    return procedure.name === take.name;
+  }
+
+  override run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    options?: RunOptions,
+  ): Promise<ProcedureResult<R>> {
+    const command = this.runsApart(procedure) ? takeCommand(args, options?.prefix) : undefined;
+    if (command === undefined) return super.run(procedure, args, options);
+    const read = ({ answers }: Executed) => ({ revision: this.losses.seen, result: answers });
+    return this.submit(TAKE, command, read, options, this.#limits) as Promise<ProcedureResult<R>>;
+  }
+
   /** Redis runs one script at a time, so it is healthy if it answers and has not refused commits. */
   async checkHealth(): Promise<boolean> {
-    const fault = this.commits.writeFault;
+    const fault = this.#limits.writeFault ?? this.commits.writeFault;
     if (fault !== undefined && !(fault instanceof Postponed)) return false;
     return await this.#connection.send(EMPTY_READ).then(
       () => true,

@@ -37,13 +37,9 @@ describe("the cost of several clients on Redis", { skip: redisMissing }, () => {
     let posts = 0;
     proxy.onSent = (text) => void (posts += Number(text.includes('"op":"post"')));
     const callers = Array.from({ length: 3 }, async () => {
-      const limit = (await scene.client(proxy.url)).limit("a", {
-        rate: "1/h",
-        burst: 1e8,
-        onOutage: "closed",
-      });
+      const counter = (await scene.client(proxy.url)).counter("a");
       const isDone = (): boolean => posts >= 10;
-      while (!isDone()) await limit.allow("all", { timeoutMs: 60_000 });
+      while (!isDone()) await counter.add(1, { timeoutMs: 60_000 });
     });
     await Promise.all(callers);
     const [, dir] = (await server.command("CONFIG", "GET", "dir")) as unknown[];

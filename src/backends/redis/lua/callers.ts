@@ -26,7 +26,7 @@ const RENEW_MS = 20;
 const PUBLISHED_BYTES_MAX = 64 << 10;
 const FORGOTTEN_MAX = 500;
 
-const REPLIES_LUA = `
+export const REPLIES_LUA = `
 -- Returns the sequence number of a caller's latest finished message, and its answer unless it was withdrawn.
 local function latestReply(of)
   local reply = call('HGET', REPLIES, of) or '0'
@@ -51,7 +51,7 @@ local function storeReplies(replies)
   end
   callWith('HSET', REPLIES, fields)
   callWith('ZADD', CALLERS, times)
-  deletePosts(callers)
+  if request.op ~= 'take' then deletePosts(callers) end
 end
 
 local function forgetCallers()

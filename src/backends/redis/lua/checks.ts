@@ -28,7 +28,7 @@ export const RESERVES: Readonly<Record<Purpose, number>> = {
   deadlines: 3,
 };
 
-export const CHECKS_LUA: string = `
+export const RESERVE_LUA: string = `
 -- Returns the number of the first reserve that has room, or a higher one if none has.
 local function openReserve()
   for i, bytes in ipairs({${Object.values(RESERVE_BYTES).join(", ")}}) do
@@ -38,6 +38,12 @@ local function openReserve()
 end
 local reserve = request.isFull and openReserve() or ${RESERVES.data}
 
+local function noteGrowth()
+  if reserve < ${RESERVES.deadlines} then set('reserveFrom' .. reserve + 1, meta.bytes) end
+end
+`;
+
+export const CHECKS_LUA: string = `${RESERVE_LUA}
 local function sign(a, b) return a < b and -1 or a > b and 1 or 0 end
 
 -- Lease ids need 64 bits, so they are compared as decimal text.

@@ -13,9 +13,6 @@ export const HAS_DATA = 2;
 export const LACKS_KEYS = 3;
 
 export const MOVES_LUA: string = String.raw`
-local function phase() return meta.movePhase == '' and 'none' or meta.movePhase end
-local function isServing() return ({none = 1, reopened = 1, opened = 1, discarded = 1})[phase()] end
-
 -- Returns the rows after a key, and the TTLs of their leases. The keys of an ended lease are left out.
 local function pageAfter(last)
   local found, leases, ttls = {}, {}, {['0'] = true}
@@ -41,7 +38,7 @@ function operations.show()
 end
 
 local function loadPage()
-  local keys, writes = {}, {}
+  local keys, writes, sweeps = {}, {}, {}
   for _, lease in ipairs(request.leases) do steps.grant({id = lease[1], ttlMs = lease[2]}) end
   for i, row in ipairs(request.rows) do keys[i] = row[1] end
   fetch(keys)
@@ -52,6 +49,8 @@ local function loadPage()
     end
   end
   store(writes)
+  for _, key in ipairs(request.entryKeys) do append(sweeps, now, key) end
+  sweepLater(sweeps)
 end
 
 -- Deletes some of what was loaded. Returns true if nothing is left.

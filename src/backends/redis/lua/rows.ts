@@ -2,7 +2,7 @@
  * The part of the script that reads and writes keys, history and leases.
  *
  * Invariants:
- * - I1 Only `store` changes keys. `record` then adds the changes to the history.
+ * - I1 Only `store` changes keys, except those of limits. `record` then adds the changes to the history.
  * - I2 The history has every change from revision `meta.compacted` on. Its newest entry ends at the
  *   current revision, and is never deleted.
  * - I3 Apart from that entry, the history takes at most `HISTORY_BYTES_MAX`.
@@ -16,9 +16,9 @@ export const HISTORY_BYTES_MAX: number = 16 << 20;
 /** Trimming frees this much more than it must. A full Redis keeps only this much history. */
 const HISTORY_STEP_BYTES = 256 << 10;
 /** The memory that a row or an entry of the history takes besides its bytes, roughly. */
-const OVERHEAD_BYTES = 100;
+export const OVERHEAD_BYTES = 100;
 /** Redis can only return a whole row, so the revisions of a larger one are also stored apart. */
-const LARGE_BYTES = 4 << 10;
+export const LARGE_BYTES = 4 << 10;
 const ENDED_KEYS_MAX = 1_000;
 const ENDED_LEASES_MAX = 200;
 /** The notice of a plain commit lists its keys if they are within these limits. */

@@ -10,9 +10,11 @@
  * - I4 Redis refuses the whole script on a replica, because it is not marked `no-writes`.
  */
 import { SKIPS_MAX } from "../../../contract/epoch.ts";
+import { ENTRIES_LUA } from "../limits/entries.ts";
 import { CALLERS_LUA } from "./callers.ts";
-import { CHECKS_LUA, RESERVES } from "./checks.ts";
+import { CHECKS_LUA } from "./checks.ts";
 import { COMMANDS_LUA } from "./commands.ts";
+import { GATE_LUA } from "./gate.ts";
 import { MOVES_LUA } from "./moves.ts";
 import { ROUNDS_LUA } from "./rounds.ts";
 import { HISTORY_BYTES_MAX, ROWS_LUA } from "./rows.ts";
@@ -24,21 +26,7 @@ export const CLOCK_BEHIND_MS_MAX = 10_000;
 const SKIP_MIN = 1_000_000;
 const TIDY_MS = 100;
 
-/**
- * `hello` checks that the user may run these commands, because a refusal would end a script halfway.
- * Each has a valid number of arguments after its key.
- */
-const COMMANDS = `HSET = 2, HDEL = 1, HGET = 1, HEXISTS = 1, HKEYS = 0, HLEN = 0, XADD = 3, XTRIM = 2, XRANGE = 2,
-    ZADD = 2, ZREM = 1, ZPOPMIN = 0, ZREMRANGEBYSCORE = 2, ZRANGE = 2, ZSCORE = 1, ZCARD = 0, ZCOUNT = 2, ZLEXCOUNT = 2`;
-
 const HELLO_LUA = `
--- Names the server's history of writes. It changes with each restart and each failover.
-local function lineage()
-  local isKnown, isAllowed = pcall(redis.acl_check_cmd, 'INFO', 'replication')
-  local info = isKnown and isAllowed and redis.pcall('INFO', 'replication')
-  return type(info) == 'string' and match(info, 'master_replid:(%x+)')
-end
-
 local function create()
   for _, key in ipairs({ROWS, LEASES, REPLIES}) do call('HSET', key, '', '') end
   for _, key in ipairs({INDEX, OWNED}) do call('ZADD', key, 0, '') end
@@ -93,33 +81,6 @@ function operations.trim()
   return {openReserve(), hasNewest or false}
 end
 
-local function forbiddenCommand()
-  for command, arity in pairs({${COMMANDS}}) do
-    if not redis.acl_check_cmd(command, META, unpack({'*', '0', '0'}, 1, arity)) then return command end
-  end
-end
-
--- Returns the reason why the request must not run, if there is one.
-local function objection(op, isCommit)
-  local present = call('EXISTS', unpack(KEYS, 1, LASTING))
-  local isFirst = op == 'hello' or op == 'check'
-  local forbidden = isFirst and forbiddenCommand()
-  if forbidden then return 'NOPERM this user may not run ' .. forbidden end
-  if present == 0 and not request.store then return not request.newId and 'NOSTORE missing' end
-  if present == 0 then return 'GONE all of its keys' end
-  if request.store and meta.id ~= '' and meta.id ~= request.store then return 'GONE replaced' end
-  if meta.id ~= '' and meta.layout ~= ${LAYOUT} then return 'LAYOUT ' .. meta.layout end
-  if present < LASTING or meta.id == '' then return 'GONE some of its keys' end
-  if isFirst then return end
-  if request.seen > meta.head or (isCommit and request.hasInfo and (lineage() or meta.lineage) ~= meta.lineage) then
-    return 'CHANGED the server has changed'
-  end
-  if request.skips ~= meta.skips then return 'CHANGED revisions were skipped' end
-  if op ~= 'commit' and op ~= 'round' and op ~= 'read' and op ~= 'sync' then return end
-  if not isServing() then return table.concat({'NOTSERVING', meta.movePhase, meta.moveId, meta.moveOther}, ' ') end
-  if (request.tokenBase or meta.tokenBase) ~= meta.tokenBase then return 'CHANGED a move has loaded the store' end
-end
-
 local function tidy()
   local isDue = now - meta.tidied >= ${TIDY_MS}
   if isDue or request.isFull or meta.historyBytes > ${HISTORY_BYTES_MAX} then trimHistory(request.isFull) end
@@ -134,19 +95,23 @@ local function main(op)
   if reason then return redis.error_reply(reason) end
   if op == 'check' then return 1 end
   local isBlocked, result = isLocked(), 'locked'
+  local sweeps = op == 'read' or op == 'commit' or op == 'trim'
+  local hasMoreToSweep = sweeps and isServing() and sweepEntries(0)
   if not isBlocked and (isCommit or op == 'sync' or op == 'read') and isServing() then endDueLeases() end
   if isBlocked and request.needsLock then
     call('ZADD', WAITERS, 'NX', now, request.client)
   else
     result = operations[op]() or false
     if request.needsLock and not request.takesLock then operations.unlock() end
-    local mayGrow = isCommit or request['do'] == 'load'
-    if mayGrow and reserve < ${RESERVES.deadlines} then set('reserveFrom' .. reserve + 1, meta.bytes) end
+    if isCommit or request['do'] == 'load' then noteGrowth() end
     if isCommit or notice then tidy() end
   end
   saveMeta()
   if type(result) == 'table' and result.err then return result end
-  return {meta.head, now, isServing() and nextExpiry() or false, notice, result}
+  local expiry = isServing() and nextExpiry()
+  -- This makes the client poll again at once.
+  if hasMoreToSweep then expiry = math.min(expiry or now, now) end
+  return {meta.head, now, expiry or false, notice, result}
 end
 
 return main(request.op)
@@ -155,7 +120,9 @@ return main(request.op)
 /** The script without its first line. Lua needs each function before its first use. */
 export const BODY: string = [
   STATE_LUA,
+  GATE_LUA,
   ROWS_LUA,
+  ENTRIES_LUA,
   CALLERS_LUA,
   CHECKS_LUA,
   COMMANDS_LUA,

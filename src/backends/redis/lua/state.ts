@@ -34,6 +34,7 @@ export const KEY_NAMES: readonly string[] = [
   "heads", // hash: key → its row without the value, for large rows only
   "urgency", // sorted set: the callers in `posts` by the time at which their post expires
   "waiters", // sorted set: the clients that wait for the commit lock, by arrival
+  "sweeps", // sorted set: the keys of rate limits by the time at which they may have expired
 ];
 
 /** The fields of `meta`. A missing one is empty or 0. */
@@ -57,6 +58,7 @@ const META = {
     "skipped", // the revision at which the latest skip has ended
     "started", // the time at which the server last changed
     "tidied",
+    "sweepAt",
     "time", // the time at which `meta` was last written
     "lead", // of the store's time over the server's clock, at `leadSince`
     "leadSince",

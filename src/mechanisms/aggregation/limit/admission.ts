@@ -49,10 +49,10 @@ export interface Left {
  * The largest fraction of the remaining capacity that a process may take in advance. This prevents
  * hoarding when little is left.
  */
-const SHARE_OF_FREE = 1 / 8;
+export const SHARE_OF_FREE = 1 / 8;
 
 /** Each round of the search for a time that fits both policies skips a booked stretch. */
-const ROUNDS_MAX = 32;
+export const ROUNDS_MAX = 32;
 
 /** Returns the earliest time from `from` at which a call fits every policy. */
 function fitsAt(states: readonly State[], request: TakeRequest, from: number): number {

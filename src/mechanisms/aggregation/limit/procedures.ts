@@ -1,6 +1,6 @@
 /**
  * The procedures of rate limits. Each key is stored as one entry that holds a few numbers, and
- * more while calls wait.
+ * more while calls wait. On Redis, `backends/redis/limits` repeats them as a script.
  *
  * Invariants:
  * - I1 A step counts against all of its keys or against none. A refusal writes nothing, unless
@@ -12,7 +12,6 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { BATCH_KEYS_MAX, type Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
-import { parseNumbers } from "../../kit/numbers.ts";
 import { sweepLater, sweepProcedure } from "../../kit/sweep.ts";
 import {
   decide,
@@ -23,7 +22,8 @@ import {
   type Reply,
 } from "./admission.ts";
 import { RULES } from "./algorithms.ts";
-import { type Policy, type State, UNUSED } from "./rules.ts";
+import { encodeEntry, type Entry, entryKeyUnder, expiryOf, parseEntry } from "./entry.ts";
+import { type Policy, UNUSED } from "./rules.ts";
 import * as is from "../../kit/schema.ts";
 
 /** A call has the policy of its key, and may have one for its group. */
@@ -37,7 +37,7 @@ const policySchema = is.struct<Policy>({
 const amount = is.between(0, Number.MAX_SAFE_INTEGER);
 const leftSchema = is.shape({ free: is.number, resetMs: is.number, mark: is.list(is.number, 4) });
 
-const takeStep = is.where(
+export const takeStep = is.where(
   is.shape({
     /** The common prefix of all keys of the limit. */
     prefix: is.prefix,
@@ -158,58 +158,33 @@ function blocked(reply: Reply): Reply {
   return { ...reply, refusedBy: 0, left };
 }
 
-/** Stored as the numbers of `state`. The other fields follow, each after `;`, unless both are 0. */
-interface Entry {
-  readonly state: State;
-  readonly blockedUntil: number;
-  /** When the entry first counted a call that can be refunded. It tells the entries of a key apart. */
-  readonly since: number;
-}
-
 const NO_ENTRY: Entry = { state: UNUSED, blockedUntil: 0, since: 0 };
-
-function encodeEntry({ state, blockedUntil, since }: Entry, now: number): Bytes {
-  // Fractions are slow to write and to read, and an entry may expire a little late.
-  const numbers = state.map((each, i) => (i === 0 ? Math.ceil(each) : shorten(each))).join(" ");
-  const until = blockedUntil > now ? blockedUntil : 0;
-  return (until > 0 || since > 0 ? `${numbers};${until} ${since}` : numbers) as Bytes;
-}
-
-/** Rounds to six decimals. A number as large as a time has fewer already. */
-function shorten(value: number): number {
-  return Number.isInteger(value) || value > 1e10 ? value : Number(value.toFixed(6));
-}
-
-/** Returns undefined for a malformed value. */
-function parseEntry({ value }: KeyValue): Entry | undefined {
-  const end = value.indexOf(";");
-  const state = parseNumbers(end < 0 ? value : value.slice(0, end));
-  const more = end < 0 ? [] : parseNumbers(value.slice(end + 1), 2);
-  if (state === undefined || state.length < 2 || more === undefined) return undefined;
-  return { state, blockedUntil: more[0] ?? 0, since: more[1] ?? 0 };
-}
-
-function expiryOf({ state, blockedUntil }: Entry): number {
-  return Math.max(state[0] ?? 0, blockedUntil);
-}
 
 /**
  * An entry is ignored if its timestamp is more than this far in the future. Such a timestamp comes
  * from a faulty clock, and would block the key until that time.
  */
-const CLOCK_SKEW_MS_MAX = 60_000;
+export const CLOCK_SKEW_MS_MAX = 60_000;
 
 /** Parses an entry. Any client can write under the prefix, so a malformed entry counts as empty. */
 function entryOf(kv: KeyValue | undefined, now: number): Entry {
-  const entry = kv && parseEntry(kv);
+  const entry = kv && parseEntry(kv.value);
   if (entry === undefined) return NO_ENTRY;
   return (entry.state[1] ?? Infinity) <= now + CLOCK_SKEW_MS_MAX ? entry : NO_ENTRY;
 }
 
-export const sweep: ReturnType<typeof sweepProcedure> = sweepProcedure(
-  "aggregation/limit/sweep@2",
-  (kv) => {
-    const entry = parseEntry(kv);
-    return entry && expiryOf(entry);
+const sweepEntries = sweepProcedure("aggregation/limit/sweep@2", (kv) => {
+  const entry = parseEntry(kv.value);
+  return entry && expiryOf(entry);
+});
+
+/** Redis sweeps the entries itself, and refuses them to procedures. A move can bring this deadline there. */
+export const sweep: typeof sweepEntries = {
+  ...sweepEntries,
+  run: (tx, args) => {
+    const prefix = (args as Partial<typeof args> | null)?.prefix;
+    if (typeof prefix !== "string" || tx.may("read", entryKeyUnder(prefix)))
+      sweepEntries.run(tx, args);
+    else tx.delete(prefix as Bytes);
   },
-);
+};

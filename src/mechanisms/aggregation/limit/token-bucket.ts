@@ -35,17 +35,17 @@ interface Bucket {
 }
 
 /** A shortfall below this many tokens is a rounding error, and does not delay a call. */
-const TOLERANCE = 1e-9;
-/** Levels and times are rounded when they are stored. A call still fits the gap that it left. */
-const STORED = { tokens: 1e-5, ms: 1e-3 };
+export const TOLERANCE = 1e-9;
+/** Stored levels and times have rounding errors. A call still fits the gap that it left. */
+export const STORED = { tokens: 1e-5, ms: 1e-3 };
 /** A booking lasts at most this fraction of the time until it begins. */
-const BOOKING_SHARE = 1 / 32;
+export const BOOKING_SHARE = 1 / 32;
 
 /**
  * A bucket that has refilled is kept until this long after its last call, but at most for a period.
  * Otherwise a key in regular use would be deleted and created again between its calls.
  */
-const KEEP_MS = 10_000;
+export const KEEP_MS = 10_000;
 
 const tokensIn = (ms: number, { count, periodMs }: Policy): number => (ms * count) / periodMs;
 const msFor = (tokens: number, { count, periodMs }: Policy): number => (tokens * periodMs) / count;

@@ -1,0 +1,61 @@
+/** Turns a call of the procedure `take` into a command for the script of limits, and reads its reply. */
+import { failure } from "../../../base/errors.ts";
+import type { RedisReply } from "../../../base/ports/redis.ts";
+import { BATCH_KEYS_MAX } from "../../../contract/procedure.ts";
+import { isEntryKey } from "../../../mechanisms/aggregation/limit/entry.ts";
+import { type take, takeStep } from "../../../mechanisms/aggregation/limit/procedures.ts";
+import { list } from "../../../mechanisms/kit/schema.ts";
+import { Command, type Result } from "../../commands/commands.ts";
+import { noRoom } from "../errors.ts";
+import { NO_ROOM, TOO_MANY_KEYS } from "../lua/checks.ts";
+import { DIALECT } from "../replies.ts";
+
+const STEPS = list(takeStep, BATCH_KEYS_MAX);
+
+/** Returns undefined unless `args` is valid and names only entries. The procedure handles the rest. */
+export function takeCommand(args: unknown, namespace = ""): Command | undefined {
+  const command = new Command(DIALECT);
+  for (const step of STEPS.read(args) ?? []) {
+    const keys = step.keys.map((key) => namespace + key);
+    if (!keys.every((key) => isEntryKey(key) && key.length <= DIALECT.keyBytesMax))
+      return undefined;
+    command.step("take", { ...step, keys });
+  }
+  return command.steps.length > 0 ? command : undefined;
+}
+
+/**
+ * Each call has three bytes: `ok`, `refusedBy` and its number of policies. `delayMs` and `taken`
+ * follow as doubles. Each policy then has a length in one byte, and that many doubles.
+ */
+export function takeResult(reply: RedisReply, label: string): Result | null {
+  if (reply === null) return null;
+  if (reply === TOO_MANY_KEYS) {
+    const [what, remedy] = [
+      "has so many large entries that it would block Redis",
+      "Send fewer calls.",
+    ];
+    return { failure: failure("TOO_LARGE", { object: "batch of a limit", what, remedy }) };
+  }
+  const { buffer, byteOffset, length } = reply as Uint8Array;
+  const view = new DataView(buffer, byteOffset, length);
+  const answers: ReturnType<typeof take.run>[number][] = [];
+  let at = 0;
+  const byte = (): number => view.getInt8(at++);
+  const double = (): number => view.getFloat64((at += 8) - 8);
+  const repeat = <T>(count: number, read: () => T): T[] => {
+    const all = [];
+    while (all.length < count) all.push(read());
+    return all;
+  };
+  const left = (): number[] => repeat(byte(), double);
+  while (at < length) {
+    const ok = byte();
+    if (ok === NO_ROOM) answers.push({ failure: noRoom(label) });
+    else {
+      const [refusedBy, policies] = [byte(), byte()];
+      answers.push({ result: [ok === 1, double(), refusedBy, double(), repeat(policies, left)] });
+    }
+  }
+  return { revision: 0, held: [], answers };
+}

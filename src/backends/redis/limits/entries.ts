@@ -1,0 +1,87 @@
+/**
+ * Reads, writes and sweeps the entries of rate limits. Both scripts contain this part.
+ *
+ * Invariants:
+ * - I1 An entry is an ordinary row, but these writes take no revision and leave no history.
+ * - I2 Each entry has a time in SWEEPS. The sweep then deletes it, or notes its later expiry.
+ * - I3 `meta.sweepAt` is 0 if SWEEPS is empty. So a store without limits pays nothing.
+ */
+import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
+import { LARGE_BYTES, OVERHEAD_BYTES } from "../lua/rows.ts";
+
+/** A script sweeps this many entries more than it creates. */
+const SWEPT_MAX = 250;
+const SWEPT_BYTES_MAX = 256 << 10;
+const SWEEP_MS = 100;
+
+export const ENTRIES_LUA: string = `
+local function splitRow(row) return match(row, '^(%d+ %d+ %d+ %S+ )(.*)') end
+
+-- Returns the state, the end of the block, and "since". Returns nothing for a malformed value.
+local function parseEntry(value)
+  local tag = byte(value) or 0
+  if tag < ${TAGS.long} or #value % 8 ~= 1 or #value < (tag == ${TAGS.long} and 33 or 17) then return end
+  local state = {0, 0, nil, nil}
+  for i = 1, (#value - 1) / 8 do
+    local number = struct.unpack('>d', value, 8 * i - 6)
+    if number - number ~= 0 then return end
+    state[i] = number
+  end
+  if tag == ${TAGS.short} then return state, 0, 0 end
+  local blockedUntil = table.remove(state, 1)
+  return state, blockedUntil, table.remove(state, 1)
+end
+
+-- Takes a list of time, key, time, key and so on.
+local function sweepLater(times)
+  callWith('ZADD', SWEEPS, times)
+  for i = 1, #times, 2 do
+    if meta.sweepAt == 0 or times[i] < meta.sweepAt then set('sweepAt', times[i]) end
+  end
+end
+
+-- Replaces the rows in "old" by those in "new". False stands for a missing key.
+local function storeEntries(old, new)
+  local put, created, deleted, bytes = {}, {}, {}, meta.bytes
+  for key, after in pairs(new) do
+    local before = old[key]
+    if before then bytes = bytes - #before - 2 * #key - ${OVERHEAD_BYTES} end
+    if after and #after > ${LARGE_BYTES} then call('HSET', HEADS, key, (splitRow(after)))
+    elseif before and #before > ${LARGE_BYTES} then call('HDEL', HEADS, key) end
+    if after then
+      bytes = bytes + #after + 2 * #key + ${OVERHEAD_BYTES}
+      append(put, key, after)
+      if not before then append(created, '0', key) end
+    elseif before then
+      append(deleted, key)
+    end
+  end
+  callWith('HSET', ROWS, put)
+  callWith('ZADD', INDEX, created)
+  callWith('HDEL', ROWS, deleted)
+  callWith('ZREM', INDEX, deleted)
+  set('bytes', bytes)
+end
+
+-- Deletes expired entries. Returns true if more are due.
+local function sweepEntries(created)
+  if meta.sweepAt == 0 or meta.sweepAt > now then return false end
+  local old, new, done, later, bytes = {}, {}, {}, {}, 0
+  for _, key in ipairs(call('ZRANGE', SWEEPS, '-inf', now, 'BYSCORE', 'LIMIT', 0, ${SWEPT_MAX} + created)) do
+    old[key] = call('HGET', ROWS, key)
+    local _, value = splitRow(old[key] or '')
+    local state, blockedUntil = parseEntry(value or '')
+    local ends = state and math.max(state[1], blockedUntil) or now
+    if ends > now then append(later, math.ceil(ends), key) else append(done, key) end
+    if state and ends <= now then new[key] = false end
+    bytes = bytes + #(value or '')
+    if bytes > ${SWEPT_BYTES_MAX} then break end
+  end
+  storeEntries(old, new)
+  callWith('ZREM', SWEEPS, done)
+  callWith('ZADD', SWEEPS, later)
+  local first = tonumber(call('ZRANGE', SWEEPS, 0, 0, 'WITHSCORES')[2])
+  set('sweepAt', not first and 0 or first <= now and now or math.max(first, now + ${SWEEP_MS}))
+  return meta.sweepAt == now
+end
+`;

@@ -1,0 +1,190 @@
+/**
+ * The script of rate limits. It repeats the procedure `take` and its `admission.ts`, so that a limit
+ * needs neither the executor nor the commit lock.
+ *
+ * Invariants:
+ * - I1 A message counts at most once. Its reply is stored with its writes.
+ * - I2 All writes come last, because Redis does not undo a script that fails.
+ * - I3 A full Redis still counts the keys that it knows.
+ */
+import { ROUNDS_MAX, SHARE_OF_FREE } from "../../../mechanisms/aggregation/limit/admission.ts";
+import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
+import { CLOCK_SKEW_MS_MAX } from "../../../mechanisms/aggregation/limit/procedures.ts";
+import { REPLIES_LUA } from "../lua/callers.ts";
+import { NO_ROOM, RESERVE_LUA, RESERVES, TOO_MANY_KEYS } from "../lua/checks.ts";
+import { GATE_LUA } from "../lua/gate.ts";
+import { STATE_LUA } from "../lua/state.ts";
+import { ALGORITHMS_LUA } from "./algorithms.ts";
+import { ENTRIES_LUA } from "./entries.ts";
+
+/** Bounds the entries that a script visits, unless it has one call. Each visit counts. */
+const BYTES_MAX = 256 << 10;
+const VISIT_BYTES = 100;
+
+const DECIDE_LUA = `
+local function fitsAt(states, policies, cost, at)
+  local turn, fitting = 0, 0
+  while fitting < #policies do
+    if turn == ${2 * ROUNDS_MAX} then return max(at, states[1][1] or 0, states[#states][1] or 0) end
+    local i = turn % #policies + 1
+    local later = policies[i].rules.availableAt(states[i], at, policies[i], cost)
+    at, fitting, turn = later, later > at and 1 or fitting + 1, turn + 1
+  end
+  return at
+end
+
+-- Returns the reply, the new states if anything changes, and whether the first policy alone refuses.
+local function decide(found, step, blockedUntil)
+  local policies, cost, ahead, back = step.policies, step.cost, step.ahead or 0, step.back
+  local waitMs, afterMs = blockedUntil > now and -1 or step.waitMs, max(0, blockedUntil - now)
+  local now = max(now, found[1].state[2] or 0, found[#found].state[2] or 0)
+  local states, free = {false}, huge
+  for i = 1, #policies do
+    local policy, state, mark = policies[i], found[i].state, back and back.left[i] and back.left[i].mark
+    if mark and #mark > 1 and mark[1] == found[i].since and #state > 0 then
+      state = policy.rules.refund(state, now, policy, back.taken, {unpack(mark, 2)})
+    end
+    if ahead > 0 then free = min(free, policy.rules.free(state, now, policy)) end
+    states[i] = state
+  end
+  local at = fitsAt(states, policies, cost, now + afterMs)
+  local ok, ownAt, groupAt = at - now <= waitMs, at, now
+  if at > now and #policies > 1 then
+    ownAt = policies[1].rules.availableAt(states[1], now, policies[1], cost)
+    groupAt = policies[2].rules.availableAt(states[2], now, policies[2], cost)
+  end
+  local taken = ok and cost > 0 and cost + max(0, min(ahead, floor((free - cost) * ${SHARE_OF_FREE}))) or 0
+  local reply = {false, ok = ok, delayMs = ceil(at - now), refusedBy = groupAt >= at and groupAt > ownAt and 1 or 0, taken = taken}
+  for i = 1, #policies do
+    local policy, rules = policies[i], policies[i].rules
+    if taken > 0 then states[i] = rules.take(states[i], now, policy, taken, at) end
+    reply[i] = {max(0, floor(rules.free(states[i], now, policy) + 1e-6)),
+      ceil(rules.availableAt(states[i], now, policy, policy.burst) - now),
+      unpack(step.mayRefund and rules.mark(states[i], policy, at) or NONE)}
+  end
+  return reply, (taken > 0 or back) and states, ownAt - now > waitMs
+end
+`;
+
+const TAKE_LUA = `
+-- The rows before the script, those that it has changed, and the times of the new entries' sweeps.
+local old, new, sweeps = {}, {}, {}
+local NEW_HEAD = string.format('%d %d 1 0 ', meta.head, meta.head)
+
+local function packAll(numbers)
+  if #numbers == 2 then return struct.pack('>dd', numbers[1] + 0, numbers[2] + 0) end
+  if #numbers == 4 then return struct.pack('>dddd', numbers[1] + 0, numbers[2] + 0, numbers[3] + 0, numbers[4] + 0) end
+  local parts = {}
+  for i = 1, #numbers do parts[i] = struct.pack('>d', numbers[i] + 0) end
+  return table.concat(parts)
+end
+
+local function entryOf(key)
+  local row = new[key]
+  if row == nil then row = old[key] end
+  local head, value = splitRow(row or NEW_HEAD)
+  local state, blockedUntil, since = parseEntry(value)
+  if not state or state[2] > now + ${CLOCK_SKEW_MS_MAX} then state, blockedUntil, since = NONE, 0, 0 end
+  return {key = key, row = row, head = head, state = state, blockedUntil = blockedUntil, since = since, ends = 0, after = row}
+end
+
+-- Sets the row that replaces the entry, and returns how much larger it is.
+local function change(entry, state, blockedUntil)
+  if blockedUntil <= now then blockedUntil = 0 end
+  entry.ends = max(state[1] or 0, blockedUntil)
+  local start = (blockedUntil > 0 or entry.since > 0) and struct.pack('>Bdd', ${TAGS.long}, blockedUntil, entry.since + 0) or '\\${TAGS.short}'
+  entry.after = entry.ends > now and entry.head .. start .. packAll(state)
+  return #(entry.after or '') - #(entry.row or '')
+end
+
+-- Runs the call whose keys begin at "first". "calls.ts" describes the result.
+local function takeOne(step, first)
+  local found = {entryOf(step.keys[first]), step.policies[2] and entryOf(step.keys[first + 1])}
+  local blockedUntil = found[1].blockedUntil
+  local reply, states, exceedsOwn = decide(found, step, blockedUntil)
+  if step.blockMs and blockedUntil <= now and exceedsOwn and step.cost > 0 then
+    blockedUntil = now + step.blockMs
+    reply, states = decide(found, step, blockedUntil)
+    states = states or {found[1].state}
+  end
+  local growth = 0
+  for i = 1, #(states or NONE) do
+    if found[i].since == 0 and step.mayRefund then found[i].since = now end
+    growth = growth + change(found[i], states[i], i == 1 and blockedUntil or 0)
+  end
+  local purpose = found[1].row and found[#found].row and ${RESERVES.work} or ${RESERVES.data}
+  if growth > 0 and reserve > purpose then return struct.pack('b', ${NO_ROOM}) end
+  if blockedUntil > now then reply.refusedBy, reply[1][1], reply[1][2] = 0, 0, max(reply[1][2], reply.delayMs) end
+  local packed = struct.pack('>bBBdd', reply.ok and 1 or 0, reply.refusedBy, #found, reply.delayMs + 0, reply.taken)
+  for i = 1, #found do
+    local entry = found[i]
+    if states and states[i] then new[entry.key] = entry.after end
+    if entry.ends > now and entry.state == NONE then append(sweeps, ceil(entry.ends), entry.key) end
+    if step.mayRefund and blockedUntil <= now then table.insert(reply[i], 3, states and entry.since or 0) end
+    packed = packed .. string.char(#reply[i]) .. packAll(reply[i])
+  end
+  return packed
+end
+
+-- Reads the rows of the steps. Returns the bytes that their calls visit, and the number of calls.
+local function fetch(steps)
+  local bytes, calls = 0, 0
+  for _, step in ipairs(steps) do
+    for i, row in ipairs(call('HMGET', ROWS, unpack(step.keys))) do
+      old[step.keys[i]], bytes = row, bytes + ${VISIT_BYTES} + #(row or '')
+    end
+    calls = calls + #step.keys / #step.policies
+  end
+  return bytes, calls
+end
+
+local function takeAll(steps)
+  local replies = {}
+  for _, step in ipairs(steps) do
+    for _, policy in ipairs(step.policies) do policy.rules = rulesOf(policy.algorithm) end
+    for first = 1, #step.keys, #step.policies do replies[#replies + 1] = takeOne(step, first) end
+  end
+  return table.concat(replies)
+end
+
+-- A batch that is skipped, or whose deadline has passed, has the result false.
+local function runBatches()
+  local results, visited = {}, 0
+  for i, steps in ipairs(request.batches) do
+    results[i] = false
+    if visited < ${BYTES_MAX} and now <= (given(request.deadlines[i]) or now) then
+      local bytes, calls = fetch(steps)
+      results[i], visited = bytes > ${BYTES_MAX} and calls > 1 and ${TOO_MANY_KEYS} or takeAll(steps), visited + bytes
+    end
+  end
+  return results
+end
+
+local reason = objection('take', false)
+if reason then return redis.error_reply(reason) end
+local sequence, answer = latestReply(caller)
+if sequence >= request.sequence then return {meta.head, now, false, false, cmsgpack.unpack(answer)} end
+if now > (request.repeatUntil or now) then return redis.error_reply('TOOLATE the commit was repeated too late') end
+local results = runBatches()
+storeEntries(old, new)
+sweepLater(sweeps)
+-- A retry is stored even if it has changed nothing, because the original may still arrive.
+if next(new) or request.repeatUntil then storeReplies({{caller, request.sequence, cmsgpack.pack(results)}}) end
+if sequence == 0 then forgetCallers() end
+sweepEntries(#sweeps / 2)
+noteGrowth()
+saveMeta()
+return {meta.head, now, false, false, results}
+`;
+
+/** The script without its first line. */
+export const LIMITS_BODY: string = [
+  STATE_LUA,
+  GATE_LUA,
+  REPLIES_LUA,
+  RESERVE_LUA,
+  ENTRIES_LUA,
+  ALGORITHMS_LUA,
+  DECIDE_LUA,
+  TAKE_LUA,
+].join("");

@@ -1,0 +1,66 @@
+/**
+ * The stored form of a limit's key: a tag, and then big-endian doubles. The script of Redis reads and
+ * writes the same bytes, which would be hard to guarantee for decimal text.
+ */
+import { type Bytes, fromArray } from "../../../base/bytes.ts";
+import type { State } from "./rules.ts";
+
+export interface Entry {
+  readonly state: State;
+  readonly blockedUntil: number;
+  /** When the entry first counted a call that can be refunded. It tells the entries of a key apart. */
+  readonly since: number;
+}
+
+/** After `long`, the other two fields precede the state. No UTF-8 text begins with either tag. */
+export const TAGS = { short: 0xff, long: 0xfe };
+
+const ENTRY_KEY = /^((?:ns\/[^/]*\/)*)(l\/[^/]+\/)[a-zA-Z]\d+\//;
+const BYTES = new Uint8Array(8);
+const DOUBLE = new DataView(BYTES.buffer);
+
+/** Reports whether `key`, which includes its namespace, is that of an entry. */
+export function isEntryKey(key: string): boolean {
+  return ENTRY_KEY.test(key);
+}
+
+/** Returns a key that is that of an entry if `prefix` belongs to one limit. */
+export function entryKeyUnder(prefix: string): Bytes {
+  return `${prefix}t1/` as Bytes;
+}
+
+/** Returns the namespace of an entry's key, and the prefix of its limit in that namespace. */
+export function splitEntryKey(key: string): readonly [string, string] | undefined {
+  return ENTRY_KEY.exec(key)?.slice(1) as [string, string] | undefined;
+}
+
+export function encodeEntry({ state, blockedUntil, since }: Entry, now: number): Bytes {
+  const until = blockedUntil > now ? blockedUntil : 0;
+  const numbers = until > 0 || since > 0 ? [until, since, ...state] : state;
+  const bytes = new Uint8Array(1 + 8 * numbers.length);
+  bytes[0] = numbers === state ? TAGS.short : TAGS.long;
+  numbers.forEach((number, i) => {
+    // Adding 0 turns -0 into 0.
+    DOUBLE.setFloat64(0, number + 0);
+    for (let at = 0; at < 8; at++) bytes[1 + 8 * i + at] = BYTES[at] as number;
+  });
+  return fromArray(bytes);
+}
+
+/** Returns undefined for a malformed value. */
+export function parseEntry(value: Bytes): Entry | undefined {
+  const tag = value.charCodeAt(0);
+  if (!(tag >= TAGS.long) || value.length % 8 !== 1) return undefined;
+  const state: number[] = [];
+  for (let from = 1; from < value.length; from += 8) {
+    for (let at = 0; at < 8; at++) BYTES[at] = value.charCodeAt(from + at);
+    state.push(DOUBLE.getFloat64(0));
+  }
+  if (!state.every(Number.isFinite)) return undefined;
+  const [blockedUntil = 0, since = 0] = tag === TAGS.long ? state.splice(0, 2) : [];
+  return state.length < 2 ? undefined : { state, blockedUntil, since };
+}
+
+export function expiryOf({ state, blockedUntil }: Entry): number {
+  return Math.max(state[0] ?? 0, blockedUntil);
+}

@@ -1,0 +1,149 @@
+/** Rate limits on Redis run in a script of their own, and take no revision. */
+import assert from "node:assert/strict";
+import { utf8 } from "../../../src/base/bytes.ts";
+import { procedure } from "../../../src/contract/procedure.ts";
+import { take } from "../../../src/mechanisms/aggregation/limit/procedures.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
+import { Shell } from "../../cli/shell.ts";
+import { until } from "../../support/until.ts";
+import { ACCEPT, refusal } from "./scene.ts";
+import { onRedis, PREFIX, proxyFor } from "./store.ts";
+import { VOLATILE } from "./topologies.ts";
+
+const YEARLY = { rate: "1/365d", burst: 10_000, onOutage: "closed" } as const;
+const BRIEF = { rate: "5/s", onOutage: "closed" } as const;
+const PATIENT = { timeoutMs: 60_000 };
+
+const times = <T>(length: number, call: (at: number) => Promise<T>): Promise<T[]> =>
+  Promise.all(Array.from({ length }, (_, at) => call(at)));
+
+async function keysOf(q: Quorate): Promise<readonly string[]> {
+  const all = { kind: "range", key: utf8("\0"), end: utf8("\0") } as const;
+  return (await q.commitment.keyspace.call(all)).kvs.map(({ key }) => key);
+}
+
+onRedis("rate limits", (test) => {
+  test("[RED-30] a call takes one script and no revision, while another client has the commit lock", async (scene) => {
+    const server = await scene.server();
+    const proxy = await proxyFor(scene, server);
+    const api = (await scene.client(proxy.url)).limit("api", YEARLY);
+    await api.allow("ann", PATIENT);
+    const head = await server.command("HGET", `${PREFIX}meta`, "head");
+    await server.command("HSET", `${PREFIX}meta`, "lock", "other", "lockUntil", 1e15);
+    const sent: string[] = [];
+    proxy.onSent = (text) => void sent.push(...(text.match(/(?<="op":")(?!read)\w+/g) ?? []));
+    assert.equal((await api.allow("ann", PATIENT)).remaining, 9_998);
+    assert.deepEqual(
+      [sent, await server.command("HGET", `${PREFIX}meta`, "head")],
+      [["take"], head],
+    );
+  });
+
+  test("[RED-2] each call counts once, although requests and replies are cut off", async (scene) => {
+    const proxy = await proxyFor(scene, await scene.server(VOLATILE));
+    const clients = await times(3, () => scene.client(proxy.url, ACCEPT));
+    proxy.cutAtRandom(/"op":"take"/, 0.3);
+    const left: number[] = [];
+    const hasEnough = (): boolean => proxy.cuts >= 30;
+    await times(12, async (at) => {
+      const api = (clients[at % 3] as Quorate).namespace(`${at % 2}`).limit("api", YEARLY);
+      while (!hasEnough()) {
+        const { remaining } = await api.allow("ann", PATIENT);
+        if (at % 2 === 0) left.push(remaining);
+      }
+    });
+    assert.deepEqual(
+      left.sort((a, b) => b - a),
+      left.map((_, at) => 9_999 - at),
+    );
+  });
+
+  test("[RED-31] expired entries leave no key and no counted byte", async (scene) => {
+    const server = await scene.server(VOLATILE);
+    const q = await scene.client(server.url, ACCEPT);
+    const bytes = async () => Number(await server.command("HGET", `${PREFIX}meta`, "bytes"));
+    await q.limit("kept", YEARLY).allow("ann", PATIENT);
+    const before = await bytes();
+    await times(1_000, (at) => q.limit("api", BRIEF).allow(`${at}`, PATIENT));
+    await q.limit("api", BRIEF).reset("999");
+    const isSwept = async () =>
+      (await keysOf(q)).length === 1 && (await server.command("ZCARD", `${PREFIX}sweeps`)) === 1;
+    await until(isSwept, () => "the sweep");
+    assert.deepEqual([await bytes(), before > 0], [before, true]);
+  });
+
+  test("[RED-15] a full Redis counts the keys that it knows", async (scene) => {
+    const server = await scene.server(VOLATILE);
+    const api = (await scene.client(server.url, ACCEPT)).limit("api", YEARLY);
+    await api.allow("ann", PATIENT);
+    await server.command("CONFIG", "SET", "maxmemory", 1);
+    const [bob, ann] = await Promise.all([api.allow("bob", PATIENT), api.allow("ann", PATIENT)]);
+    assert.deepEqual([bob.ok || bob.reason, ann.remaining], ["outage", 9_998]);
+    await server.command("CONFIG", "SET", "maxmemory", 0);
+    assert.equal((await api.allow("bob", PATIENT)).remaining, 9_999);
+  });
+
+  test("[RED-5] calls on a large entry are split into several scripts", async (scene) => {
+    const q = await scene.client((await scene.server(VOLATILE)).url, ACCEPT);
+    const log = q.limit("log", { rate: "1/h", algorithm: "sliding-log", onOutage: "closed" });
+    const turns = await times(400, () => log.reserve("ann", { ...PATIENT, waitMs: Infinity }));
+    const hours = turns.map((turn) => turn.ok && Math.round(turn.delayMs / 3_600_000));
+    assert.deepEqual(hours, [...hours.keys()]);
+    const policies = [
+      { algorithm: "sliding-log", count: 1, periodMs: 3_600_000, burst: 1 },
+    ] as const;
+    const keys = Array.from({ length: 128 }, () => "l/log/g3600/ann");
+    const step = { prefix: "l/log/", keys, policies, cost: 1, waitMs: 0 };
+    await refusal("TOO_LARGE", () => q.commitment.keyspace.run(take, [step]));
+  });
+
+  test("[RED-32] no procedure, watch, condition or put may name an entry", async (scene) => {
+    const q = await scene.client((await scene.server()).url);
+    await q.limit("api", YEARLY).allow("ann", PATIENT);
+    const [{ keyspace }, key] = [q.commitment, utf8((await keysOf(q))[0] ?? "")];
+    const run = (body: Parameters<typeof procedure>[1]) =>
+      keyspace.run(procedure("a/b/c@1", body, String), null);
+    const compare = [{ key, result: "equal", target: { kind: "mod", value: 1 } }] as const;
+    for (const call of [
+      () => run((tx) => tx.delete(key)),
+      () => run((tx) => tx.range(utf8("l/"), utf8("l0"), {}).length),
+      () => keyspace.watch({ key }).ready,
+      () => keyspace.watch({ key: utf8("l/api/"), end: utf8("l/api0") }).ready,
+      () => keyspace.call({ kind: "txn", compare, success: [], failure: [] }),
+      () => q.kv.put(key, ""),
+    ])
+      await refusal("GUARANTEE", call);
+  });
+
+  test("[RED-31] a move keeps the counts, and each side sweeps the entries in its own way", async (scene) => {
+    const shell = scene.atEnd(new Shell(), (each) => each.close());
+    const [first, last] = [(await scene.server()).url, (await scene.server()).url];
+    const file = `file:${shell.directory}/data`;
+    const visit = async (url: string, remaining: number): Promise<void> => {
+      const q = await scene.client(url);
+      assert.equal(
+        (await q.namespace("t").limit("kept", YEARLY).allow("ann", PATIENT)).remaining,
+        remaining,
+      );
+      await until(
+        async () => !(await keysOf(q)).join().includes("brief"),
+        () => "the sweep",
+      );
+      for (const each of [q, q.namespace("t")])
+        await each.limit("brief", { ...BRIEF, rate: "5/3s" }).allow("ann", PATIENT);
+      await q.close();
+    };
+    const quorate = async (line: string): Promise<void> => {
+      const { code, stdout, stderr } = await shell.run(`quorate ${line} --yes`);
+      assert.equal(code, 0, stdout + stderr);
+    };
+    await visit(first, 9_999);
+    const old = (await scene.client(first)).namespace("t").limit("kept", YEARLY);
+    await quorate(`export rows --url ${first}`);
+    await refusal("MOVED", () => old.get("ann"));
+    await quorate(`import rows --url ${file}`);
+    await visit(file, 9_998);
+    await quorate(`migrate --from ${file} --to ${last}`);
+    await visit(last, 9_997);
+  });
+});
