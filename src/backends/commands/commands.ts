@@ -250,7 +250,6 @@ class Branch {
 
   #put(put: contract.PutRequest): Operation {
     const { key, lease = 0n, ignoreValue = false, ignoreLease = false } = put;
-    requireVersioned(this.#dialect, key);
     const { keyBytesMax } = this.#dialect;
     if (key.length > keyBytesMax) throw keyTooLong(key, keyBytesMax);
     if (ignoreValue || ignoreLease)

@@ -15,7 +15,7 @@ export interface Dialect {
   /** The server's name in errors. */
   readonly name: string;
   readonly keyBytesMax: number;
-  /** Selects the keys that change without a revision. They can only be read and deleted. */
+  /** Selects the keys that change without a revision. No procedure, watch or condition may name one. */
   readonly isUnversioned?: (key: Bytes, end?: Bytes) => boolean;
   readonly encode: (bytes: Bytes) => string;
   readonly decode: (text: string) => Bytes;

@@ -65,7 +65,8 @@ onRedis("rate limits", (test) => {
     await q.limit("kept", YEARLY).allow("ann", PATIENT);
     const before = await bytes();
     await times(1_000, (at) => q.limit("api", BRIEF).allow(`${at}`, PATIENT));
-    await q.limit("api", BRIEF).reset("999");
+    await q.limit("kept", YEARLY).allow("bob", PATIENT);
+    await q.limit("kept", YEARLY).reset("bob");
     const isSwept = async () =>
       (await keysOf(q)).length === 1 && (await server.command("ZCARD", `${PREFIX}sweeps`)) === 1;
     await until(isSwept, () => "the sweep");
@@ -94,10 +95,14 @@ onRedis("rate limits", (test) => {
     ] as const;
     const keys = Array.from({ length: 128 }, () => "l/log/g3600/ann");
     const step = { prefix: "l/log/", keys, policies, cost: 1, waitMs: 0 };
-    await refusal("TOO_LARGE", () => q.commitment.keyspace.run(take, [step]));
+    const { keyspace } = q.commitment;
+    assert.equal((await keyspace.run(take, [step])).result.length, 128, "equal refusals are cheap");
+    const growing = { ...step, keys: Array(1_000).fill("l/log/g3600/new"), waitMs: 1e12 };
+    await refusal("TOO_LARGE", () => keyspace.run(take, [growing]));
+    assert.equal((await keysOf(q)).length, 1);
   });
 
-  test("[RED-32] no procedure, watch, condition or put may name an entry", async (scene) => {
+  test("[RED-32] no procedure, watch or condition may name an entry", async (scene) => {
     const q = await scene.client((await scene.server()).url);
     await q.limit("api", YEARLY).allow("ann", PATIENT);
     const [{ keyspace }, key] = [q.commitment, utf8((await keysOf(q))[0] ?? "")];
@@ -110,7 +115,6 @@ onRedis("rate limits", (test) => {
       () => keyspace.watch({ key }).ready,
       () => keyspace.watch({ key: utf8("l/api/"), end: utf8("l/api0") }).ready,
       () => keyspace.call({ kind: "txn", compare, success: [], failure: [] }),
-      () => q.kv.put(key, ""),
     ])
       await refusal("GUARANTEE", call);
   });
@@ -138,7 +142,9 @@ onRedis("rate limits", (test) => {
       assert.equal(code, 0, stdout + stderr);
     };
     await visit(first, 9_999);
-    const old = (await scene.client(first)).namespace("t").limit("kept", YEARLY);
+    const source = await scene.client(first);
+    await source.limit("€".repeat(1_024), YEARLY).allow("ann", PATIENT);
+    const old = source.namespace("t").limit("kept", YEARLY);
     await quorate(`export rows --url ${first}`);
     await refusal("MOVED", () => old.get("ann"));
     await quorate(`import rows --url ${file}`);

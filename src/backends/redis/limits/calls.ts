@@ -15,7 +15,9 @@ const STEPS = list(takeStep, BATCH_KEYS_MAX);
 /** Returns undefined unless `args` is valid and names only entries. The procedure handles the rest. */
 export function takeCommand(args: unknown, namespace = ""): Command | undefined {
   const command = new Command(DIALECT);
+  let count = 0;
   for (const step of STEPS.read(args) ?? []) {
+    if ((count += step.keys.length) > BATCH_KEYS_MAX) return undefined;
     const keys = step.keys.map((key) => namespace + key);
     if (!keys.every((key) => isEntryKey(key) && key.length <= DIALECT.keyBytesMax))
       return undefined;

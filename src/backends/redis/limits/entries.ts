@@ -4,7 +4,7 @@
  * Invariants:
  * - I1 An entry is an ordinary row, but these writes take no revision and leave no history.
  * - I2 Each entry has a time in SWEEPS. The sweep then deletes it, or notes its later expiry.
- * - I3 `meta.sweepAt` is 0 if SWEEPS is empty. So a store without limits pays nothing.
+ * - I3 `meta.sweepAt` is 0 only if SWEEPS is empty. A store without limits pays nothing.
  */
 import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
 import { LARGE_BYTES, OVERHEAD_BYTES } from "../lua/rows.ts";
@@ -15,7 +15,10 @@ const SWEPT_BYTES_MAX = 256 << 10;
 const SWEEP_MS = 100;
 
 export const ENTRIES_LUA: string = `
-local function splitRow(row) return match(row, '^(%d+ %d+ %d+ %S+ )(.*)') end
+local function splitRow(row)
+  local head = match(row, '^%d+ %d+ %d+ %S+ ') or ''
+  return head, sub(row, #head + 1)
+end
 
 -- Returns the state, the end of the block, and "since". Returns nothing for a malformed value.
 local function parseEntry(value)
@@ -54,31 +57,33 @@ local function storeEntries(old, new)
       if not before then append(created, '0', key) end
     elseif before then
       append(deleted, key)
+      local lease = match(before, '^%d+ %d+ %d+ (%S+)')
+      if lease ~= '0' then call('ZREM', OWNED, lease .. ' ' .. key) end
     end
   end
   callWith('HSET', ROWS, put)
   callWith('ZADD', INDEX, created)
   callWith('HDEL', ROWS, deleted)
   callWith('ZREM', INDEX, deleted)
+  callWith('ZREM', SWEEPS, deleted)
   set('bytes', bytes)
 end
 
 -- Deletes expired entries. Returns true if more are due.
 local function sweepEntries(created)
   if meta.sweepAt == 0 or meta.sweepAt > now then return false end
-  local old, new, done, later, bytes = {}, {}, {}, {}, 0
+  local old, new, unreadable, later, bytes = {}, {}, {}, {}, 0
   for _, key in ipairs(call('ZRANGE', SWEEPS, '-inf', now, 'BYSCORE', 'LIMIT', 0, ${SWEPT_MAX} + created)) do
     old[key] = call('HGET', ROWS, key)
     local _, value = splitRow(old[key] or '')
-    local state, blockedUntil = parseEntry(value or '')
+    local state, blockedUntil = parseEntry(value)
     local ends = state and math.max(state[1], blockedUntil) or now
-    if ends > now then append(later, math.ceil(ends), key) else append(done, key) end
-    if state and ends <= now then new[key] = false end
-    bytes = bytes + #(value or '')
+    if ends > now then append(later, math.ceil(ends), key) elseif state then new[key] = false else append(unreadable, key) end
+    bytes = bytes + #value
     if bytes > ${SWEPT_BYTES_MAX} then break end
   end
   storeEntries(old, new)
-  callWith('ZREM', SWEEPS, done)
+  callWith('ZREM', SWEEPS, unreadable)
   callWith('ZADD', SWEEPS, later)
   local first = tonumber(call('ZRANGE', SWEEPS, 0, 0, 'WITHSCORES')[2])
   set('sweepAt', not first and 0 or first <= now and now or math.max(first, now + ${SWEEP_MS}))

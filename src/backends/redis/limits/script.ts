@@ -17,7 +17,7 @@ import { STATE_LUA } from "../lua/state.ts";
 import { ALGORITHMS_LUA } from "./algorithms.ts";
 import { ENTRIES_LUA } from "./entries.ts";
 
-/** Bounds the entries that a script visits, unless it has one call. Each visit counts. */
+/** A batch begins no call, and a script no batch, after it has visited this much of entries. */
 const BYTES_MAX = 256 << 10;
 const VISIT_BYTES = 100;
 
@@ -67,8 +67,9 @@ end
 `;
 
 const TAKE_LUA = `
--- The rows before the script, those that it has changed, and the times of the new entries' sweeps.
-local old, new, sweeps = {}, {}, {}
+-- The rows before the script, after its finished batches, and after the current batch.
+local old, new, pending = {}, {}, nil
+local expiries, visited = {}, 0
 local NEW_HEAD = string.format('%d %d 1 0 ', meta.head, meta.head)
 
 local function packAll(numbers)
@@ -80,8 +81,13 @@ local function packAll(numbers)
 end
 
 local function entryOf(key)
-  local row = new[key]
-  if row == nil then row = old[key] end
+  local row = pending[key]
+  if row == nil then row = new[key] end
+  if row == nil then
+    row = call('HGET', ROWS, key)
+    old[key] = row
+  end
+  visited = visited + ${VISIT_BYTES} + #(row or '')
   local head, value = splitRow(row or NEW_HEAD)
   local state, blockedUntil, since = parseEntry(value)
   if not state or state[2] > now + ${CLOCK_SKEW_MS_MAX} then state, blockedUntil, since = NONE, 0, 0 end
@@ -97,7 +103,7 @@ local function change(entry, state, blockedUntil)
   return #(entry.after or '') - #(entry.row or '')
 end
 
--- Runs the call whose keys begin at "first". "calls.ts" describes the result.
+-- Runs the call whose keys begin at "first". Returns its reply (see "calls.ts"), and whether it has written.
 local function takeOne(step, first)
   local found = {entryOf(step.keys[first]), step.policies[2] and entryOf(step.keys[first + 1])}
   local blockedUntil = found[1].blockedUntil
@@ -118,46 +124,36 @@ local function takeOne(step, first)
   local packed = struct.pack('>bBBdd', reply.ok and 1 or 0, reply.refusedBy, #found, reply.delayMs + 0, reply.taken)
   for i = 1, #found do
     local entry = found[i]
-    if states and states[i] then new[entry.key] = entry.after end
-    if entry.ends > now and entry.state == NONE then append(sweeps, ceil(entry.ends), entry.key) end
+    if states and states[i] then pending[entry.key] = entry.after end
+    if entry.ends > now and entry.state == NONE then expiries[entry.key] = ceil(entry.ends) end
     if step.mayRefund and blockedUntil <= now then table.insert(reply[i], 3, states and entry.since or 0) end
     packed = packed .. string.char(#reply[i]) .. packAll(reply[i])
   end
-  return packed
+  return packed, states
 end
 
--- Reads the rows of the steps. Returns the bytes that their calls visit, and the number of calls.
-local function fetch(steps)
-  local bytes, calls = 0, 0
-  for _, step in ipairs(steps) do
-    for i, row in ipairs(call('HMGET', ROWS, unpack(step.keys))) do
-      old[step.keys[i]], bytes = row, bytes + ${VISIT_BYTES} + #(row or '')
-    end
-    calls = calls + #step.keys / #step.policies
-  end
-  return bytes, calls
-end
-
+-- Returns nothing if the batch is too large. It has then changed nothing.
 local function takeAll(steps)
-  local replies = {}
+  local replies, most = {}, visited + ${BYTES_MAX}
+  pending = {}
   for _, step in ipairs(steps) do
     for _, policy in ipairs(step.policies) do policy.rules = rulesOf(policy.algorithm) end
-    for first = 1, #step.keys, #step.policies do replies[#replies + 1] = takeOne(step, first) end
-  end
-  return table.concat(replies)
-end
-
--- A batch that is skipped, or whose deadline has passed, has the result false.
-local function runBatches()
-  local results, visited = {}, 0
-  for i, steps in ipairs(request.batches) do
-    results[i] = false
-    if visited < ${BYTES_MAX} and now <= (given(request.deadlines[i]) or now) then
-      local bytes, calls = fetch(steps)
-      results[i], visited = bytes > ${BYTES_MAX} and calls > 1 and ${TOO_MANY_KEYS} or takeAll(steps), visited + bytes
+    -- A flood repeats one refusal. It holds until a call changes one of its entries.
+    local known = {}
+    for first = 1, #step.keys, #step.policies do
+      local key, last = step.keys[first], step.keys[first + #step.policies - 1]
+      local same = known[key]
+      local reply, hasWritten = same and same.last == last and same.own == pending[key] and same.group == pending[last] and same.reply
+      if not reply then
+        if visited > most then return end
+        reply, hasWritten = takeOne(step, first)
+        if not hasWritten then known[key] = {reply = reply, last = last, own = pending[key], group = pending[last]} end
+      end
+      replies[#replies + 1] = reply
     end
   end
-  return results
+  for key, row in pairs(pending) do new[key] = row end
+  return table.concat(replies)
 end
 
 local reason = objection('take', false)
@@ -165,7 +161,14 @@ if reason then return redis.error_reply(reason) end
 local sequence, answer = latestReply(caller)
 if sequence >= request.sequence then return {meta.head, now, false, false, cmsgpack.unpack(answer)} end
 if now > (request.repeatUntil or now) then return redis.error_reply('TOOLATE the commit was repeated too late') end
-local results = runBatches()
+local results, sweeps = {}, {}
+for i, steps in ipairs(request.batches) do
+  -- A batch that is skipped, or whose deadline has passed, has the result false.
+  results[i] = visited < ${BYTES_MAX} and now <= (given(request.deadlines[i]) or now) and (takeAll(steps) or ${TOO_MANY_KEYS})
+end
+for key, time in pairs(expiries) do
+  if new[key] then append(sweeps, time, key) end
+end
 storeEntries(old, new)
 sweepLater(sweeps)
 -- A retry is stored even if it has changed nothing, because the original may still arrive.

@@ -136,6 +136,7 @@ local function store(writes)
   callWith('ZADD', INDEX, created)
   callWith('HDEL', ROWS, deleted)
   callWith('ZREM', INDEX, deleted)
+  if meta.sweepAt > 0 then callWith('ZREM', SWEEPS, deleted) end
   callWith('HSET', HEADS, large)
   callWith('HDEL', HEADS, shrunk)
   callWith('ZADD', OWNED, attached)

@@ -24,7 +24,7 @@ export const limitDescriptor: Descriptor = {
   ],
   layout: [
     "l/<name>/<last letter of the algorithm><period in seconds>/<key>; a capital letter for `within`",
-    "value, as doubles: the expiry time, the time of the last call, the algorithm's data, the end of a block, and the time of the first reservation",
+    "value: a tag, and then doubles: optionally the end of a block and the time of the first reservation, then the expiry time, the time of the last call and the algorithm's data",
     "l/<name>/: marks that a sweep of expired entries is scheduled",
   ],
   examples: [

@@ -15,7 +15,7 @@ export interface Entry {
 /** After `long`, the other two fields precede the state. No UTF-8 text begins with either tag. */
 export const TAGS = { short: 0xff, long: 0xfe };
 
-const ENTRY_KEY = /^((?:ns\/[^/]*\/)*)(l\/[^/]+\/)[a-zA-Z]\d+\//;
+const ENTRY_KEY = /^((?:ns\/[^/]*\/)*)(l\/[^/]+\/)[tgrwTGRW]\d+\//;
 const BYTES = new Uint8Array(8);
 const DOUBLE = new DataView(BYTES.buffer);
 
