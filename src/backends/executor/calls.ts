@@ -2,6 +2,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { CallState } from "../../contract/await-reply.ts";
+import { FIRE_DEADLINE } from "../../contract/deadline.ts";
 import { asciiJson } from "../../contract/json-data.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
 import type { Reply, RunResponse } from "../../contract/requests.ts";
@@ -28,6 +29,10 @@ export interface OwnCall extends Call {
   /** True if the call has timed out or was aborted. */
   isAbandoned: boolean;
   readonly finish: (reply: Reply) => void;
+}
+
+export function firesDeadline({ name }: Call): boolean {
+  return name === FIRE_DEADLINE;
 }
 
 export function encodeCalls(calls: readonly Call[]): string {

@@ -10,6 +10,7 @@
  */
 import { after, type Bytes } from "../../base/bytes.ts";
 import { fail, failure, QuorateError, type Failure } from "../../base/errors.ts";
+import type { Clock } from "../../base/ports/clock.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import { READ_BYTES_MAX, type Procedure, type TxRangeOptions } from "../../contract/procedure.ts";
 import {
@@ -21,7 +22,7 @@ import {
 import { QuotaTx } from "../../contract/quota-tx.ts";
 import type { KeyValue, Reply } from "../../contract/requests.ts";
 import { keyTooLong, leaseNotFound, unversionedKey } from "../../contract/validate.ts";
-import type { Call } from "./calls.ts";
+import { firesDeadline, type Call } from "./calls.ts";
 import type { Mirror } from "./mirror.ts";
 import type { ExecutorBackend, Expectation, Range, Scan, Write } from "./port.ts";
 
@@ -29,6 +30,11 @@ import type { ExecutorBackend, Expectation, Range, Scan, Write } from "./port.ts
 const WRITES_MAX = 4_096;
 const READS_MAX = 16_384;
 const BYTES_MAX = 4 << 20;
+/**
+ * A client fires no further deadline in a round after this many writes or this time. A late deadline
+ * has more to do. Without a bound, rounds would grow until their client seemed dead.
+ */
+const DEADLINES_MAX = { writes: 256, ms: 10 };
 
 export interface Outcome {
   readonly call: Call;
@@ -64,17 +70,19 @@ export class Evaluation implements ReadSource {
   bytes = 0;
   readonly #mirror: Mirror;
   readonly #backend: ExecutorBackend;
+  readonly #clock: Clock;
   readonly #now: number;
   /** The entry that each written key had before the round. */
   readonly #undo = new Map<Bytes, KeyValue | undefined>();
   readonly #keysRead = new Set<Bytes>();
   #revision: number;
 
-  constructor(mirror: Mirror, backend: ExecutorBackend, now: number) {
+  constructor(mirror: Mirror, backend: ExecutorBackend, clock: Clock, now: number) {
     this.tokenBase = backend.tokenBase;
     this.skips = backend.skips;
     this.#mirror = mirror;
     this.#backend = backend;
+    this.#clock = clock;
     this.#now = now;
     this.#revision = mirror.revision;
   }
@@ -87,8 +95,14 @@ export class Evaluation implements ReadSource {
   /** Runs the first of `calls`, as many as fit into the round. */
   run<C extends Call>(calls: readonly C[]): readonly (Outcome & { readonly call: C })[] {
     const first = this.outcomes.length;
+    let end: typeof DEADLINES_MAX | undefined;
     for (const call of calls) {
       if (this.isFull) break;
+      if (firesDeadline(call)) {
+        const [writes, ms] = [this.writes.length, this.#clock.monotonicMs()];
+        end ??= { writes: writes + DEADLINES_MAX.writes, ms: ms + DEADLINES_MAX.ms };
+        if (writes >= end.writes || ms >= end.ms) break;
+      }
       this.outcomes.push(this.#run(call));
     }
     return this.outcomes.slice(first) as (Outcome & { readonly call: C })[];

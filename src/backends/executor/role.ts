@@ -137,12 +137,12 @@ export class Role {
   /** Notes a commit that had to wait for another client, or that another client made fail. */
   noteContention(waitedMs: number): void {
     if (!this.isHeld && this.#clock.monotonicMs() >= this.#periodEndsAt) this.#beginPeriod();
-    this.#contended += Math.max(this.#slowness, waitedMs / WAIT_MS);
+    this.#contended += this.#weightOf(waitedMs);
   }
 
-  /** Notes that a round has committed writes of `caller`. */
-  noteWriter(caller: string): void {
-    if (caller !== this.#lastWriter) this.#writerChanges += this.#slowness;
+  /** Notes that a round has committed writes of `caller`. Long rounds are few, so they count more. */
+  noteWriter(caller: string, roundMs: number): void {
+    if (caller !== this.#lastWriter) this.#writerChanges += this.#weightOf(roundMs);
     this.#lastWriter = caller;
     if (caller === this.#caller) this.#wroteAt = this.#clock.monotonicMs();
   }
@@ -180,6 +180,10 @@ export class Role {
 
   get #canServe(): boolean {
     return this.#policy.claimsAt < Infinity && this.#clock.monotonicMs() >= this.#restsUntil;
+  }
+
+  #weightOf(durationMs: number): number {
+    return Math.max(this.#slowness, durationMs / WAIT_MS);
   }
 
   #claim(replaces: string, ifSilentMs: number): Claim {

@@ -89,6 +89,7 @@ export class Rounds {
   /** Alternates, so that neither own calls nor posts can fill every round. */
   #ownFirst = false;
   #now = 0;
+  #attemptBeganAt = 0;
 
   constructor(options: RunnerOptions, role: Role, messages: Messages) {
     this.#options = options;
@@ -115,6 +116,7 @@ export class Rounds {
   async attempt(link: Link, calls: readonly OwnCall[]): Promise<Recovery | undefined> {
     let [isFresh, isLocked, fetches, resets] = [false, false, 0, 0];
     this.#ownFirst = !this.#ownFirst;
+    this.#attemptBeganAt = this.#options.clock.monotonicMs();
     // A bid goes before any request for the commit lock. Its losers then post, and do not queue for
     // that lock, where they would hold up the winner until it seems silent too.
     const bid = this.#options.backend.isNotified ? this.#role.bid : undefined;
@@ -163,7 +165,7 @@ export class Rounds {
   #plan({ calls, posted, now }: Input): Plan {
     const { backend, clock } = this.#options;
     const beganAt = clock.monotonicMs();
-    const evaluation = new Evaluation(this.#mirror, backend, now);
+    const evaluation = new Evaluation(this.#mirror, backend, clock, now);
     const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
     const first = this.#ownFirst ? runOwn() : undefined;
     const posts: Plan["posts"][number][] = [];
@@ -279,8 +281,10 @@ export class Rounds {
       mirror.revision = write.revision + shift;
     }
     const { caller } = this.#options.backend;
+    const roundMs = this.#options.clock.monotonicMs() - this.#attemptBeganAt;
     for (const { post, outcomes } of [...plan.posts, { post: { caller }, outcomes: plan.own }])
-      if (outcomes.some(({ hasWritten }) => hasWritten)) this.#role.noteWriter(post.caller);
+      if (outcomes.some(({ hasWritten }) => hasWritten))
+        this.#role.noteWriter(post.caller, roundMs);
     if (this.#lockedRounds === 0) this.#commitsSinceRefusal++;
     return this.#finish(plan, shift);
   }

@@ -20,7 +20,7 @@ import { awaitReply } from "../../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
-import type { OwnCall } from "./calls.ts";
+import { firesDeadline, type OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
 import { Interrupted, type ExecutorBackend, type Post } from "./port.ts";
 import { canPost, Posts, POSTS_MAX } from "./posts.ts";
@@ -208,6 +208,15 @@ export class Runner {
       throw error;
     } finally {
       this.#noteSurvivors(taken);
+      if (taken.some((call) => call.isOver && firesDeadline(call))) this.#requeueDeadlines();
+    }
+  }
+
+  /** Deadlines have had their share of a round, so the other calls go first. */
+  #requeueDeadlines(): void {
+    for (const call of [...this.#calls].filter(firesDeadline)) {
+      this.#calls.delete(call);
+      this.#calls.add(call);
     }
   }
 
