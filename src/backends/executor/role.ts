@@ -20,7 +20,9 @@ const BUSY_LAG_MS = 25;
 /** Each such wait for the commit lock counts as a contended commit. A starved client has few commits. */
 const WAIT_MS = 50;
 const LAG_SAMPLE_MS = 50;
-const LAG_MEMORY_MS = 1_000;
+/** The lag rises quickly and falls slowly, so a client that blocks now and then stays busy in between. */
+const LAG_RISE_MS = 1_000;
+const LAG_FALL_MS = 10_000;
 /** The executor resigns when its own process has not written for this long, so that it can exit. */
 const UNUSED_MS = 5_000;
 /** After a round has failed for good, a client does not claim the role for this long. */
@@ -114,8 +116,8 @@ export class Role {
     const wasHeld = this.isHeld;
     this.#term = term;
     if (this.isHeld !== wasHeld) this.#beginPeriod();
-    this.#samplesUntil = this.#clock.monotonicMs() + LAG_MEMORY_MS;
-    if (term !== undefined && !this.#isSampling) this.#sampleLag();
+    this.#samplesUntil = this.#clock.monotonicMs() + LAG_RISE_MS;
+    if (!this.#isSampling) this.#sampleLag();
   }
 
   /** Notes how long the backend took to commit or refuse a round. */
@@ -195,7 +197,7 @@ export class Role {
     this.#contended = this.#writerChanges = 0;
   }
 
-  /** Keeps a moving average of how late a timer fires, while there is an executor. */
+  /** Keeps a moving average of how late a timer fires, while this client sends requests. */
   #sampleLag(): void {
     const beganAt = this.#clock.monotonicMs();
     this.#isSampling = beganAt < this.#samplesUntil;
@@ -203,8 +205,10 @@ export class Role {
     this.#workMs = 0;
     this.#clock.after(LAG_SAMPLE_MS, () => {
       const elapsedMs = this.#clock.monotonicMs() - beganAt;
-      const weight = Math.min(1, elapsedMs / LAG_MEMORY_MS);
-      this.#lagMs += weight * (Math.max(0, elapsedMs - LAG_SAMPLE_MS - this.#workMs) - this.#lagMs);
+      // One long pause must not count for minutes.
+      const lateMs = Math.min(LAG_RISE_MS, Math.max(0, elapsedMs - LAG_SAMPLE_MS - this.#workMs));
+      const memoryMs = lateMs > this.#lagMs ? LAG_RISE_MS : LAG_FALL_MS;
+      this.#lagMs += Math.min(1, elapsedMs / memoryMs) * (lateMs - this.#lagMs);
       this.#sampleLag();
     });
   }

@@ -106,6 +106,42 @@ test("[EXE-10] an executor with a busy event loop loses the role to an idle clie
   assert.deepEqual(scene.store.holders, [idle.caller]);
 });
 
+for (const [blockMs, everyMs] of [
+  [300, 3_000],
+  [120, 1_000],
+] as const)
+  test(`[EXE-21] clients that block for ${blockMs} ms every ${everyMs} ms leave the role to a calm one`, async () => {
+    const scene = new Scene();
+    const blocking = [await scene.addExecutor(), await scene.addCaller(ALWAYS)];
+    const blockInTurns = async (times: number): Promise<void> => {
+      for (let at = 0; at < times; at++) {
+        blocking[at % 2]?.machine.pause(blockMs);
+        await scene.run(everyMs / 2);
+      }
+    };
+    scene.load(blocking, 100);
+    await blockInTurns(12);
+    const calm = await scene.addCaller(ALWAYS);
+    scene.load([calm], 100);
+    await scene.until(() => scene.store.holders.includes(calm.caller), 100);
+    await blockInTurns(4);
+    assert.deepEqual(scene.store.holders, [calm.caller]);
+  });
+
+test("[EXE-21] a client that has blocked before its election loses the role before it blocks again", async () => {
+  const scene = new Scene();
+  const blocking = scene.addClient({ ...ALWAYS, claimsAt: 1 });
+  await scene.call(blocking, UPDATE);
+  blocking.machine.pause(300);
+  await scene.run(400);
+  await scene.call(scene.addClient(NEVER), UPDATE);
+  await scene.call(blocking, UPDATE);
+  assert.deepEqual(scene.store.holders, [blocking.caller]);
+  const calm = await scene.addCaller();
+  await scene.call(calm, UPDATE);
+  assert.deepEqual(scene.store.holders, [calm.caller]);
+});
+
 // Just after its election, the executor still takes the commit lock for each round.
 for (const [request, withinMs] of [
   ["sync", 550],
