@@ -9,7 +9,7 @@
 import type { Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
 import type { KeyValue } from "../../contract/requests.ts";
-import type { Page, Range, Snapshot } from "./port.ts";
+import type { Page, Range, Snapshot, Verdict } from "./port.ts";
 
 /** `trim` empties a mirror whose entries and known ranges exceed this size. */
 const BYTES_MAX = 32 << 20;
@@ -58,9 +58,13 @@ export class Mirror {
     return { from: start, to: last !== undefined && last[1] < to ? last[1] : to };
   }
 
-  /** Moves the mirror to the snapshot's revision. The snapshot must answer for `revision`. */
-  advance({ revision, changes, pages }: Snapshot): void {
-    if (changes === undefined) this.#forget();
+  /**
+   * Moves the mirror to the snapshot's revision. The snapshot must answer for `revision`. If a round
+   * has committed despite unknown changes, the entries have proved useful and stay as guesses.
+   */
+  advance({ revision, changes, pages, verdict }: Snapshot & { readonly verdict?: Verdict }): void {
+    if (changes === undefined && verdict?.kind === "committed") this.#forgetRanges();
+    else if (changes === undefined) this.#forget();
     for (const { key, kv } of changes ?? []) {
       const isKnown = this.unknownPart({ from: key, to: `${key}\0` as Bytes }) === undefined;
       if (isKnown || this.get(key) !== undefined) this.set(key, kv);
@@ -74,8 +78,16 @@ export class Mirror {
     if (this.#bytes > BYTES_MAX) this.#forget();
   }
 
+  #forgetRanges(): void {
+    this.#known.scan("", undefined, (end, start) => {
+      this.#bytes -= OVERHEAD_BYTES + start.length + end.length;
+      return true;
+    });
+    this.#known = new OrderedMap();
+  }
+
   /**
-   * Forgets the known ranges. Some keys with a lease stay as guesses, because usually only their
+   * Forgets the known ranges and the entries. Some keys with a lease stay as guesses, because usually only their
    * owner changes them. The release of a lock then needs no read.
    */
   #forget(): void {

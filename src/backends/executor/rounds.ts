@@ -266,7 +266,7 @@ export class Rounds {
     this.#commitsSinceRefusal = 0;
   }
 
-  #observe(snapshot: Snapshot): void {
+  #observe(snapshot: Snapshot & { readonly verdict?: Verdict }): void {
     this.#mirror.advance(snapshot);
     this.#role.observe(snapshot.term);
     this.setPosts(snapshot.posts);

@@ -15,10 +15,15 @@ import type { Capacity } from "./capacity.ts";
 import type { CommitLock, Sent } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
 import { failureOf, isCancelled, isTransient, noRoom } from "./errors.ts";
-import { Independence } from "./independence.ts";
 import { RESERVES } from "./lua/checks.ts";
 import { EMPTY_READ } from "./messages.ts";
 import { bytesOf, DIALECT, mapPairs, rowOf, type List } from "./replies.ts";
+
+/**
+ * After this many rounds in a row that have committed despite other clients' changes, a client does
+ * without those changes. If each of n clients read them all, the work would grow as n².
+ */
+const SKIPS_CHANGES_FROM = 8;
 
 interface LinkOptions {
   readonly label: string;
@@ -38,7 +43,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   readonly keyBytesMax: number = DIALECT.keyBytesMax;
   readonly isUnversioned = DIALECT.isUnversioned;
   readonly #options: LinkOptions;
-  readonly #independence = new Independence();
+  #independentRounds = 0;
   /** True from a round for which Redis had no room until its calls run again. */
   #wasRefused = false;
 
@@ -97,10 +102,13 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
 
   async commit(request: port.SyncRequest, round: port.Round): ReturnType<port.Link["commit"]> {
     const { lock, capacity, lane } = this.#options;
-    const skipsChanges = this.#independence.skipsChanges(round);
-    const asked = skipsChanges ? { ...request, scans: [], rescans: [] } : request;
+    const skipsChanges = this.#independentRounds >= SKIPS_CHANGES_FROM;
     const { since } = request;
-    const message = { ...this.#encode("round", asked), ...encodeRound(round, since), skipsChanges };
+    const message = {
+      ...this.#encode("round", request),
+      ...encodeRound(round, since),
+      skipsChanges,
+    };
     const send = (limitMs: number): Promise<Sent | undefined> =>
       capacity.full === undefined
         ? capacity.sendIfRoom(message, limitMs)
@@ -111,8 +119,10 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     if (sent === undefined) throw new Interrupted(false);
     lock.noteReleased();
     lane.noteWritten();
-    const result = { ...snapshotOf(asked, sent), verdict: verdictOf((sent.reply as List)[5]) };
-    this.#independence.note(round, since, result);
+    const result = { ...snapshotOf(request, sent), verdict: verdictOf((sent.reply as List)[5]) };
+    if (result.verdict.kind !== "committed" || round.reads === undefined)
+      this.#independentRounds = 0;
+    else if (result.revision > since) this.#independentRounds++;
     return result;
   }
 

@@ -30,6 +30,26 @@ describe("the cost of several clients on Redis", { skip: redisMissing }, () => {
     assert.ok((await q.lock("own").run(({ token }) => token)) > taken.token);
   });
 
+  test("[RED-20] a client that runs new `once` keys skips the changes of others, and still finds a duplicate", async (t) => {
+    const scene = new Scene(t);
+    const server = await scene.server();
+    const proxy = await proxyFor(scene, server);
+    const open = async (url: string) =>
+      (await scene.client(url)).once("a", { keepMs: 600_000, onUnknown: "rerun" });
+    const [once, other] = [await open(proxy.url), await open(server.url)];
+    let sent: string[] = [];
+    proxy.onSent = (text) => void (text.includes('"o/a/own') && sent.push(text));
+    for (let run = 0; run < 12; run++) {
+      sent = [];
+      await other.run(`other${run}`, () => "other");
+      await once.run(`own${run}`, () => "own");
+    }
+    const skips = sent.map((text) => text.includes('"skipsChanges":true'));
+    assert.deepEqual(skips, [true, true]);
+    const duplicate = await once.run("other11", () => "own");
+    assert.deepEqual(duplicate, { ok: true, value: "other", duplicate: true });
+  });
+
   test("[RED-21] posts stay out of the log, and their answers are in it", async (t) => {
     const scene = new Scene(t);
     const server = await scene.server();

@@ -64,7 +64,7 @@ end
 -- Returns what the caller's mirror lacks, after "change" has run.
 local function withSnapshot(change)
   claimTerm(request.claim)
-  local base, changed, pages = meta.head, not request.skipsChanges and changesSince(request.since), {}
+  local base, changed, pages = meta.head, changesSince(request.since), {}
   local left = {keys = ${2 * PAGE_KEYS}, bytes = ${4 * PAGE_BYTES}}
   addPages(pages, request.scans, left)
   if not changed then addPages(pages, request.rescans, left) end
@@ -134,5 +134,12 @@ local function commitRound()
   return 1
 end
 
-function operations.round() return withSnapshot(commitRound) end
+-- A round that is refused has written nothing, so its snapshot can follow it.
+function operations.round()
+  local base = meta.head
+  if not request.skipsChanges or request.claim or base == request.since then return withSnapshot(commitRound) end
+  local verdict = commitRound()
+  if verdict == 1 then return {base, false, {}, term(), postsForCaller(), verdict} end
+  return withSnapshot(function() return verdict end)
+end
 `;
