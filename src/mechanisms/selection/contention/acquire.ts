@@ -141,7 +141,8 @@ export async function acquire<H extends Held, C>(
   const { object } = recipe.on;
   requireCallOptions<LockWaitOptions>(object, options, { within: true, ...recipe.claimOptions });
   const claim = recipe.parseClaim(options);
-  const endless = { ...options, waitMs: Infinity };
+  const { signal, timeoutMs, within }: LockWaitOptions = options ?? {};
+  const endless = { signal, timeoutMs, within, waitMs: Infinity };
   const held = await reportAcquire(recipe.on, () => contend(recipe, claim, endless));
   if (held.ok) return held;
   throw fail("BUG", { object, what: "an endless wait ended", remedy: "Report this." });

@@ -69,9 +69,10 @@ function readPlaces(tx: Tx, args: Place & Named, whole: boolean): readonly Found
   const keys = keysOf(args);
   return keys.map((key, at) => {
     const prefix = at === 0 ? args.prefix : prefixOfKey(key);
-    const queue = readQueue(tx, prefix, whole ? undefined : Math.floor(READ_LIMIT / keys.length));
-    const own = queue.all ? queue.present.find((kv) => kv.key === key) : tx.get(key);
-    return { ...queue, prefix, key, own };
+    const limit = whole ? undefined : Math.floor(READ_LIMIT / keys.length);
+    const { kvs, all, present } = readQueue(tx, prefix, limit);
+    const own = all ? present.find((kv) => kv.key === key) : tx.get(key);
+    return { kvs, all, present, prefix, key, own };
   });
 }
 
@@ -128,13 +129,13 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
     const { mode, weight = 1 } = args.record;
     const own: Contender = { key: args.key, shared: mode === "read", weight, created: Infinity };
     refuseTooHeavy(args.prefix, rule, own);
-    const blocked = findBlocked(places, rule, base, own);
+    const blocked = isFree ? undefined : findBlocked(places, rule, base, own);
     if (blocked !== undefined && !args.queue)
       return { ...refused, ...blocked, waiting: blocked.waiting - 1 };
     const { value, expiresAt } = storeContender(tx, args, places);
-    const joined = { ...refused, created: tx.commitRevision, waiting: 0, expiresAt };
-    if (blocked === undefined && places.every(({ all }) => all))
-      return { ...joined, state: "owns" };
+    const { commitRevision: created, now } = tx;
+    const joined = { state: "owns", created, tokenBase: base, now, waiting: 0, expiresAt } as const;
+    if (blocked === undefined && places.every(({ all }) => all)) return joined;
     const queues = places.map(({ key, kvs, all }) =>
       all ? [...kvs, { key: key as Bytes, value, createRevision: 0 }].map(storedOf) : null,
     );
@@ -173,7 +174,8 @@ function storeContender(
   const lease = BigInt(args.lease);
   // Round up, because deadlines are stored in whole milliseconds and must not fire early.
   const expiresAt = ttlMs === undefined ? undefined : Math.ceil(tx.now + ttlMs);
-  const value = (args.raw as Bytes) ?? encodeRecord({ ...args.record, since: tx.now, expiresAt });
+  const record = Object.assign({}, args.record, { since: tx.now, expiresAt });
+  const value = (args.raw as Bytes) ?? encodeRecord(record);
   const places = found.map(({ prefix, key }) => ({ prefix, key }));
   for (const { key } of places) {
     tx.put(key as Bytes, value, { lease });
@@ -290,7 +292,8 @@ export const leave = lockProcedure(
     for (const key of keysOf(args)) {
       const kv = tx.get(key);
       if (kv === undefined || (args.created !== 0 && kv.createRevision !== args.created)) continue;
-      const { expiresAt } = decodeRecord(kv);
+      // A key that is attached to a session has no deadline.
+      const expiresAt = kv.lease === 0n ? decodeRecord(kv).expiresAt : undefined;
       if (args.onlyLease === true && isNewer(kv)) throw newerLayoutError(`hold ${key}`);
       if (args.onlyLease === true && expiresAt === undefined) continue;
       if (args.semaphore !== undefined)

@@ -66,12 +66,14 @@ export class Ticket {
   /** `call` returns the options of each request. */
   async join(
     { raw, ...fields }: Claim,
-    how: Pick<EnterArgs, "lease" | "queue" | "ttlMs">,
+    { lease, queue, ttlMs }: Pick<EnterArgs, "lease" | "queue" | "ttlMs">,
     call: () => CallOptions,
   ): Promise<QueuePosition> {
     const { layer, prefix, prefixes, rule, etcdName } = this.on;
     const record = { layout: 1 as const, ...layer.identity, ...fields, with: prefixes };
-    const args = { ...this.#named, ...how, prefix, record, rule, raw, held: this.#held, etcdName };
+    const [{ key, others }, held] = [this.#named, this.#held];
+    // On Node 20, an object that begins with a spread takes microseconds to extend.
+    const args = { key, others, lease, queue, ttlMs, prefix, record, rule, raw, held, etcdName };
     const position = await this.#enter(args, call);
     if (position.queues?.[0] === null) this.#isLong = true;
     if (position.outdated !== true || rule.kind !== "permits") return position;
@@ -132,11 +134,8 @@ export class Ticket {
     const which = created === "lease" ? { created: 0, onlyLease: true } : { created };
     const waits = this.#held?.map((each) => waitsKey(each, this.id));
     const semaphore = rule.kind === "permits" ? prefix : undefined;
-    return this.#run(
-      leave,
-      { ...this.#named, ...which, waits, semaphore, isLong: this.#isLong },
-      call,
-    );
+    const [{ key, others }, isLong] = [this.#named, this.#isLong];
+    return this.#run(leave, { key, others, ...which, waits, semaphore, isLong }, call);
   }
 
   detach(created: number, ttlMs: number, call: CallOptions): Promise<Deadline> {
