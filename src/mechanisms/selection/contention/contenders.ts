@@ -31,7 +31,7 @@ export interface QueuePosition extends Partial<Blocked> {
   readonly expiresAt?: number | undefined;
   /**
    * For a new waiter: all keys of each queue, or null if the queue is too long. The keys that the
-   * call has created have the create revision 0.
+   * call has created have the create revision 0. It may be absent if the call has `hasCopies`.
    */
   readonly queues?: readonly (readonly Stored[] | null)[] | undefined;
   /**

@@ -109,6 +109,8 @@ const enterArgs = is.shape({
   raw: is.optional(is.bytes),
   /** If true, tokens are plain revisions, as etcd programs expect. */
   etcdName: is.optional(is.flag),
+  /** If true, the caller has a copy of each queue, so the result need not list the keys. */
+  hasCopies: is.optional(is.flag),
 });
 export type EnterArgs = is.Read<typeof enterArgs>;
 
@@ -135,7 +137,9 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
     const { value, expiresAt } = storeContender(tx, args, places);
     const { commitRevision: created, now } = tx;
     const joined = { state: "owns", created, tokenBase: base, now, waiting: 0, expiresAt } as const;
-    if (blocked === undefined && places.every(({ all }) => all)) return joined;
+    const isShort = places.every(({ all }) => all);
+    if (isShort && blocked === undefined) return joined;
+    if (isShort && args.hasCopies === true) return { ...joined, ...blocked, state: "waits" };
     const queues = places.map(({ key, kvs, all }) =>
       all ? [...kvs, { key: key as Bytes, value, createRevision: 0 }].map(storedOf) : null,
     );

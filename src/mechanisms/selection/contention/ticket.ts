@@ -15,6 +15,7 @@ import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
 import type { QueuePosition } from "./contenders.ts";
 import type { ContenderRecord } from "./layout.ts";
+import { Line } from "./line.ts";
 import type { Queues } from "./lock-object.ts";
 import { check, detach, enter, type EnterArgs, extend, leave, resize } from "./procedures.ts";
 import { QueueCopy } from "./queue-copy.ts";
@@ -72,8 +73,22 @@ export class Ticket {
     const { layer, prefix, prefixes, rule, etcdName } = this.on;
     const record = { layout: 1 as const, ...layer.identity, ...fields, with: prefixes };
     const [{ key, others }, held] = [this.#named, this.#held];
+    const hasCopies = this.#lines.every((line) => line !== undefined) || undefined;
     // On Node 20, an object that begins with a spread takes microseconds to extend.
-    const args = { key, others, lease, queue, ttlMs, prefix, record, rule, raw, held, etcdName };
+    const args = {
+      key,
+      others,
+      lease,
+      queue,
+      ttlMs,
+      prefix,
+      record,
+      rule,
+      raw,
+      held,
+      etcdName,
+      hasCopies,
+    };
     const position = await this.#enter(args, call);
     if (position.queues?.[0] === null) this.#isLong = true;
     if (position.outdated !== true || rule.kind !== "permits") return position;
@@ -81,6 +96,12 @@ export class Ticket {
     // Join again, and accept the stored number of permits. If another call has resized the
     // semaphore in between, that newer number wins.
     return await this.#enter({ ...args, settled: true }, call);
+  }
+
+  /** For each queue, the connection's line in it, if there is one. */
+  get #lines(): readonly (Line | undefined)[] {
+    const { layer, rule } = this.on;
+    return this.places.map(({ prefix }) => Line.of({ layer, prefix, rule }));
   }
 
   async #enter(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {

@@ -94,6 +94,26 @@ for (const [name, { hold, wait, keysMax = 80 }] of Object.entries(CROWDS))
     );
   });
 
+test("[SEL-42] only the first waiter of a connection is sent the keys of the queue", async () => {
+  await using world = await virtual();
+  for (let i = 0; i < 30; i++) world.q.lock("x").acquire().catch(nothing);
+  const sizes: number[] = [];
+  const on = wrapped(world.q, (inner) => ({
+    run: async (procedure, args, options) => {
+      const reply = await inner.run(procedure, args, options);
+      return (sizes.push(JSON.stringify(reply).length), reply);
+    },
+  }));
+  lock(on, "x").acquire().catch(nothing);
+  await world.clock.advance(10);
+  const second = world.clock.runUntil(lock(on, "x").acquire({ timeoutMs: 10 }));
+  await assert.rejects(second, { outcome: "definite", message: /held by .* 31 waiting/ });
+  assert.deepEqual(
+    sizes.slice(0, 2).map((size) => size > 1_000),
+    [true, false],
+  );
+});
+
 test("[SEL-26] a call that waits briefly gets a free permit behind many holders", async () => {
   await using world = await virtual();
   const pool = world.q.semaphore("x", { permits: 100 });
