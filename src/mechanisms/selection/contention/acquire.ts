@@ -20,6 +20,7 @@ import {
   requireCallback,
 } from "../../../contract/call-options.ts";
 import type { DiagnosticEvents } from "../../../contract/diagnostics.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Session } from "../../../contract/layer.ts";
 import type { CallTime } from "../../kit/call-time.ts";
 import { subjectOf } from "../../kit/diagnostics.ts";
@@ -250,7 +251,8 @@ async function join(attempt: Attempt): Promise<QueuePosition> {
   const { ticket, session, claim, mayWait, time, signal } = attempt;
   try {
     const how = { lease: session.lease.toString(), queue: mayWait };
-    return await ticket.join(claim, how, () => ({ signal, timeoutMs: time.requestTimeoutMs }));
+    const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
+    return await ticket.join(claim, how, call, time.waitMs);
   } catch (error) {
     if (QuorateError.is(error) && error.outcome === "indefinite")
       undoLateJoin(ticket.on.layer, session, () => ticket.leave(0, { timeoutMs: session.ttlMs }));

@@ -16,6 +16,7 @@ import { prefixEnd } from "../../kit/name.ts";
 import { isTemporary } from "../../kit/retry-waiting.ts";
 import type { Stored } from "./contenders.ts";
 import { CONTENDERS_MAX } from "./deadlock.ts";
+import { DelayedJoins } from "./delayed-joins.ts";
 import { QueueCopy, type QueueName } from "./queue-copy.ts";
 import { isTooHeavy } from "./rules.ts";
 import { FINISHED, waitForEvents } from "./wake-up.ts";
@@ -48,6 +49,7 @@ function idOf({ layer, prefix, rule }: QueueName): string {
 export class Line {
   /** Undefined while the queue has to be read. */
   copy: QueueCopy | undefined;
+  readonly joins: DelayedJoins;
   readonly #name: QueueName;
   readonly #seats = new Map<string, Seat>();
   /** Ends the current read or watch. */
@@ -59,6 +61,7 @@ export class Line {
 
   private constructor(name: QueueName) {
     this.#name = name;
+    this.joins = new DelayedJoins(name.layer.clock, this.#seats);
   }
 
   /** Returns the line of a queue, if the connection has waiters in it. */
@@ -85,8 +88,9 @@ export class Line {
   }
 
   /** Removes a waiter. Idempotent. The line ends with its last waiter. */
-  leave(key: string): void {
+  leave(key: string, hasLock = false): void {
     if (!this.#seats.delete(key)) return;
+    this.joins.onLeft(hasLock);
     if (this.#seats.size > 0) return this.#reconsider();
     LINES.get(this.#name.layer.keyspace)?.delete(idOf(this.#name));
     this.#step.abort(FINISHED);
@@ -177,7 +181,7 @@ export class Line {
     const own = copy.get(seat.key);
     if (own?.created !== seat.created) return seat.notify("check");
     if (copy.holders.has(seat.key)) {
-      this.leave(seat.key);
+      this.leave(seat.key, true);
       return seat.notify("owns");
     }
     const isInDoubt = isTooHeavy(copy.rule, own) || (mayBeDeadlocked && seat.isNested);

@@ -43,6 +43,11 @@ interface Deadline {
   readonly expiresAt?: number | undefined;
 }
 
+type How = Pick<EnterArgs, "lease" | "queue" | "ttlMs">;
+
+/** A call with less time than this joins at once, so that it has nearly all of it for the reply. */
+const PATIENT_MS = 1_000;
+
 export class Ticket {
   readonly on: Queues;
   /** The end of each key, after the prefix of its lock. */
@@ -64,10 +69,25 @@ export class Ticket {
     this.#named = { key: this.keys[0], others: others.length > 0 ? others : undefined };
   }
 
-  /** `call` returns the options of each request. */
-  async join(
+  /**
+   * `call` returns the options of each request. `waitMs` is the time for which the caller may still
+   * wait. If that is long, the join may be held back (see `delayed-joins.ts`).
+   */
+  join(claim: Claim, how: How, call: () => CallOptions, waitMs = 0): Promise<QueuePosition> {
+    const lines = this.#lines;
+    const isPlain = lines.length === 1 && this.#held === undefined;
+    if (isPlain && waitMs >= PATIENT_MS && lines[0]?.joins.hasRoom === true) {
+      const { signal } = call();
+      if (signal?.aborted !== true)
+        return lines[0].joins.add(() => this.#join(claim, how, call), signal);
+    }
+    for (const line of lines) line?.joins.sendAll();
+    return this.#join(claim, how, call);
+  }
+
+  async #join(
     { raw, ...fields }: Claim,
-    { lease, queue, ttlMs }: Pick<EnterArgs, "lease" | "queue" | "ttlMs">,
+    { lease, queue, ttlMs }: How,
     call: () => CallOptions,
   ): Promise<QueuePosition> {
     const { layer, prefix, prefixes, rule, etcdName } = this.on;

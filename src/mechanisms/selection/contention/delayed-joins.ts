@@ -1,0 +1,57 @@
+/**
+ * The joins that a line holds back while its lock changes hands quickly. They would wait behind the
+ * line's waiters anyway. Sent together, they share the commit of a release, and each process that
+ * follows the queue reads their records at once.
+ *
+ * Invariants:
+ * - I1 Joins are sent in the order of their calls, after at most `DELAY_MS`.
+ * - I2 A line holds back no more joins than it has waiters, so it holds back none when it ends.
+ */
+import type { Cancel, Clock } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
+
+export const DELAY_MS = 20;
+
+export class DelayedJoins {
+  readonly #clock: Clock;
+  readonly #waiters: { readonly size: number };
+  readonly #sends: (() => void)[] = [];
+  readonly #stops: Cancel[] = [];
+  /** When the oldest of `#sends` was added, on the monotonic clock. */
+  #addedAt = 0;
+  /** When a waiter last got the lock. */
+  #grantedAt = -Infinity;
+
+  constructor(clock: Clock, waiters: { readonly size: number }) {
+    [this.#clock, this.#waiters] = [clock, waiters];
+  }
+
+  /** True if a further join may be held back. Any other join must call `sendAll` first (I1). */
+  get hasRoom(): boolean {
+    const isHot = this.#clock.monotonicMs() - this.#grantedAt < DELAY_MS;
+    return isHot && this.#sends.length < this.#waiters.size;
+  }
+
+  /** Calls `send` later, or as soon as `signal` aborts. */
+  add<T>(send: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    if (this.#sends.length === 0) {
+      this.#addedAt = this.#clock.monotonicMs();
+      this.#stops.push(this.#clock.after(DELAY_MS, () => this.sendAll()));
+    }
+    this.#stops.push(onAbort(signal, () => this.sendAll()));
+    return new Promise((resolve) => this.#sends.push(() => resolve(send())));
+  }
+
+  /** Call it after a waiter has left the line. Its release, if it comes at once, shares the commit. */
+  onLeft(hasLock: boolean): void {
+    const now = this.#clock.monotonicMs();
+    if (hasLock) this.#grantedAt = now;
+    const isDue = now - this.#addedAt >= DELAY_MS / 2;
+    if (isDue || this.#sends.length >= this.#waiters.size) this.sendAll();
+  }
+
+  sendAll(): void {
+    for (const stop of this.#stops.splice(0)) stop();
+    for (const send of this.#sends.splice(0)) send();
+  }
+}
