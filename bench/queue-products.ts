@@ -29,7 +29,7 @@ export const PRODUCTS: Readonly<Record<ProductName, (url: string) => Promise<Pro
     const queue = q.queue(define.queue<Payload>(QUEUE_NAME, { claimMs: CLAIM_MS }));
     return {
       add: (payload) => queue.add(payload),
-      addMany: (payloads) => Promise.all(payloads.map((each) => queue.add(each))),
+      addMany: (payloads) => queue.addMany(payloads.map((payload) => ({ payload }))),
       work: (handler) =>
         Promise.resolve(queue.work((job) => handler(job.payload), { concurrency: CONCURRENCY })),
     };

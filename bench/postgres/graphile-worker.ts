@@ -2,7 +2,7 @@
 import { Logger, makeWorkerUtils, run } from "graphile-worker";
 import pg from "pg";
 import type { Job, Load, LoadContext } from "./load.ts";
-import { PEER_BULK_JOBS } from "./plan.ts";
+import { BULK_JOBS } from "./plan.ts";
 
 const TASK = "bench";
 /** All batching is on. Without `refetchDelay`, every add makes every process fetch. */
@@ -32,7 +32,7 @@ export async function open(context: LoadContext): Promise<Load> {
     preset: { worker: WORKER },
   });
   const bulk = (): { identifier: string; payload: Job }[] =>
-    Array.from({ length: PEER_BULK_JOBS }, () => ({ identifier: TASK, payload: newJob() }));
+    Array.from({ length: BULK_JOBS }, () => ({ identifier: TASK, payload: newJob() }));
   return {
     call: () => (row === "queue" ? utils.addJob(TASK, newJob()) : utils.addJobs(bulk())),
     unfinished: async () =>

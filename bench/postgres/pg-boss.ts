@@ -4,7 +4,7 @@
  */
 import { PgBoss } from "pg-boss";
 import type { Job, Load, LoadContext } from "./load.ts";
-import { PEER_BULK_JOBS } from "./plan.ts";
+import { BULK_JOBS } from "./plan.ts";
 
 const QUEUE = "bench";
 /** 0.5 s is the shortest interval that pg-boss allows. */
@@ -18,8 +18,7 @@ export async function open(context: LoadContext): Promise<Load> {
   const worker = await boss.work<Job>(QUEUE, WORKING, async (jobs) => {
     for (const job of jobs) handle(job.data);
   });
-  const bulk = (): { data: Job }[] =>
-    Array.from({ length: PEER_BULK_JOBS }, () => ({ data: newJob() }));
+  const bulk = (): { data: Job }[] => Array.from({ length: BULK_JOBS }, () => ({ data: newJob() }));
   return {
     call: () => (row === "queue" ? boss.send(QUEUE, newJob()) : boss.insert(QUEUE, bulk())),
     // Otherwise the wait for the last poll would be a large part of a short round.

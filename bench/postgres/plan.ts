@@ -54,7 +54,5 @@ export function productsOf(backend: BackendName, row: RowName): ProductName[] {
 export const callersPerProcess = (processes: number): number =>
   Math.max(4, Math.round(64 / processes));
 
-/** In bulk, each process adds one batch at a time. The peers have a call that adds many jobs. */
-export const PEER_BULK_JOBS = 500;
-/** Quorate has no such call. Its batch is this many concurrent adds for each caller: 1,024 in all. */
-export const BULK_JOBS_PER_CALLER = 16;
+/** In bulk, each process adds one batch at a time. */
+export const BULK_JOBS = 500;

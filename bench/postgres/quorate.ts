@@ -4,7 +4,7 @@ import { connect, type Quorate } from "../../src/sdk/index.ts";
 import { CONCURRENCY } from "../queue-products.ts";
 import { KEEP_MS, someUser } from "../workload.ts";
 import { type Job, LIMIT, type Load, type LoadContext } from "./load.ts";
-import { BULK_JOBS_PER_CALLER } from "./plan.ts";
+import { BULK_JOBS } from "./plan.ts";
 
 /** An overloaded backend must show as a low rate, and not as an outage. */
 const PATIENT = { timeoutMs: 60_000 };
@@ -15,16 +15,17 @@ export async function open(context: LoadContext): Promise<Load> {
 }
 
 function loadOf(q: Quorate, context: LoadContext): Omit<Load, "close"> {
-  const { row, callers, newJob, handle, perform, hold, fail } = context;
+  const { row, newJob, handle, perform, hold, fail } = context;
   switch (row) {
     case "queue":
     case "bulk": {
       const queue = q.queue<Job>("bench");
       queue.work((job) => handle(job.payload), { concurrency: CONCURRENCY, onError: fail });
       const add = (): Promise<unknown> => queue.add(newJob(), PATIENT);
-      const length = callers * BULK_JOBS_PER_CALLER;
+      const bulk = (): { payload: Job }[] =>
+        Array.from({ length: BULK_JOBS }, () => ({ payload: newJob() }));
       return {
-        call: row === "queue" ? add : () => Promise.all(Array.from({ length }, add)),
+        call: row === "queue" ? add : () => queue.addMany(bulk(), PATIENT),
         unfinished: async () => {
           const { ready, delayed, running, failed } = await queue.explain();
           return ready + delayed + running + failed;

@@ -1,7 +1,7 @@
 /** BullMQ's side of the queue rows, with the settings that its documentation gives for throughput. */
 import { Queue, Worker } from "bullmq";
 import type { Job, Load, LoadContext } from "../postgres/load.ts";
-import { PEER_BULK_JOBS } from "../postgres/plan.ts";
+import { BULK_JOBS } from "../postgres/plan.ts";
 import { CONCURRENCY, QUEUE_NAME } from "../queue-products.ts";
 
 export async function open({ row, url, newJob, handle, fail }: LoadContext): Promise<Load> {
@@ -12,7 +12,7 @@ export async function open({ row, url, newJob, handle, fail }: LoadContext): Pro
   const worker = new Worker<Job>(QUEUE_NAME, async (job) => handle(job.data), working);
   await worker.on("error", fail).waitUntilReady();
   const bulk = (): { name: string; data: Job }[] =>
-    Array.from({ length: PEER_BULK_JOBS }, () => ({ name: "job", data: newJob() }));
+    Array.from({ length: BULK_JOBS }, () => ({ name: "job", data: newJob() }));
   return {
     call: () => (row === "queue" ? queue.add("job", newJob()) : queue.addBulk(bulk())),
     unfinished: () => queue.getJobCountByTypes("waiting", "active", "delayed", "failed"),

@@ -73,7 +73,7 @@ export interface Tracer {
   /** Returns the context of the current span as a W3C `traceparent`, if there is such a span. */
   traceparent(): string | undefined;
   /** Calls `send` in a new span. `operation` is `add`, `publish` or `start`. */
-  send<R extends { readonly id: string }>(
+  send<R extends { readonly id: string } | readonly unknown[]>(
     to: DiagnosticSubject & { readonly operation: string },
     send: () => Promise<R>,
   ): Promise<R>;

@@ -111,8 +111,11 @@ export interface StagedWrite {
 export interface JoinedTransaction {
   /** Identifies the transaction now, so that a late statement cannot join the connection's next one. */
   pin?(): Promise<void>;
-  /** Runs `call` after the commit. */
-  stage(call: DeferredCall): Promise<void>;
+  /**
+   * Runs calls of one procedure after the commit, in their order. If one is too large, none is
+   * staged. Cost: one statement for each page of calls.
+   */
+  stage(calls: readonly DeferredCall[]): Promise<void>;
   /**
    * Runs a registered `procedure` now, outside the user's transaction.
    *

@@ -12,6 +12,7 @@ const SCHEDULE_KEY = /^(ns\/[^/]*\/)*schedule\//;
 interface Items {
   readonly queue?: string;
   readonly children?: readonly Items[];
+  readonly jobs?: readonly Items[];
   readonly with?: readonly string[];
   readonly units?: unknown;
   readonly events?: readonly { readonly partition?: number; readonly key?: string }[];
@@ -24,13 +25,13 @@ export function keyBytesOf(
   input: Items = {},
   result?: Items,
 ): number {
-  const { queue = name, children = [], with: locks = [], units, events } = input;
+  const { queue = name, children = [], jobs = [], with: locks = [], units, events } = input;
   const routes = events && (result?.events ?? events).map(({ partition, key }) => partition ?? key);
   const keys =
     KEYS_PER_ITEM * (1 + new Set(routes).size) + 2 * (Array.isArray(units) ? units.length : 0);
   const nameBytes = Math.max(prefixOf("", name).length, prefixOf("", queue).length);
   let bytes = keys * (KEY_BYTES + prefix.length + nameBytes);
-  for (const child of children) bytes += keyBytesOf(prefix, queue, child);
+  for (const child of [...children, ...jobs]) bytes += keyBytesOf(prefix, queue, child);
   for (const lock of locks) bytes += keyBytesOf(prefix, lock);
   return bytes;
 }

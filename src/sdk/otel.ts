@@ -39,7 +39,8 @@ export function openTelemetry(): Tracer {
       return tracer.startActiveSpan(`${operation} ${to.name}`, options, (span) =>
         endAfter(span, async () => {
           const sent = await send();
-          span.setAttribute("messaging.message.id", sent.id);
+          if ("id" in sent) span.setAttribute("messaging.message.id", sent.id);
+          else span.setAttribute("messaging.batch.message_count", sent.length);
           return sent;
         }),
       );

@@ -142,9 +142,9 @@ export class VirtualDatabase implements sql.SqlSupport {
     const later = (call: sql.DeferredCall): Action => this.#stagedCall(call, options);
     const read = (keys: readonly Bytes[]): Promise<sql.Values> => this.#read(prefix, keys, own);
     return {
-      stage: async (call) => {
+      stage: async (calls) => {
         requireOpen(object, own);
-        own.staged.commit.push(later(call));
+        for (const action of calls.map(later)) own.staged.commit.push(action);
       },
       prepare: async (procedure, args, settle) => {
         const { result } = await keyspace.run(procedure, args(own.id), { prefix });

@@ -337,6 +337,7 @@ describe("generated commands for primitives", { timeout: 480_000 }, () => {
     assert.match((await run("queue mail follow it"))[1], /state cancelled/);
     for (const missing of ["get it", "follow other"])
       assert.equal((await run(`queue mail ${missing}`))[0], 1);
+    assert.match((await run('queue imports add-many [{"payload":1},{"payload":2}]'))[1], /#1.*#2/);
   });
 
   test("[CLI-16] explain shows the groups of a topic, and all that retry needs for each failing event", async () => {

@@ -366,6 +366,7 @@ for (const [path, body] of Object.entries({
     events: many(30, (partition) => ({ payload: 1, partition })),
   },
   "queue/add": { name: "a", children: [{ queue: ESCAPED, children: many(30, () => ({})) }] },
+  "queue/addMany": { name: ESCAPED, jobs: many(30, () => ({ payload: 1 })) },
   "inventory/stock": { name: ESCAPED, units: many(30, String) },
   "schedule/addTo": { name: "a", queue: ESCAPED, delayMs: 0 },
 }))

@@ -68,7 +68,7 @@ export async function inCallOrder<P, R>(
 }
 
 /** Waits for all of `work`. Returns the limits, with the waiting time subtracted from the timeout. */
-async function withinLimits(
+export async function withinLimits(
   { object, layer: { clock } }: PrimitiveObject,
   work: readonly unknown[],
   { signal, timeoutMs = TIMEOUT_MS }: CallOptions,

@@ -25,7 +25,7 @@ export function currentTraceparent({ tracer }: CommitmentLayer): string | undefi
 }
 
 /** Calls `send` in a producer span, if the connection has a tracer. */
-export function traceSend<R extends { readonly id: string }>(
+export function traceSend<R extends { readonly id: string } | readonly unknown[]>(
   on: Named,
   operation: string,
   send: () => Promise<R>,

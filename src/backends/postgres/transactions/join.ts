@@ -5,6 +5,7 @@
  */
 import { text, type Bytes } from "../../../base/bytes.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
+import { pageEnd } from "../../../base/page-end.ts";
 import type * as joined from "../../../contract/sql.ts";
 import { asciiJson, encodeArgs } from "../../../contract/json-data.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
@@ -32,6 +33,8 @@ const NAME_BYTES_MAX = 1_500;
  */
 const WAIT_MS_MIN = 20;
 const WAIT_MS_MAX = 0x7fff_ffff;
+/** The calls that one statement stages. */
+const PAGE = { count: 1_000, size: 1 << 20 };
 /**
  * These SQLSTATEs mean that the transaction is on the wrong database. That database has a different
  * Quorate store, or lacks Quorate's schema or function.
@@ -74,8 +77,20 @@ class Transaction implements joined.JoinedTransaction {
     this.#owner = ownerText(of);
   }
 
-  async stage(call: joined.DeferredCall): Promise<void> {
-    await this.#stage(call.procedure, this.#callText(call), null, call.isUrgent);
+  async stage(calls: readonly joined.DeferredCall[]): Promise<void> {
+    const lines = calls.map((call) => this.#callText(call));
+    for (let start = 0, end = 0; start < calls.length; start = end) {
+      end = pageEnd(lines, start, PAGE, (line) => line.length);
+      const [page, body] = [calls.slice(start, end), lines.slice(start, end).join("\n")];
+      const isUrgent = page.some((call) => call.isUrgent);
+      try {
+        await this.#stage(page[0]?.procedure ?? "", body, null, isUrgent);
+      } catch (error) {
+        // After a timeout in the user's library, the transaction could commit some of the pages.
+        if (page.length < calls.length && !QuorateError.is(error)) await this.abort();
+        throw error;
+      }
+    }
   }
 
   async prepare<A, R>(
@@ -159,7 +174,7 @@ class Transaction implements joined.JoinedTransaction {
   }
 
   /**
-   * Records a call in the table `staged`, to run after the user's transaction commits. Returns the
+   * Records each line of `call` in the table `staged`, to run after the user's transaction commits. Returns the
    * id of that transaction.
    */
   #stage(

@@ -104,12 +104,13 @@ if not exists (select from pg_trigger where tgrelid = '${schema}.staged'::regcla
     for each row when (new.is_open) execute function ${schema}.number_staged();
 end if;
 
+-- Each line of "body" is one call.
 create or replace function ${schema}.stage(store text, owner text, name text, body text, key text, urgent text)
 returns text language plpgsql as $$ begin
   ${requireStore}
   set constraints ${schema}.staged_order deferred;
   insert into ${schema}.staged (object, procedure, call, pending, is_open, is_urgent)
-    values (owner, name, body, key, true, urgent::boolean);
+    select owner, name, unnest(string_to_array(body, chr(10))), key, true, urgent::boolean;
   return pg_current_xact_id();
 end $$;
 

@@ -226,7 +226,7 @@ class Saga implements SagaHandle {
         return { ok: true, duplicate: reply.is === "exists", id, result };
       }
       const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });
-      const staging = (await joining).stage(deferred);
+      const staging = (await joining).stage([deferred]);
       onSent();
       await staging;
       return { ok: true, duplicate: false, id, result };

@@ -9,6 +9,7 @@ import { queueDescriptor } from "./descriptor.ts";
 import { CHILD_STATES } from "./job-info.ts";
 import { explanation, jobMethods, jobStreams, state } from "./job-methods.ts";
 import { CHILD_POLICIES, PRIORITY_MAX } from "./layout.ts";
+import { PAGE_JOBS } from "./procedures.ts";
 import { type ChildJob, PARTS_MAX } from "./producer.ts";
 import { queue, type QueueHandle } from "./queue.ts";
 
@@ -30,6 +31,14 @@ const jobFields = {
   priority: z.int().min(-PRIORITY_MAX).max(PRIORITY_MAX).optional().describe("higher goes first"),
   ...policyFields,
 };
+
+const rootFields = {
+  ...jobFields,
+  id: is.word.optional().describe("add nothing if a job with this id is waiting or running"),
+  replace: z.boolean().optional().describe("replace the job that has this id"),
+};
+
+const added = is.accepted.extend({ id: z.string() });
 
 /** Returns the schema of a list of children that has at most `levels` levels. */
 function childrenOf(levels: number): z.ZodOptional<z.ZodType<readonly ChildJob[]>> {
@@ -55,14 +64,23 @@ export const queueApi: Api = {
       summary: "add a job",
       creates: true,
       positional: ["payload"],
-      input: {
-        ...jobFields,
-        id: is.word.optional().describe("add nothing if a job with this id is waiting or running"),
-        replace: z.boolean().optional().describe("replace the job that has this id"),
-        children: childrenOf(CHILD_LEVELS),
-      },
-      result: is.accepted.extend({ id: z.string() }),
+      input: { ...rootFields, children: childrenOf(CHILD_LEVELS) },
+      result: added,
       call: (at, { payload, ...options }) => handle(at).add(payload, { ...options, ...at.options }),
+    }),
+    addMany: write({
+      summary: "add jobs in order",
+      cost: `1 round trip and 1 flush for up to ${PAGE_JOBS} jobs`,
+      creates: true,
+      positional: ["jobs"],
+      input: {
+        jobs: z.array(is.object({ ...rootFields, payload: is.userValue })).max(is.ITEMS_MAX),
+      },
+      result: is.ok({ jobs: z.array(added) }),
+      call: async (at, { jobs }) => ({
+        ok: true,
+        jobs: await handle(at).addMany(jobs, at.options),
+      }),
     }),
     claim: write({
       summary: "claim ready jobs until a deadline",

@@ -71,10 +71,18 @@ import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker } from "./worker-records.ts";
 
-interface AddStep extends JobToAdd {
-  readonly do: "add";
+/** The most jobs in one step. If they have ids, they still fit into one transaction. */
+export const PAGE_JOBS = 200;
+
+export interface Addition extends JobToAdd {
   /** Replaces an existing job with the same id. */
   readonly replace?: boolean | undefined;
+}
+
+const additionFields = { ...addFields, replace: is.optional(is.flag) };
+
+interface AddStep extends Addition {
+  readonly do: "add";
   /**
    * For a parent job, the first page of its descendants. Further pages follow in `extend` requests.
    */
@@ -88,6 +96,7 @@ export type QueueStep = QueueArgs &
     | WorkerStep
     | CallerStep
     | AddStep
+    | { readonly do: "addMany"; readonly jobs: readonly Addition[] }
     | {
         readonly do: "extend";
         readonly open: readonly JobRef[];
@@ -106,7 +115,8 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
   {
     ...workerStepFields,
     ...callerStepFields,
-    add: { ...addFields, replace: is.optional(is.flag), parts: is.optional(is.list(partSchema)) },
+    add: { ...additionFields, parts: is.optional(is.list(partSchema)) },
+    addMany: { jobs: is.list(is.struct<Addition>(additionFields), PAGE_JOBS) },
     extend: { open: is.list(is.struct<JobRef>(refFields)), parts: is.list(partSchema) },
     cancel: { name: is.bytes, reason: is.text },
     retry: { name: is.bytes },
@@ -117,7 +127,13 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
   },
 );
 
+export interface PageReply {
+  readonly is: "page";
+  readonly replies: readonly QueueReply[];
+}
+
 export type QueueReply =
+  | PageReply
   | { readonly is: "added"; readonly name: string }
   /** The job tree is incomplete. The client must send its next page. */
   | { readonly is: "open"; readonly open: readonly JobRef[] }
@@ -239,7 +255,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
   "assignment/queue/steps@4",
   queueStep,
   (tx, step) => {
-    if (step.do !== "add" && step.do !== "extend") tx.useReserve("work");
+    if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend") tx.useReserve("work");
     const jobs = jobsOf(tx, step.prefix);
     switch (step.do) {
       case "turn":
@@ -252,6 +268,8 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         return report(jobs, step);
       case "add":
         return add(jobs, step);
+      case "addMany":
+        return { is: "page", replies: step.jobs.map((each) => add(jobsOf(tx, step.prefix), each)) };
       case "extend":
         return extend(jobs, [...step.open], step.parts);
       case "claims":
@@ -283,7 +301,7 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
  */
 export const queueTurns: typeof queueSteps = { ...queueSteps, name: "assignment/queue/turns@1" };
 
-function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: AddStep): QueueReply {
+function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "do">): QueueReply {
   const owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
   if (job.isParent === true && owner.action === "refuse") requireComplete(jobs, owner.name);
   if (owner.action === "refuse") return { is: "taken", name: owner.name };

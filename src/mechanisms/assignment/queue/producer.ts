@@ -4,6 +4,7 @@
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
+import { randomId } from "../../../base/ports/entropy.ts";
 import {
   type OptionNames,
   requireKnownOptions,
@@ -12,7 +13,7 @@ import {
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
 import { parseRetry } from "../../../contract/retry-options.ts";
-import type { JoinOptions } from "../../../contract/sql.ts";
+import type { DeferredCall, JoinOptions } from "../../../contract/sql.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
@@ -33,11 +34,13 @@ import type { JobToAdd } from "./jobs.ts";
 import {
   CHILD_POLICIES,
   type ChildPolicy,
+  formatJobId,
   type JobRef,
   jsonBytes,
   PRIORITY_MAX,
 } from "./layout.ts";
-import { type QueueReply, queueSteps } from "./procedures.ts";
+import { type Addition, type QueueReply, queueSteps } from "./procedures.ts";
+import type { Added, AddOptions } from "./queue.ts";
 
 /** How one job is run. Each field replaces what the queue's definition computes or sets. */
 export interface JobPolicy extends Pick<
@@ -102,9 +105,13 @@ export async function prepareJob<Out>(
   on: PrimitiveObject,
   definition: QueueDefinition<unknown, Out>,
   given: unknown,
-  options: JobOptions & { readonly id?: string | undefined },
+  options: JobOptions & Pick<AddOptions, "id" | "replace">,
 ): Promise<JobToAdd> {
-  const { id, priority, children = [] } = options;
+  const { id, replace, priority, children = [] } = options;
+  if (replace !== undefined && typeof replace !== "boolean")
+    throw on.invalidValue("replace", replace, "Give true or false.");
+  if (replace === true && id === undefined)
+    throw on.invalid("replace needs an id", "Give the id of the job to be replaced.");
   const start = parseWhen(on.object, options);
   if (priority !== undefined && !(Number.isInteger(priority) && Math.abs(priority) <= PRIORITY_MAX))
     throw on.invalid(`priority is ${formatValue(priority)}`, "Give a whole number, -500 to 500.");
@@ -171,6 +178,25 @@ function policyFor(
     keepFailedMs: keepFailedMs ?? definition.keepFailedMs,
   };
   return readPolicy(options, on.object);
+}
+
+/** Returns the result of `add`. `id` is in its stored form. */
+export function addedOf(reply: QueueReply, id: string | undefined): Added {
+  const name = "name" in reply ? reply.name : "";
+  return { ok: true, duplicate: reply.is !== "added", id: formatJobId(name, { id }) };
+}
+
+/** Returns the call that adds a job after an SQL commit. The job has no number yet, so it gets an id. */
+export function deferAdd(
+  { prefix, layer }: PrimitiveObject,
+  addition: Addition,
+): { readonly call: DeferredCall; readonly added: Added } {
+  const job = { ...addition.job, id: addition.job.id ?? randomId(layer.entropy) };
+  const call = queueSteps.defer({ do: "add", prefix, ...addition, job });
+  return {
+    call: { ...call, isUrgent: addition.replace === true },
+    added: { ok: true, duplicate: false, id: formatJobId("", job) },
+  };
 }
 
 /** Returns `error`. If the backend has refused a job as too large, names the size of its payload. */

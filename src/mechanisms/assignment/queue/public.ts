@@ -20,6 +20,7 @@ export type { ChildJob, JobOptions, JobPolicy } from "./producer.ts";
 export type {
   AddOptions,
   Added,
+  BulkJob,
   CancelOptions,
   Cancelled,
   ChildrenOptions,

@@ -16,7 +16,6 @@ import {
 import { epochOf } from "../../../contract/epoch.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { randomId } from "../../../base/ports/entropy.ts";
 import { pollChanges, waitForKey, type WaitOptions } from "../../kit/follow.ts";
 import { withRefusals, type TxOptions } from "../../kit/sql-transaction.ts";
 import type { Name } from "../../kit/name.ts";
@@ -35,9 +34,12 @@ import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
 import { type Accepted, notFound, stillOpen } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
+import { addMany } from "./add-many.ts";
 import {
+  addedOf,
   addFlow,
   type ChildJob,
+  deferAdd,
   explainSize,
   JOB_OPTIONS,
   type JobOptions,
@@ -110,6 +112,12 @@ export interface AddOptions<Children = readonly ChildJob[]>
   readonly replace?: boolean | undefined;
 }
 
+/** One job of `addMany`. */
+export interface BulkJob<In = unknown> extends Omit<AddOptions, keyof TxOptions | "children"> {
+  /** What the handler gets. */
+  readonly payload: In;
+}
+
 /** `duplicate` is true if nothing was added because a job with this id is waiting or running. */
 export type Added = Accepted & { readonly id: string };
 
@@ -166,6 +174,15 @@ export interface QueueHandle<
    * Cost: one round trip and flush, shared by all callers in this process.
    */
   add<const Children>(payload: In, options?: AddOptions<ChildJobs<Children, In>>): Promise<Added>;
+  /**
+   * Adds any number of jobs in their order, and returns a result for each. If one is invalid, it
+   * throws INVALID and adds none. Await the call before you change its jobs, or add one that must follow them.
+   *
+   * With `tx`, all jobs commit together. Without it, only each page of up to 200 jobs is atomic, and
+   * `timeoutMs` applies to each page. After an error, the first `error.details.added` jobs were added or
+   * were duplicates. The next `error.details.unknown` jobs may have been added, and the rest were not.
+   */
+  addMany(jobs: readonly BulkJob<In>[], options?: TxOptions): Promise<Added[]>;
   /**
    * Starts a worker in this process that calls `handler` for each job. If `handler` throws, the job
    * is retried later. `concurrency` is 1 by default. Throws INVALID for invalid options.
@@ -264,8 +281,6 @@ export class Queue<K extends string> extends Claims<unknown> {
     const on = this.#on;
     if (extra !== undefined) throw on.invalid("add got 3 arguments", "Call add(payload, options).");
     requireCallOptions(on.object, options, ADD_OPTIONS);
-    if (options.replace === true && options.id === undefined)
-      throw on.invalid("replace needs an id", "Give the id of the job to be replaced.");
     // The caller may change its options for the next call.
     const own = { ...options };
     return await inCallOrder(on, own, {
@@ -282,7 +297,7 @@ export class Queue<K extends string> extends Claims<unknown> {
     left: CallOptions,
     joining?: Promise<JoinedTransaction>,
   ): Promise<Added> {
-    const [on, { id, replace, children = [] }] = [this.#on, options];
+    const [on, { replace, children = [] }] = [this.#on, options];
     // The next call resumes after this one has reached its first `await`.
     if (options.tx === undefined) onSent();
     const parts = job.isParent === true && (await prepareParts(on, this.#definition, children));
@@ -292,13 +307,11 @@ export class Queue<K extends string> extends Claims<unknown> {
         "Add a single job whose handler adds the flow.",
       );
     if (joining !== undefined) {
-      const named = { ...job, id: job.id ?? randomId(on.layer.entropy) };
-      const step = { do: "add", prefix: on.prefix, job: named, ...start, replace } as const;
-      const deferred = { ...queueSteps.defer(step), isUrgent: replace === true };
-      const staging = (await joining).stage(deferred);
+      const { call, added } = deferAdd(on, { job, ...start, replace });
+      const staging = (await joining).stage([call]);
       onSent();
       await staging;
-      return { ok: true, duplicate: false, id: id ?? named.id };
+      return added;
     }
     // The children may belong to other queues.
     const call = parts === false ? left : await waitForStaged(on, left, queuesOf(on, children));
@@ -307,8 +320,11 @@ export class Queue<K extends string> extends Claims<unknown> {
           throw explainSize(on, job.payload, error);
         })
       : addFlow(on, { job, ...start }, parts, call));
-    const number = "name" in reply ? formatJobNumber(reply.name) : "";
-    return { ok: true, duplicate: reply.is !== "added", id: id ?? number };
+    return addedOf(reply, job.id);
+  }
+
+  addMany(jobs: readonly BulkJob[], options: TxOptions = {}): Promise<Added[]> {
+    return traceSend(this.#on, "addMany", () => addMany(this.#on, this.#definition, jobs, options));
   }
 
   work(handler: Handler<unknown>, options: WorkOptions<RunningJob<unknown>> = {}): Work {

@@ -159,7 +159,7 @@ export class Producer {
         if (characters > STAGED_CHARACTERS_MAX) break;
       }
       const args = { topic: this.#topic, events: joinEvents(events.slice(start, end)), spread };
-      const staging = joined.stage(deferCall(publish, args));
+      const staging = joined.stage([deferCall(publish, args)]);
       if (end === events.length) onSent();
       await staging;
     }

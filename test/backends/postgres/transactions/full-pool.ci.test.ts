@@ -17,6 +17,7 @@ type Call = (q: Quorate, tx: SqlTransaction, id: string) => Promise<unknown>;
 
 const CALLS: readonly Call[] = [
   (q, tx, id) => q.queue("jobs").add(id, { tx }),
+  (q, tx, id) => q.queue("lists").addMany([{ payload: id }, { payload: id }], { tx }),
   (q, tx, id) => q.outbox("messages").publish(id, { tx }),
   (q, tx, id) => q.topic(`events${id.length % 3}`).publish(id, { tx }),
   (q, tx, id) => q.topic("batches").publishMany([{ payload: id }, { payload: id }], { tx }),

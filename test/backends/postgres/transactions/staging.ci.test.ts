@@ -167,7 +167,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
           await (n % 2 === 0 ? one : two).outbox(Events).publish([writer, n], { tx });
           // The queue deduplicates by id and would hide a call that is applied twice. A counter
           // reveals the duplicate.
-          await (await joinTransaction(counter, { tx })).stage(deferCall(add, [step]));
+          await (await joinTransaction(counter, { tx })).stage([deferCall(add, [step])]);
           await run("select pg_sleep(random() / 10)");
           if (writer === 0)
             await run(
@@ -254,7 +254,7 @@ describe("users' transactions", { skip: postgresMissing, timeout: 300_000 }, () 
     await fixture.q.queue("upgrade").add(1, { tx });
     await (
       await joinTransaction(objectOf(fixture.q, QUEUE, "upgrade"), { tx })
-    ).stage({ procedure: "new@2", args: 1 });
+    ).stage([{ procedure: "new@2", args: 1 }]);
     await fixture.q.queue("upgrade").add(2, { tx });
     await tx.query("commit");
     await fixture.untilCount("quorate.staged where error is null", 2);

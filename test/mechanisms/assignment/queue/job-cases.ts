@@ -346,6 +346,21 @@ export function orderCases(test: QueueTest): void {
     }
   });
 
+  test("[QUE-75] addMany adds jobs in order, also if they need several transactions", async (make) => {
+    const { jobs } = make<number>({ key: String, tenant: String });
+    const added = await jobs.addMany(
+      upTo(131).map((payload) => ({ payload, id: `é${payload % 130}` })),
+    );
+    assert.deepEqual(
+      added,
+      upTo(131).map((at) => ({ ok: true, duplicate: at === 130, id: `é${at % 130}` })),
+    );
+    assert.deepEqual(await jobs.addMany([{ payload: 0 }]), [
+      { ok: true, duplicate: false, id: "#131" },
+    ]);
+    assert.equal((await jobs.get("#130"))?.payload, 129);
+  });
+
   test("[QUE-1] jobs start by priority, then in the order in which they were added", async (make) => {
     const queue = make();
     for (const [at, priority] of [0, -500, 500, 0, 1].entries())

@@ -10,6 +10,7 @@ import {
   checkEnds,
   checkHangs,
   checkIdle,
+  checkList,
   checkShares,
   checkViews,
   UNFINISHED,
@@ -69,6 +70,7 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
         return workers.fault(step);
       case "wait":
       case "burst":
+      case "addMany":
       case "backlog":
         return undefined;
     }
@@ -85,6 +87,7 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
     if (step.do === "wait") await world.advance(step.ms);
     else if (step.do === "backlog") await checkShares(world, step.options);
     else if (step.do === "burst") await checkBurst(world, step);
+    else if (step.do === "addMany") await checkList(world, step.jobs);
     else await world.wait(step.do, perform(step, view));
     if (step.do === "wait" && step.ms >= WAKE_MS)
       checkIdle(ledger, workers, step.ms, [view, await look()]);

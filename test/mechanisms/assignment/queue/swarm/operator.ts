@@ -1,6 +1,13 @@
 /** The calls of the swarm's producer and operator, and the promises about their replies. */
 import { QuorateError } from "../../../../../src/base/errors.ts";
-import type { ChildJob, JobInfo, JobState, QueueHandle } from "../../../../../src/sdk/index.ts";
+import type {
+  Added,
+  ChildJob,
+  JobInfo,
+  JobState,
+  QueueHandle,
+  TxOptions,
+} from "../../../../../src/sdk/index.ts";
 import { take } from "../../../../support/shorthands.ts";
 import type { Entry, Ledger, Payload } from "./ledger.ts";
 import type { JobSpec } from "./program.ts";
@@ -32,7 +39,7 @@ export class Operator {
     const children = this.#childrenOf(job);
     // Guide: "`children` cannot be used with `replace` or `tx`."
     const replace = id !== undefined && children.length === 0 && spec.replace;
-    const options = { id, replace, delayMs, priority, children, ...ledger.policyOf(spec) };
+    const options = { id, replace, delayMs, priority, ...ledger.policyOf(spec) };
     const payload = { n: job.n, pad: "x".repeat(spec.padBytes ?? 0) };
     // Reference: with `tx`, a job whose id is in use "is dropped even though `add` returned
     // `duplicate: false`".
@@ -40,12 +47,16 @@ export class Operator {
     const transaction = canStage ? world.transaction : undefined;
     job.isRolledBack = transaction !== undefined && spec.rollsBack === true;
     if (replace && !job.isRolledBack) for (const old of earlier) this.#name(old, "replaced");
+    const add = async (call: TxOptions): Promise<Added | undefined> =>
+      spec.isInList && children.length === 0
+        ? (await this.#queue.addMany([{ payload, ...options }], call))[0]
+        : await this.#queue.add(payload, { ...options, children, ...call });
     const adding =
       transaction?.(async (tx) => {
-        const staged = await this.#queue.add(payload, { ...options, tx });
+        const staged = await add({ tx });
         if (job.isRolledBack) throw ROLLBACK;
         return staged;
-      }) ?? this.#queue.add(payload, options);
+      }) ?? add({});
     const added = await adding.catch((error: unknown) => {
       if (error === ROLLBACK) return;
       // Guide: "A job has at most 3.5 MiB, 1.5 MiB with `tx`".

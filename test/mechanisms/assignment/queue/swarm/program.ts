@@ -9,7 +9,7 @@ export const FEATURES = [
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
-  ...(["echo", "burst"] as const),
+  ...(["echo", "burst", "addMany"] as const),
 ];
 export type Feature = (typeof FEATURES)[number];
 
@@ -25,6 +25,8 @@ export type JobSpec = Some<{
   tenant: string;
   tx: boolean;
   rollsBack: boolean;
+  /** The job is added with `addMany`, unless it has children. */
+  isInList: boolean;
   padBytes: number;
   workMs: number;
   /** The number of runs that throw. */
@@ -56,6 +58,7 @@ export type Step =
   /** Replaces a job without a view before it. */
   | { do: "echo"; options: JobSpec }
   | ({ do: "burst" } & BurstSpec)
+  | { do: "addMany"; jobs: readonly JobSpec[] }
   | { do: "wait"; ms: number }
   | { do: "work"; options: WorkSpec }
   | { do: "stop" | "close" | "kill" | "pauseProcess"; which: number; ms: number }
@@ -134,6 +137,10 @@ export function generate(given: Draw<Feature>): QueueProgram {
   const schemaMs = Array.from({ length: 5 }, () => draw.below(50));
   if (draw.has("burst"))
     steps.push({ do: "burst", schemaMs, tx: draw.sometimes("tx", () => true) });
+  if (draw.has("addMany")) {
+    const length = draw.chance(1, 20) ? draw.around(200) : draw.below(8);
+    steps.push({ do: "addMany", jobs: Array.from({ length }, () => drawJob(draw)) });
+  }
   const backlog = draw.sometimes("backlog", () => ({
     weight: draw.pick([0.25, 1, 4, 9]),
     keys: when("key", draw.pick([1, 1, 2])),
@@ -181,6 +188,7 @@ function drawJob(draw: Draw<Feature>): JobSpec {
     key: draw.sometimes("key", () => draw.pick(["a", "a", "b"])),
     tenant: draw.sometimes("tenant", () => draw.pick(["gold", "free"])),
     tx: draw.sometimes("tx", () => true),
+    isInList: draw.sometimes("addMany", () => true),
     rollsBack: rarely("tx", 4, true),
     padBytes: rarely("large", 150, draw.pick([1_100_000, 2_200_000, 3_669_000, 4_194_000])),
     workMs: draw.sometimes("slow", () => (isShort ? 20 : draw.durationMs())),

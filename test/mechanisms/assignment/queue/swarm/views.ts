@@ -5,7 +5,7 @@ import { slowSchema } from "../slow-schema.ts";
 import type { World } from "../../../swarm/world.ts";
 import type { Entry, Ledger, Payload } from "./ledger.ts";
 import type { Operator, View } from "./operator.ts";
-import type { BacklogSpec, BurstSpec } from "./program.ts";
+import type { BacklogSpec, BurstSpec, JobSpec } from "./program.ts";
 import type { Workers } from "./workers.ts";
 
 export const UNFINISHED = ["ready", "delayed", "parked", "blocked", "running"] as const;
@@ -139,6 +139,31 @@ export async function checkBurst(world: World, { schemaMs, tx: isInTx }: BurstSp
   const listed = await world.wait("list", take(world.q.queue<number>("burst").list()));
   const order = listed.map(({ payload }) => payload).join();
   world.check("call-order", order === schemaMs.join(), () => order);
+}
+
+/** Checks that `addMany` has the results and the effect of one `add` for each job. */
+export async function checkList(world: World, specs: readonly JobSpec[]): Promise<void> {
+  const jobs = specs.map(({ id, replace, delayMs, priority, key, tenant }, payload) => ({
+    ...{ payload, id, priority, key, tenant },
+    replace: id !== undefined && replace,
+    delayMs: delayMs && 3_600_000,
+  }));
+  const outcomeOf = async (name: "list" | "singles"): Promise<string> => {
+    const queue = world.q.queue(name);
+    const add = (call: object) =>
+      name === "list"
+        ? queue.addMany(jobs, call)
+        : Promise.all(jobs.map(({ payload, ...rest }) => queue.add(payload, { ...rest, ...call })));
+    const staging = specs[0]?.tx ? world.transaction?.((tx) => add({ tx })) : undefined;
+    const added = await world.wait("add", staging ?? add({}));
+    const listed = await world.wait("list", take(queue.list()));
+    return JSON.stringify([
+      added.map(({ duplicate, id }) => [duplicate, listed.findIndex((job) => job.id === id)]),
+      listed.map(({ number, payload, state }) => [number, payload, state]),
+    ]);
+  };
+  const [list, singles] = [await outcomeOf("list"), await outcomeOf("singles")];
+  world.check("list-equals-adds", list === singles, () => `${list} is not ${singles}`);
 }
 
 const BACKLOG = 40;

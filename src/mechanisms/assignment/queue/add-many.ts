@@ -1,0 +1,131 @@
+/**
+ * Adds a list of jobs in pages. Each job is checked and added by the code of `add`.
+ *
+ * Invariants:
+ * - I1 All jobs are checked before the first one is sent.
+ * - I2 A page is atomic, and is sent after the reply to the page before it. So the added jobs are
+ *   always the first of the list.
+ * - I3 With `tx`, each job is a staged call of its own. A staged page could not be split if it
+ *   exceeded the limits of a transaction.
+ */
+import { QuorateError } from "../../../base/errors.ts";
+import { pageEnd } from "../../../base/page-end.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { DeferredCall } from "../../../contract/sql.ts";
+import { exceedsLimit } from "../../kit/batch.ts";
+import { inCallOrder, withinLimits } from "../../kit/call-order.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import type { TxOptions } from "../../kit/sql-transaction.ts";
+import type { QueueDefinition } from "./definition.ts";
+import { jsonBytes } from "./layout.ts";
+import { type Addition, PAGE_JOBS, type PageReply, queueSteps } from "./procedures.ts";
+import { addedOf, deferAdd, explainSize, JOB_OPTIONS, prepareJob } from "./producer.ts";
+import type { Added, BulkJob } from "./queue.ts";
+
+const FIELDS = { payload: 0, ...JOB_OPTIONS, id: 0, replace: 0 };
+const REMEDY = "Give a list of { payload }.";
+const PAGE_BYTES = 256 << 10;
+/** The event loop turns after this many jobs are checked, so that heartbeats can leave. */
+const SLICE_JOBS = 1_000;
+
+/** The results so far, and the number of jobs in the page that has no reply. */
+interface Progress {
+  readonly added: Added[];
+  sent: number;
+}
+
+export async function addMany(
+  on: PrimitiveObject,
+  definition: QueueDefinition,
+  given: readonly BulkJob[],
+  options: TxOptions,
+): Promise<Added[]> {
+  requireCallOptions(on.object, options, { tx: 0 });
+  if (!Array.isArray(given)) throw on.invalidValue("jobs", given, REMEDY);
+  const [jobs, { tx, signal, timeoutMs }] = [[...given], options];
+  const progress: Progress = { added: [], sent: 0 };
+  const prepare = async (start = 0): Promise<Addition[]> => {
+    const slice = jobs.slice(start, start + SLICE_JOBS);
+    const all = Promise.all(slice.map((job, at) => prepareAt(on, definition, job, start + at)));
+    await withinLimits(on, [all], { signal, timeoutMs });
+    return await all;
+  };
+  await inCallOrder(on, options, {
+    hasSchema: false,
+    prepare,
+    send: async (first, onSent, _left, joining) => {
+      // Later calls would time out behind a long list. Those of a transaction have no timeout.
+      if (joining === undefined) onSent();
+      const joined = await joining;
+      const [additions, calls]: [Addition[], DeferredCall[]] = [[], []];
+      for (let slice = first; ; slice = await prepare(additions.length)) {
+        for (const { call, added } of joined ? slice.map((each) => deferAdd(on, each)) : []) {
+          calls.push(call);
+          progress.added.push(added);
+        }
+        if (additions.push(...slice) === jobs.length) break;
+        await joined?.pin?.();
+        await new Promise<void>((resolve) => on.layer.clock.soon(resolve));
+      }
+      await (joined?.stage(calls) ?? sendPages(on, additions, { signal, timeoutMs }, progress));
+    },
+  }).catch((error: unknown) => {
+    throw tx === undefined ? withProgress(error, progress, jobs.length) : error;
+  });
+  return progress.added;
+}
+
+async function prepareAt(
+  on: PrimitiveObject,
+  definition: QueueDefinition,
+  job: BulkJob,
+  at: number,
+): Promise<Addition> {
+  if (typeof job !== "object" || job === null) throw on.invalidValue(`jobs[${at}]`, job, REMEDY);
+  try {
+    requireKnownOptions(on.object, job, FIELDS);
+    return { replace: job.replace, ...(await prepareJob(on, definition, job.payload, job)) };
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    const what = `jobs[${at}]: ${error.failure.what}`;
+    throw new QuorateError({ ...error.failure, what }, error.cause);
+  }
+}
+
+async function sendPages(
+  on: PrimitiveObject,
+  all: readonly Addition[],
+  call: CallOptions,
+  progress: Progress,
+): Promise<void> {
+  const [{ added }, most] = [progress, { count: PAGE_JOBS, size: PAGE_BYTES }];
+  while (added.length < all.length) {
+    const end = pageEnd(all, added.length, most, ({ job }) => jsonBytes(job.payload));
+    const jobs = all.slice(added.length, end);
+    const step = { do: "addMany", prefix: on.prefix, jobs } as const;
+    progress.sent = jobs.length;
+    try {
+      // The first page has waited for the transactions that committed before the call.
+      const object = added.length === 0 ? on : on.unordered;
+      const { replies } = (await object.step(queueSteps, step, call)) as PageReply;
+      added.push(...replies.map((reply, at) => addedOf(reply, jobs[at]?.job.id)));
+    } catch (error) {
+      if (jobs.length === 1) throw explainSize(on, jobs[0]?.job.payload, error);
+      if (!exceedsLimit(error) || (error as QuorateError).outcome !== "definite") throw error;
+      most.count = Math.ceil(jobs.length / 2);
+    }
+  }
+}
+
+/** Returns `error` with the jobs that were added. It is definite only if there are none. */
+function withProgress(error: unknown, progress: Progress, total: number): unknown {
+  if (!QuorateError.is(error)) return error;
+  const added = progress.added.length;
+  const unknown = error.outcome === "definite" ? 0 : progress.sent;
+  const failure = { ...error.failure, details: { ...error.details, added, unknown } };
+  if (added + unknown === 0) return new QuorateError(failure, error.cause);
+  const doubt = unknown === 0 ? "" : `, and the next ${unknown} may have been`;
+  const what = `${failure.what}; the first ${added} of ${total} jobs were added${doubt}`;
+  return new QuorateError({ ...failure, what, outcome: "indefinite" }, error.cause);
+}
