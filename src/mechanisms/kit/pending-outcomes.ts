@@ -17,7 +17,7 @@ interface Ended {
 }
 
 /** One turn claims at most this many tasks, and carries at most this many outcomes. */
-const TURN_MAX = 64;
+const TURN_MAX = 128;
 /** Each successful turn raises a lowered limit by this factor. */
 const GROWTH = 1.02;
 const DEFER_MS = 1_000;

@@ -90,13 +90,13 @@ export function claimCases(test: QueueTest): void {
     assert.deepEqual([queue.started.length, ready, running, workers], [2, 3, 0, 0]);
   });
 
-  test("[QUE-28] a new worker with concurrency 70 starts 70 jobs, although claiming them takes several transactions", async (make) => {
+  test("[QUE-28] a new worker with concurrency 130 starts 130 jobs, although claiming them takes several transactions", async (make) => {
     const queue = make({ keepResultMs: 0 });
-    await queue.add(...upTo(70));
+    await queue.jobs.addMany(upTo(130).map((payload) => ({ payload })));
     const { opened, open } = gate();
-    queue.work(() => opened, 70);
-    await queue.waitForStarts(70).finally(open);
-    assert.equal(new Set(queue.started).size, 70);
+    queue.work(() => opened, 130);
+    await queue.waitForStarts(130).finally(open);
+    assert.equal(new Set(queue.started).size, 130);
   });
 
   test("[WRK-12] a job starts although the worker that it wakes does not answer", async (make) => {

@@ -175,6 +175,15 @@ describe("queue workers", () => {
     assert.equal((await jobs.explain()).ready, 50);
   });
 
+  test("[QUE-28] one turn claims 128 jobs", async () => {
+    await using world = await virtual();
+    const [jobs, tokens] = [world.q.queue("wide"), new Set<number>()];
+    await jobs.addMany(Array.from({ length: 256 }, (_, payload) => ({ payload })));
+    jobs.work(({ token }) => void tokens.add(token), { concurrency: 200 });
+    await world.clock.advance(100);
+    assert.equal(tokens.size, 2);
+  });
+
   test("[QUE-29] a worker recovers its claims after lost replies and completes each job once", async () => {
     await using world = await virtual();
     const { q, clock } = world;
