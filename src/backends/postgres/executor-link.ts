@@ -219,7 +219,7 @@ function encodeWrites(writes: readonly port.Write[], since: number): unknown {
   for (const { key, kv, revision } of writes) {
     const position = positions.get(key);
     if (position !== undefined) (encoded[position - 1] as unknown[])[3] = false;
-    const previous = kv?.version === 1 ? 0 : (position ?? -1);
+    const previous = position ?? (kv?.version === 1 ? 0 : -1);
     const write: unknown[] = [revision - since, escapeBytes(key), previous, true];
     if (kv !== undefined) {
       const created = kv.createRevision > since ? since - kv.createRevision : kv.createRevision;

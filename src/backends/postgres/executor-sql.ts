@@ -254,8 +254,11 @@ begin
     from jsonb_array_elements(writes) with ordinality given (w, n)
   ), deleted as (
     delete from keys where key = any (array(select key from changed where is_last and not is_put))
+  ), added as (
+    -- "on conflict" would cost each new key a lookup and a WAL record.
+    insert into keys select (written[n]).* from changed where is_last and previous = 0
   ), stored as (
-    insert into keys select (written[n]).* from changed where is_last and is_put
+    insert into keys select (written[n]).* from changed where is_last and is_put and previous <> 0
     on conflict (key) do update set value = excluded.value, created = excluded.created,
       modified = excluded.modified, version = excluded.version, lease = excluded.lease
   )

@@ -189,6 +189,21 @@ onPostgres("the PostgreSQL backend", 2, (test) => {
     assert.equal((await keyspace.call({ kind: "range", key })).count, 0);
   });
 
+  test("[EXE-1] one round deletes a key and creates it again", async ({ client }) => {
+    const [{ keyspace }, key] = [(await client()).commitment, utf8("again")];
+    const toggle = procedure(
+      "toggle@1",
+      (tx) => (tx.get(key) ? tx.delete(key) : tx.put(key, key)),
+      () => "",
+    );
+    await keyspace.run(toggle, null);
+    const calls = await Promise.all([1, 2, 3, 4].map(() => keyspace.run(toggle, null)));
+    for (const [at, { revision }] of calls.entries()) {
+      const { kvs } = await keyspace.call({ kind: "range", key, revision });
+      assert.equal(kvs[0]?.createRevision, at % 2 === 0 ? undefined : revision);
+    }
+  });
+
   test("[PG-10] old history and replies are deleted without resetting the revision", async ({
     client,
     pool,
