@@ -1,5 +1,5 @@
 /**
- * Opens single connections to Redis through `ioredis`, an optional peer dependency that is loaded
+ * Opens sockets to Redis through `ioredis`, an optional peer dependency that is loaded
  * on first use. The required types are declared here instead of being imported from `ioredis`.
  *
  * Invariants:
@@ -10,22 +10,17 @@ import type { Socket } from "node:net";
 import {
   RedisError,
   type RedisArgument,
-  type RedisConnection,
   type RedisEvents,
   type RedisReply,
 } from "../base/ports/redis.ts";
 import { driverError } from "./driver-error.ts";
-
-/** Options of `ioredis` that say where a server is and how to log in. */
-export type NodeOptions = Readonly<Record<string, unknown>>;
-
-/** Connects and logs in. Rejects with a `RedisError`, at the latest after `limitMs` or an abort. */
-export type OpenNode = (
-  options: NodeOptions,
-  events: RedisEvents,
-  limitMs?: number,
-  signal?: AbortSignal,
-) => Promise<RedisConnection>;
+import {
+  CONNECT_MS,
+  shareSockets,
+  type NodeOptions,
+  type OpenNode,
+  type RedisSocket,
+} from "./redis-sharing.ts";
 
 /** The subset of `ioredis.Redis` that Quorate uses. */
 interface Client {
@@ -36,8 +31,6 @@ interface Client {
   callBuffer(command: string, args: RedisArgument[]): Promise<unknown>;
   on(event: string, listener: (...args: never[]) => void): unknown;
 }
-
-const CONNECT_MS = 10_000;
 
 const PLAIN: NodeOptions = {
   lazyConnect: true,
@@ -53,8 +46,6 @@ const PLAIN: NodeOptions = {
   socketTimeout: undefined,
   connectTimeout: CONNECT_MS,
   disconnectTimeout: 0,
-  // If its own SELECT fails, `ioredis` goes on in database 0.
-  db: 0,
   keyPrefix: "",
   protocol: 2,
   replyMapping: "legacy",
@@ -77,82 +68,58 @@ async function loadIoredis() {
   }
 }
 
+let shared: OpenNode | undefined;
+
 /** Returns the function that opens connections. Errors: BACKEND_MISSING (definite). */
 export async function loadRedisDriver(): Promise<OpenNode> {
   const { default: Redis } = await loadIoredis();
   const create = Redis as unknown as new (options: NodeOptions) => Client;
-  return (options, events, limitMs = CONNECT_MS, signal) => {
+  return (shared ??= shareSockets((options, events) => {
     const connectionName = options["connectionName"] ?? "quorate";
-    const client = new create({ ...options, ...PLAIN, connectionName });
-    return open(client, Number(options["db"] ?? 0), events, limitMs, signal);
-  };
+    // If its own SELECT fails, `ioredis` goes on in database 0.
+    const client = new create({ ...options, ...PLAIN, db: 0, connectionName });
+    return socketOf(client, Number(options["db"] ?? 0), events);
+  }));
 }
 
-async function open(
-  client: Client,
-  db: number,
-  events: RedisEvents,
-  limitMs: number,
-  signal: AbortSignal | undefined,
-): Promise<RedisConnection> {
-  let timer: NodeJS.Timeout | undefined;
-  try {
-    signal?.throwIfAborted();
-    await new Promise<void>((resolve, reject) => {
-      // Only the event has the cause of a failure.
-      client.on("error", reject);
-      signal?.addEventListener("abort", () => reject(new Error("the attempt was ended")));
-      timer = setTimeout(() => reject(new Error(`no answer in ${limitMs} ms`)), limitMs);
-      const select = (): unknown => db !== 0 && client.callBuffer("select", [db]);
-      client
-        .connect()
-        .then(select)
-        .then(() => resolve(), reject);
-    });
-  } catch (error) {
-    client.disconnect();
-    throw failure(error, "unsent");
-  } finally {
-    clearTimeout(timer);
-  }
-  return connectionOf(client, client.stream as Socket, events);
-}
-
-function connectionOf(client: Client, socket: Socket, events: RedisEvents): RedisConnection {
-  let isClosed = false;
-  let inFlight = 0;
-  const close = (): void => {
-    isClosed = true;
-    socket.destroy();
+function socketOf(client: Client, db: number, events: RedisEvents): RedisSocket {
+  /** Set after the login. */
+  let socket: Socket | undefined;
+  const logIn = async (): Promise<void> => {
+    await client.connect();
+    // `ioredis` 5.4 is ready before the login is answered. A refusal then comes as an event.
+    await client.callBuffer("ping", []).catch(() => {});
+    if (db !== 0) await client.callBuffer("select", [db]);
+    if (client.status !== "ready") throw new Error("the connection is closed");
+    socket = client.stream?.unref();
+    client.on("end", () => events.broken());
   };
   client.on("messageBuffer", (channel: Buffer, data: Buffer) => events.message(channel, data));
   client.on("smessageBuffer", (channel: Buffer, data: Buffer) => events.message(channel, data));
-  client.on("end", () => {
-    if (isClosed) return;
-    close();
-    events.broken();
-  });
-  socket.unref();
   return {
+    ready: new Promise((resolve, reject) => {
+      const fail = (error: unknown): void => reject(failure(error, "unsent"));
+      // Only the event has the cause of a failure.
+      client.on("error", fail);
+      logIn().then(resolve, fail);
+    }),
     send: async (command, args) => {
-      if (isClosed || client.status !== "ready" || !socket.writable) {
+      if (client.status !== "ready" || socket?.writable !== true) {
         throw new RedisError("unsent", "the connection is closed");
       }
       if (socket.writableCorked === 0) {
         socket.cork();
-        process.nextTick(() => socket.uncork());
+        process.nextTick(() => socket?.uncork());
       }
-      if (inFlight++ === 0) socket.ref();
       try {
         // `ioredis` recognises subscriptions only by their names in lower case.
         return (await client.callBuffer(command.toLowerCase(), args.map(toArgument))) as RedisReply;
       } catch (error) {
         throw failure(error, "lost");
-      } finally {
-        if (--inFlight === 0) socket.unref();
       }
     },
-    close,
+    keepProcessAlive: (isOn) => void (isOn ? socket?.ref() : socket?.unref()),
+    close: () => void (socket === undefined ? client.disconnect() : socket.destroy()),
   };
 }
 

@@ -9,7 +9,12 @@
 import { isAscii, toArray, type Bytes } from "../../base/bytes.ts";
 import type { Clock } from "../../base/ports/clock.ts";
 import { id63, type Entropy } from "../../base/ports/entropy.ts";
-import type { RedisConnect, RedisConnection, RedisReply } from "../../base/ports/redis.ts";
+import type {
+  PrimaryConnection,
+  RedisConnect,
+  RedisConnection,
+  RedisReply,
+} from "../../base/ports/redis.ts";
 import type { Skips } from "../../contract/epoch.ts";
 import type { Reply } from "../commands/client.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
@@ -99,11 +104,11 @@ export class Connection {
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
   #hashes: Readonly<Record<string, readonly string[]>> = {};
-  #socket: RedisConnection | undefined;
+  #socket: PrimaryConnection | undefined;
   #isGreeted = false;
   #opening: Promise<void> | undefined;
   #hasOpened = false;
-  #isClosed = false;
+  readonly #closing = new AbortController();
 
   constructor(options: ConnectionOptions) {
     this.client = String(id63(options.entropy));
@@ -113,6 +118,11 @@ export class Connection {
 
   get isOpen(): boolean {
     return this.#isGreeted;
+  }
+
+  /** Undefined unless the connection is open. */
+  get socket(): PrimaryConnection | undefined {
+    return this.#isGreeted ? this.#socket : undefined;
   }
 
   async open(): Promise<void> {
@@ -129,7 +139,7 @@ export class Connection {
   }
 
   close(): void {
-    this.#isClosed = true;
+    this.#closing.abort();
     this.#drop(this.#socket);
   }
 
@@ -142,13 +152,14 @@ export class Connection {
 
   async #dial(): Promise<RedisConnection> {
     const { connect, dialer } = this.#options;
-    if (this.#isClosed) throw new Error("the connection has been closed");
-    let socket: RedisConnection | undefined = undefined;
-    const open = (): Promise<RedisConnection> =>
-      connect({ message: () => {}, broken: () => this.#drop(socket) });
+    const { signal } = this.#closing;
+    if (signal.aborted) throw new Error("the connection has been closed");
+    let socket: PrimaryConnection | undefined = undefined;
+    const open = (): Promise<PrimaryConnection> =>
+      connect({ message: () => {}, broken: () => this.#drop(socket) }, signal);
     // Until the client has worked, a refused login is final.
     this.#socket = socket = await (this.#hasOpened ? dialer.dial(open) : open());
-    if (this.#isClosed) this.#drop(socket);
+    if (signal.aborted) this.#drop(socket);
     return socket;
   }
 
@@ -233,17 +244,17 @@ export class Connection {
       } else if (isTransient(error)) {
         // A replica accepts the login, and then refuses each script.
         if (code !== "" || !this.#isGreeted) dialer.noteFailure(error);
-        this.#drop(socket);
+        this.#drop(socket, error);
       }
       throw error;
     }
   }
 
-  #drop(socket: RedisConnection | undefined): void {
+  #drop(socket: RedisConnection | undefined, cause?: unknown): void {
     if (socket === undefined || socket !== this.#socket) return;
     this.#socket = undefined;
     this.#isGreeted = false;
-    socket.close();
+    socket.close(cause);
     this.#options.onChange();
   }
 }

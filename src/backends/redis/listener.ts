@@ -13,7 +13,7 @@ import { fromArray, utf8 } from "../../base/bytes.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
-import type { RedisConnect, RedisConnection } from "../../base/ports/redis.ts";
+import type { PrimaryConnection, RedisConnection } from "../../base/ports/redis.ts";
 import type { Subscriber } from "../commands/client.ts";
 import { SILENCE_MS } from "../commands/dialect.ts";
 import { withTimeout } from "../commands/dialer.ts";
@@ -26,7 +26,6 @@ const AFTER_ERROR = { minMs: 100, maxMs: 4_000 };
 const WHEN_REFUSED = { minMs: 4_000, maxMs: 600_000 };
 
 export interface ListenerOptions {
-  readonly connect: RedisConnect;
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly prefix: string;
@@ -81,45 +80,46 @@ export class Listener implements Subscriber {
         this.isSubscribed = this.#wantsNotices;
         this.#options.changed();
       },
-      () => this.drop(socket),
+      (error: unknown) => this.drop(socket, error),
     );
   }
 
   /** Closes the connection. The next check opens another one. */
-  drop(socket: RedisConnection | undefined = this.#socket): void {
+  drop(socket: RedisConnection | undefined = this.#socket, cause?: unknown): void {
     if (socket === undefined || socket !== this.#socket) return;
     this.#socket = undefined;
-    socket.close();
+    socket.close(cause);
     this.works = this.#wantsNotices = this.isSubscribed = false;
     this.#options.changed();
   }
 
   /** Returns the time until the next check, in ms. */
   async #check(): Promise<number> {
-    if (!this.#options.scripts.isOpen) return AFTER_ERROR.minMs;
+    const primary = this.#options.scripts.socket;
+    if (primary === undefined) return AFTER_ERROR.minMs;
     try {
-      await (this.#socket === undefined ? this.#start() : this.#renew(this.#socket));
+      await (this.#socket === undefined ? this.#start(primary) : this.#renew(this.#socket));
       this.#afterError.reset();
       return CHECK_MS;
     } catch (error) {
       const wasConnected = this.#socket !== undefined;
-      this.drop();
+      this.drop(this.#socket, error);
       if (!wasConnected || isTransient(error)) return this.#afterError.nextMs();
       if (this.#whenRefused === undefined) this.#options.onRefused();
       return (this.#whenRefused ??= new Backoff(this.#options, WHEN_REFUSED)).nextMs();
     }
   }
 
-  async #start(): Promise<void> {
-    const { connect, scripts, onNotice, onOwn, needsNotices, changed } = this.#options;
+  async #start(primary: PrimaryConnection): Promise<void> {
+    const { scripts, onNotice, onOwn, needsNotices, changed } = this.#options;
     const notices = utf8(this.#channel("notices"));
     let socket: RedisConnection | undefined = undefined;
-    this.#socket = socket = await connect({
+    this.#socket = socket = await primary.openSubscriber({
       message: (channel, payload) =>
         (fromArray(channel) === notices ? onNotice : onOwn)(fromArray(payload)),
       broken: () => socket && this.drop(socket),
     });
-    if (!scripts.isOpen) return this.drop();
+    if (scripts.socket !== primary) return this.drop();
     await this.#send(socket, "SSUBSCRIBE", scripts.client);
     this.works = this.#socket === socket;
     changed();
@@ -127,17 +127,17 @@ export class Listener implements Subscriber {
   }
 
   /** Ends a subscription that nobody needs, and tests the connection. */
-  async #renew(socket: RedisConnection): Promise<void> {
+  async #renew(socket: RedisConnection): Promise<unknown> {
     const { clock, needsNotices } = this.#options;
     if (needsNotices()) this.#neededAt = clock.monotonicMs();
     if (!this.#wantsNotices || clock.monotonicMs() - this.#neededAt < LINGER_MS)
-      return await this.#send(socket, "PING");
+      return await withTimeout(clock, socket.send("PING", [], CHECK_MS), SILENCE_MS);
     this.#wantsNotices = this.isSubscribed = false;
-    await this.#send(socket, "SUNSUBSCRIBE", "notices");
+    return await this.#send(socket, "SUNSUBSCRIBE", "notices");
   }
 
-  async #send(socket: RedisConnection, command: string, channel?: string): Promise<void> {
-    const args = channel === undefined ? [] : [this.#channel(channel)];
+  async #send(socket: RedisConnection, command: string, channel: string): Promise<void> {
+    const args = [this.#channel(channel)];
     await withTimeout(this.#options.clock, socket.send(command, args), SILENCE_MS);
   }
 

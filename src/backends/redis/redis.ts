@@ -3,7 +3,8 @@
  * connections to `commands/client.ts`. Rate limits have a script of their own (`limits/script.ts`).
  *
  * Invariants:
- * - I1 The client keeps two connections: one for the script, and one for notifications.
+ * - I1 The client keeps two connections: one for the script, and one for notifications. Other
+ *   clients of the process may share their sockets.
  * - I2 Only the first `hello` of a client may create the store. If the store is lost later, every
  *   call and watch fails with DAMAGED until the same store is back.
  *

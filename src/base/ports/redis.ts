@@ -1,8 +1,9 @@
 /**
  * The Redis connection port.
  *
- * A connection is one socket. It never reconnects, queues or resends, because a command that is
- * sent twice may run twice. It adds no prefix to keys.
+ * A connection has one socket, which other connections of the process may use too. It never
+ * reconnects, queues or resends, because a command that is sent twice may run twice. It adds no
+ * prefix to keys.
  */
 
 /** A string is sent as UTF-8. */
@@ -36,12 +37,23 @@ export class RedisError extends Error {
 export interface RedisConnection {
   /**
    * Sends a command without waiting for earlier replies. The commands of one turn of the event loop
-   * leave in one write. There is no timeout: close a connection that does not answer. After
-   * SUBSCRIBE or SSUBSCRIBE, Redis accepts only PING and changes of subscriptions.
+   * leave in one write. There is no timeout: close a connection that does not answer.
+   *
+   * With `reuseMs`, the reply may be that of an equal command which the socket has sent within that
+   * time. Many stores then cost one question about their server.
    */
-  send(command: string, args: readonly RedisArgument[]): Promise<RedisReply>;
-  /** Closes the connection at once. The commands in flight are `lost`. */
-  close(): void;
+  send(command: string, args: readonly RedisArgument[], reuseMs?: number): Promise<RedisReply>;
+  /**
+   * Closes the connection at once. The commands in flight are `lost`, and may still run. After an
+   * error, give it as `cause`, so that the next connection does not get a faulty socket.
+   */
+  close(cause?: unknown): void;
+}
+
+/** A connection for commands. It must not subscribe. */
+export interface PrimaryConnection extends RedisConnection {
+  /** Connects to the same node for PING, and for SSUBSCRIBE and SUNSUBSCRIBE of one channel each. */
+  readonly openSubscriber: (events: RedisEvents) => Promise<RedisConnection>;
 }
 
 export interface RedisEvents {
@@ -55,5 +67,9 @@ export interface RedisEvents {
  * Opens a connection to the node that is now the primary of the store, and logs in. It gives up
  * after 10 s. It rejects with a `RedisError`, which is `refused` if the server has refused the
  * login. It may also reject with a `QuorateError` that says why the server must not be used.
+ * `signal` ends an attempt that does not go through Sentinel.
  */
-export type RedisConnect = (events: RedisEvents) => Promise<RedisConnection>;
+export type RedisConnect = (
+  events: RedisEvents,
+  signal?: AbortSignal,
+) => Promise<PrimaryConnection>;

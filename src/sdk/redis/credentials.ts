@@ -5,7 +5,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import { hostClock } from "../../host/clock.ts";
-import type { NodeOptions } from "../../host/redis.ts";
+import type { NodeOptions } from "../../host/redis-sharing.ts";
 import type { ConnectOptions } from "../connect.ts";
 
 /** It is shorter than the default timeout of a call, so that the call can name the cause. */

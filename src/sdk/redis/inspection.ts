@@ -34,21 +34,21 @@ export function itemsOf(reply: RedisReply | undefined): readonly RedisReply[] {
 }
 
 /** Cost: one round trip, or two without INFO. Rejects with a `RedisError` if the connection or its login fails. */
-export async function readFacts(connection: RedisConnection): Promise<ServerFacts> {
+export async function readFacts(connection: RedisConnection, reuseMs = 0): Promise<ServerFacts> {
   const unlessHidden = (error: unknown): null => {
     if (error instanceof RedisError && /^(ERR|NOPERM)$/.test(error.code)) return null;
     throw error;
   };
   const [info, config] = await Promise.all([
-    connection.send("INFO", []).catch(unlessHidden),
-    connection.send("CONFIG", ["GET", ...SETTINGS]).catch(unlessHidden),
+    connection.send("INFO", [], reuseMs).catch(unlessHidden),
+    connection.send("CONFIG", ["GET", ...SETTINGS], reuseMs).catch(unlessHidden),
   ]);
   const facts = new Map<string, string>();
   for (const [, name = "", value = ""] of textOf(info).matchAll(/^(\w+):(.*)$/gm))
     facts.set(name, value);
   // Every user may run HELLO.
   const hello = new Map(
-    info ? [] : pairsOf(await connection.send("HELLO", []).catch(unlessHidden)),
+    info ? [] : pairsOf(await connection.send("HELLO", [], reuseMs).catch(unlessHidden)),
   );
   if (hello.get("mode") === "cluster") facts.set("cluster_enabled", "1");
   if (hello.get("mode") === "sentinel") facts.set("sentinel_masters", "");

@@ -14,12 +14,13 @@ import { fail } from "../../base/errors.ts";
 import { onAbort } from "../../base/ports/on-abort.ts";
 import {
   RedisError,
+  type PrimaryConnection,
   type RedisConnection,
   type RedisEvents,
   type RedisReply,
 } from "../../base/ports/redis.ts";
 import { hostClock } from "../../host/clock.ts";
-import type { NodeOptions, OpenNode } from "../../host/redis.ts";
+import type { NodeOptions, OpenNode } from "../../host/redis-sharing.ts";
 import { itemsOf, readFacts, textOf, type ServerFacts } from "./inspection.ts";
 import { SentinelWatch, type Subscription } from "./sentinel.ts";
 import type { NodeAddress } from "./url.ts";
@@ -35,7 +36,7 @@ export interface Route {
 }
 
 export interface Primary {
-  readonly connection: RedisConnection;
+  readonly connection: PrimaryConnection;
   readonly facts: ServerFacts;
 }
 
@@ -69,7 +70,7 @@ export class Locator {
   }
 
   /** Rejects with a `RedisError`, or with CONFIG if the addresses are of the wrong kind. */
-  async connect(events: RedisEvents): Promise<Primary> {
+  async connect(events: RedisEvents, signal?: AbortSignal): Promise<Primary> {
     const { seeds, sentinel } = this.#route;
     const nodes = [...this.#learned, ...seeds];
     const limitMs = nodes.length > 1 ? SEED_MS : ANSWER_MS;
@@ -84,15 +85,14 @@ export class Locator {
       };
       try {
         const primary = await (sentinel === undefined
-          ? this.#direct(node, own, limitMs)
+          ? this.#direct(node, own, limitMs, signal)
           : this.#throughSentinel(sentinel, node, own, limitMs));
-        isGiven = primary.facts.get("role") !== "slave";
-        if (isGiven) return primary;
-        primary.connection.close();
-        throw new RedisError("refused", "READONLY the server is a replica");
+        requirePrimary(primary.connection, primary.facts);
+        isGiven = true;
+        return primary;
       } catch (error) {
         this.#first = at + 1;
-        if (at === last || !(error instanceof RedisError)) throw error;
+        if (at === last || signal?.aborted === true || !(error instanceof RedisError)) throw error;
       }
     }
   }
@@ -107,11 +107,23 @@ export class Locator {
     const connection = await this.#openNode(options, events, limitMs, signal);
     const stopListening = onAbort(signal, () => connection.close());
     const asking = orClose(connection, limitMs, () => readFacts(connection));
-    return { connection, facts: await asking.finally(stopListening) };
+    const facts = await asking.finally(stopListening);
+    const openSubscriber: PrimaryConnection["openSubscriber"] = async (own) => {
+      const news = await connection.openBeside(await this.#route.optionsOf(node), own, limitMs);
+      // A socket answers no questions after its first subscription.
+      requirePrimary(news, await orClose(news, limitMs, () => readFacts(news, Infinity)));
+      return news;
+    };
+    return { connection: { ...connection, openSubscriber }, facts };
   }
 
-  async #direct(node: NodeAddress, events: RedisEvents, limitMs: number): Promise<Primary> {
-    const { connection, facts } = await this.#inspect(node, events, limitMs);
+  async #direct(
+    node: NodeAddress,
+    events: RedisEvents,
+    limitMs: number,
+    signal?: AbortSignal,
+  ): Promise<Primary> {
+    const { connection, facts } = await this.#inspect(node, events, limitMs, signal);
     const owner = await orClose(connection, limitMs, async () => {
       if (facts.get("cluster_enabled") === "1") return await this.#findOwner(connection, node);
       if (facts.has("sentinel_masters"))
@@ -122,7 +134,7 @@ export class Locator {
     });
     if (owner.host === node.host && owner.port === node.port) return { connection, facts };
     connection.close();
-    return await this.#inspect(owner, events, limitMs);
+    return await this.#inspect(owner, events, limitMs, signal);
   }
 
   async #findOwner(connection: RedisConnection, asked: NodeAddress): Promise<NodeAddress> {
@@ -160,9 +172,9 @@ export class Locator {
       watch.close();
       throw watch.isStale ? new RedisError("unsent", SWITCHED) : error;
     });
-    const close = (): void => {
+    const close = (cause?: unknown): void => {
       watch.close();
-      connection.close();
+      connection.close(cause);
     };
     watch.onSwitch = () => {
       close();
@@ -179,14 +191,20 @@ export class Locator {
     events: RedisEvents,
     limitMs: number,
   ): Promise<Subscription> {
-    const news = await this.#openNode(await sentinel.optionsOf(node), events, limitMs);
-    return await orClose(news, limitMs, async () => {
-      const [address] = await Promise.all([
-        news.send("SENTINEL", ["get-master-addr-by-name", sentinel.name]),
-        news.send("SUBSCRIBE", ["+switch-master"]),
-      ]);
+    const options = await sentinel.optionsOf(node);
+    // This connection stays open, so that the next store finds the subscriber's socket beside it.
+    const asked = await this.#openNode(options, { ...events, broken: () => {} }, limitMs);
+    const news = await orClose(asked, limitMs, () => asked.openBeside(options, events, limitMs));
+    const close = (cause?: unknown): void => {
+      for (const each of [asked, news]) each.close(cause);
+    };
+    return await orClose({ close }, limitMs, async () => {
+      await news.send("SUBSCRIBE", ["+switch-master"]);
+      const address = await asked.send("SENTINEL", ["get-master-addr-by-name", sentinel.name]);
       if (address === null) throw new RedisError("unsent", `Sentinel knows no ${sentinel.name}`);
-      return { news, primary: this.#addressOf(address, node) };
+      // The caller would not hear of a subscription that has broken meanwhile.
+      await news.send("PING", []);
+      return { close, primary: this.#addressOf(address, node) };
     });
   }
 
@@ -202,22 +220,29 @@ export class Locator {
   }
 }
 
+function requirePrimary(connection: RedisConnection, facts: ServerFacts): void {
+  if (facts.get("role") !== "slave") return;
+  const error = new RedisError("refused", "READONLY the server is a replica");
+  connection.close(error);
+  throw error;
+}
+
 /** Runs `ask`. Closes the connection if `ask` fails or takes more than `limitMs`. */
 export async function orClose<T>(
-  connection: RedisConnection,
+  connection: Pick<RedisConnection, "close">,
   limitMs: number,
   ask: () => Promise<T>,
 ): Promise<T> {
-  let isLate = false;
-  const cancel = hostClock.after(limitMs, () => {
-    isLate = true;
-    connection.close();
-  });
+  let late: RedisError | undefined;
+  const cancel = hostClock.after(limitMs, () =>
+    connection.close((late = new RedisError("unsent", `no answer in ${limitMs} ms`))),
+  );
   try {
     return await ask();
   } catch (error) {
-    connection.close();
-    throw isLate ? new RedisError("unsent", `no answer in ${limitMs} ms`) : error;
+    // Any other error is about the caller's settings.
+    connection.close(error instanceof RedisError ? error : undefined);
+    throw late ?? error;
   } finally {
     cancel();
   }

@@ -10,7 +10,7 @@
  */
 import { fail } from "../../base/errors.ts";
 import type { Clock } from "../../base/ports/clock.ts";
-import type { RedisConnect, RedisConnection } from "../../base/ports/redis.ts";
+import type { PrimaryConnection, RedisConnect } from "../../base/ports/redis.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import type { Guarantee, Shortfall } from "../../contract/guarantee.ts";
 import {
@@ -44,8 +44,8 @@ export class Monitor {
     this.#warn = warn;
   }
 
-  readonly connect: RedisConnect = async (events) => {
-    const { connection, facts } = await this.#locator.connect(events);
+  readonly connect: RedisConnect = async (events, signal) => {
+    const { connection, facts } = await this.#locator.connect(events, signal);
     const policy = evictingPolicy(facts);
     const isFirst = this.#inspectedAt === undefined;
     if (isFirst && policy !== undefined && policy !== this.#target.acceptEviction) {
@@ -56,13 +56,12 @@ export class Monitor {
     return this.#inspecting(connection);
   };
 
-  #inspecting(connection: RedisConnection): RedisConnection {
-    let isSubscriber = false;
+  #inspecting(connection: PrimaryConnection): PrimaryConnection {
     return {
-      send: (command, args) => {
-        isSubscriber ||= command.endsWith("SUBSCRIBE");
+      ...connection,
+      send: (...command) => {
         const now = this.#clock.monotonicMs();
-        if (!isSubscriber && now - (this.#inspectedAt ?? 0) >= INSPECT_EVERY_MS) {
+        if (now - (this.#inspectedAt ?? 0) >= INSPECT_EVERY_MS) {
           this.#inspectedAt = now;
           // If the connection fails, the command fails too, and the next connection is inspected.
           readFacts(connection).then(
@@ -70,9 +69,8 @@ export class Monitor {
             () => {},
           );
         }
-        return connection.send(command, args);
+        return connection.send(...command);
       },
-      close: () => connection.close(),
     };
   }
 

@@ -12,7 +12,7 @@ import { fail } from "../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../contract/call-options.ts";
 import type { Guarantee } from "../../contract/guarantee.ts";
 import { hostSha256 } from "../../host/digest.ts";
-import type { NodeOptions } from "../../host/redis.ts";
+import type { NodeOptions } from "../../host/redis-sharing.ts";
 import { loadTlsOptions } from "../../host/tls-network.ts";
 import { fingerprint } from "../../mechanisms/kit/fingerprint.ts";
 import { acceptedIn, redactUrl } from "../address.ts";

@@ -6,16 +6,16 @@
  */
 import { Backoff } from "../../base/ports/backoff.ts";
 import { idle } from "../../base/ports/clock.ts";
-import type { RedisConnection, RedisEvents } from "../../base/ports/redis.ts";
+import type { RedisEvents } from "../../base/ports/redis.ts";
 import { hostClock } from "../../host/clock.ts";
 import { hostEntropy } from "../../host/entropy.ts";
 import { textOf } from "./inspection.ts";
 import type { NodeAddress } from "./url.ts";
 
-/** The answer of a Sentinel, and a connection that is subscribed to its announcements. */
+/** The answer of a Sentinel, and the subscription to its announcements. */
 export interface Subscription {
   readonly primary: NodeAddress;
-  readonly news: RedisConnection;
+  close(): void;
 }
 
 export interface Sentinels {
@@ -54,18 +54,19 @@ export class SentinelWatch {
     });
     const { host, port } = (this.#current ?? own).primary;
     this.#current = own;
-    if (this.#closing.signal.aborted) own.news.close();
+    if (this.#closing.signal.aborted) own.close();
     else if (host !== own.primary.host || port !== own.primary.port) this.#switch();
     return own.primary;
   }
 
   close(): void {
     this.#closing.abort();
-    this.#current?.news.close();
+    this.#current?.close();
   }
 
   async #askAgain(lost: NodeAddress): Promise<void> {
     const [{ nodes }, { signal }] = [this.#sentinels, this.#closing];
+    this.#current?.close();
     this.#backoff.reset();
     for (let at = nodes.indexOf(lost) + 1; ; at++) {
       await this.#backoff.pause(signal);

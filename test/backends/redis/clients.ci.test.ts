@@ -120,7 +120,7 @@ describe("reaching Redis", { skip: redisMissing, concurrency: 2 }, () => {
   });
 
   test(
-    "[RDG-9] rediss:// verifies the server, and presents a certificate",
+    "[RDG-9] [RDG-15] rediss:// verifies the server, and presents a certificate",
     { skip: noOpenssl() },
     async (t) => {
       const scene = new Scene(t);
@@ -139,7 +139,6 @@ describe("reaching Redis", { skip: redisMissing, concurrency: 2 }, () => {
         `tls-ca-cert-file ${authority.cert}`,
       ]);
       const url = `rediss://127.0.0.1:${port}`;
-      const untrusted = refusal("UNAVAILABLE", () => connect(url, { tls: { cert, key } }));
       const tls = {
         ca: readFileSync(authority.cert),
         cert: readFileSync(cert),
@@ -148,9 +147,13 @@ describe("reaching Redis", { skip: redisMissing, concurrency: 2 }, () => {
       const client = new Redis({ host: "127.0.0.1", port, tls, lazyConnect: true });
       const q = await scene.client(url, { tls: { ca: authority.cert, cert, key } });
       await assertWorks(q, await scene.client(redis({ client })));
+      // Neither may use the open sockets.
+      const strangers = [{ cert, key }, { ca: authority.cert }].map((each) =>
+        refusal("UNAVAILABLE", () => connect(url, { tls: each })),
+      );
       const flags = `--url ${url} --cacert ${authority.cert} --cert ${cert} --key ${key}`;
       assert.match((await shell.run(`quorate status ${flags}`)).stdout, /linearizable/);
-      assert.match(await untrusted, /certificate/);
+      assert.match((await Promise.all(strangers))[0] ?? "", /certificate/);
     },
   );
 

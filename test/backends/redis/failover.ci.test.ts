@@ -144,23 +144,7 @@ describe("a failover of Redis", { skip: redisMissing, concurrency: 2 }, () => {
     const [old, next] = (await servers.startCluster(1, 1)).map((node) => scene.adopt(node));
     assert.ok(old !== undefined && next !== undefined);
     await assertContinues(t, scene, [old.url, old.url], async () => {
-      const slot = Number(await old.command("CLUSTER", "KEYSLOT", "{quorate}"));
-      const [from, to] = [
-        String(await old.command("CLUSTER", "MYID")),
-        String(await next.command("CLUSTER", "MYID")),
-      ];
-      await next.command("CLUSTER", "SETSLOT", slot, "IMPORTING", from);
-      await old.command("CLUSTER", "SETSLOT", slot, "MIGRATING", to);
-      await until(
-        async () => {
-          const [key] = await servers.keysOf(old);
-          if (key !== undefined)
-            await old.command("MIGRATE", "127.0.0.1", next.port, key, 0, 60_000);
-          return key === undefined;
-        },
-        () => "the keys to move",
-      );
-      for (const node of [next, old]) await node.command("CLUSTER", "SETSLOT", slot, "NODE", to);
+      await servers.moveStore("quorate", old, next);
       return next;
     });
   });

@@ -82,6 +82,9 @@ export async function startRedis(options: RedisProcessOptions = {}): Promise<Red
   };
 }
 
+/** Connections with different names share no socket. */
+let commands = 0;
+
 async function runCommand(
   port: number,
   name: string,
@@ -89,7 +92,7 @@ async function runCommand(
 ): Promise<TextReply> {
   const openNode = await loadRedisDriver();
   const connection = await openNode(
-    { host: "127.0.0.1", port, connectionName: "test" },
+    { host: "127.0.0.1", port, connectionName: `test-${++commands}` },
     { message: () => {}, broken: () => {} },
   );
   try {

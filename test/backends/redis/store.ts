@@ -70,10 +70,12 @@ export async function openEdited(
   const edited = (each: RedisArgument): RedisArgument =>
     typeof each === "string" ? edit(each) : each;
   const connect: RedisConnect = async (events) => {
-    const socket = await openNode({ host: "127.0.0.1", ...node }, events);
+    const options = { host: "127.0.0.1", ...node };
+    const socket = await openNode(options, events);
     return {
       send: (name, args) => socket.send(name, args.map(edited)),
-      close: () => socket.close(),
+      close: (cause) => socket.close(cause),
+      openSubscriber: (own) => socket.openBeside(options, own),
     };
   };
   const guarantee = {

@@ -1,5 +1,5 @@
 /** Starts several Redis servers for a test: a replica, a Sentinel, or a Cluster. */
-import { freePorts } from "../../support/free-ports.ts";
+import { freePort } from "../../support/free-ports.ts";
 import { until } from "../../support/until.ts";
 import { startRedis, type RedisProcess } from "./redis-process.ts";
 
@@ -46,20 +46,63 @@ export async function announce(sentinel: RedisProcess, primary: RedisProcess): P
 
 /** Starts a Cluster whose `primaries` share the slots. The `spares` are members without slots. */
 export async function startCluster(primaries = 3, spares = 0): Promise<readonly RedisProcess[]> {
-  const buses = await freePorts(primaries + spares);
   const nodes: RedisProcess[] = [];
-  for (const [at, bus] of buses.entries()) {
-    const config = [...VOLATILE, "cluster-enabled yes", `cluster-port ${bus}`];
-    const node = await startRedis({ config });
+  for (let at = 0; at < primaries + spares; at++) {
     const [from, to] = [at, at + 1].map((each) => Math.floor((each * SLOTS) / primaries));
-    if (at < primaries) await node.command("CLUSTER", "ADDSLOTSRANGE", from ?? 0, (to ?? 0) - 1);
-    await node.command("CLUSTER", "SET-CONFIG-EPOCH", at + 1);
-    for (const other of nodes) await other.command("CLUSTER", "MEET", "127.0.0.1", node.port, bus);
-    nodes.push(node);
+    nodes.push(await addNode(nodes, at < primaries ? [from ?? 0, (to ?? 0) - 1] : undefined));
   }
-  const isComplete = new RegExp(`cluster_state:ok.*cluster_known_nodes:${nodes.length}`);
-  for (const node of nodes) await untilReplies(node, isComplete, "CLUSTER", "INFO");
+  await untilJoined(nodes);
   return nodes;
+}
+
+/** Starts a primary with a range of `slots` or none, and introduces it to `nodes`. */
+export async function addNode(
+  nodes: readonly RedisProcess[],
+  slots?: readonly [from: number, to: number],
+): Promise<RedisProcess> {
+  const bus = await freePort();
+  const config = [...VOLATILE, "cluster-enabled yes", `cluster-port ${bus}`];
+  const node = await startRedis({ config });
+  if (slots !== undefined) await node.command("CLUSTER", "ADDSLOTSRANGE", ...slots);
+  await node.command("CLUSTER", "SET-CONFIG-EPOCH", nodes.length + 1);
+  for (const other of nodes) await other.command("CLUSTER", "MEET", "127.0.0.1", node.port, bus);
+  return node;
+}
+
+export async function untilJoined(nodes: readonly RedisProcess[]): Promise<void> {
+  const isComplete = new RegExp(`cluster_state:ok.*cluster_known_nodes:${nodes.length}`);
+  for (const node of nodes) {
+    await untilReplies(node, isComplete, "CLUSTER", "INFO");
+    await untilReplies(node, /^(?!.*handshake)/, "CLUSTER", "NODES");
+  }
+}
+
+/** Moves the slot of `store` key by key, as `redis-cli` does. `halfway` runs after the first key. */
+export async function moveStore(
+  store: string,
+  from: RedisProcess,
+  to: RedisProcess,
+  halfway?: () => Promise<unknown>,
+): Promise<void> {
+  const slot = Number(await from.command("CLUSTER", "KEYSLOT", `{${store}}`));
+  const idOf = async (node: RedisProcess) => String(await node.command("CLUSTER", "MYID"));
+  await to.command("CLUSTER", "SETSLOT", slot, "IMPORTING", await idOf(from));
+  await from.command("CLUSTER", "SETSLOT", slot, "MIGRATING", await idOf(to));
+  for (let moved = 0; ; moved++) {
+    const [key] = (await from.command("CLUSTER", "GETKEYSINSLOT", slot, 1)) as readonly string[];
+    if (key === undefined) break;
+    await from.command("MIGRATE", "127.0.0.1", to.port, key, 0, 60_000);
+    if (moved === 0) await halfway?.();
+  }
+  for (const node of [to, from])
+    await node.command("CLUSTER", "SETSLOT", slot, "NODE", await idOf(to));
+}
+
+/** Returns the ids of the connections that Quorate's clients have to `server`. */
+export async function socketsOf(server: RedisProcess): Promise<readonly string[]> {
+  return (
+    String(await server.command("CLIENT", "LIST")).match(/^id=\d+(?=.* name=quorate )/gm) ?? []
+  );
 }
 
 /** Returns the URL that lists all `nodes`. */
