@@ -101,6 +101,7 @@ export class Connection {
   store: Store | undefined;
   /** True while the last reply showed an ended lease that still has keys. */
   hasEndedLease = false;
+  readonly #headers: typeof HEADERS;
   readonly #options: ConnectionOptions;
   readonly #keys: readonly string[];
   #hashes: Readonly<Record<string, readonly string[]>> = {};
@@ -114,6 +115,8 @@ export class Connection {
     this.client = String(id63(options.entropy));
     this.#options = options;
     this.#keys = KEY_NAMES.map((name) => options.prefix + name);
+    // Otherwise only the first store of a server would find that `hello` is not loaded.
+    this.#headers = { ...HEADERS, hello: `${HEADERS.hello}-- ${JSON.stringify(options.prefix)}\n` };
   }
 
   get isOpen(): boolean {
@@ -171,7 +174,7 @@ export class Connection {
       this.#keys[0] as string,
       BODY,
       LIMITS_BODY,
-      ...Object.values(HEADERS),
+      ...Object.values(this.#headers),
     ];
     const hashes = (await socket.send("EVAL", args)) as readonly List[];
     this.#hashes = Object.fromEntries(hashes.map((both, at) => [variants[at], both.map(bytesOf)]));
@@ -214,7 +217,7 @@ export class Connection {
         if (codeOf(error) !== "NOSCRIPT") throw error;
         // EVAL loads and runs in one step, so another SCRIPT FLUSH cannot come between.
         return socket.send("EVAL", [
-          HEADERS[variant] + (isLimit ? LIMITS_BODY : BODY),
+          this.#headers[variant] + (isLimit ? LIMITS_BODY : BODY),
           ...argsWith(true),
         ]);
       });

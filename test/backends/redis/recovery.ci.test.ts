@@ -91,6 +91,23 @@ onRedis("a Redis that has changed", (test) => {
     });
   }
 
+  test("[RED-9] without INFO, each store of a server notices its restart", async (scene) => {
+    const server = await scene.server([...SNAPSHOTS_ONLY, "user all on >s ~* &* +@all -info"]);
+    const write = async (store: string): Promise<number> => {
+      await using q = await scene.client(
+        `${server.url.replace("//", "//all:s@")}?store=${store}`,
+        ACCEPT,
+      );
+      return await put(q.commitment.keyspace, "a");
+    };
+    for (const store of ["a", "b"]) await write(store);
+    await server.command("SAVE");
+    const lost = await write("b");
+    await server.restart();
+    await write("a");
+    assert.ok((await write("b")) > lost);
+  });
+
   for (const behindS of [CLOCK_BEHIND_MS_MAX / 1_000 - 1, 3_600])
     test(`[RED-9] [RED-14] on a new server whose clock is ${behindS} s behind, tokens grow and leases end`, async (scene) => {
       const server = await scene.server(SNAPSHOTS_ONLY);
