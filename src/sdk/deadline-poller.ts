@@ -41,7 +41,7 @@ import type { KeyValue } from "../contract/requests.ts";
 import { idleClock } from "../host/clock.ts";
 import { exceedsLimit } from "../mechanisms/kit/batch.ts";
 import { allProcedures } from "../mechanisms/procedures.ts";
-import { sleep } from "../base/ports/clock.ts";
+import { BEAT_MS, sleep, toBeat } from "../base/ports/clock.ts";
 
 const TAKEOVER_MS = 300;
 const POLL_MS = 600;
@@ -164,7 +164,7 @@ export function pollDeadlines(keyspace: Keyspace, logger: Poller["logger"]): Dea
       for (const resolve of served) resolve();
       retrying ??= retryFailed(poller).finally(() => (retrying = undefined));
       const isBusy = isInCharge && idleClock.monotonicMs() - firedAt < BUSY_MS;
-      const pauseMs = isBusy ? BUSY_POLL_MS : POLL_MS * (0.7 + 0.3 * Math.random());
+      const pauseMs = isBusy ? BUSY_POLL_MS : toBeat(idleClock, POLL_MS - BEAT_MS * Math.random());
       await sleep(idleClock, isPolling ? Math.min(waitMs, pauseMs) : waitMs, pause.signal);
     }
   };

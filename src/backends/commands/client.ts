@@ -12,7 +12,7 @@
  * `executor/runner.ts`.
  */
 import { asFailure, failure, QuorateError, type Failure } from "../../base/errors.ts";
-import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
+import { idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import { awaitReply, changesState, closedError } from "../../contract/await-reply.ts";
 import { lostEventsFailure } from "../../contract/epoch.ts";
@@ -314,7 +314,8 @@ export abstract class CommandClient implements keyspace.Keyspace {
       onPolled();
       const needsFastPoll = !this.isNotified() && this.watches.size > 0;
       const dueInMs = Math.max(1, this.#nextExpiry - this.time.now());
-      await sleep(clock, Math.min(dueInMs, needsFastPoll ? FAST_POLL_MS : POLL_MS), signal);
+      const pauseMs = needsFastPoll ? FAST_POLL_MS : toBeat(clock, POLL_MS);
+      await sleep(clock, Math.min(dueInMs, pauseMs), signal);
     }
   }
 

@@ -11,7 +11,7 @@
  */
 import { fromArray, utf8 } from "../../base/bytes.ts";
 import { Backoff } from "../../base/ports/backoff.ts";
-import { idle, sleep, type Clock } from "../../base/ports/clock.ts";
+import { idle, sleep, toBeat, type Clock } from "../../base/ports/clock.ts";
 import type { Entropy } from "../../base/ports/entropy.ts";
 import type { PrimaryConnection, RedisConnection } from "../../base/ports/redis.ts";
 import type { Subscriber } from "../commands/client.ts";
@@ -100,7 +100,7 @@ export class Listener implements Subscriber {
     try {
       await (this.#socket === undefined ? this.#start(primary) : this.#renew(this.#socket));
       this.#afterError.reset();
-      return CHECK_MS;
+      return toBeat(this.#options.clock, CHECK_MS);
     } catch (error) {
       const wasConnected = this.#socket !== undefined;
       this.drop(this.#socket, error);

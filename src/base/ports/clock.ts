@@ -55,6 +55,16 @@ export function idle(clock: Clock): Clock {
   };
 }
 
+export const BEAT_MS = 100;
+
+/**
+ * Shortens the pause of a poll so that it ends at a multiple of `BEAT_MS`. The polls of many stores
+ * then wake the process together, and share their writes to a socket.
+ */
+export function toBeat(clock: Clock, pauseMs: number): number {
+  return Math.ceil(pauseMs - ((clock.monotonicMs() + pauseMs) % BEAT_MS));
+}
+
 /** A timer that is later than this shows that the event loop was blocked. */
 const LATE_MS = 20;
 
