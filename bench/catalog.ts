@@ -19,6 +19,7 @@ import { queueBench } from "./queue.ts";
 import type { Report } from "./rounds.ts";
 import { sagaBench } from "./saga/bench.ts";
 import { startupBench } from "./startup.ts";
+import { storesBench } from "./stores.ts";
 import { structuresBench } from "./structures.ts";
 import { swimBench } from "./swim.ts";
 import { topicBench } from "./topic/bench.ts";
@@ -47,6 +48,7 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
   requests: ["rate limits and idempotency keys on a server, beside Redis", LOADS.requests],
   queue: ["jobs on a server, beside BullMQ", queueBench, { keys: 50_000 }],
   growing: ["jobs on each backend, and on two stores", growingBench],
+  stores: ["a queue and a limit on up to 64 stores of a Redis Cluster", storesBench],
   postgres: [
     "jobs, limits and locks on PostgreSQL, beside pg-boss, graphile-worker and SQL",
     postgresBench,

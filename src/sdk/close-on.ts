@@ -43,9 +43,13 @@ export function closeOn(
   const onSignal = Object.assign((signal: NodeJS.Signals) => void close(signal), {
     [LISTENER_TAG]: true,
   });
+  // Node would take the listeners of more than ten stores for a leak.
+  const listenersMax = process.getMaxListeners();
+  process.setMaxListeners(0);
   // Run first, so that the application's `once` listeners are still registered when `close` looks
   // for them.
   for (const each of signals) process.prependListener(each, onSignal);
+  process.setMaxListeners(listenersMax);
   q.commitment.closing.addEventListener("abort", () => {
     // Deferred, because the `close()` call that fired this event has not returned yet.
     queueMicrotask(() => void q.close().then(stop, stop));

@@ -1,8 +1,11 @@
-/** Runs the program of docs/guide/growing.md. */
+/** Runs the programs of docs/guide/growing.md. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../src/sdk/index.ts";
+import { redisMissing } from "../../backends/redis/redis-process.ts";
+import { Scene } from "../../backends/redis/scene.ts";
+import { keysOf, startCluster, urlOf } from "../../backends/redis/topologies.ts";
 import { Recipe } from "./recipe.ts";
 
 test("[DEPLOY-6] a tenant's job is only in the tenant's store", async () => {
@@ -18,4 +21,13 @@ test("[DEPLOY-6] a tenant's job is only in the tenant's store", async () => {
     found.push(payloads);
   }
   assert.deepEqual(found, [[{ to: "ann" }], []]);
+});
+
+test("[DEPLOY-6] 64 stores spread over a Cluster", { skip: redisMissing }, async (t) => {
+  const scene = new Scene(t);
+  const nodes = (await startCluster()).map((node) => scene.adopt(node));
+  using recipe = new Recipe("growing");
+  await recipe.assertPrintsComments("spread.mjs", { REDIS_URL: urlOf(nodes) });
+  for (const node of nodes)
+    assert.ok((await keysOf(node)).filter((key) => key.endsWith(":meta")).length >= 16);
 });
