@@ -1428,7 +1428,7 @@ CREATE FUNCTION quorate.stage(store text, owner text, name text, body text, key 
   perform quorate.hold_serving();
   set constraints quorate.staged_order deferred;
   insert into quorate.staged (object, procedure, call, pending, is_open, is_urgent)
-    values (owner, name, body, key, true, urgent::boolean);
+    select owner, name, unnest(string_to_array(body, chr(10))), key, true, urgent::boolean;
   return pg_current_xact_id();
 end $$;
 
@@ -1692,8 +1692,11 @@ begin
     from jsonb_array_elements(writes) with ordinality given (w, n)
   ), deleted as (
     delete from keys where key = any (array(select key from changed where is_last and not is_put))
+  ), added as (
+    -- "on conflict" would cost each new key a lookup and a WAL record.
+    insert into keys select (written[n]).* from changed where is_last and previous = 0
   ), stored as (
-    insert into keys select (written[n]).* from changed where is_last and is_put
+    insert into keys select (written[n]).* from changed where is_last and is_put and previous <> 0
     on conflict (key) do update set value = excluded.value, created = excluded.created,
       modified = excluded.modified, version = excluded.version, lease = excluded.lease
   )
@@ -1884,12 +1887,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798540226283	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798540226334	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798540226334	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534303232363332317d",3,3,1,0)
-3	3	1798540226334	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798540226334	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798540226334	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798548796542	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798548796559	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798548796559	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534383739363535337d",3,3,1,0)
+3	3	1798548796559	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798548796559	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798548796559	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1901,7 +1904,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534303232363332317d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534383739363535337d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1921,7 +1924,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	c7529aad-aac0-4162-af5f-8fa5152c4660	1798540226216408	1	2026-12-29 10:30:23.148983+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
+1	1	4d43fce3-b7c7-4394-9131-ecd521145b5e	1798548796508558	1	2026-12-29 12:53:15.014438+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
 \.
 
 
@@ -1930,7 +1933,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1atx4p6k4jbz71uxkzxdntr4fi","salt":"6d650c0e9319cb3f32f4ef4548ece652","attempt":1,"until":1798540226380,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1rmovflnz4b22pyywpegbt6wk","salt":"21b81e5c6b048884236639a30c64d057","attempt":1,"until":1798548796578,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1947,9 +1950,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-5786716722938943396	1	1798540226257	[]
-5786716722938943396	2	1798540226283	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-4170141266115578431	1	1798540226334	"2"
+2818822664137923793	1	1798548796526	[]
+2818822664137923793	2	1798548796542	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+5025814147243778524	1	1798548796559	"2"
 \.
 
 
@@ -1958,8 +1961,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798540226383	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1atx4p6k4jbz71uxkzxdntr4fi","state":{"print":"","claim":"1atx4p6k4jbz71uxkzxdntr4fi","salt":"6d650c0e9319cb3f32f4ef4548ece652","attempt":1,"until":1798540226380,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798540226399	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"14ez75frc0xcbc4fgd2kc5jr2","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798548796579	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1rmovflnz4b22pyywpegbt6wk","state":{"print":"","claim":"1rmovflnz4b22pyywpegbt6wk","salt":"21b81e5c6b048884236639a30c64d057","attempt":1,"until":1798548796578,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798548796584	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"i22yxixcpvo11sn4ekzax47pi","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
