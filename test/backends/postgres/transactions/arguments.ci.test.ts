@@ -25,7 +25,10 @@ test("[UTX-2] a call with tx: undefined is rejected with INVALID", async () => {
 test("[INPUT-1] a job that the queue would refuse after the commit is rejected at once", async () => {
   await using q = await connect("memory:");
   const adding = q.queue("a").add(1, { id: "a", replace: null as never, tx: new pg.Client() });
-  await assert.rejects(adding, { code: "INVALID", message: /replace is null\. Give true or false/ });
+  await assert.rejects(adding, {
+    code: "INVALID",
+    message: /replace is null\. Give true or false/,
+  });
 });
 
 test("once() without options throws an error that names both required options", async () => {
