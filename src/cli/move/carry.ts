@@ -3,7 +3,7 @@
  *
  * - A short lease is a session. The move waits until it has expired, and leaves its keys behind.
  * - A guard is a row on PostgreSQL, and a key everywhere else.
- * - All other keys are copied with their revisions. No value is rewritten.
+ * - All other keys are copied with their revisions. Only `adapt.ts` adds keys or changes a value.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { asciiJson } from "../../contract/json-data.ts";
