@@ -1,6 +1,6 @@
 /**
  * Every benchmark, with its fixed settings. The settings are small, because `all` must end within
- * 15 minutes on two cores.
+ * 20 minutes on two cores.
  */
 import { checkBench } from "./check.ts";
 import { deltasBench, sequenceBench } from "./convergence.ts";
@@ -11,6 +11,7 @@ import { floodsBench } from "./floods.ts";
 import { growingBench } from "./growing.ts";
 import { inventoryBench } from "./inventory.ts";
 import { keysBench } from "./keys.ts";
+import { latencyBench } from "./latency.ts";
 import { LOADS } from "./load.ts";
 import { meshBench } from "./mesh/bench.ts";
 import type { BenchOptions } from "./options.ts";
@@ -68,6 +69,11 @@ export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
     "a part of that with 8 processes",
     redisBench,
     { processes: 8, rows: ["queue", "limits"] },
+  ],
+  latency: [
+    "single calls at an ordinary load, also while other processes block or freeze",
+    latencyBench,
+    { processes: 6, rounds: 1, seconds: 1.5 },
   ],
   tx: ["jobs in the application's transactions, beside a plain insert", transactionsBench],
   saga: [

@@ -1,8 +1,9 @@
 /**
- * A load process of the `postgres` and `redis` benchmarks. It executes one command from its parent at a time.
+ * A load process of the `postgres`, `redis` and `latency` benchmarks. It executes one command from its parent at a time.
  * Any error ends the process, which fails the benchmark.
  */
 import { createRequire } from "node:module";
+import { setTimeout as sleep } from "node:timers/promises";
 import { must } from "../../src/base/assert.ts";
 import type { Load, LoadContext } from "../postgres/load.ts";
 import { type Cell, isQueue, type ProductName } from "../postgres/plan.ts";
@@ -32,7 +33,13 @@ const PRODUCTS: Record<ProductName, () => Promise<{ open(context: LoadContext): 
     bullmq: () => import("../redis/bullmq.ts"),
     "rate-limiter-flexible": () => import("../redis/rate-limiter-flexible.ts"),
     redlock: () => import("../redis/redlock.ts"),
+    "set-nx": () => import("../redis/set-nx.ts"),
   };
+
+const CALL_EVERY_MS = 10;
+const BLOCK = { ms: 300, everyMs: 1_500 };
+/** Steady calls can overlap, so each has a caller of its own among this many. */
+const STEADY_CALLERS = 10_000;
 
 const [index = 0, callers = 0] = process.argv.slice(2).map(Number);
 const emptyTally = (): Tally => ({ operations: 0, handled: 0, checksum: 0, roundTrips: 0 });
@@ -98,6 +105,23 @@ const commands = {
     };
     await Promise.all(Array.from({ length: cell.row === "bulk" ? 1 : callers }, caller));
     load.afterCalls?.();
+  },
+  /** Calls at planned times for `ms`, whatever the replies do. Returns the duration of each call. */
+  callSteadily: async ({ ms, blocks }: { ms: number; blocks: boolean }): Promise<number[]> => {
+    const { load } = must(current, "a load is open");
+    const beganAt = performance.now();
+    const durations: Promise<number>[] = [];
+    for (let slotMs = 0; slotMs < ms; slotMs += CALL_EVERY_MS) {
+      // A random time within each slot keeps the processes from calling in step.
+      const waitMs = beganAt + slotMs + Math.random() * CALL_EVERY_MS - performance.now();
+      if (waitMs > 0) await sleep(waitMs);
+      if (blocks && slotMs % BLOCK.everyMs === CALL_EVERY_MS)
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, BLOCK.ms);
+      const caller = 1 + index * STEADY_CALLERS + (durations.length % STEADY_CALLERS);
+      const calledAt = performance.now();
+      durations.push(load.call(caller).then(() => performance.now() - calledAt, fail));
+    }
+    return await Promise.all(durations);
   },
   tally: async (): Promise<Tally> => tally,
   holds: async (): Promise<Hold[]> => holds,

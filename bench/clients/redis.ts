@@ -4,10 +4,10 @@
  *
  * The client keeps its default settings. With `enableAutoPipelining`, it was no faster.
  */
-import { randomUUID } from "node:crypto";
 import { Redis } from "ioredis";
 import { RateLimiterRedis } from "rate-limiter-flexible";
-import { CALLS_PER_MINUTE, KEEP_MS, RESULT, someUser } from "../workload.ts";
+import { runOnce } from "../redis/set-nx.ts";
+import { CALLS_PER_MINUTE, RESULT, someUser } from "../workload.ts";
 import { closedLoop, parseJob } from "./closed-loop.ts";
 
 const job = parseJob();
@@ -20,10 +20,5 @@ if (job.work === "limit") {
     duration: 60,
   });
   await closedLoop(job, () => limiter.consume(someUser()));
-} else
-  await closedLoop(job, async () => {
-    const key = `once:${randomUUID()}`;
-    const isMine = await redis.set(key, "claimed", "PX", KEEP_MS, "NX");
-    if (isMine !== null) await redis.set(key, JSON.stringify(RESULT), "PX", KEEP_MS);
-  });
+} else await closedLoop(job, () => runOnce(redis, () => RESULT));
 redis.disconnect();

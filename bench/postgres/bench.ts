@@ -9,14 +9,20 @@ import { requireNode22, requirePostgres } from "../programs.ts";
 import * as redis from "../redis/server.ts";
 import { alternate, beside, type Report } from "../rounds.ts";
 import { measure } from "./measure.ts";
-import { type BackendName, callersPerProcess, productsOf, ROWS, rowsOn } from "./plan.ts";
+import {
+  type BackendName,
+  callersPerProcess,
+  PEER_NAMES,
+  productsOf,
+  ROWS,
+  rowsOn,
+} from "./plan.ts";
 import { startDelayProxy, startLoadProcesses } from "./processes.ts";
 import { roundTripMs, type Server, startServer } from "./server.ts";
 import { printHeader, printResult } from "./table.ts";
 
 /** The connections that a process may open beside one for each caller. */
 const SPARE_CONNECTIONS = 6;
-const PEER_NAMES: Readonly<Record<string, string>> = { sql: "plain SQL", bullmq: "BullMQ" };
 
 export async function postgresBench(options: BenchOptions, report: Report): Promise<void> {
   const rows = chosenRows(options, rowsOn("postgres"));

@@ -25,6 +25,7 @@ export const PEERS = {
     bulk: ["bullmq"],
     limit: ["rate-limiter-flexible"],
     limits: ["rate-limiter-flexible"],
+    once: ["set-nx"],
     locks: ["redlock"],
     lock: ["redlock"],
   },
@@ -32,6 +33,13 @@ export const PEERS = {
 export type BackendName = keyof typeof PEERS;
 type PeerOf<Rows> = Rows extends Record<string, readonly (infer Peer)[]> ? Peer : never;
 export type ProductName = "quorate" | PeerOf<(typeof PEERS)[BackendName]>;
+
+/** The peers whose name in a table differs from their id. */
+export const PEER_NAMES: Partial<Record<ProductName, string>> = {
+  sql: "plain SQL",
+  bullmq: "BullMQ",
+  "set-nx": "`SET NX`, then `SET`",
+};
 
 /** One measurement: a product that runs a row. */
 export interface Cell {

@@ -4,10 +4,12 @@
  */
 import { randomUUID } from "node:crypto";
 import pg from "pg";
+import { someUser } from "../workload.ts";
 import { LIMIT, type Load, type LoadContext } from "./load.ts";
 
 const SCHEMA = `
   create table if not exists counters (id integer primary key, n bigint not null);
+  create table if not exists usage (key text primary key, n bigint not null);
   create table if not exists results (key text primary key, result jsonb)`;
 
 export async function open(context: LoadContext): Promise<Load> {
@@ -32,6 +34,10 @@ function loadOf(pool: pg.Pool, { row, perform, hold }: LoadContext): Omit<Load, 
       call: () => writeOneRow("allow", `${increment(0)} where counters.n < $1`, [LIMIT]),
       unfinished: lessThan("select n from counters"),
     };
+  if (row === "limits") {
+    const text = `insert into usage values ($1, 1) on conflict (key) do update set n = usage.n + 1 where usage.n < $2`;
+    return { call: () => writeOneRow("allow", text, [someUser(), LIMIT]) };
+  }
   if (row === "once")
     return {
       call: async () => {

@@ -61,6 +61,19 @@ test(
   },
 );
 
+test(
+  "[BENCH-8] the latency benchmark reports each figure beside its peer",
+  { skip: redisMissing },
+  () => {
+    const options = "--rows redis,once --processes 2 --seconds 0.4".split(" ");
+    const out = execFileSync(process.execPath, [RUN, "latency", ...options], { encoding: "utf8" });
+    assert.deepEqual(
+      out.match(/(?<=^`once.run` on Redis: ).*(?=: [\d,.]+ ms, `SET NX`.* [\d,.]+: )/gm),
+      ["p50", "p99", "p99, neighbours block", "p99, neighbours freeze"],
+    );
+  },
+);
+
 const serfMissing = spawnSync("serf", ["--version"]).error !== undefined && "install serf";
 
 test("[BENCH-4] the mesh benchmark reports each event beside serf", { skip: serfMissing }, () => {
