@@ -31,6 +31,7 @@ type Call = keyof typeof CALLS;
 
 const FIGURES = ["p50", "p99", "p99, neighbours block", "p99, neighbours freeze"] as const;
 type Figures = Record<(typeof FIGURES)[number], number>;
+type Step<T> = (all: readonly LoadProcess[], cell: Cell, ms: number) => Promise<T>;
 
 export async function latencyBench(options: BenchOptions, report: Report): Promise<void> {
   const backends = chosenOf(options, BACKENDS);
@@ -64,9 +65,9 @@ async function compare(
   const isPostgres = backend === "postgres";
   const database = await (isPostgres ? postgres.startServer(300) : redis.startServer());
   const server = backend === "server" ? await startQuorate() : undefined;
-  const run = (row: Call, product: ProductName): Promise<Figures> => {
-    const at = (url: string): Promise<Figures> =>
-      measure(processes, { row, product, url }, options.seconds * 1_000);
+  const run = <T>(step: Step<T>, row: Call, product: ProductName): Promise<T> => {
+    const at = (url: string): Promise<T> =>
+      step(processes, { row, product, url }, options.seconds * 1_000);
     if (server && product === "quorate") return at(`quorate://${server.host}:${server.port}`);
     return database.withDatabase(database.port, at);
   };
@@ -74,7 +75,10 @@ async function compare(
     for (const row of calls) {
       const peer = CALLS[row][isPostgres ? "postgres" : "redis"];
       const sides = ["quorate", peer] as const;
-      const all = await alternate(sides, { ...options, warmUps: 0 }, (each) => run(row, each));
+      for (const each of sides) await run(warmUp, row, each);
+      const all = await alternate(sides, { ...options, warmUps: 0 }, (each) =>
+        run(measure, row, each),
+      );
       for (const figure of FIGURES) {
         const what = `${CALLS[row].title} on ${BACKENDS[backend]}: ${figure}`;
         report({ what, unit: "ms", ...beside(PEER_NAMES[peer] ?? peer, pick(all, figure)) });
@@ -85,6 +89,19 @@ async function compare(
   }
 }
 
+/** The first process creates the schema. */
+async function open(all: readonly LoadProcess[], cell: Cell): Promise<void> {
+  for (const group of [all.slice(0, 1), all.slice(1)])
+    await Promise.all(group.map((each) => each.request(["open", cell])));
+}
+
+/** At 100 calls a second, V8 would compile for most of a round. So the calls first follow without a pause. */
+async function warmUp(all: readonly LoadProcess[], cell: Cell, ms: number): Promise<void> {
+  await open(all, cell);
+  await Promise.all(all.map((each) => each.request(["callInTurn", 2 * ms])));
+  await Promise.all(all.map((each) => each.request(["close"])));
+}
+
 async function measure(all: readonly LoadProcess[], cell: Cell, ms: number): Promise<Figures> {
   const neighbours = all.slice(0, all.length >> 1);
   const timed = all.slice(neighbours.length);
@@ -93,9 +110,7 @@ async function measure(all: readonly LoadProcess[], cell: Cell, ms: number): Pro
   const time = async (disturbance: Promise<unknown>): Promise<number[]> =>
     (await Promise.all([call(timed), disturbance]))[0].flat().sort((a, b) => a - b);
 
-  // The first process creates the schema.
-  for (const group of [all.slice(0, 1), all.slice(1)])
-    await Promise.all(group.map((each) => each.request(["open", cell])));
+  await open(all, cell);
   // The neighbours begin alone. So if a process serves the others, it is probably one of them.
   await Promise.all(neighbours.map((each) => each.request(["call", ms / 4])));
   await call(all);

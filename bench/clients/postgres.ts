@@ -106,6 +106,11 @@ const commands = {
     await Promise.all(Array.from({ length: cell.row === "bulk" ? 1 : callers }, caller));
     load.afterCalls?.();
   },
+  /** Makes one call after another for `ms`, so that no two share a request. */
+  callInTurn: async (ms: number): Promise<void> => {
+    const { load } = must(current, "a load is open");
+    for (const end = performance.now() + ms; performance.now() < end;) await load.call(1 + index);
+  },
   /** Calls at planned times for `ms`, whatever the replies do. Returns the duration of each call. */
   callSteadily: async ({ ms, blocks }: { ms: number; blocks: boolean }): Promise<number[]> => {
     const { load } = must(current, "a load is open");
