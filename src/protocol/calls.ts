@@ -135,6 +135,7 @@ function withClient(layer: CommitmentLayer, client: Body["client"]): CommitmentL
 /** A caller that can still read the response has not aborted, so the server is stopping. */
 function asShutdown(error: unknown): never {
   if (!QuorateError.is(error, "ABORTED")) throw error;
-  const { object, outcome } = error;
-  throw fail("SHUTDOWN", { object, what: "the server stops", remedy: "Ask again.", outcome });
+  const { object, outcome, details } = error.failure;
+  const [what, remedy] = ["the server stops", "Ask again."];
+  throw fail("SHUTDOWN", { object, what, remedy, outcome, details });
 }

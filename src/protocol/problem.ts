@@ -89,6 +89,8 @@ export function withoutAddress(failed: Failure, { keyspace }: CommitmentLayer): 
   return { ...failed, object: hide(failed.object), what: hide(failed.what) };
 }
 
+/** The details that tell a caller how to continue. They say nothing about the backend. */
+const OF_THE_CALL = new Set(["added", "unknown", "retryAfterMs"]);
 const LOG_PAUSE_MS = 60_000;
 const loggedAt = new WeakMap<object, number>();
 
@@ -110,6 +112,7 @@ export function failureFor(
     logger?.warn(`protocol: a tenant got ${new QuorateError(failed).message}`);
   }
   const { code, outcome, retry } = failed;
+  const told = Object.entries(failed.details ?? {}).filter(([name]) => OF_THE_CALL.has(name));
   const remedy = "If this lasts, ask the operator to read the server's log.";
   return {
     code,
@@ -118,6 +121,7 @@ export function failureFor(
     object: "the backend",
     what: "could not serve the request",
     remedy,
+    ...(told.length > 0 && { details: Object.fromEntries(told) }),
   };
 }
 

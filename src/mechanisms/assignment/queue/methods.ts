@@ -11,7 +11,7 @@ import { explanation, jobMethods, jobStreams, state } from "./job-methods.ts";
 import { CHILD_POLICIES, PRIORITY_MAX } from "./layout.ts";
 import { PAGE_JOBS } from "./procedures.ts";
 import { type ChildJob, PARTS_MAX } from "./producer.ts";
-import { queue, type QueueHandle } from "./queue.ts";
+import { type BulkJob, queue, type QueueHandle } from "./queue.ts";
 
 const handle = (at: Target): QueueHandle => queue(at, at.name);
 
@@ -73,13 +73,11 @@ export const queueApi: Api = {
       cost: `1 round trip and 1 flush for up to ${PAGE_JOBS} jobs`,
       creates: true,
       positional: ["jobs"],
-      input: {
-        jobs: z.array(is.object({ ...rootFields, payload: is.userValue })).max(is.ITEMS_MAX),
-      },
+      input: { jobs: z.array(is.object(rootFields)).max(is.ITEMS_MAX) },
       result: is.ok({ jobs: z.array(added) }),
       call: async (at, { jobs }) => ({
         ok: true,
-        jobs: await handle(at).addMany(jobs, at.options),
+        jobs: await handle(at).addMany(jobs as BulkJob[], at.options),
       }),
     }),
     claim: write({

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { fail } from "../../../../src/base/errors.ts";
 import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
+import { protocolHandler } from "../../../../src/protocol/index.ts";
 import type { BulkJob } from "../../../../src/sdk/index.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 import { take, upTo } from "../../../support/shorthands.ts";
@@ -39,6 +40,28 @@ test("[QUE-76] after a lost reply, the error names the page in doubt, and no lat
   });
   assert.equal((await world.q.queue("j").explain()).ready, 400);
 });
+
+for (const code of ["TIMEOUT", "ABORTED"] as const)
+  test(`[QUE-76] over HTTP, a tenant learns which jobs were added before ${code}, and no address`, async () => {
+    await using world = await virtual();
+    let calls = 0;
+    const details = code === "TIMEOUT" ? { leaderUrls: "db:1" } : {};
+    const error = (): Error =>
+      fail(code, { object: "", what: "had no reply", remedy: "", outcome: "indefinite", details });
+    const q = wrapped(
+      world.q,
+      losingReplies(() => ++calls === 2, error),
+    );
+    const handler = protocolHandler(q, { authorize: () => ({ access: "write", namespace: "t" }) });
+    // JSON drops an undefined payload, and `add` accepts that too.
+    const body = JSON.stringify({ name: "j", jobs: [{}, ...listOf(699)] });
+    const headers = { "content-type": "application/json" };
+    const response = await handler.fetch(
+      new Request("http://x/v1/queue/addMany", { method: "POST", headers, body }),
+    );
+    const problem = (await response.json()) as { details?: object };
+    assert.deepEqual(problem.details, { added: 200, unknown: 200 });
+  });
 
 test("[QUE-76] a job that is too large ends the call. With tx, no job is staged", async () => {
   await using world = await virtual();
