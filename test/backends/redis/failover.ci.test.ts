@@ -8,6 +8,7 @@ import { describe, test, type TestContext } from "node:test";
 import { Redis } from "ioredis";
 import pg from "pg";
 import type { Backend } from "../../../src/sdk/backend.ts";
+import type { Quorate } from "../../../src/sdk/index.ts";
 import { guardColumnsSql, guardedRow } from "../../../src/sdk/postgres.ts";
 import { guardedHash, redis } from "../../../src/sdk/redis/index.ts";
 import { until } from "../../support/until.ts";
@@ -39,13 +40,25 @@ async function caughtUp(primary: RedisProcess, replica: RedisProcess): Promise<v
   );
 }
 
-/** Checks that a worker, a waiter and a watcher go on after `failOver`, on the new primary. */
+const YEARLY = { rate: "1/365d", burst: 100_000, onOutage: "closed" } as const;
+
+/** Counts one call of a limit, and returns how many it has counted. */
+async function countCall(q: Quorate): Promise<number> {
+  const result = await q.limit("api", YEARLY).allow("ann", { timeoutMs: 120_000 });
+  assert.ok(result.ok, result.ok ? "" : result.why);
+  return YEARLY.burst - result.remaining;
+}
+
+/**
+ * Checks that a worker, a waiter, a watcher and the callers of a limit go on after `failOver`, on the
+ * new primary. Returns how many calls the limit has forgotten.
+ */
 async function assertContinues(
   t: TestContext,
   scene: Scene,
   targets: readonly [string | Backend, string | Backend],
   failOver: () => Promise<RedisProcess>,
-): Promise<void> {
+): Promise<number> {
   const [q, other] = [
     await scene.client(targets[0], LONG_SESSION),
     await scene.client(targets[1], LONG_SESSION),
@@ -65,6 +78,15 @@ async function assertContinues(
     () => "the worker, the watcher and the waiter",
   );
 
+  let calls = await countCall(q);
+  const calling = Promise.all(
+    [q, other].map((each) =>
+      until(
+        () => countCall(each).then(() => (calls++, stop.signal.aborted)),
+        () => "the end of the test",
+      ),
+    ),
+  );
   const primary = await failOver();
   const beganAt = performance.now();
   // A client that connects only now writes to the new primary, whatever the others believe.
@@ -81,7 +103,11 @@ async function assertContinues(
   await q.counter("n").add(1);
   assert.equal(await fresh.counter("n").get(), 1);
   stop.abort();
-  await watching;
+  await Promise.all([watching, calling]);
+  const counted = await countCall(fresh);
+  assert.deepEqual([await countCall(q), await countCall(other)], [counted + 1, counted + 2]);
+  assert.ok(counted <= calls + 1, "no call counts twice");
+  return calls + 1 - counted;
 }
 
 describe("a failover of Redis", { skip: redisMissing, concurrency: 2 }, () => {
@@ -89,12 +115,13 @@ describe("a failover of Redis", { skip: redisMissing, concurrency: 2 }, () => {
     const scene = new Scene(t);
     const [old, next] = await startPair(scene);
     const proxy = await proxyFor(scene, old);
-    await assertContinues(t, scene, [proxy.url, proxy.url], async () => {
+    const forgotten = await assertContinues(t, scene, [proxy.url, proxy.url], async () => {
       await old.command("FAILOVER", "TO", "127.0.0.1", next.port);
       await servers.untilReplies(next, /role:master/, "INFO", "replication");
       proxy.port = next.port;
       return next;
     });
+    assert.equal(forgotten, 0);
   });
 
   const skip = programMissing("redis-sentinel");
@@ -143,10 +170,13 @@ describe("a failover of Redis", { skip: redisMissing, concurrency: 2 }, () => {
     const scene = new Scene(t);
     const [old, next] = (await servers.startCluster(1, 1)).map((node) => scene.adopt(node));
     assert.ok(old !== undefined && next !== undefined);
-    await assertContinues(t, scene, [old.url, old.url], async () => {
-      await servers.moveStore("quorate", old, next);
+    const forgotten = await assertContinues(t, scene, [old.url, old.url], async () => {
+      await servers.moveStore("quorate", old, next, () =>
+        servers.untilReplies(old, /errorstat_(ASK|TRYAGAIN)/, "INFO", "errorstats"),
+      );
       return next;
     });
+    assert.equal(forgotten, 0);
   });
 
   const title =
