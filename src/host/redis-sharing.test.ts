@@ -20,6 +20,7 @@ class FakeSocket implements RedisSocket {
   }
 
   send(command: string, args: readonly unknown[]): Promise<RedisReply> {
+    if (command === "AUTH") return Promise.resolve(null);
     this.sent.push([command, ...args].join(" "));
     return new Promise((resolve) => this.answers.push(resolve));
   }

@@ -9,6 +9,7 @@
  * - I4 Subscribers share a socket only if their commands do. An address may lead to another server
  *   after a failover, and nobody must hear the old one.
  * - I5 After a server has refused or failed an attempt, no other attempt begins during a pause.
+ * - I6 A connection that joins an open socket repeats the login. If that is refused, it dials itself.
  */
 import { sleep } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
@@ -57,7 +58,7 @@ const OF_ONE_STORE = /^(MOVED|ASK|TRYAGAIN|CLUSTERDOWN|NOPERM)$/;
 const decoder = new TextDecoder();
 
 /** Returns a function whose connections share the sockets that `dial` opens. */
-export function shareSockets(dial: Dial): OpenNode {
+export function shareSockets(dial: Dial, isForSubscribers = false): OpenNode {
   const sockets = new Map<string, SharedSocket>();
   const pauses = new Map<string, { error: RedisError; ms: number; from: number }>();
   const retire = (key: string, socket: SharedSocket, error: RedisError | undefined): void => {
@@ -69,7 +70,7 @@ export function shareSockets(dial: Dial): OpenNode {
     pauses.set(key, pause);
     idleClock.after(FORGET_MS, () => pauses.get(key) === pause && pauses.delete(key));
   };
-  return async (options, events, limitMs = CONNECT_MS, signal) => {
+  const open: OpenNode = async (options, events, limitMs = CONNECT_MS, signal) => {
     const key = keyOf(options);
     const { error: last, from = 0, ms = 0 } = pauses.get(key) ?? {};
     const leftMs = from + ms - hostClock.monotonicMs();
@@ -80,8 +81,19 @@ export function shareSockets(dial: Dial): OpenNode {
     const socket: SharedSocket =
       sockets.get(key) ?? new SharedSocket(dial, options, (error) => retire(key, socket, error));
     sockets.set(key, socket);
-    return await socket.join(events, limitMs, signal);
+    // A socket with a subscription accepts no AUTH. Its users have logged in for their commands.
+    const login = isForSubscribers ? undefined : loginOf(options);
+    const connection = await socket.join(events, limitMs, login, signal);
+    return connection ?? (await open(options, events, limitMs, signal));
   };
+  return open;
+}
+
+/** Returns the arguments of AUTH. Without a password, a client certificate may have chosen the user. */
+function loginOf({ username, password, tls }: NodeOptions): readonly string[] | undefined {
+  const { cert, pfx, secureContext } = (tls ?? {}) as NodeOptions;
+  if (!password && (cert ?? pfx ?? secureContext) !== undefined) return undefined;
+  return [username || "default", password ?? ""] as string[];
 }
 
 const identities = new WeakMap<object, number>();
@@ -114,10 +126,11 @@ class SharedSocket {
   readonly #channels = new Map<string, Set<Share>>();
   readonly #recent = new Map<string, { sentAt: number; reply: Promise<RedisReply> }>();
   #inFlight = 0;
+  #isOpen = false;
 
   constructor(dial: Dial, options: NodeOptions, retire: (error?: RedisError) => void) {
     this.#retire = retire;
-    this.#openBeside = shareSockets(dial);
+    this.#openBeside = shareSockets(dial, true);
     this.#socket = dial(options, {
       message: (channel, payload) => {
         for (const { events } of this.#channels.get(decoder.decode(channel)) ?? [])
@@ -128,22 +141,32 @@ class SharedSocket {
         for (const { events } of this.#shares) events?.broken();
       },
     });
-    this.#socket.ready.catch(retire);
+    this.#socket.ready.then(() => (this.#isOpen = true), retire);
   }
 
-  async join(events: RedisEvents, limitMs: number, signal?: AbortSignal): Promise<NodeConnection> {
+  /** Returns undefined if the server now refuses `login`. Redis then keeps the socket's earlier login. */
+  async join(
+    events: RedisEvents,
+    limitMs: number,
+    login: readonly string[] | undefined,
+    signal?: AbortSignal,
+  ): Promise<NodeConnection | undefined> {
+    const repeated = this.#isOpen && login ? this.#socket.send("AUTH", login) : undefined;
     const share: Share = { inFlight: new Set() };
     const stops: (() => void)[] = [];
     this.#shares.add(share);
     try {
-      await new Promise<void>((resolve, reject) => {
+      await new Promise((resolve, reject) => {
         const end = (why: string) => () => reject(new RedisError("unsent", why));
         stops.push(onAbort(signal, end("the attempt was ended")));
         stops.push(hostClock.after(limitMs, end(`no answer in ${limitMs} ms`)));
-        this.#socket.ready.then(resolve, reject);
+        (repeated ?? this.#socket.ready).then(resolve, reject);
       });
     } catch (error) {
+      const isOutdated = repeated !== undefined && (error as RedisError).fate === "refused";
+      if (isOutdated) this.#retire();
       this.#leave(share, signal?.aborted === true ? undefined : error);
+      if (isOutdated) return undefined;
       throw error;
     } finally {
       for (const stop of stops) stop();

@@ -107,4 +107,21 @@ onRedis("stores that share sockets", (test) => {
     await untilServes(next, "bc");
     await untilServes(old, "");
   });
+
+  test("[RDG-20] after a password has changed, only the stores that are open go on", async (scene) => {
+    const server = await scene.server([...servers.VOLATILE, APP_USER]);
+    for (const [user, url] of [
+      ["app", asApp(server)],
+      ["default", server.url],
+    ] as const) {
+      const others = (await servers.socketsOf(server)).length;
+      const q = await scene.client(url, ACCEPT);
+      for (let more = 0; more < 4; more++) await scene.client(url, ACCEPT);
+      assert.ok((await servers.socketsOf(server)).length <= others + 3, "a valid login shares");
+      await server.command("ACL", "SETUSER", user, "resetpass", ">changed");
+      await refusal("UNAUTHENTICATED", () => scene.client(url, ACCEPT));
+      await count(q);
+      await count(await scene.client(server.url.replace("//", `//${user}:changed@`), ACCEPT));
+    }
+  });
 });
