@@ -138,7 +138,8 @@ async function nextChange(
   const firstEvent = async (): Promise<void> => {
     for await (const { events } of watch) if (events.length > 0) return;
   };
-  // If the watch fails, the next read reports the cause.
+  // If the watch fails, the next read reports the cause. Redis refuses the watch of a limit, whose
+  // state is therefore read after each pause.
   const happened = firstEvent()
     .catch(() => {})
     .finally(() => (cancel(), stop()));

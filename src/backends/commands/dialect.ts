@@ -17,6 +17,8 @@ export interface Dialect {
   readonly keyBytesMax: number;
   /** Selects the keys that change without a revision. No procedure, watch or condition may name one. */
   readonly isUnversioned?: (key: Bytes, end?: Bytes) => boolean;
+  /** Selects the ranges in which such a key can appear. A watch of one would have gaps. */
+  readonly mayHoldUnversioned?: (key: Bytes, end: Bytes) => boolean;
   readonly encode: (bytes: Bytes) => string;
   readonly decode: (text: string) => Bytes;
 }

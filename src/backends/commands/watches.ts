@@ -12,7 +12,7 @@
  * the watches that overlap them do. Watches of single keys share one scan of the history.
  */
 import { after as following, EMPTY, type Bytes } from "../../base/bytes.ts";
-import { asFailure, type Failure } from "../../base/errors.ts";
+import { asFailure, fail, type Failure } from "../../base/errors.ts";
 import type { WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import { OPEN_END } from "../../contract/requests.ts";
 import type { WatchHandle, WatchSink } from "../../contract/watch-stream.ts";
@@ -135,6 +135,13 @@ export class Watches {
   async #start(watcher: Watcher): Promise<void> {
     const { key, end, startRevision = 0 } = watcher.request;
     requireVersioned(this.#dialect, key, end);
+    if (end !== undefined && this.#dialect.mayHoldUnversioned?.(key, end) === true)
+      throw fail("GUARANTEE", {
+        object: "watch",
+        what: `includes the keys of rate limits, whose changes ${this.#dialect.name} does not record`,
+        remedy:
+          "Watch a longer prefix that is outside of l/. To follow a limit, use its own watch.",
+      });
     const known = Promise.resolve({ revision: this.#head });
     const { revision } = await (startRevision > 0 ? known : this.#read(new Command(this.#dialect)));
     watcher.position = startRevision > 0 ? startRevision - 1 : revision;

@@ -2,7 +2,11 @@
 import { fromArray, text, type Bytes } from "../../base/bytes.ts";
 import { failure, type Failure } from "../../base/errors.ts";
 import type { RedisReply } from "../../base/ports/redis.ts";
-import { entryKeyUnder, isEntryKey } from "../../mechanisms/aggregation/limit/entry.ts";
+import {
+  entryKeyUnder,
+  isEntryKey,
+  mayHoldEntries,
+} from "../../mechanisms/aggregation/limit/entry.ts";
 import type { Command, Result } from "../commands/commands.ts";
 import type { Dialect, Row } from "../commands/dialect.ts";
 import { noRoom } from "./errors.ts";
@@ -15,6 +19,7 @@ export const DIALECT: Dialect = {
   // The script compares keys byte by byte, and stores each one twice.
   keyBytesMax: 16 << 10,
   isUnversioned: (key, end) => isEntryKey(end === undefined ? key : entryKeyUnder(key)),
+  mayHoldUnversioned: mayHoldEntries,
   encode: (bytes) => bytes,
   decode: (encoded) => encoded as Bytes,
 };

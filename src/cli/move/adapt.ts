@@ -1,6 +1,5 @@
 /** Reads a source, and puts into its keys what PostgreSQL or Redis keep outside of them. */
 import type { Bytes } from "../../base/bytes.ts";
-import { QuorateError } from "../../base/errors.ts";
 import { procedure } from "../../contract/procedure.ts";
 import { ProcedureTx } from "../../contract/procedure-tx.ts";
 import type { KeyValue } from "../../contract/requests.ts";
@@ -40,13 +39,7 @@ function sweepOf(first: KeyValue, namespace: string, prefix: string): readonly K
   const atMs = Math.min(entry ? expiryOf(entry) : 0, Number.MAX_SAFE_INTEGER);
   const schedule = procedure(sweep.name, (tx) => sweepLater(tx, sweep, prefix, atMs), String);
   const tx = new ProcedureTx(EMPTY_STORE, schedule, 0);
-  try {
-    tx.run(schedule, "null" as Bytes, namespace as Bytes);
-  } catch (error) {
-    // Only Redis takes a name that is too long for a deadline. It must not stop the move.
-    if (QuorateError.is(error, "TOO_LARGE")) return [];
-    throw error;
-  }
+  tx.run(schedule, "null" as Bytes, namespace as Bytes);
   return tx.writes
     .flatMap((each) => (each.kind === "put" ? { ...first, key: each.key, value: each.value } : []))
     .sort((a, b) => (a.key < b.key ? -1 : 1));

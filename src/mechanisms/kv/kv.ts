@@ -114,7 +114,8 @@ export interface Kv {
   /**
    * Yields a `put` for each existing key, then every change in order, until `signal` aborts. With
    * `fromRevision`, yields only the changes from that revision on. The loop throws COMPACTED if
-   * those changes are no longer stored. In that case, watch again without `fromRevision`. Cost: one
+   * those changes are no longer stored. In that case, watch again without `fromRevision`. On Redis, it
+   * throws GUARANTEE if the keys include those of rate limits, as the prefix "" does. Cost: one
    * round trip and one watch.
    */
   watch(

@@ -16,7 +16,9 @@ import { startLoadGenerator } from "./load-generator.ts";
 function eventsOf(keyspace: Keyspace, prevKv = false): readonly WatchEvent[] {
   const events: WatchEvent[] = [];
   const follow = async (): Promise<void> => {
-    const everything = { key: OPEN_END, end: OPEN_END, startRevision: 2, prevKv };
+    // Redis refuses a watch that includes rate limits. All keys of these checks come before them.
+    const end = /^redis/i.test(keyspace.label) ? utf8("l") : OPEN_END;
+    const everything = { key: OPEN_END, end, startRevision: 2, prevKv };
     for await (const batch of keyspace.watch(everything)) events.push(...batch.events);
   };
   follow().catch(() => {});

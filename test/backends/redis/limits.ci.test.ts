@@ -1,12 +1,15 @@
 /** Rate limits on Redis run in a script of their own, and take no revision. */
 import assert from "node:assert/strict";
+import { must } from "../../../src/base/assert.ts";
 import { utf8 } from "../../../src/base/bytes.ts";
+import type { OnCommitment } from "../../../src/contract/layer.ts";
 import { procedure } from "../../../src/contract/procedure.ts";
 import { take } from "../../../src/mechanisms/aggregation/limit/procedures.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
+import { startGateway } from "../../../src/server/gateway.ts";
 import { Shell } from "../../cli/shell.ts";
 import { until } from "../../support/until.ts";
-import { ACCEPT, refusal } from "./scene.ts";
+import { ACCEPT, refusal, type Scene } from "./scene.ts";
 import { onRedis, PREFIX, proxyFor } from "./store.ts";
 import { VOLATILE } from "./topologies.ts";
 
@@ -20,6 +23,11 @@ const times = <T>(length: number, call: (at: number) => Promise<T>): Promise<T[]
 async function keysOf(q: Quorate): Promise<readonly string[]> {
   const all = { kind: "range", key: utf8("\0"), end: utf8("\0") } as const;
   return (await q.commitment.keyspace.call(all)).kvs.map(({ key }) => key);
+}
+
+async function serve(scene: Scene, on: OnCommitment): Promise<string> {
+  const gateway = await startGateway(on, { listen: "127.0.0.1:0", warn: () => {} });
+  return scene.atEnd(gateway, () => gateway.close()).url;
 }
 
 onRedis("rate limits", (test) => {
@@ -119,6 +127,72 @@ onRedis("rate limits", (test) => {
       await refusal("GUARANTEE", call);
   });
 
+  test("[RED-32] a watch is refused if its range can hold an entry", async (scene) => {
+    const q = await scene.client((await scene.server(VOLATILE)).url, ACCEPT);
+    for (const { kv } of [q, q.namespace("t"), q.namespace("t").namespace("u")]) {
+      const first = async (prefix: string) => {
+        await kv.put(`${prefix}x`, "");
+        for await (const change of kv.watch({ prefix }, { fromRevision: 0 })) return change;
+        return undefined;
+      };
+      for (const prefix of ["", "l", "l/", "l/ap", "n", "ns/", "ns/a", "ns/a/", "ns/a/l/"])
+        assert.match(await refusal("GUARANTEE", () => first(prefix)), /longer prefix/);
+      for (const prefix of ["k", "l.", "l0", "lock/", "m", "ns.", "ns0", "ns/a/z", "z/l/"])
+        assert.ok(await first(prefix));
+    }
+    const across = { key: utf8("ns/a/z"), end: utf8("ns/c") };
+    await refusal("GUARANTEE", () => q.commitment.keyspace.watch(across).ready);
+  });
+
+  test("[RED-33] the protocol lists, explains, follows and resets a limit", async (scene) => {
+    const q = await scene.client((await scene.server(VOLATILE)).url, ACCEPT);
+    const url = await serve(scene, q);
+    const api = q.namespace("t").limit("api", YEARLY);
+    const send = (path: string, request?: RequestInit) =>
+      fetch(`${url}/v1/${path}namespace=t`, request);
+    await api.allow("ann", PATIENT);
+    for (const path of ["objects?", "limit?", "limit?name=api&"])
+      assert.match(await (await send(path)).text(), /"name":"api".*"keys":1\b/);
+    const { body } = await send("events?kind=limit&name=api&");
+    const events = must(body, "a stream").pipeThrough(new TextDecoderStream()).getReader();
+    scene.atEnd(events, () => events.cancel());
+    const untilKeys = async (keys: number): Promise<void> => {
+      for (let seen = ""; !seen.includes(`"keys":${keys}`);)
+        seen += must((await events.read()).value, "an event");
+    };
+    await untilKeys(1);
+    await api.allow("bob", PATIENT);
+    await untilKeys(2);
+    const reset = await send("limit/reset?", {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ name: "api", key: "ann", rate: YEARLY.rate }),
+    });
+    assert.deepEqual(await reset.json(), { ok: true });
+    await untilKeys(1);
+    assert.equal((await api.allow("ann", PATIENT)).remaining, 9_999);
+  });
+
+  test("[RED-31] a name that is too long for a sweep is refused, as on other backends", async (scene) => {
+    const q = await scene.client((await scene.server(VOLATILE)).url, ACCEPT);
+    const long = "€".repeat(700);
+    // The client of this handler does not know its namespace.
+    const remote = await scene.client(await serve(scene, q.namespace(long)), ACCEPT);
+    for (const [on, name] of [
+      [q, long],
+      [q, "x".repeat(20_000)],
+      [q.namespace(long), "api"],
+      [remote, "api"],
+      [await scene.client("memory:"), long],
+    ] as const) {
+      const neighbour = q.limit("api", YEARLY).allow("ann", PATIENT);
+      const call = () => on.limit(name, YEARLY).allow("ann", PATIENT);
+      assert.match(await refusal("TOO_LARGE", call), /shorter name/);
+      assert.ok((await neighbour).ok);
+    }
+    assert.equal((await keysOf(q)).length, 1);
+  });
+
   test("[RED-31] a move keeps the counts, and each side sweeps the entries in its own way", async (scene) => {
     const shell = scene.atEnd(new Shell(), (each) => each.close());
     const [first, last] = [(await scene.server()).url, (await scene.server()).url];
@@ -143,7 +217,7 @@ onRedis("rate limits", (test) => {
     };
     await visit(first, 9_999);
     const source = await scene.client(first);
-    await source.limit("€".repeat(1_024), YEARLY).allow("ann", PATIENT);
+    await source.limit(`brief${"€".repeat(680)}`, { ...BRIEF, rate: "1/5s" }).allow("ann", PATIENT);
     const old = source.namespace("t").limit("kept", YEARLY);
     await quorate(`export rows --url ${first}`);
     await refusal("MOVED", () => old.get("ann"));

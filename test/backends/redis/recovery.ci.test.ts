@@ -13,7 +13,7 @@ import { APP_USER, asApp, onRedis, openShifted, PREFIX, put, shiftClock } from "
 
 const SNAPSHOTS_ONLY = ['save ""', "enable-debug-command yes", APP_USER];
 const APP = { username: "app", password: "secret" };
-const [A, EVERYTHING] = [utf8("a"), { key: utf8("\0"), end: utf8("\0") }];
+const [A, LOCKS] = [utf8("a"), { key: utf8("lock/"), end: utf8("lock0") }];
 
 /** Reads the events of a watch until it ends, or has `count` of them. */
 async function follow(watch: ReturnType<Keyspace["watch"]>, count = Infinity): Promise<string[]> {
@@ -153,7 +153,7 @@ onRedis("a Redis that has changed", (test) => {
     const server = await scene.server();
     const q = await scene.client(server.url);
     const { token } = await q.lock("a").acquire();
-    const watch = q.commitment.keyspace.watch(EVERYTHING);
+    const watch = q.commitment.keyspace.watch(LOCKS);
     await watch.ready;
     await server.command("FLUSHALL");
     await refusal("DAMAGED", () => q.counter("n").add(1));

@@ -3,7 +3,11 @@ import { failure } from "../../../base/errors.ts";
 import type { RedisReply } from "../../../base/ports/redis.ts";
 import { BATCH_KEYS_MAX } from "../../../contract/procedure.ts";
 import { isEntryKey } from "../../../mechanisms/aggregation/limit/entry.ts";
-import { type take, takeStep } from "../../../mechanisms/aggregation/limit/procedures.ts";
+import {
+  requireSweepable,
+  type take,
+  takeStep,
+} from "../../../mechanisms/aggregation/limit/procedures.ts";
 import { list } from "../../../mechanisms/kit/schema.ts";
 import { Command, type Result } from "../../commands/commands.ts";
 import { noRoom } from "../errors.ts";
@@ -18,6 +22,8 @@ export function takeCommand(args: unknown, namespace = ""): Command | undefined 
   let count = 0;
   for (const step of STEPS.read(args) ?? []) {
     if ((count += step.keys.length) > BATCH_KEYS_MAX) return undefined;
+    // A client over HTTP does not know its whole namespace.
+    requireSweepable(namespace + step.prefix);
     const keys = step.keys.map((key) => namespace + key);
     if (!keys.every((key) => isEntryKey(key) && key.length <= DIALECT.keyBytesMax))
       return undefined;

@@ -3,6 +3,8 @@
  * writes the same bytes, which would be hard to guarantee for decimal text.
  */
 import { type Bytes, fromArray } from "../../../base/bytes.ts";
+import { OPEN_END } from "../../../contract/requests.ts";
+import { prefixEnd } from "../../kit/name.ts";
 import type { State } from "./rules.ts";
 
 export interface Entry {
@@ -16,12 +18,23 @@ export interface Entry {
 export const TAGS = { short: 0xff, long: 0xfe };
 
 const ENTRY_KEY = /^((?:ns\/[^/]*\/)*)(l\/[^/]+\/)[tgrwTGRW]\d+\//;
+const NAMESPACE = /^(?:ns\/[^/]*\/)*/;
 const BYTES = new Uint8Array(8);
 const DOUBLE = new DataView(BYTES.buffer);
 
 /** Reports whether `key`, which includes its namespace, is that of an entry. */
 export function isEntryKey(key: string): boolean {
   return ENTRY_KEY.test(key);
+}
+
+/** Reports whether a range overlaps the keys of limits, in any namespace. */
+export function mayHoldEntries(key: Bytes, end: Bytes): boolean {
+  const namespace = NAMESPACE.exec(key)?.[0] as Bytes;
+  const endsAfter = (other: string): boolean => end === OPEN_END || other < end;
+  if (namespace !== "" && endsAfter(prefixEnd(namespace))) return true;
+  return ["l", "ns"].some(
+    (root) => key < `${namespace}${root}0` && endsAfter(`${namespace}${root}/`),
+  );
 }
 
 /** Returns a key that is that of an entry if `prefix` belongs to one limit. */

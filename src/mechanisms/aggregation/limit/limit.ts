@@ -27,7 +27,7 @@ import { type Reply, unpackReply } from "./admission.ts";
 import { ASK_AGAIN_MS, decideCall, type Decision, forgetRefusals } from "./decision.ts";
 import { decideLocally } from "./local.ts";
 import { policiesOf, type LimitOptions, type RatedPolicy } from "./policy.ts";
-import { take, type TakeStep } from "./procedures.ts";
+import { requireSweepable, take, type TakeStep } from "./procedures.ts";
 import { Results, type Admitted, type NotAdmitted } from "./result.ts";
 import { shareOf } from "./share.ts";
 
@@ -242,6 +242,7 @@ class Limit implements LimitHandle {
     const object = this.#object;
     const { cost = 1, waitMs = 0 } = call ?? {};
     requireKey(object, key);
+    requireSweepable(object.withNamespace(object.prefix));
     object.requireCount("cost", cost);
     if (cost > this.#costMax)
       throw object.invalid(

@@ -8,7 +8,9 @@
  * - I2 The time of a key never goes backwards, even if its calls use different clocks.
  * - I3 A refund applies only to the entry that counted its call, and not to one made after a reset.
  */
-import type { Bytes } from "../../../base/bytes.ts";
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
+import { DEADLINE_BYTES_MAX } from "../../../contract/deadline.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { BATCH_KEYS_MAX, type Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
@@ -171,6 +173,21 @@ function entryOf(kv: KeyValue | undefined, now: number): Entry {
   const entry = kv && parseEntry(kv.value);
   if (entry === undefined) return NO_ENTRY;
   return (entry.state[1] ?? Infinity) <= now + CLOCK_SKEW_MS_MAX ? entry : NO_ENTRY;
+}
+
+/** The deadline of a sweep holds the prefix three times as JSON, and one key. */
+const PREFIX_BYTES_MAX = DEADLINE_BYTES_MAX / 4;
+
+/** Throws TOO_LARGE if no sweep could delete the entries under `prefix`, which includes the namespace. */
+export function requireSweepable(prefix: string): void {
+  // JSON takes at most 6 bytes for one.
+  if (
+    6 * prefix.length < PREFIX_BYTES_MAX ||
+    utf8(JSON.stringify(prefix)).length <= PREFIX_BYTES_MAX
+  )
+    return;
+  const what = `has a name and namespace that take more than ${PREFIX_BYTES_MAX} bytes when stored`;
+  throw fail("TOO_LARGE", { object: "limit", what, remedy: "Use a shorter name." });
 }
 
 const sweepEntries = sweepProcedure("aggregation/limit/sweep@2", (kv) => {
