@@ -28,7 +28,8 @@ export interface SqlSupport {
   /**
    * Waits for the calls that committed transactions have staged for the object `of`, or else for all
    * objects. Callers with the same `of` resume in the order in which they began to wait. Throws
-   * TIMEOUT if the timeout elapses, and ABORTED if the signal aborts. Every error is definite.
+   * TIMEOUT if the timeout elapses, and ABORTED if the signal aborts. Every error is definite. The
+   * default timeout starts again while the calls of `of` advance.
    */
   awaitStaged(options?: CallOptions, of?: JoinOptions): Promise<void>;
   /** Returns the errors of the object's staged calls that were set aside, newest first. */
@@ -181,6 +182,8 @@ export interface JoinOptions {
   readonly object: string;
   /** Makes `awaitStaged` wait only up to the object's last urgent call. */
   readonly onlyUrgent?: boolean | undefined;
+  /** Makes `awaitStaged` wait only for this many of the object's oldest calls. */
+  readonly onlyFirst?: number | undefined;
 }
 
 /**

@@ -4,9 +4,10 @@
  * Invariants:
  * - I1 The waiters of one object resume in order.
  * - I2 Each waiter gets a new poll, not one already in flight. Concurrent callers share it.
+ * - I3 Only a timeout that the caller has given ends the wait for a backlog that advances.
  */
 import { fail, type QuorateError } from "../base/errors.ts";
-import type { Clock } from "../base/ports/clock.ts";
+import type { Cancel, Clock } from "../base/ports/clock.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import { causeSuffix } from "./await-reply.ts";
 import { type CallOptions, type Keyspace, TIMEOUT_MS } from "./keyspace.ts";
@@ -15,6 +16,8 @@ import type { JoinOptions } from "./sql.ts";
 /** Resolves when the calls that are staged now have run, or when no waiter is left. */
 type Poll = (of: JoinOptions | undefined, isWanted: () => boolean) => Promise<void>;
 type Waiter = (error?: unknown) => void;
+
+const LONG_BACKLOG = "To wait for a large transaction, omit timeoutMs.";
 
 export class StagedWaiters {
   readonly #keyspace: Pick<Keyspace, "label" | "connectionError">;
@@ -33,13 +36,11 @@ export class StagedWaiters {
   }
 
   /** Resolves when each committed call of `of` has either run or been set aside. */
-  wait(
-    of: JoinOptions | undefined,
-    { signal, timeoutMs = TIMEOUT_MS }: CallOptions,
-  ): Promise<void> {
+  wait(of: JoinOptions | undefined, { signal, timeoutMs }: CallOptions): Promise<void> {
     if (signal?.aborted === true) return Promise.reject(this.#giveUp("ABORTED", signal));
     return new Promise((resolve, reject) => {
       const waiters = this.#waitersOf(of);
+      let cancel: Cancel | undefined;
       const end: Waiter = (error) => {
         waiters.delete(end);
         stopListening();
@@ -48,14 +49,24 @@ export class StagedWaiters {
         else reject(error);
       };
       const timeOut = (): void => end(this.#giveUp("TIMEOUT"));
-      const cancel = timeoutMs < Infinity ? this.#clock.after(timeoutMs, timeOut) : undefined;
+      const awaitProgress = (): void => {
+        if (!waiters.has(end)) return;
+        // The oldest call must run in the second half of the default timeout.
+        cancel = this.#clock.after(TIMEOUT_MS / 2, () => {
+          const oldest = of && { ...of, onlyFirst: 1 };
+          this.wait(oldest, { signal, timeoutMs: TIMEOUT_MS / 2 }).then(awaitProgress, end);
+        });
+      };
       const stopListening = onAbort(signal, () => end(this.#giveUp("ABORTED", signal)));
       waiters.add(end);
+      if (timeoutMs === undefined) awaitProgress();
+      else if (timeoutMs < Infinity) cancel = this.#clock.after(timeoutMs, timeOut);
     });
   }
 
   #waitersOf(of: JoinOptions | undefined): Set<Waiter> {
-    const object = of === undefined ? "" : JSON.stringify([of.prefix, of.object, of.onlyUrgent]);
+    const object =
+      of === undefined ? "" : JSON.stringify([of.prefix, of.object, of.onlyUrgent, of.onlyFirst]);
     let waiters = this.#waiters.get(object);
     if (waiters !== undefined) return waiters;
     this.#waiters.set(object, (waiters = new Set()));
@@ -80,7 +91,7 @@ export class StagedWaiters {
     const cause = keyspace.connectionError?.();
     const isStuck = code === "TIMEOUT" && cause === undefined;
     const what = `was not sent, because it had to see the calls of committed transactions first${causeSuffix(cause)}`;
-    const remedy = isStuck ? this.#remedy : "Try again.";
+    const remedy = isStuck ? `${LONG_BACKLOG} ${this.#remedy}` : "Try again.";
     const about = { object: keyspace.label, what, remedy, outcome: "definite" } as const;
     return fail(code, about, signal?.reason ?? cause);
   }

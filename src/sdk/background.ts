@@ -46,7 +46,9 @@ export async function withBackgroundWork(
         },
         peek: (of, keys, options) => activity.call(options, (left) => support.peek(of, keys, left)),
         awaitStaged: (options, of) =>
-          activity.call(options, (left) => support.awaitStaged(left, of)),
+          activity.call(options, (left) =>
+            support.awaitStaged(options?.timeoutMs === undefined ? options : left, of),
+          ),
       }
     );
   };

@@ -1,7 +1,7 @@
 /** Lets a client over HTTP see what transactions do in the handler's SQL backend. It cannot join one. */
 import { QuorateError } from "../../base/errors.ts";
 import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
-import type { GuardState, JoinOptions, SqlSupport, Values } from "../../contract/sql.ts";
+import type { GuardState, SqlSupport, Values } from "../../contract/sql.ts";
 import { StagedWaiters } from "../../contract/staged-waiters.ts";
 import type { SqlCall } from "../../wire/http/messages.ts";
 import type { HttpOptions } from "./http.ts";
@@ -10,20 +10,19 @@ import type { HttpOptions } from "./http.ts";
 type Send = (call: SqlCall, options?: CallOptions) => Promise<unknown>;
 
 export function sqlOverHttp(keyspace: Keyspace, options: HttpOptions, send: Send): SqlSupport {
-  const ask = (of: JoinOptions | undefined, given?: CallOptions): Promise<void> =>
-    send({ do: "awaitStaged", of }, given) as Promise<void>;
-  const waiters = new StagedWaiters(keyspace, options.clock, "Try again.", async (of, isWanted) => {
-    while (isWanted())
-      try {
-        return await ask(of);
-      } catch (error) {
-        // Each waiter has a timeout of its own.
-        if (!QuorateError.is(error, "TIMEOUT")) throw error;
-      }
-  });
+  const waitersUntil = (signal?: AbortSignal): StagedWaiters =>
+    new StagedWaiters(keyspace, options.clock, "Try again.", async (of, isWanted) => {
+      while (isWanted())
+        try {
+          return void (await send({ do: "awaitStaged", of }, { signal }));
+        } catch (error) {
+          // Each waiter has a timeout of its own.
+          if (!QuorateError.is(error, "TIMEOUT")) throw error;
+        }
+    });
+  const shared = options.callsMax === Infinity ? undefined : waitersUntil();
   return {
-    awaitStaged: (given = {}, of) =>
-      options.callsMax === Infinity ? ask(of, given) : waiters.wait(of, given),
+    awaitStaged: (given = {}, of) => (shared ?? waitersUntil(given.signal)).wait(of, given),
     refusals: (of, given) => send({ do: "refusals", of }, given) as Promise<string[]>,
     peek: async (of, keys, given) => {
       const found = (await send({ do: "peek", of, keys }, given)) as Values | undefined;

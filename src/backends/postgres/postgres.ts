@@ -277,7 +277,13 @@ class Postgres extends CommandClient {
       // A read-only client cannot retry the rows that another release has set aside.
       const release = this.#access.isReadOnly ? undefined : this.#mover.release;
       const read = (upTo: unknown): Promise<unknown> =>
-        ask("staged", { object, release, upTo, onlyUrgent: of?.onlyUrgent });
+        ask("staged", {
+          object,
+          release,
+          upTo,
+          onlyUrgent: of?.onlyUrgent,
+          onlyFirst: of?.onlyFirst,
+        });
       return pollStaged({ clock, entropy }, this.#mover, read, isWanted);
     });
     return {

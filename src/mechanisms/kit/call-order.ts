@@ -67,12 +67,13 @@ export async function inCallOrder<P, R>(
   }
 }
 
-/** Waits for all of `work`. Returns the limits, with the waiting time subtracted from the timeout. */
+/** Waits for all of `work`. Returns the limits, with the waiting time subtracted from a given timeout. */
 export async function withinLimits(
   { object, layer: { clock } }: PrimitiveObject,
   work: readonly unknown[],
-  { signal, timeoutMs = TIMEOUT_MS }: CallOptions,
+  { signal, timeoutMs: given }: CallOptions,
 ): Promise<CallOptions> {
+  const timeoutMs = given ?? TIMEOUT_MS;
   const endsAt = clock.monotonicMs() + timeoutMs;
   const stops: (() => void)[] = [];
   await new Promise((resolve, reject) => {
@@ -88,5 +89,5 @@ export async function withinLimits(
     stops.push(onAbort(signal, abort));
     if (timeoutMs < Infinity) stops.push(clock.after(timeoutMs, timeOut));
   }).finally(() => stops.forEach((stop) => stop()));
-  return { signal, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
+  return { signal, timeoutMs: given && Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }

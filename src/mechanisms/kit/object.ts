@@ -9,7 +9,7 @@ import { fail, QuorateError } from "../../base/errors.ts";
 import { queryAfter } from "../../base/url-query.ts";
 import { formatValue, invalidValue, requireCallOptions } from "../../contract/call-options.ts";
 import { unmetRequirements, type Requirement } from "../../contract/guarantee.ts";
-import { type CallOptions, type ProcedureResult, TIMEOUT_MS } from "../../contract/keyspace.ts";
+import type { CallOptions, ProcedureResult } from "../../contract/keyspace.ts";
 import type { CommitmentLayer, OnCommitment } from "../../contract/layer.ts";
 import type { Procedure } from "../../contract/procedure.ts";
 import type { KeyValue, Request, ResponseOf } from "../../contract/requests.ts";
@@ -213,7 +213,7 @@ export async function sqlOf(
 
 /**
  * Waits for the calls that committed SQL transactions have staged for the objects `of`. Returns the
- * options of `call`, with the waiting time subtracted from the timeout.
+ * options of `call`, with the waiting time subtracted from a given timeout.
  */
 export async function waitForStaged(
   on: PrimitiveObject,
@@ -222,10 +222,11 @@ export async function waitForStaged(
 ): Promise<CallOptions> {
   const { keyspace, clock } = on.layer;
   if (keyspace.sql === undefined) return call;
-  const endsAt = clock.monotonicMs() + (call.timeoutMs ?? TIMEOUT_MS);
+  const endsAt = clock.monotonicMs() + (call.timeoutMs ?? 0);
   const sql = await sqlOf(on, call);
   if (sql !== undefined)
     await withObjectName(on, Promise.all([of].flat().map((each) => sql.awaitStaged(call, each))));
+  if (call.timeoutMs === undefined) return call;
   return { ...call, timeoutMs: Math.max(1, Math.ceil(endsAt - clock.monotonicMs())) };
 }
 

@@ -15,6 +15,7 @@ const of = is.struct<JoinOptions>({
   prefix: bytes,
   object: is.text,
   onlyUrgent: is.optional(is.flag),
+  onlyFirst: is.optional(is.count),
 });
 const sqlCall = is.variants<SqlCall, "do">(
   "do",

@@ -86,9 +86,10 @@ export function isMovableSql(release: string): string {
 function stagedSql(schema: string, requireStore: string): string {
   const isWanted = `id <= up_to and ${isMovableSql("(step->>'release')::bigint")}`;
   // The row comparisons make the planner use the index of the object, whatever the statistics say.
-  const lastOfObject = (condition: string): string => `(select id from staged
-    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
-      and ${condition} order by object desc, id desc limit 1)`;
+  const ofObject = `select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)`;
+  const lastOfObject = (condition: string): string =>
+    `(${ofObject} and ${condition} order by object desc, id desc limit 1)`;
   return `
 -- Gives a row its place in the order of commits. The transaction may have changed its role by now.
 -- A lookup in an index would make serializable transactions fail, and one by ctid does not.
@@ -119,6 +120,9 @@ create or replace function ${schema}.last_staged(step jsonb) returns text langua
 declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
 begin
   if not step ? 'object' then return (select id from staged where ${isWanted} order by id desc limit 1); end if;
+  if step ? 'onlyFirst' then
+    return (select max(id) from (${ofObject} and ${isWanted} order by object, id limit (step->>'onlyFirst')::bigint) oldest);
+  end if;
   if (step->>'onlyUrgent')::boolean then return ${lastOfObject(`is_urgent and ${isWanted}`)}; end if;
   return ${lastOfObject(isWanted)};
 end $$;

@@ -5,6 +5,7 @@
  * Invariants:
  * - I1 A request for jobs is never abandoned. If the caller has gone meanwhile, its jobs are released.
  * - I2 A call that has waited leaves the idle workers before it ends, and passes on its wake-up.
+ * - I3 No step waits for a long backlog of staged calls, during which claims would expire.
  */
 import { QuorateError } from "../../../base/errors.ts";
 import { id63 } from "../../../base/ports/entropy.ts";
@@ -16,7 +17,7 @@ import { CallTime } from "../../kit/call-time.ts";
 import { dateOf } from "../../kit/date-of.ts";
 import { errorText, shortStack } from "../../kit/error-text.ts";
 import { waitForKey } from "../../kit/follow.ts";
-import type { PrimitiveObject, Refused } from "../../kit/object.ts";
+import { type PrimitiveObject, type Refused, waitForStaged } from "../../kit/object.ts";
 import { waitBounded } from "../../kit/retry-release.ts";
 import {
   asIndefinite,
@@ -56,6 +57,8 @@ import { queueSteps, queueTurns } from "./procedures.ts";
 
 /** The maximum number of jobs that one call claims. */
 export const CLAIM_LIMIT_MAX = 100;
+/** A claim or an outcome waits for this many staged calls of its queue. */
+const STAGED_MAX = 1_000;
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
@@ -67,7 +70,7 @@ export class Claims<T> implements ClaimMethods<T> {
   readonly #definition: QueueDefinition<unknown, T>;
 
   constructor(on: PrimitiveObject, definition: QueueDefinition<unknown, T>) {
-    [this.#on, this.#definition] = [on, definition];
+    [this.#on, this.#definition] = [on.unordered, definition];
   }
 
   async claim(options: ClaimOptions = {}): Promise<Claimed<T>> {
@@ -265,6 +268,10 @@ export class Claims<T> implements ClaimMethods<T> {
   }
 
   #send<R>(step: CallerStep, options?: CallOptions): Promise<R> {
-    return this.#on.step(queueTurns, { ...step, prefix: this.#on.prefix }, options) as Promise<R>;
+    const on = this.#on;
+    const send = (call?: CallOptions): Promise<R> =>
+      on.step(queueTurns, { ...step, prefix: on.prefix }, call) as Promise<R>;
+    if (step.do === "renew" || on.layer.keyspace.sql === undefined) return send(options);
+    return waitForStaged(on, options, { ...on.inSql, onlyFirst: STAGED_MAX }).then(send);
   }
 }

@@ -100,7 +100,8 @@ export function prepareRun<T>(
     progress: (given: unknown) => note({ value: progressOf(on, given) }),
     log: (line: string) =>
       note({ lines: [...(notes.lines ?? []), errorText(line)].slice(-LOG_LINES_MAX) }),
-    children: <Result>(queue?: ChildQueue<Result>) => allChildren(on, name, queue, signal()),
+    children: <Result>(queue?: ChildQueue<Result>) =>
+      allChildren(on.unordered, name, queue, signal()),
   });
   const dataOf = async (result: unknown): Promise<JobData | undefined> => {
     let value: unknown;
@@ -170,7 +171,7 @@ async function allChildren<Result>(
     }
   }
   // After a lost claim or a cancellation, the children's outcomes may have been deleted during the read.
-  const { kv } = await on.unordered.read(on.key(keys.cancelled(name)));
+  const { kv } = await on.read(on.key(keys.cancelled(name)));
   signal.throwIfAborted();
   if (kv !== undefined)
     throw fail("CANCELLED", {

@@ -192,7 +192,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
 
   async #watchCancellations(signal: AbortSignal): Promise<void> {
     const { length } = this.#on.withNamespace(this.#on.key(ranges.cancelled));
-    for await (const update of followRange(this.#on, ranges.cancelled, { signal })) {
+    for await (const update of followRange(this.#on.unordered, ranges.cancelled, { signal })) {
       if (update.kind === "current") this.#cancelled.clear();
       if (this.#epoch !== epochOf(this.#on.layer)) this.#events.flush();
       const events =
