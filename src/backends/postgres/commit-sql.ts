@@ -20,6 +20,7 @@
 import { SKIPS_MAX } from "../../contract/epoch.ts";
 import { RETENTION_MS } from "../commands/dialect.ts";
 import { NOTICE_BYTES_MAX } from "../commands/notices.ts";
+import { CLOCK_STEP_MS } from "../commands/store-time.ts";
 import { RESULT_SQL, settingsSql } from "./read-sql.ts";
 
 /**
@@ -337,6 +338,8 @@ end $$;
 
 /** The next commits revoke the rest, so that other calls run in between. */
 const ENDED_LEASES_MAX = 256;
+const IS_RECOVERED =
+  "server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/')";
 
 const beginSql = (schema: string): string => `
 -- Takes the commit lock and revokes the expired leases. That moves the revision from "since" to "head".
@@ -348,12 +351,17 @@ declare
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   has_waited := take_lock();
-  perform require_serving();
   ${FLUSH_SQL}
-  perform keep_time(earliest);
-  perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
-  if not found then perform recover(); end if;
-  select * into head, now_ms, expiry from present;
+  -- Each statement is costly, so one makes all three checks.
+  select present.* into head, now_ms, expiry from present, meta where is_serving(move_phase)
+    and greatest(earliest, at) <= (select wall + lead + ${CLOCK_STEP_MS} from clock) and ${IS_RECOVERED};
+  if not found then
+    perform require_serving();
+    perform keep_time(earliest);
+    perform from meta where ${IS_RECOVERED};
+    if not found then perform recover(); end if;
+    select * into head, now_ms, expiry from present;
+  end if;
   since := head;
   for turn in 1 .. ${ENDED_LEASES_MAX} loop
     exit when (expiry <= now_ms) is not true;

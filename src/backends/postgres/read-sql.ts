@@ -245,16 +245,16 @@ declare
   result json; answers json[]; results json[] := '{}'; size bigint := 0;
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
-  perform require_serving();
-  select * into head, now_ms, expiry from present;
+  select present.* into head, now_ms, expiry from present, meta where is_serving(move_phase);
+  if not found then perform require_serving(); end if;
   for c in 0 .. jsonb_array_length(commands) - 1 loop
     if size >= ${PAGE_BYTES} then
       results := results || null::json;
       continue;
     end if;
     command := commands->c;
-    held := decide(command->'conditions');
-    result := refusal(command->'needs', held, head);
+    held := case when command->'conditions' = '[]' then '{}' else decide(command->'conditions') end;
+    result := case when command->'needs' <> '[]' then refusal(command->'needs', held, head) end;
     if result is null then
       answers := '{}';
       for s in 0 .. jsonb_array_length(command->'steps') - 1 loop

@@ -73,7 +73,7 @@ export function transactionsSql(schema: string): string {
     raise 'Quorate is connected to another database' using errcode = '${ELSEWHERE}';
   end if;
   perform ${schema}.hold_serving();`;
-  return [stagedSql, readsSql, onceSql, guardsSql]
+  return [stagedSql, readsSql, onceSql, peekSql, guardsSql]
     .map((part) => part(schema, requireStore))
     .join("");
 }
@@ -178,9 +178,12 @@ end $$;
 `;
 }
 
+/** One advisory lock for each key could fill PostgreSQL's lock table, so an object has only one. */
+function ownerLockKeySql(schema: string): string {
+  return `hashtextextended('quorate ${schema} keys of ' || owner, 0)`;
+}
+
 function onceSql(schema: string, requireStore: string): string {
-  // One advisory lock for each key could fill PostgreSQL's lock table.
-  const inUse = `hashtextextended('quorate ${schema} keys of ' || owner, 0)`;
   return `
 create or replace function ${schema}.remember(store text, name text, keep_ms text)
 returns text language plpgsql as $$
@@ -203,7 +206,7 @@ declare
   reply text := 'locked';
 begin
   ${requireStore}
-  perform pg_advisory_xact_lock_shared(${inUse});
+  perform pg_advisory_xact_lock_shared(${ownerLockKeySql(schema)});
   begin
     perform set_config('lock_timeout', coalesce(wait_ms, usual), true);
     insert into ${schema}.once as o values (${hashSql("names::json->>0")}, 0, true) on conflict (key)
@@ -238,14 +241,19 @@ begin
   end if;
   return 'finished';
 end $$;
+`;
+}
 
+function peekSql(schema: string): string {
+  return `
 -- It is volatile, so that it sees what a transaction has committed while it tested the lock.
+-- Its result is that of values_of. The caller has locked the keys table, so one statement is enough.
 create or replace function ${schema}.peek(owner text, names text) returns text language plpgsql as $$
 declare
   hash bytea := ${hashSql("names::json->>0")};
 begin
   begin
-    if not pg_try_advisory_xact_lock(${inUse}) then
+    if not pg_try_advisory_xact_lock(${ownerLockKeySql(schema)}) then
       -- Only a write can tell that an open transaction has inserted the row.
       perform set_config('lock_timeout', '${PEEK_MS}', true);
       insert into once values (hash) on conflict do nothing;
@@ -255,7 +263,11 @@ begin
     when sqlstate '${UNDO}' then null;
     when lock_not_available then return 'locked';
   end;
-  return values_of(names, true, (select o from once o where key = hash));
+  return (select at || ' ' || to_json(array(
+      select case when name = held.written then held.value else (select encode(value, 'escape') from keys where key = bytes(name)) end
+      from json_array_elements_text(names::json) name))::text
+    from present left join once held on held.key = hash
+      and held.staged is not distinct from (select id from staged where id = held.staged));
 end $$;
 `;
 }
