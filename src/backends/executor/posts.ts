@@ -102,7 +102,7 @@ export class Posts {
       );
       if (calls.length === 0) return false;
       const message = this.#messages.next(calls, POST_MS_MAX * this.#role.sharedSlowness);
-      const post = { ...message, caller: backend.caller, calls: encodeCalls(calls) };
+      const post = { caller: backend.caller, calls: encodeCalls(calls), ...message };
       const setSent = (isSent: boolean): void => {
         this.#waiting = isSent ? { post, calls } : undefined;
         for (const { state } of calls) state.sent = isSent;

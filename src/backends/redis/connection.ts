@@ -197,9 +197,11 @@ export class Connection {
     const isLimit = request.op === "take";
     const argsWith = (isUncached?: true): (string | number | Uint8Array)[] => {
       const { client, store } = this;
-      const common = { client, store: store?.id, hasInfo: store?.hasInfo, isUncached };
       const all = {
-        ...common,
+        client,
+        store: store?.id,
+        hasInfo: store?.hasInfo,
+        isUncached,
         skips: store?.skipsText,
         seen: epoch.seen,
         earliest: time.earliest(),

@@ -43,7 +43,7 @@ local function noteGrowth()
 end
 `;
 
-export const CHECKS_LUA: string = `${RESERVE_LUA}
+export const CHECKS_LUA: string = `
 local function sign(a, b) return a < b and -1 or a > b and 1 or 0 end
 
 -- Lease ids need 64 bits, so they are compared as decimal text.

@@ -12,7 +12,7 @@
 import { SKIPS_MAX } from "../../../contract/epoch.ts";
 import { ENTRIES_LUA } from "../limits/entries.ts";
 import { CALLERS_LUA } from "./callers.ts";
-import { CHECKS_LUA } from "./checks.ts";
+import { CHECKS_LUA, RESERVE_LUA } from "./checks.ts";
 import { COMMANDS_LUA } from "./commands.ts";
 import { GATE_LUA } from "./gate.ts";
 import { MOVES_LUA } from "./moves.ts";
@@ -124,11 +124,15 @@ export const BODY: string = [
   ROWS_LUA,
   ENTRIES_LUA,
   CALLERS_LUA,
+  RESERVE_LUA,
+  ROUNDS_LUA,
+  // Each request creates the functions anew, so a round or a post skips those that it cannot need.
+  "if not operations[request.op] then",
   CHECKS_LUA,
   COMMANDS_LUA,
-  ROUNDS_LUA,
   HELLO_LUA,
   MOVES_LUA,
+  "end",
   MAIN_LUA,
 ].join("");
 
