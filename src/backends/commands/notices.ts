@@ -27,6 +27,8 @@ export type Notice = readonly [
   last: number,
   keys?: readonly Listed[] | null,
   ranges?: readonly Span<string>[] | null,
+  /** The revisions from `first` on that have no change. Ordinals do not count them. */
+  unused?: number,
 ];
 
 export interface Noticed {
@@ -48,12 +50,12 @@ export function parseNotice(payload: string): Notice | undefined {
 }
 
 /** Returns undefined if the notice does not say what changed. */
-export function decodeNotice([first, last, keys, ranges]: Notice): Noticed | undefined {
+export function decodeNotice([first, last, keys, ranges, unused = 0]: Notice): Noticed | undefined {
   if (keys === undefined || keys === null) return undefined;
   return {
     last,
     keys: keys.map(([ordinal, key, isDeleted]) => ({
-      revision: first + ordinal - 1,
+      revision: first + unused + ordinal - 1,
       key: unescapeBytes(key),
       isDeleted,
     })),

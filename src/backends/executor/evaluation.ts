@@ -77,14 +77,20 @@ export class Evaluation implements ReadSource {
   readonly #keysRead = new Set<Bytes>();
   #revision: number;
 
-  constructor(mirror: Mirror, backend: ExecutorBackend, clock: Clock, now: number) {
+  constructor(
+    mirror: Mirror,
+    backend: ExecutorBackend,
+    clock: Clock,
+    now: number,
+    headroom: number,
+  ) {
     this.tokenBase = backend.tokenBase;
     this.skips = backend.skips;
     this.#mirror = mirror;
     this.#backend = backend;
     this.#clock = clock;
     this.#now = now;
-    this.#revision = mirror.revision;
+    this.#revision = mirror.revision + headroom;
   }
 
   get isFull(): boolean {

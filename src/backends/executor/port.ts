@@ -7,7 +7,8 @@
  * - B2 A round commits atomically, and only if all its conditions hold.
  * - B3 An answer is as durable as the writes of its round. Posts and the term may be lost at any time.
  * - B4 A message is identified by its caller and sequence number. It is answered at most once, and
- *   never after it was withdrawn or after its `until`.
+ *   never after it was withdrawn or after its `until`. A client has at most one post and one round
+ *   whose outcomes it still needs.
  *
  * Notifications are hints. They may be lost, late or repeated, but never forged.
  */
@@ -30,6 +31,13 @@ export interface ExecutorBackend {
   readonly keyBytesMax: number;
   /** Selects the keys that change without a revision. A mirror cannot follow them. */
   readonly isUnversioned?: ((key: Bytes) => boolean) | undefined;
+  /**
+   * The primitives that may bypass the executor, as prefixes of their procedures' names. A backend
+   * that sets it must implement `Round.headroom`.
+   */
+  readonly bypassing?: readonly string[] | undefined;
+  /** True if the executor learns of each post from a notification or from its next snapshot. */
+  readonly announcesPosts?: boolean;
   /** Estimates the store's time, in ms since 1970. */
   now(): number;
   /** Throws a definite error if this client may only read. */
@@ -38,7 +46,7 @@ export interface ExecutorBackend {
   readonly requireRoom?: ((purpose: Purpose) => void) | undefined;
   /** Reports whether `key` stands for a row outside the keyspace, which a call can delete once. */
   isExternal(key: Bytes): boolean;
-  /** Waits for a connection and lends it to `work`. The commit lock is released when `work` ends. */
+  /** Waits for a connection and lends it to `work` alone. Afterwards it releases the commit lock. */
   withLink<R>(work: (link: Link) => Promise<R>): Promise<R>;
 }
 
@@ -160,7 +168,7 @@ export interface Change {
   readonly kv: KeyValue | undefined;
 }
 
-/** A change by a round. Its revisions assume that the round follows `since`. */
+/** A change by a round. Its revisions assume that the round follows `since` and its headroom. */
 export interface Write extends Change {
   readonly revision: number;
 }
@@ -179,6 +187,12 @@ export interface Expectation {
  * backend then raises every revision above `since` by the distance that the store has moved.
  */
 export interface Round extends Message {
+  /**
+   * The revisions after `since` that the round leaves to other commits. Unless it is 0, the backend
+   * raises no revision. It refuses the round if the store has moved further, and otherwise passes the
+   * unused revisions without a change. A round without writes has none.
+   */
+  readonly headroom: number;
   readonly guesses: Expectation;
   readonly reads: Expectation | undefined;
   readonly writes: readonly Write[];

@@ -73,6 +73,11 @@ export class Role {
     return this.#term?.holder === this.#caller;
   }
 
+  /** True if another client held the term, even a silent or busy one. */
+  get isTaken(): boolean {
+    return this.#term !== undefined && !this.isHeld;
+  }
+
   /** True if another client is the executor, and this client has no reason to replace it. */
   get isServed(): boolean {
     const term = this.#term;

@@ -19,8 +19,10 @@
 import { asFailure } from "../../base/errors.ts";
 import { encodeResult } from "../../contract/commit-revision.ts";
 import type { Reply } from "../../contract/requests.ts";
+import type { Bypass } from "./bypass.ts";
 import { decodeCalls, encodeAnswer, type Call, type OwnCall } from "./calls.ts";
 import { Evaluation, type Outcome, type Read } from "./evaluation.ts";
+import { Headroom } from "./headroom.ts";
 import type { Messages } from "./messages.ts";
 import { Mirror } from "./mirror.ts";
 import {
@@ -41,6 +43,8 @@ import type { RunnerOptions } from "./runner.ts";
 /** A larger round lists no reads and relies on no guess. It is cheaper to repeat it now and then. */
 const SMALL_READS = 256;
 const SMALL_BYTES = 64 << 10;
+/** A round with headroom lists its reads up to this multiple of those sizes. */
+const HEADROOM_SIZES = 16;
 /** After two refusals within this many commits, `LOCKED_ROUNDS` rounds take the commit lock first. */
 const REFUSALS_APART = 4;
 const LOCKED_ROUNDS = 16;
@@ -67,6 +71,7 @@ interface Input {
 /** An evaluation, with its outcomes sorted by client. */
 interface Plan {
   readonly evaluation: Evaluation;
+  readonly headroom: number;
   readonly own: readonly (Outcome & { readonly call: OwnCall })[];
   readonly posts: readonly { readonly post: Post; readonly outcomes: readonly Outcome[] }[];
   /** False if the plan neither writes nor answers. */
@@ -80,8 +85,12 @@ export class Rounds {
   readonly #options: RunnerOptions;
   readonly #role: Role;
   readonly #messages: Messages;
+  readonly #bypass: Bypass;
+  readonly #headroom = new Headroom();
   readonly #mirror = new Mirror();
   #posted: readonly Posted[] = [];
+  /** True if a snapshot has listed the posts. The mirror is then newer than their calls. */
+  #areListed = false;
   #lockedRounds = 0;
   #commitsSinceRefusal = Infinity;
   /** True after a refusal, until the next calls finish. */
@@ -90,8 +99,11 @@ export class Rounds {
   #ownFirst = false;
   #now = 0;
   #attemptBeganAt = 0;
+  /** True while the attempt bypasses the executor. It then takes neither the role nor the lock. */
+  #isBypassing = false;
 
-  constructor(options: RunnerOptions, role: Role, messages: Messages) {
+  constructor(options: RunnerOptions, role: Role, messages: Messages, bypass: Bypass) {
+    this.#bypass = bypass;
     this.#options = options;
     this.#role = role;
     this.#messages = messages;
@@ -102,7 +114,8 @@ export class Rounds {
   }
 
   /** Replaces the posts for the next round. */
-  setPosts(posts: readonly Post[]): void {
+  setPosts(posts: readonly Post[], areListed = false): void {
+    this.#areListed = areListed;
     const idOf = ({ caller, sequence }: Post): string => `${caller} ${sequence}`;
     const known = new Map(this.#posted.map((each) => [idOf(each.post), each]));
     this.#posted = posts.map((post) => {
@@ -112,14 +125,25 @@ export class Rounds {
     });
   }
 
+  /** Refusals from before an election are no reason to take the commit lock, which stops bypasses. */
+  forgetRefusals(): void {
+    this.#lockedRounds = 0;
+    this.#commitsSinceRefusal = Infinity;
+  }
+
   /** Makes one attempt to finish the first of `calls`, and to answer the posts. */
-  async attempt(link: Link, calls: readonly OwnCall[]): Promise<Recovery | undefined> {
+  async attempt(
+    link: Link,
+    calls: readonly OwnCall[],
+    isBypassing: boolean,
+  ): Promise<Recovery | undefined> {
+    this.#isBypassing = isBypassing;
     let [isFresh, isLocked, fetches, resets] = [false, false, 0, 0];
     this.#ownFirst = !this.#ownFirst;
     this.#attemptBeganAt = this.#options.clock.monotonicMs();
     // A bid goes before any request for the commit lock. Its losers then post, and do not queue for
     // that lock, where they would hold up the winner until it seems silent too.
-    const bid = this.#options.backend.isNotified ? this.#role.bid : undefined;
+    const bid = this.#options.backend.isNotified && !isBypassing ? this.#role.bid : undefined;
     if (bid !== undefined) {
       this.#observe(await link.sync({ ...this.#request([], []), claim: bid }, false));
       isFresh = true;
@@ -127,10 +151,11 @@ export class Rounds {
     for (let input = this.#input(calls); ;) {
       const plan = this.#plan(input);
       const { misses, reads } = plan.evaluation;
-      if (isFresh && isComplete(plan)) return this.#finish(plan, 0);
+      if (isFresh && isComplete(plan)) return this.#finish(plan, -plan.headroom);
       if (isFresh && this.#shouldYield(calls, isLocked && bid === undefined)) return undefined;
-      const takesLock: boolean =
-        isLocked || resets >= RESETS_MAX || (plan.needsCommit && this.#lockedRounds > 0);
+      if (isBypassing && resets >= RESETS_MAX) return undefined;
+      const isContended = plan.needsCommit && this.#lockedRounds > 0 && !isBypassing;
+      const takesLock: boolean = isLocked || resets >= RESETS_MAX || isContended;
       const mayGuess = fetches === 0 && !this.#wasRefused && isSmall(plan.evaluation);
       if (plan.needsCommit && takesLock === isLocked && (misses.length === 0 || mayGuess))
         return await this.#commit(link, plan, isLocked);
@@ -151,10 +176,10 @@ export class Rounds {
   }
 
   /** Reports whether the attempt should end, because the calls have a better way. */
-  #shouldYield([first]: readonly OwnCall[], mayTakeOver: boolean): boolean {
+  #shouldYield(calls: readonly OwnCall[], mayTakeOver: boolean): boolean {
     const { isNotified } = this.#options.backend;
     if (mayTakeOver && isNotified && this.#role.takeOver !== undefined) return true;
-    return canPost(first, this.#role, this.#options);
+    return canPost(this.#bypass.firstOther(calls), this.#role, this.#options);
   }
 
   #input(calls: readonly OwnCall[]): Input {
@@ -162,10 +187,13 @@ export class Rounds {
     return { calls, posted: new Set(this.#posted), now: this.#now };
   }
 
-  #plan({ calls, posted, now }: Input): Plan {
+  #plan({ calls, posted, now }: Input, mayWrite = true): Plan {
     const { backend, clock } = this.#options;
     const beganAt = clock.monotonicMs();
-    const evaluation = new Evaluation(this.#mirror, backend, clock, now);
+    const isBypassed = this.#role.isHeld && backend.bypassing !== undefined;
+    const needsRoom = isBypassed && (this.hasPosts || this.#bypass.firstOther(calls) !== undefined);
+    const headroom = needsRoom && mayWrite ? this.#headroom.at(beganAt) : 0;
+    const evaluation = new Evaluation(this.#mirror, backend, clock, now, headroom);
     const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
     const first = this.#ownFirst ? runOwn() : undefined;
     const posts: Plan["posts"][number][] = [];
@@ -178,8 +206,11 @@ export class Rounds {
     const own = first ?? runOwn();
     evaluation.end();
     this.#role.noteWork(clock.monotonicMs() - beganAt);
+    // A round that only reads takes no revision.
+    if (headroom > 0 && evaluation.writes.length === 0)
+      return this.#plan({ calls, posted, now }, false);
     const needsCommit = posts.length > 0 || own.some(({ hasWritten }) => hasWritten);
-    return { evaluation, own, posts, needsCommit };
+    return { evaluation, headroom, own, posts, needsCommit };
   }
 
   #request(scans: SyncRequest["scans"], rescans: SyncRequest["scans"]): SyncRequest {
@@ -209,32 +240,40 @@ export class Rounds {
       return undefined;
     }
     this.#role.noteCommit(this.#options.clock.monotonicMs() - sentAt);
-    const shift = reply.revision - request.since;
+    const moved = reply.revision - request.since;
+    if (this.#role.isHeld) this.#headroom.noteRound(moved, sentAt);
     const isCommitted = reply.verdict.kind === "committed";
-    const isOvertaken = !isCommitted && shift !== 0 && misses.length === 0;
+    const isOvertaken = !isCommitted && moved !== 0 && misses.length === 0 && !this.#isBypassing;
     if (isOvertaken || reply.hasWaited) this.#noteContention(reply, sentAt);
-    if (isOvertaken) this.#noteRefusal();
+    // The next attempt of such a round lists its reads, so it needs no lock.
+    const wasEarly = round.writes.length === 0 && !this.#areListed;
+    if (isOvertaken && !wasEarly) this.#noteRefusal();
     this.#wasRefused = true;
     this.#observe(reply);
-    if (isCommitted) return this.#apply(plan, shift);
+    if (isCommitted) return this.#apply(plan, moved);
     for (const { state } of writers) state.sent = false;
     if (reply.verdict.kind === "missing") noteMissing(plan.evaluation.outcomes, reply.verdict);
     if (this.hasPosts) return undefined;
     // In the state that the refusal has shown, the calls may have nothing to write.
     const next = this.#plan(this.#input(plan.own.map(({ call }) => call)));
-    return isComplete(next) ? this.#finish(next, 0) : undefined;
+    return isComplete(next) ? this.#finish(next, -next.headroom) : undefined;
   }
 
-  #roundOf({ evaluation, posts }: Plan, writers: readonly OwnCall[]): Round {
+  #roundOf({ evaluation, headroom, posts }: Plan, writers: readonly OwnCall[]): Round {
     const { needs, misses, reads, writes, hasSeenOwnRevision } = evaluation;
-    const message = this.#messages.next(writers, ROUND_MS_MAX);
+    const { sequence, until } = this.#messages.next(writers, ROUND_MS_MAX);
     // An answer holds revisions, so its round must commit at exactly those.
-    const canShift = posts.length === 0 && !hasSeenOwnRevision && isSmall(evaluation);
+    // But answers that only read are true at the mirror's revision, if that is new enough.
+    const areTrue = this.#areListed && writes.length + needs.size + misses.length === 0;
+    const canShift = (posts.length === 0 || areTrue) && !hasSeenOwnRevision && isSmall(evaluation);
+    const listsReads = headroom > 0 ? isSmall(evaluation, HEADROOM_SIZES) : canShift;
     return {
-      ...message,
+      sequence,
+      until,
+      headroom,
       guesses: evaluation.expect(misses),
       // The guesses must hold anyway, so they need not be listed twice.
-      reads: canShift ? evaluation.expect(hitsOf(reads)) : undefined,
+      reads: listsReads ? evaluation.expect(hitsOf(reads)) : undefined,
       writes,
       leases: [...needs].filter((need) => typeof need === "bigint"),
       external: [...needs].filter((need) => typeof need === "string"),
@@ -254,7 +293,7 @@ export class Rounds {
   ): Promise<void> {
     this.#posted = [];
     const answer = await this.#messages.withdraw(round, writers);
-    if (answer !== undefined) this.#finish(plan, Number(answer) - since);
+    if (answer !== undefined) this.#finish(plan, shiftOf(plan, Number(answer) - since));
   }
 
   #noteContention({ hasWaited }: Snapshot, sentAt: number): void {
@@ -269,23 +308,27 @@ export class Rounds {
   #observe(snapshot: Snapshot & { readonly verdict?: Verdict }): void {
     this.#mirror.advance(snapshot);
     this.#role.observe(snapshot.term);
-    this.setPosts(snapshot.posts);
+    this.setPosts(snapshot.posts, true);
   }
 
   /** Applies a committed round to the mirror, which must be at the revision before the round. */
-  #apply(plan: Plan, shift: number): undefined {
+  #apply(plan: Plan, moved: number): undefined {
     const mirror = this.#mirror;
-    const since = mirror.revision - shift;
+    const [since, shift] = [mirror.revision - moved, shiftOf(plan, moved)];
+    mirror.revision = since + plan.headroom + shift;
     for (const write of plan.evaluation.writes) {
       mirror.set(write.key, shifted(write, since, shift));
       mirror.revision = write.revision + shift;
     }
     const { caller } = this.#options.backend;
     const roundMs = this.#options.clock.monotonicMs() - this.#attemptBeganAt;
+    // Without the role, this client would need the commit lock against those who have bypassed it.
+    if (plan.headroom > 0 && moved > 0 && plan.evaluation.hasSeenOwnRevision)
+      this.#role.noteWriter("", roundMs);
     for (const { post, outcomes } of [...plan.posts, { post: { caller }, outcomes: plan.own }])
       if (outcomes.some(({ hasWritten }) => hasWritten))
         this.#role.noteWriter(post.caller, roundMs);
-    if (this.#lockedRounds === 0) this.#commitsSinceRefusal++;
+    if (this.#lockedRounds === 0 && !this.#isBypassing) this.#commitsSinceRefusal++;
     return this.#finish(plan, shift);
   }
 
@@ -305,8 +348,13 @@ function hitsOf(reads: readonly Read[]): readonly Read[] {
   return reads.filter(({ missing }) => missing === undefined);
 }
 
-function isSmall({ reads, bytes }: Evaluation): boolean {
-  return reads.length <= SMALL_READS && bytes <= SMALL_BYTES;
+function isSmall({ reads, bytes }: Evaluation, times = 1): boolean {
+  return reads.length <= times * SMALL_READS && bytes <= times * SMALL_BYTES;
+}
+
+/** Returns by how much the backend has raised the revisions of a round that has committed. */
+function shiftOf({ headroom }: Plan, moved: number): number {
+  return headroom > 0 ? 0 : moved;
 }
 
 function shifted({ kv }: Write, since: number, shift: number): Write["kv"] {

@@ -1,10 +1,10 @@
 /**
  * Runs a client's procedure calls on a backend that cannot run them itself. The calls wait in one
- * queue, and one message at a time carries them.
+ * queue. At most one post and one round carry them at a time.
  *
  * Without contention, the client commits its calls directly (`rounds.ts`). Under contention, one
  * client becomes the executor (`role.ts`). The others post their calls to it (`posts.ts`), and it
- * commits the calls of all clients together.
+ * commits the calls of all clients together. Calls on independent keys can bypass it (`bypass.ts`).
  *
  * Invariants:
  * - I1 A call takes effect at most once. A call that fails with a definite error has no effect.
@@ -20,6 +20,7 @@ import { awaitReply } from "../../contract/await-reply.ts";
 import { decodeData, encodeArgs } from "../../contract/json-data.ts";
 import { TIMEOUT_MS, type ProcedureResult, type RunOptions } from "../../contract/keyspace.ts";
 import type { Procedure, ProcedureSet } from "../../contract/procedure.ts";
+import { Bypass } from "./bypass.ts";
 import { firesDeadline, type OwnCall } from "./calls.ts";
 import { inDoubt, Messages, PAUSES } from "./messages.ts";
 import { Interrupted, type ExecutorBackend, type Post } from "./port.ts";
@@ -29,8 +30,11 @@ import { Rounds } from "./rounds.ts";
 
 /** The maximum number of this client's calls in one message. */
 const CALLS_MAX = 128;
-/** An executor without work looks for posts after 1 ms, then less often, down to this interval. */
+/** An executor without work renews its term this often. It looks sooner for unannounced posts. */
 const LOOK_MS_MAX = 64;
+
+/** A bypass is a round beside the executor. */
+type Way = "post" | "round" | "bypass";
 
 export interface RunnerOptions {
   readonly backend: ExecutorBackend;
@@ -49,11 +53,14 @@ export class Runner {
   readonly #role: Role;
   readonly #rounds: Rounds;
   readonly #posts: Posts;
+  readonly #bypass: Bypass;
   readonly #calls = new Set<OwnCall>();
   #running: Promise<void> | undefined;
   #isClosing = false;
   /** Set while the executor waits for work. */
   #wake: (() => void) | undefined;
+  /** Set while the client only waits for the answer to its post. */
+  #wakeBesidePost: (() => void) | undefined;
   /** True if a post was announced while the executor was busy. */
   #isNudged = false;
   /**
@@ -66,7 +73,8 @@ export class Runner {
     const messages = new Messages(options);
     this.#options = options;
     this.#role = new Role(options.backend.caller, idle(options.clock), options.policy);
-    this.#rounds = new Rounds(options, this.#role, messages);
+    this.#bypass = new Bypass(options.clock, options.backend.bypassing);
+    this.#rounds = new Rounds(options, this.#role, messages, this.#bypass);
     this.#posts = new Posts(options, this.#role, messages);
   }
 
@@ -99,6 +107,7 @@ export class Runner {
       });
       this.#calls.add(own);
       this.#wake?.();
+      if (this.#bypass.allows(own)) this.#wakeBesidePost?.();
       this.#running ??= this.#work();
     };
     const { result, revision } = await awaitReply(clock, label, request, options, send, () => {
@@ -151,18 +160,18 @@ export class Runner {
   }
 
   async #work(): Promise<void> {
-    const { clock, entropy } = this.#options;
+    const { backend, clock, entropy } = this.#options;
     const backoff = new Backoff({ clock: idle(clock), entropy }, PAUSES);
     let lookMs = 1;
     do {
       if (this.#calls.size > 0 || this.#rounds.hasPosts || this.#isNudged) lookMs = 1;
       else {
-        await this.#awaitWork(lookMs);
+        await this.#awaitWork(backend.announcesPosts === true ? LOOK_MS_MAX : lookMs);
         lookMs = Math.min(2 * lookMs, LOOK_MS_MAX);
       }
       this.#isNudged = false;
       try {
-        await this.#step();
+        await this.#step(backoff);
         backoff.reset();
       } catch {
         await backoff.pause();
@@ -182,19 +191,49 @@ export class Runner {
   }
 
   /** Sends one post or attempts one round. Rejects if the next attempt should wait. */
-  async #step(): Promise<void> {
-    const { backend, label } = this.#options;
+  async #step(backoff: Backoff): Promise<void> {
+    const { isNotified } = this.#options.backend;
     const role = this.#role;
-    if (role.isHeld && (this.#isClosing || !backend.isNotified || role.review()))
+    if (role.isHeld && (this.#isClosing || !isNotified || role.review()))
       return await this.#resign();
-    const [first] = this.#calls;
-    const posts = canPost(first, role, this.#options);
-    const wasHeld = role.isHeld;
+    this.#bypass.review();
+    const first = this.#bypass.firstOther(this.#calls);
+    if (canPost(first, role, this.#options))
+      return await this.#bypassDuring(this.#send("post"), backoff);
+    await this.#send(first === undefined && role.isTaken && isNotified ? "bypass" : "round");
+  }
+
+  /** Commits the calls that need no executor, until `posting` has ended. */
+  async #bypassDuring(posting: Promise<void>, backoff: Backoff): Promise<void> {
+    const post = { hasEnded: false };
+    const end = (): void => {
+      post.hasEnded = true;
+      this.#wakeBesidePost?.();
+    };
+    posting.then(end, end);
+    while (!post.hasEnded) {
+      if (this.#bypass.take(this.#calls, 1).length > 0)
+        await this.#send("bypass").catch(() => backoff.pause());
+      else await new Promise<void>((wake) => (this.#wakeBesidePost = wake));
+      this.#wakeBesidePost = undefined;
+    }
+    await posting;
+  }
+
+  async #send(way: Way): Promise<void> {
+    const { backend, clock, label } = this.#options;
+    const beganAt = clock.monotonicMs();
+    const role = this.#role;
+    const [posts, isBypassing, wasHeld] = [way === "post", way === "bypass", role.isHeld];
     let taken: readonly OwnCall[] = [];
-    const take = (): readonly OwnCall[] => (taken = this.#take(posts));
+    const take = (): readonly OwnCall[] =>
+      (taken = isBypassing ? this.#bypass.take(this.#calls, CALLS_MAX) : this.#take(posts));
+    if (posts && backend.bypassing !== undefined) this.#rounds.forgetRefusals();
     try {
       if (posts) return await this.#posts.attempt(take);
-      const recover = await backend.withLink((link) => this.#rounds.attempt(link, take()));
+      const recover = await backend.withLink((link) =>
+        this.#rounds.attempt(link, take(), isBypassing),
+      );
       await recover?.();
     } catch (error) {
       if (error instanceof Interrupted) throw error;
@@ -207,7 +246,8 @@ export class Runner {
       else for (const call of taken) call.finish({ ok: false, failure: asFailure(error, label) });
       throw error;
     } finally {
-      this.#noteSurvivors(taken);
+      if (isBypassing) this.#bypass.noteRound(taken, beganAt);
+      else this.#noteSurvivors(taken);
       if (taken.some((call) => call.isOver && firesDeadline(call))) this.#requeueDeadlines();
     }
   }
@@ -233,7 +273,7 @@ export class Runner {
   #take(forPost: boolean): readonly OwnCall[] {
     const calls: OwnCall[] = [];
     for (const call of this.#survivors ?? this.#calls) {
-      if (call.isOver) continue;
+      if (call.isOver || (forPost && this.#bypass.allows(call))) continue;
       if (calls.length === CALLS_MAX || (forPost && call.postsLeft === 0)) break;
       calls.push(call);
     }

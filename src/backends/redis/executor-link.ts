@@ -16,6 +16,7 @@ import type { CommitLock, Sent } from "./commit-lock.ts";
 import type { Connection, Request } from "./connection.ts";
 import { failureOf, isCancelled, isTransient, noRoom } from "./errors.ts";
 import { RESERVES } from "./lua/checks.ts";
+import { ROUNDS_SUFFIX } from "./lua/rounds.ts";
 import { EMPTY_READ } from "./messages.ts";
 import { bytesOf, DIALECT, mapPairs, rowOf, type List } from "./replies.ts";
 
@@ -42,6 +43,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   readonly caller: string;
   readonly keyBytesMax: number = DIALECT.keyBytesMax;
   readonly isUnversioned = DIALECT.isUnversioned;
+  readonly bypassing: readonly string[] = ["suppression/once/", "selection/contention/"];
+  readonly announcesPosts = true;
   readonly #options: LinkOptions;
   #independentRounds = 0;
   /** True from a round for which Redis had no room until its calls run again. */
@@ -104,11 +107,9 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     const { lock, capacity, lane } = this.#options;
     const skipsChanges = this.#independentRounds >= SKIPS_CHANGES_FROM;
     const { since } = request;
-    const message = {
-      ...this.#encode("round", request),
-      ...encodeRound(round, since),
+    const message = Object.assign(this.#encode("round", request), encodeRound(round, since), {
       skipsChanges,
-    };
+    });
     const send = (limitMs: number): Promise<Sent | undefined> =>
       capacity.full === undefined
         ? capacity.sendIfRoom(message, limitMs)
@@ -119,7 +120,7 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     if (sent === undefined) throw new Interrupted(false);
     lock.noteReleased();
     lane.noteWritten();
-    const result = { ...snapshotOf(request, sent), verdict: verdictOf((sent.reply as List)[5]) };
+    const result = { verdict: verdictOf((sent.reply as List)[5]), ...snapshotOf(request, sent) };
     if (result.verdict.kind !== "committed" || round.reads === undefined)
       this.#independentRounds = 0;
     else if (result.revision > since) this.#independentRounds++;
@@ -138,7 +139,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   }
 
   async withdraw(message: port.Message): Promise<string | undefined> {
-    return textOf(await this.#send("withdraw", message));
+    const caller = "calls" in message ? this.caller : this.caller + ROUNDS_SUFFIX;
+    return textOf(await this.#send("withdraw", { ...message, caller }));
   }
 
   async resign(): Promise<void> {
@@ -158,8 +160,9 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
     };
   }
 
-  #send(op: string, message?: port.Message, text = ""): Promise<RedisReply> {
-    const request = { op, caller: this.caller, sequence: message?.sequence, until: message?.until };
+  #send(op: string, message: Partial<port.Post> = {}, text = ""): Promise<RedisReply> {
+    const { caller = this.caller, sequence, until } = message;
+    const request = { op, caller, sequence, until };
     const { connection } = this.#options;
     return this.#attempt((limitMs) => connection.send(request, { limitMs, text }), true);
   }
@@ -193,10 +196,11 @@ function encodeRound(round: port.Round, since: number): object {
     needsLock: true,
     sequence: round.isAnswered ? round.sequence : undefined,
     until: round.until,
+    headroom: round.headroom,
     guesses: guesses.keys.length + guesses.ranges.length > 0 ? encodeExpected(guesses) : undefined,
     reads: reads && encodeExpected(reads),
     writes,
-    summary: JSON.stringify(summarize(round.writes, since) ?? [null]).slice(1, -1),
+    summary: JSON.stringify(summarize(round.writes, since + round.headroom) ?? [null]).slice(1, -1),
     leases: round.leases.map(String),
     answers: round.answers.map(({ post, answer }) => [
       post.caller,

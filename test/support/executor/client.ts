@@ -21,6 +21,8 @@ export class Client implements port.ExecutorBackend, port.Link {
   readonly tokenBase = 0;
   readonly skips = [];
   readonly keyBytesMax = 100;
+  readonly bypassing: readonly string[] | undefined;
+  readonly announcesPosts: boolean;
   readonly machine: Machine;
   readonly runner: Runner;
   /** The requests that this client has sent, in order. */
@@ -29,10 +31,13 @@ export class Client implements port.ExecutorBackend, port.Link {
   readonly #world: World;
   #connection: Connection;
   #isInTransaction = false;
+  #lent: Promise<unknown> = Promise.resolve();
 
   constructor(world: World, machine: Machine, policy: RolePolicy, procedures: ProcedureSet) {
     this.caller = machine.name;
     this.machine = machine;
+    this.bypassing = world.hasBypass ? ["test/independent/"] : undefined;
+    this.announcesPosts = world.hasBypass;
     this.#world = world;
     this.#connection = world.server.connect();
     const { clock, random: entropy } = machine;
@@ -47,7 +52,13 @@ export class Client implements port.ExecutorBackend, port.Link {
     return key.startsWith(EXTERNAL);
   }
 
-  async withLink<R>(work: (link: port.Link) => Promise<R>): Promise<R> {
+  withLink<R>(work: (link: port.Link) => Promise<R>): Promise<R> {
+    const result = this.#lent.then(() => this.#lend(work));
+    this.#lent = result.catch(() => {});
+    return result;
+  }
+
+  async #lend<R>(work: (link: port.Link) => Promise<R>): Promise<R> {
     await new Promise<void>((resolve) => this.machine.in(0, resolve));
     try {
       return await work(this);

@@ -13,7 +13,15 @@ import type { ProcedureResult, RunOptions } from "../../../src/contract/keyspace
 import type { Procedure } from "../../../src/contract/procedure.ts";
 import { ProcedureStore } from "../procedure-store.ts";
 import type { Client } from "./client.ts";
-import { SCRIPT, show, SIGNATURES, type Script, type Step } from "./scripts.ts";
+import {
+  INDEPENDENT,
+  SCRIPT,
+  show,
+  SIBLING,
+  SIGNATURES,
+  type Script,
+  type Step,
+} from "./scripts.ts";
 import { FIRST_REVISION, type Commit, type Store } from "./store.ts";
 import type { World } from "./world.ts";
 
@@ -114,8 +122,13 @@ function findAuthors({ history }: Store, calls: readonly Call[]): Map<number, Ca
 function replay(store: Store, authors: ReadonlyMap<number, Call>): States {
   let state = new ProcedureStore();
   const states = new Map([[FIRST_REVISION, state]]);
+  const passUnused = (upTo: number): void => {
+    for (let revision = state.revision + 1; revision <= upTo; revision++)
+      states.set(revision, (state = withChanges(state, { revision, changes: [] })));
+  };
   for (const commit of store.history) {
     const { revision, changes } = commit;
+    passUnused(revision - 1);
     const [stored, call] = [withChanges(state, commit), authors.get(revision)];
     if (call !== undefined) {
       const [actual, expected] = [contentOf(stored), contentOf(runOn(state, call).after)];
@@ -175,7 +188,8 @@ function checkOrder(calls: readonly Call[]): void {
   const latest = new Map<string, number>();
   for (const call of calls) {
     if (call.reply === undefined) continue;
-    const queue = `${call.client.caller} ${call.procedure.name}`;
+    const { name } = call.procedure === SIBLING ? INDEPENDENT : call.procedure;
+    const queue = `${call.client.caller} ${name}`;
     const isInOrder = call.reply.revision >= (latest.get(queue) ?? 0);
     expect(isInOrder, "EXE-6", call, "has overtaken an earlier call of its client");
     latest.set(queue, call.reply.revision);

@@ -93,8 +93,11 @@ export function show(kv: KeyValue | undefined): string {
 export const SCRIPT = procedure("test/script/run@1", runScript, () => "");
 /** Clients of an older release lack this procedure. */
 export const NEW_SCRIPT = procedure("test/script/run@2", runScript, () => "");
-export const ALL_PROCEDURES = procedureSet([SCRIPT, NEW_SCRIPT]);
-export const OLD_PROCEDURES = procedureSet([SCRIPT]);
+/** Two procedures of a primitive that may bypass the executor. */
+export const INDEPENDENT = procedure("test/independent/run@1", runScript, () => "");
+export const SIBLING = procedure("test/independent/sibling@1", runScript, () => "");
+export const ALL_PROCEDURES = procedureSet([SCRIPT, NEW_SCRIPT, INDEPENDENT, SIBLING]);
+export const OLD_PROCEDURES = procedureSet([SCRIPT, INDEPENDENT, SIBLING]);
 
 /** Returns a random step. Leases and external rows have numbers near `epoch`. */
 export function randomStep(random: Prng, epoch: number): Step {

@@ -17,6 +17,8 @@ export const SAFEGUARDS = {
   refusesWithdrawnPosts: true,
   refusesAnsweredPosts: true,
   marksWithdrawals: true,
+  checksHeadroom: true,
+  keepsBothAnswers: true,
 };
 export type Safeguards = typeof SAFEGUARDS;
 
@@ -57,7 +59,15 @@ export class Store {
   /** The external rows that were deleted. All others exist. */
   readonly deletedRows = new Set<Bytes>();
   /** How often each of these has happened. */
-  readonly counts = { shifted: 0, guessed: 0, answered: 0, recovered: 0, rivalRounds: 0 };
+  readonly counts = {
+    shifted: 0,
+    guessed: 0,
+    answered: 0,
+    recovered: 0,
+    rivalRounds: 0,
+    withinHeadroom: 0,
+    besidePost: 0,
+  };
   readonly #options: StoreOptions;
   readonly #posts = new Map<string, port.Post>();
   readonly #outcomes = new Map<string, string | typeof WITHDRAWN>();
@@ -65,6 +75,8 @@ export class Store {
     string,
     { readonly renewed: number; readonly lagMs: number; readonly slowness: number }
   >();
+  /** The id of each client's latest answered post, and of its latest round. */
+  readonly #latest = new Map<string, string>();
   #lastAnswerer = "";
 
   constructor(options: StoreOptions) {
@@ -82,7 +94,9 @@ export class Store {
   sync(caller: string, request: port.SyncRequest): Omit<port.Snapshot, "hasWaited"> {
     this.#claim(caller, request.claim);
     const { since, scans, rescans } = request;
-    const all = this.history.slice(Math.max(0, since - FIRST_REVISION)).flatMap((c) => c.changes);
+    const all = this.history
+      .slice(this.history.findLastIndex((c) => c.revision <= since) + 1)
+      .flatMap((c) => c.changes);
     const changes = all.length <= this.#options.changesMax ? all : undefined;
     const pages = this.#pages(changes === undefined ? [...scans, ...rescans] : scans);
     const [term, posts] = [this.#term(caller), this.#postsFor(caller)];
@@ -160,6 +174,9 @@ export class Store {
     const isValid =
       (!safeguards.checksUntil || now() <= round.until) &&
       (this.revision === since || canShift) &&
+      (!safeguards.checksHeadroom ||
+        round.headroom === 0 ||
+        this.revision <= since + round.headroom) &&
       (!safeguards.checksGuesses || this.#holds(round.guesses)) &&
       round.answers.every(({ post }) => this.#mayAnswer(post));
     if (!isValid) return { kind: "refused" };
@@ -186,12 +203,13 @@ export class Store {
   }
 
   #apply(caller: string, since: number, round: port.Round): void {
-    const shift = this.revision - since;
+    const shift = Math.max(0, this.revision - since - round.headroom);
+    if (round.headroom > 0 && this.revision > since) this.counts.withinHeadroom++;
     const raise = (revision: number): number => (revision > since ? revision + shift : revision);
-    if (round.isAnswered) this.#outcomes.set(idOf(caller, round), String(this.revision));
+    if (round.isAnswered) this.#storeAnswer("round", caller, round, String(this.revision));
     for (const { post, answer } of round.answers) {
       this.#posts.delete(idOf(post.caller, post));
-      this.#outcomes.set(idOf(post.caller, post), answer);
+      this.#storeAnswer("post", post.caller, post, answer);
       this.#options.notify(post.caller, { kind: "answered", sequence: post.sequence, answer });
     }
     for (const key of round.external) this.deletedRows.add(key);
@@ -206,9 +224,20 @@ export class Store {
     this.#count(caller, round, shift);
   }
 
+  /** Forgets the earlier answer of that kind, as rule B4 allows. */
+  #storeAnswer(kind: string, caller: string, message: port.Message, answer: string): void {
+    const slot = this.#options.safeguards.keepsBothAnswers ? `${kind} ${caller}` : caller;
+    const earlier = this.#latest.get(slot);
+    if (earlier !== undefined && Number(earlier.split(" ")[1]) < message.sequence)
+      this.#outcomes.set(earlier, WITHDRAWN);
+    this.#latest.set(slot, idOf(caller, message));
+    this.#outcomes.set(idOf(caller, message), answer);
+  }
+
   #count(caller: string, { guesses, answers }: port.Round, shift: number): void {
     if (shift > 0) this.counts.shifted++;
     if (guesses.keys.length + guesses.ranges.length > 0) this.counts.guessed++;
+    if ([...this.#posts.values()].some((post) => post.caller === caller)) this.counts.besidePost++;
     if (answers.length === 0) return;
     this.counts.answered += answers.length;
     // Two clients that both hold the term have answered posts one after the other.

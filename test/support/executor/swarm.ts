@@ -13,7 +13,16 @@ import { NEVER, WHEN_CONTENDED, type RolePolicy } from "../../../src/backends/ex
 import type { RunOptions } from "../../../src/contract/keyspace.ts";
 import type { Client } from "./client.ts";
 import { History } from "./history.ts";
-import { ALL_PROCEDURES, KEYS, NEW_SCRIPT, OLD_PROCEDURES, randomStep, SCRIPT } from "./scripts.ts";
+import {
+  ALL_PROCEDURES,
+  INDEPENDENT,
+  KEYS,
+  NEW_SCRIPT,
+  OLD_PROCEDURES,
+  randomStep,
+  SCRIPT,
+  SIBLING,
+} from "./scripts.ts";
 import { SAFEGUARDS, type Safeguards, type Store } from "./store.ts";
 import { MESSAGE_FAULTS, World } from "./world.ts";
 
@@ -37,6 +46,7 @@ export async function runExecutors(seed: number, bug: Partial<Safeguards> = {}):
     changesMax: random.pick([0, 6, 512, 512]),
     pageKeysMax: random.pick([1, 5, 1_000, 1_000]),
   });
+  world.hasBypass = random.chance(1, 2);
   return await new Swarm(world).run();
 }
 
@@ -120,7 +130,8 @@ class Swarm {
       const steps = Array.from({ length: 1 + random.below(3) }, () =>
         randomStep(random, this.#epoch),
       );
-      const procedure = random.chance(1, 8) ? NEW_SCRIPT : SCRIPT;
+      const usual = this.#world.hasBypass ? [SCRIPT, SCRIPT, INDEPENDENT, SIBLING] : [SCRIPT];
+      const procedure = random.chance(1, 8) ? NEW_SCRIPT : random.pick(usual);
       return this.#history.call(client, steps, this.#randomOptions(client), procedure);
     };
     for (;;) {

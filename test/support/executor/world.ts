@@ -35,6 +35,8 @@ export class World {
   readonly faultRates = new Map<MessageFault, number>();
   /** The mean time that one message takes. */
   latencyMs = 1;
+  /** If true, new clients have the optional parts of the port, as on Redis. */
+  hasBypass = false;
   readonly #queue = new EventQueue();
   readonly #events = new Runner({
     queue: this.#queue,

@@ -59,9 +59,9 @@ export const SEEDS: Readonly<Record<string, number>> = {
   X2: 2,
   X3: 1,
   X4: 1,
-  X5: 28,
+  X5: 24,
   X6: 2,
-  X7: 14,
+  X7: 5,
   X8: 1,
   T1: 1,
   T2: 1,
@@ -98,4 +98,6 @@ export const SEEDS: Readonly<Record<string, number>> = {
   SQL2: 1,
   SQL3: 2,
   SQL4: 1,
+  X9: 1,
+  X10: 10,
 };

@@ -270,6 +270,12 @@ export const INJECTED_BUGS: readonly InjectedBug[] = [
   }),
   inExecutor("X7", "a message takes effect after its calls have timed out", { checksUntil: false }),
   inExecutor("X8", "a round attaches a key to a lease that has ended", { checksLeases: false }),
+  inExecutor("X9", "a round commits although the store has moved past its headroom", {
+    checksHeadroom: false,
+  }),
+  inExecutor("X10", "the answer to a round replaces the answer to its client's post", {
+    keepsBothAnswers: false,
+  }),
   inTransact("T1", "a commit checks only the keys that it writes", agreement.checksOnlyWrittenKeys),
   inTransact("T2", "a commit misses a key that was added to a range", agreement.checksNoRanges),
   inTransact("T3", "reads see the latest revision instead of a snapshot", agreement.readsLatest),

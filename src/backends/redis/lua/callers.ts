@@ -43,15 +43,13 @@ end
 
 -- Each reply is: caller, sequence, answer.
 local function storeReplies(replies)
-  local fields, times, callers = {}, {}, {}
-  for i, reply in ipairs(replies) do
+  local fields, times = {}, {}
+  for _, reply in ipairs(replies) do
     append(fields, reply[1], digits(reply[2]) .. (reply[3] and ' ' .. reply[3] or ''))
     append(times, now, reply[1])
-    callers[i] = reply[1]
   end
   callWith('HSET', REPLIES, fields)
   callWith('ZADD', CALLERS, times)
-  if request.op ~= 'take' then deletePosts(callers) end
 end
 
 local function forgetCallers()
@@ -119,6 +117,7 @@ function operations.withdraw()
     return redis.error_reply('TOOLATE the commit is too old to know its outcome')
   end
   storeReplies({{caller, request.sequence}})
+  deletePosts({caller})
 end
 `;
 

@@ -10,6 +10,8 @@ import { PAGE_BYTES, PAGE_KEYS } from "./commands.ts";
 const CHANGES_MAX = 512;
 const CHANGES_BYTES_MAX = 512 << 10;
 const POSTS_MAX = 256;
+/** A round can overlap a post of its client, so its reply is stored under a name with this suffix. */
+export const ROUNDS_SUFFIX = "r";
 
 export const ROUNDS_LUA: string = `
 -- Returns key, row, and so on. Returns false if the changes are too many, compacted or lost. A skip
@@ -88,15 +90,16 @@ local function holds(expected)
   return true
 end
 
-local function mayCommit(shift)
+local function mayCommit(moved)
   -- Another client has used up a reserve that the calls were allowed to use.
   if request.isFull and request.reserve < reserve then return false end
-  if now > request['until'] or shift < 0 or (shift > 0 and not (request.reads and holds(request.reads))) then return false end
+  if now > request['until'] or moved < 0 or (request.headroom > 0 and moved > request.headroom) then return false end
+  if moved > 0 and not (request.reads and holds(request.reads)) then return false end
   if request.guesses and not holds(request.guesses) then return false end
   for _, answer in ipairs(request.answers) do
     if now > answer[4] or not isWaiting(answer[1], answer[2]) then return false end
   end
-  return not request.sequence or request.sequence > latestReply(caller)
+  return not request.sequence or request.sequence > latestReply(caller .. '${ROUNDS_SUFFIX}')
 end
 
 -- Raises the revisions of a round, because the store has moved since the round was planned.
@@ -113,23 +116,26 @@ end
 
 -- Returns 1 if the round has committed, or the leases that it lacks.
 local function commitRound()
-  local shift, writes, replies, missing = meta.head - request.since, request.writes, request.answers, {}
-  if not mayCommit(shift) then return end
+  local moved, writes, replies, missing, answered = meta.head - request.since, request.writes, request.answers, {}, {}
+  if not mayCommit(moved) then return end
   for _, id in ipairs(request.leases) do
     if call('HEXISTS', LEASES, id) == 0 then missing[#missing + 1] = id end
   end
   if #missing > 0 then return missing end
-  for _, answer in ipairs(replies) do
+  for i, answer in ipairs(replies) do
     local head = 'answer ' .. digits(answer[2])
     notify(answer[1], withText(head, answer[3]) or head)
+    answered[i] = answer[1]
   end
-  if request.sequence then replies[#replies + 1] = {caller, request.sequence, digits(meta.head)} end
+  deletePosts(answered)
+  if request.sequence then replies[#replies + 1] = {caller .. '${ROUNDS_SUFFIX}', request.sequence, digits(meta.head)} end
   storeReplies(replies)
+  local unused = math.max(0, request.headroom - moved)
   if #writes > 0 then
-    if shift > 0 then shiftWrites(writes, shift) end
+    if moved > request.headroom then shiftWrites(writes, moved) end
     store(writes)
     set('head', writes[#writes - 2])
-    record(request.summary)
+    record(request.summary .. ',' .. unused)
   end
   return 1
 end

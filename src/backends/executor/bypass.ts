@@ -1,0 +1,86 @@
+/**
+ * Decides which calls bypass the executor: their client commits them although another client has
+ * the role. The calls of a primitive do so as long as their rounds are rarely refused, and
+ * take less than half of the time. Under more load, shared commits leave more CPU for other calls.
+ *
+ * Invariant: at any time, all calls of one primitive take the same way. So they keep their order.
+ */
+import type { Clock } from "../../base/ports/clock.ts";
+import type { Call, OwnCall } from "./calls.ts";
+
+/** A round that finishes no call adds this to its primitive's debt. Any other round pays back 1. */
+const FAILURE_DEBT = 4;
+const DEBT_MAX = 3 * FAILURE_DEBT;
+/** By how much the time in rounds may exceed the time between them. */
+const EXCESS_MS_MAX = 200;
+/** A longer round shows a pause, and not load. */
+const ROUND_MS_MAX = 25;
+/** Beyond either limit, a primitive uses the executor for this long. */
+const CONTENDED_MS = 5_000;
+
+interface Primitive {
+  readonly prefix: string;
+  debt: number;
+  contendedUntil: number;
+}
+
+export class Bypass {
+  readonly #clock: Clock;
+  readonly #primitives: readonly Primitive[];
+  #excessMs = 0;
+  #endedAt = 0;
+
+  /** Each prefix selects the procedures of one primitive by their names. */
+  constructor(clock: Clock, prefixes: readonly string[] = []) {
+    this.#clock = clock;
+    this.#primitives = prefixes.map((prefix) => ({ prefix, debt: 0, contendedUntil: 0 }));
+  }
+
+  allows(call: Call): boolean {
+    return this.#primitiveOf(call)?.contendedUntil === 0;
+  }
+
+  /** Returns the first call that needs the executor. */
+  firstOther(calls: Iterable<OwnCall>): OwnCall | undefined {
+    for (const call of calls) if (!this.allows(call)) return call;
+    return undefined;
+  }
+
+  /** Returns the calls for one round. They are of one primitive, so a refusal counts for no other. */
+  take(calls: Iterable<OwnCall>, most: number): readonly OwnCall[] {
+    const taken: OwnCall[] = [];
+    let first: Primitive | undefined;
+    for (const call of calls) {
+      const primitive = this.#primitiveOf(call);
+      if (primitive?.contendedUntil !== 0 || primitive !== (first ??= primitive)) continue;
+      if (taken.push(call) === most) break;
+    }
+    return taken;
+  }
+
+  /** Call it only when the outcome of the round is known. */
+  noteRound(calls: readonly OwnCall[], beganAt: number): void {
+    const primitive = calls[0] && this.#primitiveOf(calls[0]);
+    if (primitive === undefined) return;
+    const hasFinished = calls.some(({ isOver, isAbandoned }) => isOver && !isAbandoned);
+    primitive.debt = Math.max(0, primitive.debt + (hasFinished ? -1 : FAILURE_DEBT));
+    const now = this.#clock.monotonicMs();
+    const leftMs = Math.max(0, this.#excessMs - (beganAt - this.#endedAt));
+    this.#excessMs = leftMs + Math.min(now - beganAt, ROUND_MS_MAX);
+    this.#endedAt = now;
+    if (primitive.debt < DEBT_MAX && this.#excessMs < EXCESS_MS_MAX) return;
+    primitive.debt = 0;
+    primitive.contendedUntil = now + CONTENDED_MS;
+  }
+
+  /** Lets contended primitives try again. Call it only while no post waits. */
+  review(): void {
+    for (const each of this.#primitives)
+      if (each.contendedUntil > 0 && each.contendedUntil <= this.#clock.monotonicMs())
+        each.contendedUntil = 0;
+  }
+
+  #primitiveOf({ name }: Call): Primitive | undefined {
+    return this.#primitives.find(({ prefix }) => name.startsWith(prefix));
+  }
+}
