@@ -25,6 +25,8 @@ import { bytesOf, DIALECT, mapPairs, rowOf, type List } from "./replies.ts";
  * without those changes. If each of n clients read them all, the work would grow as n².
  */
 const SKIPS_CHANGES_FROM = 8;
+/** Such a client needs pages only after a refusal. If they are more than these, it asks for them then. */
+const SKIPS_SCANS_ABOVE = 16;
 
 interface LinkOptions {
   readonly label: string;
@@ -106,6 +108,8 @@ export class ExecutorLink implements port.ExecutorBackend, port.Link {
   async commit(request: port.SyncRequest, round: port.Round): ReturnType<port.Link["commit"]> {
     const { lock, capacity, lane } = this.#options;
     const skipsChanges = this.#independentRounds >= SKIPS_CHANGES_FROM;
+    if (skipsChanges && request.scans.length > SKIPS_SCANS_ABOVE)
+      request = { ...request, scans: [] };
     const { since } = request;
     const message = Object.assign(this.#encode("round", request), encodeRound(round, since), {
       skipsChanges,

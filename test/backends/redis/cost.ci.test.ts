@@ -30,6 +30,30 @@ describe("the cost of several clients on Redis", { skip: redisMissing }, () => {
     assert.ok((await q.lock("own").run(({ token }) => token)) > taken.token);
   });
 
+  test("[RED-20] many free locks at once take one request to join and one to leave, and fetch no keys", async (t) => {
+    const scene = new Scene(t);
+    const server = await scene.server();
+    const proxy = await proxyFor(scene, server);
+    const [q, other] = [await scene.client(proxy.url), await scene.client(server.url)];
+    const tryAll = () =>
+      Promise.all(Array.from({ length: 20 }, (_, at) => q.lock(["own", at]).tryAcquire()));
+    let sent = "";
+    proxy.onSent = (text) => void (sent += text);
+    for (let run = 0; run < 10; run++) {
+      sent = "";
+      await other.lock("other").run(() => {});
+      const holds = await tryAll();
+      await other.lock("other").run(() => {});
+      await Promise.all(holds.filter((each) => each.ok).map((each) => each.release()));
+    }
+    assert.deepEqual(sent.match(/"scans":../g), ['"scans":[]', '"scans":[]']);
+    await other.lock(["own", 7]).acquire();
+    assert.deepEqual(
+      (await tryAll()).flatMap(({ ok }, at) => (ok ? [] : at)),
+      [7],
+    );
+  });
+
   test("[RED-20] a client that runs new `once` keys skips the changes of others, and still finds a duplicate", async (t) => {
     const scene = new Scene(t);
     const server = await scene.server();
