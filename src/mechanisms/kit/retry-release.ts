@@ -39,8 +39,7 @@ export function retryRelease(
   session: Session,
   attempt: () => Promise<unknown>,
 ): Promise<void> {
-  const first = succeeds(attempt).then((isConfirmed) => {
-    if (isConfirmed) return;
+  const first = attempt().catch(() => {
     void retryWithBackoff(sessionPolicy(layer, session), attempt).then(() => {
       if (session.signal.aborted) session.removeLater(attempt);
     });

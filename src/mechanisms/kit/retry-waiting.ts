@@ -34,7 +34,7 @@ export async function retryWhileWaiting<T>(
   attempt: () => Promise<T>,
 ): Promise<T> {
   const { layer } = on;
-  const backoff = new Backoff(layer);
+  let backoff: Backoff | undefined;
   const isStopped = (): boolean => signal?.aborted === true || layer.closing.aborted;
   let isInDoubt = false;
   try {
@@ -44,6 +44,7 @@ export async function retryWhileWaiting<T>(
       } catch (error) {
         if (!isTemporary(error) || isStopped() || time.waitMs <= 0) throw error;
         isInDoubt ||= error.outcome === "indefinite";
+        backoff ??= new Backoff(layer);
         const stopping = layer.anySignal([signal, layer.closing]);
         await sleep(layer.clock, Math.min(backoff.nextMs(), time.waitMs), stopping.signal);
         stopping.stop();

@@ -247,17 +247,14 @@ async function joinAndWait<H>(recipe: Contest<H>, attempt: Attempt): Promise<H |
  * Joins the lock's queue. If the request's outcome is unknown, the caller's key may exist already
  * or appear later. In that case, deletes the key in the background (I3).
  */
-async function join(attempt: Attempt): Promise<QueuePosition> {
-  const { ticket, session, claim, mayWait, time, signal } = attempt;
-  try {
-    const how = { lease: session.lease.toString(), queue: mayWait };
-    const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
-    return await ticket.join(claim, how, call, time.waitMs);
-  } catch (error) {
+function join({ ticket, session, claim, mayWait, time, signal }: Attempt): Promise<QueuePosition> {
+  const how = { lease: session.lease.toString(), queue: mayWait };
+  const call = (): CallOptions => ({ signal, timeoutMs: time.requestTimeoutMs });
+  return ticket.join(claim, how, call, time.waitMs).catch((error: unknown) => {
     if (QuorateError.is(error) && error.outcome === "indefinite")
       undoLateJoin(ticket.on.layer, session, () => ticket.leave(0, { timeoutMs: session.ttlMs }));
     throw attachObjectName(ticket.on, toSessionError(session, error));
-  }
+  });
 }
 
 /**

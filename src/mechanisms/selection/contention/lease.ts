@@ -179,6 +179,7 @@ async function extendLease(
   options?: CallOptions,
 ): Promise<ExtendLeaseResult> {
   requireTtl(on, ttlMs);
+  requireCallOptions(on.object, options, {});
   const { expiresAt } = await new Ticket(on, utf8(String(id))).extend(ttlMs, options);
   return expiresAt === undefined ? notFound(id) : { ok: true, expiresAt: dateOf(expiresAt) };
 }
@@ -188,6 +189,7 @@ async function releaseLease(
   id: string,
   options?: CallOptions,
 ): Promise<ReleaseLeaseResult> {
+  requireCallOptions(on.object, options, {});
   const { left } = await new Ticket(on, utf8(String(id))).leave("lease", options);
   return left ? { ok: true } : notFound(id);
 }

@@ -5,11 +5,10 @@
  * Each request covers all queues in one transaction. etcd refuses a transaction that writes after
  * it has read about 120 keys. The two calls that need the whole queue then take several steps.
  */
-import { must } from "../../../base/assert.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { Procedure } from "../../../contract/procedure.ts";
-import { runProcedure, withObjectName } from "../../kit/object.ts";
+import { attachObjectName, runProcedure, withObjectName } from "../../kit/object.ts";
 import { asIndefinite } from "../../kit/retry-waiting.ts";
 import type { HoldInit } from "../../kit/session-hold.ts";
 import { whyBlocked } from "./api.ts";
@@ -19,7 +18,7 @@ import { Line } from "./line.ts";
 import type { Queues } from "./lock-object.ts";
 import { check, detach, enter, type EnterArgs, extend, leave, resize } from "./procedures.ts";
 import { QueueCopy } from "./queue-copy.ts";
-import { type Place, waitsKey } from "./wait-records.ts";
+import { waitsKey } from "./wait-records.ts";
 
 /** The fields of a contender's record that the caller chooses. */
 export interface Claim extends Pick<
@@ -53,20 +52,26 @@ export class Ticket {
   /** The end of each key, after the prefix of its lock. */
   readonly id: string;
   readonly keys: HoldInit["keys"];
-  readonly places: readonly Place[];
   readonly #held: readonly string[] | undefined;
   /** The arguments that name the keys. */
   readonly #named: { readonly key: string; readonly others: readonly string[] | undefined };
-  /** Set if the queue was too long to read when the call joined. */
+  /** Set if a semaphore's queue was too long to read when the call joined. */
   #isLong: true | undefined;
 
   /** `held` has the keys of the locks named in `within`. */
   constructor(on: Queues, id: string, held?: readonly string[]) {
-    [this.on, this.id, this.#held] = [on, id, held];
-    this.places = (on.prefixes ?? [on.prefix]).map((prefix) => ({ prefix, key: prefix + id }));
-    const [key, ...others] = this.places.map((place) => place.key);
-    this.keys = [must(key, "there is at least one lock"), ...others];
-    this.#named = { key: this.keys[0], others: others.length > 0 ? others : undefined };
+    this.on = on;
+    this.id = id;
+    this.#held = held;
+    const key = on.prefix + id;
+    const others = on.prefixes?.slice(1).map((prefix) => prefix + id) ?? [];
+    this.keys = [key, ...others];
+    this.#named = { key, others: others.length > 0 ? others : undefined };
+  }
+
+  /** The prefix of each lock, in the order of `keys`. */
+  get prefixes(): readonly string[] {
+    return this.on.prefixes ?? [this.on.prefix];
   }
 
   /**
@@ -85,13 +90,25 @@ export class Ticket {
     return this.#join(claim, how, call);
   }
 
-  async #join(
-    { raw, ...fields }: Claim,
+  #join(
+    { raw, label, mode, weight, value, revocable }: Claim,
     { lease, queue, ttlMs }: How,
     call: () => CallOptions,
   ): Promise<QueuePosition> {
     const { layer, prefix, prefixes, rule, etcdName } = this.on;
-    const record = { layout: 1 as const, ...layer.identity, ...fields, with: prefixes };
+    const { service, host, pid } = layer.identity;
+    const record = {
+      layout: 1 as const,
+      service,
+      host,
+      pid,
+      label,
+      mode,
+      weight,
+      value,
+      revocable,
+      with: prefixes,
+    };
     const [{ key, others }, held] = [this.#named, this.#held];
     const hasCopies = this.#lines.every((line) => line !== undefined) || undefined;
     // On Node 20, an object that begins with a spread takes microseconds to extend.
@@ -109,10 +126,19 @@ export class Ticket {
       etcdName,
       hasCopies,
     };
+    if (rule.kind === "permits") return this.#enterSemaphore(args, rule.permits, call);
+    return this.#enter(args, call);
+  }
+
+  async #enterSemaphore(
+    args: EnterArgs,
+    permits: number,
+    call: () => CallOptions,
+  ): Promise<QueuePosition> {
     const position = await this.#enter(args, call);
     if (position.queues?.[0] === null) this.#isLong = true;
-    if (position.outdated !== true || rule.kind !== "permits") return position;
-    await this.#resize(rule.permits, call);
+    if (position.outdated !== true) return position;
+    await this.#resize(permits, call);
     // Join again, and accept the stored number of permits. If another call has resized the
     // semaphore in between, that newer number wins.
     return await this.#enter({ ...args, settled: true }, call);
@@ -121,14 +147,18 @@ export class Ticket {
   /** For each queue, the connection's line in it, if there is one. */
   get #lines(): readonly (Line | undefined)[] {
     const { layer, rule } = this.on;
-    return this.places.map(({ prefix }) => Line.of({ layer, prefix, rule }));
+    return this.prefixes.map((prefix) => Line.of({ layer, prefix, rule }));
   }
 
-  async #enter(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
+  #enter(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
+    return args.queue ? this.#run(enter, args, call()) : this.#enterIfFree(args, call);
+  }
+
+  async #enterIfFree(args: EnterArgs, call: () => CallOptions): Promise<QueuePosition> {
     try {
       return await this.#run(enter, args, call());
     } catch (error) {
-      if (args.queue || !QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
+      if (!QuorateError.is(error, "TOO_MANY_OPERATIONS")) throw error;
     }
     // There was room among many holders. Join like a waiter, and leave if the room has gone.
     const joined = await this.#run(enter, { ...args, queue: true }, call());
@@ -192,7 +222,15 @@ export class Ticket {
     return (name === undefined ? "" : `${name}: `) + whyBlocked(position);
   }
 
-  async #run<A, R>(procedure: Procedure<A, R>, args: A, call?: CallOptions): Promise<R> {
-    return (await runProcedure(this.on, procedure, args, call)).result;
+  #run<A, R>(
+    procedure: Procedure<A, R>,
+    args: A,
+    { signal, timeoutMs }: CallOptions = {},
+  ): Promise<R> {
+    const { keyspace, prefix } = this.on.layer;
+    return keyspace.run(procedure, args, { signal, timeoutMs, prefix }).then(
+      ({ result }) => result,
+      (error: unknown) => Promise.reject(attachObjectName(this.on, error)),
+    );
   }
 }

@@ -22,7 +22,8 @@ export class Waiter {
     [this.#ticket, this.#joined, this.#mustCheck] = [ticket, joined, isNested];
     this.#joinedAt = layer.clock.monotonicMs();
     this.#waiting = new Set(ticket.keys);
-    this.#lines = ticket.places.map(({ prefix, key }, at) => {
+    this.#lines = ticket.prefixes.map((prefix, at) => {
+      const key = prefix + ticket.id;
       const notify: Seat["notify"] = (news) => {
         if (news === "owns") this.#waiting.delete(key);
         this.#mustCheck ||= news === "check";
