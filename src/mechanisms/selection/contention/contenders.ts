@@ -19,7 +19,7 @@ export type Stored = Pick<KeyValue, "key" | "value" | "createRevision">;
 export interface QueuePosition extends Partial<Blocked> {
   /**
    * `refused`: the contender did not join. `absent`: its key was deleted. `waits` without a
-   * `holder`: a queue was too long to read, so the contender may also be a holder.
+   * `holder`: a queue was not read, so the contender may also be a holder.
    */
   readonly state: "owns" | "waits" | "refused" | "absent";
   /** The create revision of the contender's keys. */
@@ -30,7 +30,7 @@ export interface QueuePosition extends Partial<Blocked> {
   readonly waiting: number;
   readonly expiresAt?: number | undefined;
   /**
-   * For a new waiter: all keys of each queue, or null if the queue is too long. The keys that the
+   * For a new waiter: all keys of each queue, or null if the queue was not read. The keys that the
    * call has created have the create revision 0. It may be absent if the call has `hasCopies`.
    */
   readonly queues?: readonly (readonly Stored[] | null)[] | undefined;

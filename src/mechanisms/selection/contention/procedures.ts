@@ -64,13 +64,19 @@ interface Found extends Place, Queue {
   readonly own: KeyValue | undefined;
 }
 
-/** Unless `whole` is true, the queues share `READ_LIMIT`. */
-function readPlaces(tx: Tx, args: Place & Named, whole: boolean): readonly Found[] {
+const UNREAD: Queue = { kvs: [], all: false, present: [] };
+
+/** Reads the queues that `which` selects. Short queues share `READ_LIMIT`. */
+function readPlaces(
+  tx: Tx,
+  args: Place & Named,
+  which: "all" | "short" | "none",
+): readonly Found[] {
   const keys = keysOf(args);
   return keys.map((key, at) => {
     const prefix = at === 0 ? args.prefix : prefixOfKey(key);
-    const limit = whole ? undefined : Math.floor(READ_LIMIT / keys.length);
-    const { kvs, all, present } = readQueue(tx, prefix, limit);
+    const limit = which === "all" ? undefined : Math.floor(READ_LIMIT / keys.length);
+    const { kvs, all, present } = which === "none" ? UNREAD : readQueue(tx, prefix, limit);
     const own = all ? present.find((kv) => kv.key === key) : tx.get(key);
     return { kvs, all, present, prefix, key, own };
   });
@@ -78,12 +84,12 @@ function readPlaces(tx: Tx, args: Place & Named, whole: boolean): readonly Found
 
 /** Reads whole queues, and deletes some leases whose deadlines have passed but have not fired. */
 function readWithoutExpired(tx: Tx, args: Place & Named): readonly Found[] {
-  const places = readPlaces(tx, args, true);
+  const places = readPlaces(tx, args, "all");
   const expired = places
     .flatMap(({ present, own }) => present.filter((kv) => kv.lease === 0n && kv !== own))
     .filter((kv) => (decodeRecord(kv).expiresAt ?? Infinity) <= tx.now);
   for (const { key } of expired.slice(0, NAMES_MAX)) tx.delete(key);
-  return expired.length === 0 ? places : readPlaces(tx, args, true);
+  return expired.length === 0 ? places : readPlaces(tx, args, "all");
 }
 
 const enterArgs = is.shape({
@@ -111,6 +117,8 @@ const enterArgs = is.shape({
   etcdName: is.optional(is.flag),
   /** If true, the caller has a copy of each queue, so the result need not list the keys. */
   hasCopies: is.optional(is.flag),
+  /** If true, a call with `queue` reads only its own keys, as it does in a long queue. */
+  skipsQueues: is.optional(is.flag),
 });
 export type EnterArgs = is.Read<typeof enterArgs>;
 
@@ -119,7 +127,8 @@ export const enter: Procedure<EnterArgs, QueuePosition> = lockProcedure(
   "selection/contention/enter@4",
   enterArgs,
   (tx, args) => {
-    const places = args.queue ? readPlaces(tx, args, false) : readWithoutExpired(tx, args);
+    const which = args.skipsQueues === true ? "none" : "short";
+    const places = args.queue ? readPlaces(tx, args, which) : readWithoutExpired(tx, args);
     // A retried request keeps the existing keys, because the create revision is the place in the
     // queue.
     if (places.every(({ own }) => own !== undefined)) return positionOf(tx, places, args);
@@ -257,7 +266,7 @@ export const check = lockProcedure(
   }),
   (tx, args): QueuePosition => {
     const { rule, held, created } = args;
-    const places = readPlaces(tx, args, args.whole === true);
+    const places = readPlaces(tx, args, args.whole === true ? "all" : "short");
     if (places.some(({ own }) => own?.createRevision !== created)) {
       const waiting = places[0]?.present.length ?? 0;
       return { state: "absent", created: 0, tokenBase: 0, now: tx.now, waiting };

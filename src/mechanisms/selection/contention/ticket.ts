@@ -84,16 +84,17 @@ export class Ticket {
     if (isPlain && waitMs >= PATIENT_MS && lines[0]?.joins.hasRoom === true) {
       const { signal } = call();
       if (signal?.aborted !== true)
-        return lines[0].joins.add(() => this.#join(claim, how, call), signal);
+        return lines[0].joins.add(() => this.#join(claim, how, call, waitMs), signal);
     }
     for (const line of lines) line?.joins.sendAll();
-    return this.#join(claim, how, call);
+    return this.#join(claim, how, call, waitMs);
   }
 
   #join(
     { raw, label, mode, weight, value, revocable }: Claim,
     { lease, queue, ttlMs }: How,
     call: () => CallOptions,
+    waitMs: number,
   ): Promise<QueuePosition> {
     const { layer, prefix, prefixes, rule, etcdName } = this.on;
     const { service, host, pid } = layer.identity;
@@ -111,6 +112,9 @@ export class Ticket {
     };
     const [{ key, others }, held] = [this.#named, this.#held];
     const hasCopies = this.#lines.every((line) => line !== undefined) || undefined;
+    // A read of a busy queue conflicts with other commits. But a call whose time can run out must
+    // name the holder, and a semaphore must know whether it is in use.
+    const skipsQueues = hasCopies && waitMs === Infinity && rule.kind !== "permits";
     // On Node 20, an object that begins with a spread takes microseconds to extend.
     const args = {
       key,
@@ -125,6 +129,7 @@ export class Ticket {
       held,
       etcdName,
       hasCopies,
+      skipsQueues,
     };
     if (rule.kind === "permits") return this.#enterSemaphore(args, rule.permits, call);
     return this.#enter(args, call);

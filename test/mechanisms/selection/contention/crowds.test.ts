@@ -114,6 +114,25 @@ test("[SEL-42] only the first waiter of a connection is sent the keys of the que
   );
 });
 
+test("[SEL-42] a join that does not read the queue gets a lock that has become free meanwhile", async () => {
+  await using world = await virtual();
+  const held = await world.clock.runUntil(world.q.lock("x").acquire());
+  const states: unknown[] = [];
+  const on = wrapped(world.q, (inner) => ({
+    run: async (procedure, args, options) => {
+      if (!procedure.name.includes("/enter@")) return await inner.run(procedure, args, options);
+      if (states.length === 1) await Promise.all([held.release(), first]);
+      const reply = await inner.run(procedure, args, options);
+      return (states.push((reply.result as { state: string }).state), reply);
+    },
+  }));
+  const first: Promise<number> = lock(on, "x").run(({ token }) => token);
+  await world.clock.advance(10);
+  const second = await world.clock.runUntil(lock(on, "x").acquire());
+  assert.deepEqual(states, ["waits", "waits"]);
+  assert.ok(second.token > (await first));
+});
+
 test("[SEL-26] a call that waits briefly gets a free permit behind many holders", async () => {
   await using world = await virtual();
   const pool = world.q.semaphore("x", { permits: 100 });
