@@ -14,7 +14,7 @@
  * - I5 The edge bundle imports only croner.
  */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join, relative, sep } from "node:path";
+import { dirname, join, posix, relative, sep } from "node:path";
 import { build, type BuildOptions, type Metafile, type Plugin } from "esbuild";
 import { buildConsole } from "./build-console.ts";
 import { writeDeclarations } from "./declarations.ts";
@@ -63,6 +63,12 @@ const WITHOUT_CORE = [
   COMMAND_LINE,
   join(compiled, "cli", "catalogue", "commands.js"),
 ];
+/** A group is what a module loads from some folders. A program that needs a part of it usually needs all. */
+const GROUPS: readonly (readonly [module: string, folders: RegExp])[] = [
+  ["sdk/embedded", /src\/store\/(?!driver\/version)/],
+  ["backends/redis/redis", /src\/backends\/(commands|executor)\//],
+  ["sdk/embedded", /src\/(base|contract)\//],
+];
 
 const common = {
   absWorkingDir: root,
@@ -81,29 +87,76 @@ const common = {
 /** Removes whitespace and comments from the copies of the library. The ES modules stay readable. */
 const compact = { minifyWhitespace: true, lineLimit: 160 } satisfies BuildOptions;
 
+/** Returns `start`, and all that it imports statically. */
+function loadedBy(
+  graph: Metafile["inputs" | "outputs"],
+  ...start: readonly string[]
+): ReadonlySet<string> {
+  const loaded = new Set(start);
+  for (const each of loaded)
+    for (const { kind, path } of graph[each]?.imports ?? [])
+      if (kind === "import-statement") loaded.add(path);
+  return loaded;
+}
+
 /**
- * Keeps the code of `index` in a few files. esbuild creates a chunk for each set of entry points
- * that share a module. To avoid that split, this plugin adds an import of `index` to each lazily
- * loaded module and to each subpath that needs a connection.
+ * Keeps the code of `index` and of each group in a few files. esbuild creates a chunk for each set of entry points
+ * that share a module. To avoid that split, this plugin adds imports to each lazily
+ * loaded module and to each subpath that needs a connection: `index`, and the rest of each group that it uses.
  */
 function sharedCorePlugin({ inputs, outputs }: Metafile): Plugin {
-  const core = new Set([relative(root, entryPoints.index).replaceAll(sep, "/")]);
-  for (const module of core)
-    for (const { kind, path } of inputs[module]?.imports ?? [])
-      if (kind === "import-statement") core.add(path);
-  const importers = Object.values(outputs)
-    .flatMap(({ entryPoint }) => entryPoint ?? [])
-    .filter((module) => !core.has(module))
-    .map((module) => join(root, module))
-    .filter((path) => path.startsWith(compiled) && !WITHOUT_CORE.includes(path));
-  const line = `import ${JSON.stringify(entryPoints.index)};\n`;
+  const nameOf = (path: string): string => relative(root, path).replaceAll(sep, "/");
+  const core = loadedBy(inputs, nameOf(entryPoints.index));
+  const groups = GROUPS.map(([module, pattern]) =>
+    [...loadedBy(inputs, `dist/src/${module}.js`)].filter(
+      (each) => pattern.test(each) && !core.has(each),
+    ),
+  );
+  const added = new Map<string, string>();
+  for (const { entryPoint } of Object.values(outputs)) {
+    if (entryPoint === undefined || core.has(entryPoint)) continue;
+    const path = join(root, entryPoint);
+    if (!path.startsWith(compiled) || WITHOUT_CORE.includes(path)) continue;
+    const modules = [nameOf(entryPoints.index)];
+    for (const group of groups) {
+      const loaded = loadedBy(inputs, entryPoint, ...modules);
+      if (group.some((each) => loaded.has(each)))
+        modules.push(...group.filter((each) => !loaded.has(each)));
+    }
+    // An import cycle would change the order in which modules start.
+    const acyclic = modules.filter((each) => !loadedBy(inputs, each).has(entryPoint));
+    added.set(
+      path,
+      acyclic.map((each) => `import ${JSON.stringify(join(root, each))};\n`).join(""),
+    );
+  }
   return {
     name: "one-core",
     setup: (bundler) =>
       bundler.onLoad({ filter: /\.js$/ }, ({ path }) =>
-        importers.includes(path) ? { contents: line + readFileSync(path, "utf8") } : undefined,
+        added.has(path) ? { contents: added.get(path) + readFileSync(path, "utf8") } : undefined,
       ),
   };
+}
+
+/**
+ * Removes two costs of loading the files.
+ * - esbuild lets an entry point import every chunk below it, and Node resolves each import anew.
+ * - One character beyond ASCII makes Node decode a file slowly, and can double its size in memory.
+ *   esbuild leaves such characters in comments.
+ */
+function trimFiles({ outputs }: Metafile): void {
+  const escape = (character: string): string => `\\u{${character.codePointAt(0)?.toString(16)}}`;
+  for (const [file, { imports }] of Object.entries(outputs)) {
+    const direct = imports.filter(({ kind }) => kind === "import-statement");
+    const indirect = new Set(direct.flatMap(({ path }) => [...loadedBy(outputs, path)].slice(1)));
+    const text = readFileSync(join(root, file), "utf8")
+      .replaceAll(/^import "(\..*)";\n/gm, (line, path: string) =>
+        indirect.has(posix.join(file, "..", path)) ? "" : line,
+      )
+      .replaceAll(/^ *\/?\*.*/gm, (comment) => comment.replaceAll(/\P{ASCII}/gu, escape));
+    writeFileSync(join(root, file), text);
+  }
 }
 
 /** Returns the names of the packages that the bundles contain. */
@@ -209,6 +262,7 @@ async function main(): Promise<void> {
   const library = await build({ ...together, plugins });
   const separate = await build({ ...output, entryPoints: separateEntryPoints });
   const bundles = [library.metafile, separate.metafile];
+  for (const each of bundles) trimFiles(each);
   await writeCommonJs([...new Set(bundles.flatMap(libraryFiles))]);
   await writeEdge();
   await writeDeclarations({

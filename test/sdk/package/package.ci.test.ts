@@ -175,6 +175,17 @@ describe("the package", { timeout: 480_000 }, () => {
     );
   });
 
+  test("[PKG-2] the package and its store load at most 20 files, all ASCII, through at most 65 imports", () => {
+    const chunks = join(root, "dist", "package", "chunks");
+    const store = readdirSync(chunks).find((name) => name.startsWith("embedded-"));
+    const { files } = staticGraph(join(chunks, String(store)));
+    assert.ok(files.size <= 20, `${files.size} files`);
+    const source = [...files].map((path) => readFileSync(path, "utf8")).join("");
+    assert.deepEqual(source.match(/\P{ASCII}.*/gu), null);
+    const imports = source.match(/ "\.\/.*\.js";$/gm)?.length ?? Infinity;
+    assert.ok(imports <= 65, `${imports} imports`);
+  });
+
   test("[PKG-23] quorate/structures loads no connection code and no library", () => {
     const { files, modules } = staticGraph(join(root, "dist", "package", "structures.js"));
     const sources = [...files].flatMap(
