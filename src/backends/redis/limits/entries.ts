@@ -7,7 +7,6 @@
  * - I3 `meta.sweepAt` is 0 only if SWEEPS is empty. A store without limits pays nothing.
  */
 import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
-import { LARGE_BYTES, OVERHEAD_BYTES } from "../lua/rows.ts";
 
 /** A script sweeps this many entries more than it creates. */
 const SWEPT_MAX = 250;
@@ -16,7 +15,7 @@ const SWEEP_MS = 100;
 
 export const ENTRIES_LUA: string = `
 local function splitRow(row)
-  local head = match(row, '^%d+ %d+ %d+ %S+ ') or ''
+  local head = withoutValue(row) or ''
   return head, sub(row, #head + 1)
 end
 
@@ -43,32 +42,6 @@ local function sweepLater(times)
   end
 end
 
--- Replaces the rows in "old" by those in "new". False stands for a missing key.
-local function storeEntries(old, new)
-  local put, created, deleted, bytes = {}, {}, {}, meta.bytes
-  for key, after in pairs(new) do
-    local before = old[key]
-    if before then bytes = bytes - #before - 2 * #key - ${OVERHEAD_BYTES} end
-    if after and #after > ${LARGE_BYTES} then call('HSET', HEADS, key, (splitRow(after)))
-    elseif before and #before > ${LARGE_BYTES} then call('HDEL', HEADS, key) end
-    if after then
-      bytes = bytes + #after + 2 * #key + ${OVERHEAD_BYTES}
-      append(put, key, after)
-      if not before then append(created, '0', key) end
-    elseif before then
-      append(deleted, key)
-      local lease = match(before, '^%d+ %d+ %d+ (%S+)')
-      if lease ~= '0' then call('ZREM', OWNED, lease .. ' ' .. key) end
-    end
-  end
-  callWith('HSET', ROWS, put)
-  callWith('ZADD', INDEX, created)
-  callWith('HDEL', ROWS, deleted)
-  callWith('ZREM', INDEX, deleted)
-  callWith('ZREM', SWEEPS, deleted)
-  set('bytes', bytes)
-end
-
 -- Deletes expired entries. Returns true if more are due.
 local function sweepEntries(created)
   if meta.sweepAt == 0 or meta.sweepAt > now then return false end
@@ -82,7 +55,7 @@ local function sweepEntries(created)
     bytes = bytes + #value
     if bytes > ${SWEPT_BYTES_MAX} then break end
   end
-  storeEntries(old, new)
+  storeRows(new, old, new)
   callWith('ZREM', SWEEPS, unreadable)
   callWith('ZADD', SWEEPS, later)
   local first = tonumber(call('ZRANGE', SWEEPS, 0, 0, 'WITHSCORES')[2])

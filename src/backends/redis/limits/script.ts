@@ -13,6 +13,7 @@ import { CLOCK_SKEW_MS_MAX } from "../../../mechanisms/aggregation/limit/procedu
 import { REPLIES_LUA } from "../lua/callers.ts";
 import { NO_ROOM, RESERVE_LUA, RESERVES, TOO_MANY_KEYS } from "../lua/checks.ts";
 import { GATE_LUA } from "../lua/gate.ts";
+import { STORE_ROWS_LUA } from "../lua/rows.ts";
 import { STATE_LUA } from "../lua/state.ts";
 import { ALGORITHMS_LUA } from "./algorithms.ts";
 import { ENTRIES_LUA } from "./entries.ts";
@@ -169,7 +170,7 @@ end
 for key, time in pairs(expiries) do
   if new[key] then append(sweeps, time, key) end
 end
-storeEntries(old, new)
+storeRows(new, old, new, true)
 sweepLater(sweeps)
 -- A retry is stored even if it has changed nothing, because the original may still arrive.
 if next(new) or request.repeatUntil then storeReplies({{caller, request.sequence, cmsgpack.pack(results)}}) end
@@ -186,6 +187,7 @@ export const LIMITS_BODY: string = [
   GATE_LUA,
   REPLIES_LUA,
   RESERVE_LUA,
+  STORE_ROWS_LUA,
   ENTRIES_LUA,
   ALGORITHMS_LUA,
   DECIDE_LUA,

@@ -16,14 +16,53 @@ export const HISTORY_BYTES_MAX: number = 16 << 20;
 /** Trimming frees this much more than it must. A full Redis keeps only this much history. */
 const HISTORY_STEP_BYTES = 256 << 10;
 /** The memory that a row or an entry of the history takes besides its bytes, roughly. */
-export const OVERHEAD_BYTES = 100;
+const OVERHEAD_BYTES = 100;
 /** Redis can only return a whole row, so the revisions of a larger one are also stored apart. */
-export const LARGE_BYTES = 4 << 10;
+const LARGE_BYTES = 4 << 10;
 const ENDED_KEYS_MAX = 1_000;
 const ENDED_LEASES_MAX = 200;
 /** The notice of a plain commit lists its keys if they are within these limits. */
 const NOTICE_KEYS_MAX = 100;
 const NOTICE_KEY_BYTES_MAX = 500;
+
+/** Both scripts contain this part. */
+export const STORE_ROWS_LUA: string = `
+local function leaseOf(row) return row and match(row, '^%d+ %d+ %d+ (%S+)') or '0' end
+local function withoutValue(row) return match(row, '^%d+ %d+ %d+ %S+ ') end
+
+-- For each key of the table "keys", replaces its row in "old" by that in "new". False stands for a missing key.
+local function storeRows(keys, old, new, keepsLeases)
+  local put, created, deleted, attached, detached, bytes = {}, {}, {}, {}, {}, meta.bytes
+  local large, shrunk = {}, {}
+  for key in pairs(keys) do
+    local before, after = old[key], new[key]
+    if after and #after > ${LARGE_BYTES} then append(large, key, withoutValue(after))
+    elseif before and #before > ${LARGE_BYTES} then shrunk[#shrunk + 1] = key end
+    if before then bytes = bytes - #before - 2 * #key - ${OVERHEAD_BYTES} end
+    if after then
+      bytes = bytes + #after + 2 * #key + ${OVERHEAD_BYTES}
+      append(put, key, after)
+      if not before then append(created, '0', key) end
+    elseif before then
+      deleted[#deleted + 1] = key
+    end
+    local from, to
+    if not (after and keepsLeases) then from, to = leaseOf(before), leaseOf(after) end
+    if from ~= to and from ~= '0' then detached[#detached + 1] = from .. ' ' .. key end
+    if from ~= to and to ~= '0' then append(attached, '0', to .. ' ' .. key) end
+  end
+  callWith('HSET', ROWS, put)
+  callWith('ZADD', INDEX, created)
+  callWith('HDEL', ROWS, deleted)
+  callWith('ZREM', INDEX, deleted)
+  if meta.sweepAt > 0 then callWith('ZREM', SWEEPS, deleted) end
+  callWith('HSET', HEADS, large)
+  callWith('HDEL', HEADS, shrunk)
+  callWith('ZADD', OWNED, attached)
+  callWith('ZREM', OWNED, detached)
+  set('bytes', bytes)
+end
+`;
 
 const KEYS_LUA = `
 -- The rows that this script has read or written. False stands for a missing key.
@@ -35,8 +74,6 @@ local function parse(row)
   local created, modified, version, lease, at = match(row, '^(%d+) (%d+) (%d+) (%S+) ()')
   return tonumber(created), tonumber(modified), tonumber(version), lease, at
 end
-local function leaseOf(row) return row and match(row, '^%d+ %d+ %d+ (%S+)') or '0' end
-local function withoutValue(row) return match(row, '^%d+ %d+ %d+ %S+ ') end
 local function format(created, modified, version, lease, value)
   return string.format('%d %d %d %s ', created, modified, version, lease) .. value
 end
@@ -114,34 +151,7 @@ local function store(writes)
     changes[size + 1], changes[size + 2], changes[size + 3], changes[size + 4] = writes[i], key, rows[key], row
     rows[key], size = row, size + 4
   end
-  local put, created, deleted, attached, detached, bytes = {}, {}, {}, {}, {}, meta.bytes
-  local large, shrunk = {}, {}
-  for _, key in ipairs(keys) do
-    local before, after = old[key], rows[key]
-    if after and #after > ${LARGE_BYTES} then append(large, key, withoutValue(after))
-    elseif before and #before > ${LARGE_BYTES} then shrunk[#shrunk + 1] = key end
-    if before then bytes = bytes - #before - 2 * #key - ${OVERHEAD_BYTES} end
-    if after then
-      bytes = bytes + #after + 2 * #key + ${OVERHEAD_BYTES}
-      append(put, key, after)
-      if not before then append(created, '0', key) end
-    elseif before then
-      deleted[#deleted + 1] = key
-    end
-    local from, to = leaseOf(before), leaseOf(after)
-    if from ~= to and from ~= '0' then detached[#detached + 1] = from .. ' ' .. key end
-    if from ~= to and to ~= '0' then append(attached, '0', to .. ' ' .. key) end
-  end
-  callWith('HSET', ROWS, put)
-  callWith('ZADD', INDEX, created)
-  callWith('HDEL', ROWS, deleted)
-  callWith('ZREM', INDEX, deleted)
-  if meta.sweepAt > 0 then callWith('ZREM', SWEEPS, deleted) end
-  callWith('HSET', HEADS, large)
-  callWith('HDEL', HEADS, shrunk)
-  callWith('ZADD', OWNED, attached)
-  callWith('ZREM', OWNED, detached)
-  set('bytes', bytes)
+  storeRows(old, old, rows)
 end
 
 -- Deletes existing keys in the next revision. The caller advances "meta.head".
@@ -272,4 +282,4 @@ local function endDueLeases()
 end
 `;
 
-export const ROWS_LUA: string = KEYS_LUA + HISTORY_LUA + LEASES_LUA;
+export const ROWS_LUA: string = STORE_ROWS_LUA + KEYS_LUA + HISTORY_LUA + LEASES_LUA;
