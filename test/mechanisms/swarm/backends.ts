@@ -131,7 +131,8 @@ async function openReal(url: string, transaction: Transaction | undefined): Prom
   return {
     q,
     stallMs: measureStalls((clients[0] as Quorate).namespace(`${namespace}-stalls`)),
-    roundTripMs: () => roundTripMs,
+    // On PostgreSQL, "a pod knows the database's time only to within one round trip."
+    clockErrorMs: () => (url.startsWith("postgres") ? 2 + roundTripMs : 0),
     slackMs: 5_000,
     transaction,
     connect: open,

@@ -35,8 +35,8 @@ export interface Stage {
   connect(service: string): Promise<Connection>;
   now(): number;
   stallMs(): number;
-  /** The shortest round trip of the slowest connection. It bounds the error of the store's time. */
-  roundTripMs?(): number;
+  /** How far the time of a limit can be from the store's. */
+  clockErrorMs?(): number;
   sleep(ms: number): Promise<void>;
   /** Lets time pass until `work` settles, for at most `withinMs`. */
   runUntil(work: Promise<unknown>, withinMs: number): Promise<void>;
@@ -80,8 +80,8 @@ export class World {
     return this.#stage.stallMs();
   }
 
-  get roundTripMs(): number {
-    return this.#stage.roundTripMs?.() ?? 0;
+  get clockErrorMs(): number {
+    return this.#stage.clockErrorMs?.() ?? 0;
   }
 
   /** Adds a line to the log, which a failure prints. */

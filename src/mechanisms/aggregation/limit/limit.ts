@@ -190,6 +190,9 @@ class Limit implements LimitHandle {
         const retryMs = result.ok || hasSlot ? Infinity : Math.min(leftMs, result.retryAfterMs);
         const pauseMs = isFinal ? delayMs : Math.min(retryMs, ASK_AGAIN_MS);
         if (pauseMs > 0) await sleep(layer.clock, pauseMs, following.signal);
+        // A timer can fire a little early.
+        while (isFinal && !following.signal.aborted && turnAt - layer.clock.monotonicMs() > 1e-3)
+          await sleep(layer.clock, 1);
         if (following.signal.aborted) throw interruptionError(this.#object, signal);
         isUsed = isFinal;
         if (isUsed && slot !== undefined) return slot;

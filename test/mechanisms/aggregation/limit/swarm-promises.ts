@@ -147,8 +147,6 @@ export function checkCalls(world: World, options: Options, calls: readonly Call[
 function checkRate(world: World, options: Options, rule: Rule, calls: readonly Call[]): void {
   // "The total can then exceed the rate by 5 %."
   const excess = options.share === true ? rule.count / 20 : 0;
-  // "A pod knows the database's time only to within one round trip."
-  const clockErrorMs = world.isExact ? 0 : 2 + world.roundTripMs;
   const scopes = new Map<string, Use[]>();
   /** What each call may have reserved in advance. */
   const [shares, lastsMs] = [new Map<Call, number>(), rule.periodMs / 20];
@@ -176,7 +174,7 @@ function checkRate(world: World, options: Options, rule: Rule, calls: readonly C
     const uses = scopes.get(rule.scopeOf(call)) ?? [];
     scopes.set(rule.scopeOf(call), uses);
     uses.push({
-      from: Math.max(askedAt, to - world.slackMs) - clockErrorMs,
+      from: Math.max(askedAt, to - world.slackMs) - world.clockErrorMs,
       to,
       cost,
     });

@@ -1,6 +1,7 @@
 /** Tests how waiting and cancelled calls count against a rate limit, in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { limit as limitOn } from "../../../../src/mechanisms/aggregation/limit/limit.ts";
 import { utf8 } from "../../../../src/base/bytes.ts";
 import { virtual } from "../../../../src/testing/index.ts";
 
@@ -100,4 +101,16 @@ test("[LIM-18] a key that exceeds its rate is blocked, even if its group must wa
   await l.allow(["acme", "ann"]);
   const result = await l.allow(["acme", "ann"]);
   assert.equal(!result.ok && result.retryAfterMs, 600_000);
+});
+
+test("[LIM-6] a timer that fires early does not end a wait before its turn", async () => {
+  await using world = await virtual();
+  const { commitment } = world.q;
+  const after = (ms: number, fire: () => void) => commitment.clock.after(ms - 0.5, fire);
+  const on = { commitment: { ...commitment, clock: { ...commitment.clock, after } } };
+  const api = limitOn(on, "api", { rate: "1/s", onOutage: "closed" });
+  const beganAt = world.clock.elapsedMs;
+  await api.wait("ann");
+  const endedAt = await world.clock.runUntil(api.wait("ann").then(() => world.clock.elapsedMs));
+  assert.ok(endedAt - beganAt >= 1_000, `${endedAt - beganAt}`);
 });
