@@ -122,6 +122,7 @@ const BUGS: readonly [correct: string, wrong: string, seed: number][] = [
   ["gap < booking.times and", "false and", 2],
   ["mark[1] == found[i].since", "true", 32],
   ["17 / 16", "1", 3],
+  ["ends, now, taken, back + 0", "ends, at, taken, back + 0", 4],
 ];
 
 onRedis("the script of rate limits", (test) => {

@@ -10,6 +10,7 @@
 import { ROUNDS_MAX, SHARE_OF_FREE } from "../../../mechanisms/aggregation/limit/admission.ts";
 import { TAGS } from "../../../mechanisms/aggregation/limit/entry.ts";
 import { CLOCK_SKEW_MS_MAX } from "../../../mechanisms/aggregation/limit/procedures.ts";
+import { KEEP_MS } from "../../../mechanisms/aggregation/limit/token-bucket.ts";
 import { REPLIES_LUA } from "../lua/callers.ts";
 import { NO_ROOM, RESERVE_LUA, RESERVES, TOO_MANY_KEYS } from "../lua/checks.ts";
 import { GATE_LUA } from "../lua/gate.ts";
@@ -81,13 +82,18 @@ local function packAll(numbers)
   return table.concat(parts)
 end
 
-local function entryOf(key)
+local function rowOf(key)
   local row = pending[key]
   if row == nil then row = new[key] end
   if row == nil then
     row = call('HGET', ROWS, key)
     old[key] = row
   end
+  return row
+end
+
+local function entryOf(key)
+  local row = rowOf(key)
   visited = visited + ${VISIT_BYTES} + #(row or '')
   local head, value = splitRow(row or NEW_HEAD)
   local state, blockedUntil, since = parseEntry(value)
@@ -133,20 +139,45 @@ local function takeOne(step, first)
   return packed, states
 end
 
+-- A shortcut of "takeOne" that makes no tables. Returns nothing unless a bucket without bookings admits the call now.
+local level = {}
+local function takeUsual(key, policy, cost)
+  local row = rowOf(key)
+  local head, tag, ends, at, taken, back = NEW_HEAD, ${TAGS.short}, 0, 0, 0, 0
+  if row then
+    head = withoutValue(row)
+    if not head or #row ~= #head + 33 then return end
+    tag, ends, at, taken, back = struct.unpack('>Bdddd', row, #head + 1)
+  end
+  if tag ~= ${TAGS.short} or at > now or (ends + at + taken + back) * 0 ~= 0 then return end
+  level.at, level.taken = at, min(taken, policy.burst + tokensIn(ends - at, policy))
+  taken = takenAt(level, now, policy) + cost
+  if not (taken <= policy.burst) then return end
+  ends = max(ends, now + min(${KEEP_MS}, policy.periodMs), now + msFor(taken, policy))
+  pending[key] = struct.pack('>c0Bdddd', head, tag, ends, now, taken, back + 0)
+  if not row then expiries[key] = ceil(ends) end
+  visited = visited + ${VISIT_BYTES} + #(row or '')
+  level.at, level.taken = now, taken
+  return struct.pack('>bBBddBdd', 1, 0, 1, 0, cost, 2, floor(policy.burst - taken + 1e-6), ceil(refilledAt(level, now, policy, policy.burst) - now))
+end
+
 -- Returns nothing if the batch is too large. It has then changed nothing.
 local function takeAll(steps)
   local replies, most = {}, visited + ${BYTES_MAX}
   pending = {}
   for _, step in ipairs(steps) do
     for _, policy in ipairs(step.policies) do policy.rules = rulesOf(policy.algorithm) end
+    local isUsual = #step.policies == 1 and step.policies[1].rules == bucket and step.cost > 0
+      and not (step.mayRefund or step.back) and (step.ahead or 0) == 0 and reserve == ${RESERVES.data}
     -- A flood repeats one refusal. It holds until a call changes one of its entries.
     local known = {}
     for first = 1, #step.keys, #step.policies do
       local key, last = step.keys[first], step.keys[first + #step.policies - 1]
       local same = known[key]
       local reply, hasWritten = same and same.last == last and same.own == pending[key] and same.group == pending[last] and same.reply
+      if not reply and visited > most then return end
+      reply = reply or isUsual and takeUsual(key, step.policies[1], step.cost)
       if not reply then
-        if visited > most then return end
         reply, hasWritten = takeOne(step, first)
         if not hasWritten then known[key] = {reply = reply, last = last, own = pending[key], group = pending[last]} end
       end
