@@ -1,9 +1,11 @@
 /** Payload fingerprints. Equal JSON values have the same fingerprint, regardless of field order. */
-import { type Bytes, fromArray, toArray, utf8 } from "../../base/bytes.ts";
+import { type Bytes, toArray, utf8 } from "../../base/bytes.ts";
 import { fail } from "../../base/errors.ts";
 import { classOf } from "../../contract/json-data.ts";
 import type { Values } from "../../contract/sql.ts";
 import type { Sha256 } from "../../base/ports/digest.ts";
+
+const HEXADECIMAL = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));
 
 /** Returns the fingerprint, or "" if there is no payload. Throws INVALID if JSON loses a part. */
 export function fingerprint(payload: unknown, sha256: Sha256): string {
@@ -11,8 +13,9 @@ export function fingerprint(payload: unknown, sha256: Sha256): string {
   const digest = sha256();
   digest.add(payload instanceof Uint8Array ? payload : toArray(utf8(canonicalJson(payload))));
   // 128 bits, in hexadecimal.
-  const hexadecimal = (byte: string): string => byte.charCodeAt(0).toString(16).padStart(2, "0");
-  return Array.from(fromArray(digest.take(), 0, 16), hexadecimal).join("");
+  const [bytes, digits] = [digest.take(), [] as unknown[]];
+  for (let at = 0; at < 16; at++) digits.push(HEXADECIMAL[bytes[at] as number]);
+  return digits.join("");
 }
 
 /** Returns an id that no other namespace of any store has. */

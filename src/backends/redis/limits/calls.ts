@@ -51,18 +51,17 @@ export function takeResult(reply: RedisReply, label: string): Result | null {
   let at = 0;
   const byte = (): number => view.getInt8(at++);
   const double = (): number => view.getFloat64((at += 8) - 8);
-  const repeat = <T>(count: number, read: () => T): T[] => {
-    const all = [];
-    while (all.length < count) all.push(read());
-    return all;
-  };
-  const left = (): number[] => repeat(byte(), double);
   while (at < length) {
     const ok = byte();
     if (ok === NO_ROOM) answers.push({ failure: noRoom(label) });
     else {
       const [refusedBy, policies] = [byte(), byte()];
-      answers.push({ result: [ok === 1, double(), refusedBy, double(), repeat(policies, left)] });
+      const result = [ok, double(), refusedBy, double()];
+      for (let i = 0; i < policies; i++) {
+        const count = byte();
+        for (const end = result.push(count) + count; result.length < end;) result.push(double());
+      }
+      answers.push({ result });
     }
   }
   return { revision: 0, held: [], answers };

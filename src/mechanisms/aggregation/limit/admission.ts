@@ -120,29 +120,24 @@ export function decide(found: readonly State[], request: TakeRequest, backendNow
 }
 
 /**
- * A reply as it is sent and logged. Each policy has `[free, resetMs, ...mark]`. With field names, it
- * would be four times as long.
+ * A reply as it is sent and logged: `ok`, `delayMs`, `refusedBy` and `taken`. Each policy then has a
+ * count, and that many numbers: `free`, `resetMs` and its mark.
  */
-export type PackedReply = readonly [
-  ok: boolean,
-  delayMs: number,
-  refusedBy: number,
-  taken: number,
-  left: readonly (readonly number[])[],
-];
+export type PackedReply = readonly number[];
 
 export function packReply({ ok, delayMs, refusedBy, taken, left }: Reply): PackedReply {
-  const packed = left.map(({ free, resetMs, mark }) =>
-    mark.length === 0 ? [free, resetMs] : [free, resetMs, ...mark],
-  );
-  return [ok, delayMs, refusedBy, taken, packed];
+  const packed = [ok ? 1 : 0, delayMs, refusedBy, taken];
+  for (const { free, resetMs, mark } of left) packed.push(2 + mark.length, free, resetMs, ...mark);
+  return packed;
 }
 
-export function unpackReply([ok, delayMs, refusedBy, taken, packed]: PackedReply): Reply {
-  const left = packed.map((each) => ({
-    free: each[0] ?? 0,
-    resetMs: each[1] ?? 0,
-    mark: each.slice(2),
-  }));
-  return { ok, delayMs, refusedBy, taken, left };
+export function unpackReply(packed: PackedReply): Reply {
+  const get = (at: number): number => packed[at] ?? 0;
+  const left: Left[] = [];
+  for (let at = 4; at < packed.length;) {
+    const mark = get(at) > 2 ? packed.slice(at + 3, at + 1 + get(at)) : UNUSED;
+    left.push({ free: get(at + 1), resetMs: get(at + 2), mark });
+    at += 3 + mark.length;
+  }
+  return { ok: get(0) === 1, delayMs: get(1), refusedBy: get(2), taken: get(3), left };
 }

@@ -23,7 +23,8 @@ import { idle, type Clock } from "../../../base/ports/clock.ts";
 import { onAbort } from "../../../base/ports/on-abort.ts";
 import { isStoreGone } from "../../../contract/gone.ts";
 import type { Keyspace } from "../../../contract/keyspace.ts";
-import type { PrimitiveObject } from "../../kit/object.ts";
+import { batcherFor } from "../../kit/batch.ts";
+import { attachObjectName, type PrimitiveObject } from "../../kit/object.ts";
 import { type Reply, unpackReply } from "./admission.ts";
 import { take, type TakeStep } from "./procedures.ts";
 
@@ -99,7 +100,7 @@ export class OutageDetector {
     try {
       const giveUp = (either ?? group.giveUp).signal;
       const call = { signal: onLate ? signal : giveUp, timeoutMs: timeoutMs + DELAY_MS_MAX };
-      const sent = on.step(take, step, call);
+      const sent = batcherFor(on.layer, take).call(step, call);
       const packed = await (onLate ? unlessAborted(sent, group.giveUp.signal) : sent);
       if (packed === undefined) {
         sent.then(unpackReply).then(onLate, () => {});
@@ -113,7 +114,7 @@ export class OutageDetector {
       if (error.code === "ABORTED" && !isAborted()) return this.#onSilence(on, step, timeoutMs);
       if (error.code === "TIMEOUT" && this.#clock.monotonicMs() - beganAt > timeoutMs)
         return { is: "overload" };
-      if (!isOutage(error)) throw error;
+      if (!isOutage(error)) throw attachObjectName(on, error);
       // The store has replied. A full one still counts the keys that it knows.
       if (isRefusal(error)) this.#endSilence();
       return { is: "outage", cause: `${error.code}: ${error.failure.what}` };

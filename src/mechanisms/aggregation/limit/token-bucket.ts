@@ -109,6 +109,7 @@ function bucketAt(state: State, now: number, policy: Policy): Bucket {
   const bound = policy.burst + tokensIn((state[0] ?? 0) - at, policy);
   let level = { at, taken: Math.min(state[2] ?? 0, bound) };
   const bookings: Booking[] = [];
+  if (state.length <= 4) return { level, bookings };
   for (let i = 4; i < state.length; i += 4) {
     const [from, times] = [state[i] ?? 0, Math.max(1, state[i + 3] ?? 1)];
     bookings.push({ from, to: from + (state[i + 1] ?? 0), cost: state[i + 2] ?? 0, times });
@@ -184,6 +185,7 @@ function empties(state: State, at: number, policy: Policy, cost: number): boolea
 export const tokenBucket: Rules = {
   availableAt: (state, from, policy, cost) => {
     const bucket = bucketAt(state, from, policy);
+    if (bucket.bookings.length === 0) return refilledAt(bucket.level, from, policy, cost);
     const needs = needsOf(bucket.bookings, policy);
     const most = policy.burst + toleranceOf(policy);
     // A call that does not fit at the first time in a gap does not fit later in it.
