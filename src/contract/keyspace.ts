@@ -106,6 +106,8 @@ export interface Keyspace {
    * them.
    */
   readonly batchesCalls?: true | undefined;
+  /** True if the backend works on one request while this process prepares the next. */
+  readonly overlapsRequests?: true | undefined;
   /**
    * True if the requests of an edge runtime share this connection. Timers and I/O end with the
    * request that started them, so a call must never wait for those of another call.

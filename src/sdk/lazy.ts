@@ -75,6 +75,9 @@ export function lazyKeyspace(
     get batchesCalls() {
       return opened?.batchesCalls;
     },
+    get overlapsRequests() {
+      return opened?.overlapsRequests;
+    },
     spansRequests: spansRequests || undefined,
     label,
     ready: async () => void (await get()),

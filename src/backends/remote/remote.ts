@@ -149,6 +149,7 @@ export async function openRemote(options: RemoteOptions, signal?: AbortSignal): 
 class Remote implements Keyspace {
   readonly guarantee: Guarantee;
   readonly label: string;
+  readonly overlapsRequests = true;
   readonly #options: RemoteOptions;
   readonly #link: Link;
   readonly #watches: RemoteWatches;

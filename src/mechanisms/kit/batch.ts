@@ -1,9 +1,11 @@
 /**
- * Combines concurrent calls to a procedure into one request. Each caller contributes one step. At
- * most one request per procedure, connection and namespace is in flight.
+ * Combines concurrent calls to a procedure into one request. Each caller contributes one step. One
+ * request per procedure, connection and namespace is in flight. A server gets a second one if the
+ * two have no key in common, so that it works while this process does.
  *
  * Invariants:
- * - I1 Steps run in the order in which they were submitted.
+ * - I1 Steps run in the order in which they were submitted. With `keysOf`, that holds for the steps
+ *   of each key, even if a request is split, refused or sent again.
  * - I2 A step that has not been sent has certainly not run.
  * - I3 A step that throws changes nothing, and the other steps of its batch still commit.
  * - I4 A batcher is kept only while it has steps, so an idle namespace takes no memory.
@@ -16,7 +18,7 @@ import type { CallOptions, Keyspace } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { BATCH_KEYS_MAX, type Procedure, type Tx } from "../../contract/procedure.ts";
 import { deferCall, type DeferredCall } from "../../contract/sql.ts";
-import { Batcher } from "./batcher.ts";
+import { Batcher, type Call, OVERLAP_CALLS_MIN } from "./batcher.ts";
 import { readArguments } from "./procedure.ts";
 import { json, list, type Schema } from "./schema.ts";
 
@@ -34,6 +36,8 @@ export interface BatchProcedure<S, R> extends Procedure<readonly S[], readonly S
    */
   defer(step: S): DeferredCall;
   readonly folding?: Folding<S> | undefined;
+  /** Set this if two steps may run in any order unless they have one of these keys in common. */
+  readonly keysOf?: ((step: S) => readonly string[]) | undefined;
 }
 
 /**
@@ -54,7 +58,7 @@ export function batchProcedure<S, R>(
   name: string,
   schema: Schema<S>,
   run: (tx: Tx, step: S) => R,
-  folding?: Folding<S>,
+  { folding, keysOf }: Pick<BatchProcedure<S, R>, "folding" | "keysOf"> = {},
 ): BatchProcedure<S, R> {
   const read = (step: unknown): S => readArguments(name, schema, step);
   const attempt = (tx: Tx, step: () => R): StepResult<R> => {
@@ -70,6 +74,7 @@ export function batchProcedure<S, R>(
     name,
     isBatch: true,
     folding,
+    keysOf,
     contention: () => name,
     run: (tx, given) => {
       const steps = readArguments(name, ANY_STEPS, given);
@@ -98,6 +103,8 @@ class StepBatcher<S, R> extends Batcher<S, R> {
   /** The busy batchers of this procedure and connection, by namespace. */
   readonly #busy: Map<string, unknown>;
   #batchSize = STEPS_MAX;
+  /** Set while the callers of one of two batches get their results, and send their next calls. */
+  #handingOut: Promise<void> | undefined;
 
   constructor(layer: CommitmentLayer, procedure: BatchProcedure<S, R>, busy: Map<string, unknown>) {
     super(layer, procedure.name);
@@ -124,18 +131,53 @@ class StepBatcher<S, R> extends Batcher<S, R> {
     return () => this.#busy.delete(this.layer.prefix);
   }
 
-  protected override async sendNext(): Promise<void> {
+  protected override mayOverlap(waiting: readonly Call<S, R>[]): boolean {
+    return this.#countBeside(this.inFlight[0]?.calls ?? [], waiting) > 0;
+  }
+
+  /** Returns how many of the first calls of `later` can form a request beside that of `sent`. */
+  #countBeside(sent: readonly Call<S, R>[], later: readonly Call<S, R>[]): number {
+    const { keysOf } = this.#procedure;
+    const most = Math.min(later.length, this.#batchSize);
+    if (most < OVERLAP_CALLS_MIN || !keysOf || !this.layer.keyspace.overlapsRequests) return 0;
+    const keys = new Set<string>();
+    for (const { item } of sent) for (const key of keysOf(item)) keys.add(key);
+    const isSent = (key: string): boolean => keys.has(key);
+    const end = later.findIndex(({ item }, at) => at === most || keysOf(item).some(isSent));
+    return end < 0 ? most : end < OVERLAP_CALLS_MIN ? 0 : end;
+  }
+
+  /** Leaves half of the calls to a second request, if one can follow at once. */
+  #nextSize(waiting: readonly Call<S, R>[]): number {
+    const sent = this.inFlight[0]?.calls;
+    if (sent !== undefined) return this.#countBeside(sent, waiting);
+    const half = Math.ceil(waiting.length / 2);
+    const splits =
+      half < this.#batchSize && this.#countBeside(waiting.slice(0, half), waiting.slice(half)) > 0;
+    return splits ? half : this.#batchSize;
+  }
+
+  /** Lets the next request leave before the other reply is handed out. Otherwise both would travel together. */
+  async #handOutAlone(): Promise<void> {
+    const { clock } = this.layer;
+    await new Promise<void>((resolve) => clock.soon(() => clock.soon(resolve)));
+    this.#handingOut = undefined;
+  }
+
+  protected override async sendNext(waiting: readonly Call<S, R>[]): Promise<void> {
     const { keyspace, prefix, clock } = this.layer;
-    const batch = this.take(this.#batchSize);
+    const batch = this.take(this.#nextSize(waiting));
     const { calls } = batch;
     const timeoutMs = Math.max(1, batch.endsAt - clock.monotonicMs());
-    // A signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
-    const canAbort = calls.some((call) => call.stopListening !== undefined);
-    const signal = canAbort ? batch.aborting.signal : undefined;
+    // A new signal is costly, and `timeoutMs` already ends a request whose callers have timed out.
+    const first = calls[0]?.signal;
+    const signal = calls.every((call) => call.signal === first) ? first : batch.aborting.signal;
     try {
       const steps = calls.map(({ item }) => item);
       const args = this.#procedure.folding?.fold(steps) ?? steps;
       const { result } = await keyspace.run(this.#procedure, args, { signal, timeoutMs, prefix });
+      if (this.#handingOut !== undefined) await this.#handingOut;
+      else if (this.inFlight.length > 1) this.#handingOut = this.#handOutAlone();
       this.#batchSize = Math.min(2 * this.#batchSize, STEPS_MAX);
       calls.forEach((call, at) => {
         const outcome = must(result[at], "a result for each step");
@@ -143,7 +185,8 @@ class StepBatcher<S, R> extends Batcher<S, R> {
         else call.reject(new QuorateError(outcome.failure));
       });
     } catch (error) {
-      if (calls.length === 1 || !shouldSplit(error)) throw error;
+      const isDefinite = QuorateError.is(error) && error.outcome === "definite";
+      if (calls.length === 1 || !isDefinite || !shouldSplit(error)) throw error;
       // No step was applied. Halve the batch until it fits or the offending step is isolated.
       this.#batchSize = Math.ceil(calls.length / 2);
       this.putBack(batch);

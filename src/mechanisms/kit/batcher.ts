@@ -3,7 +3,8 @@
  * A subclass says only how to fill and send a batch.
  *
  * Invariants:
- * - I1 Calls are sent in their order, and one batch is in flight at a time.
+ * - I1 Calls are sent in their order, and one batch is in flight at a time. A subclass can allow a
+ *   second one.
  * - I2 A call that is aborted or times out is definite only if no part of it can have been applied.
  *   It joins no later batch.
  * - I3 A batch is aborted when all its callers have given up, so that it is not sent later.
@@ -16,6 +17,9 @@ import { type CallOptions, TIMEOUT_MS } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
 import { asIndefinite } from "./retry-waiting.ts";
 
+/** Fewer calls do not pay for a second request. */
+export const OVERLAP_CALLS_MIN = 16;
+
 export class Call<Item, Result> {
   readonly item: Item;
   readonly timeoutMs: number;
@@ -26,6 +30,7 @@ export class Call<Item, Result> {
   /** True if an earlier batch has applied a part of the call. Every error is then indefinite. */
   isPartlyApplied = false;
   isSettled = false;
+  signal: AbortSignal | undefined;
   /** Removes the abort listener. Set only if the caller gave a signal. */
   stopListening: Cancel | undefined;
   #resolve: ((result: Result) => void) | undefined;
@@ -72,12 +77,14 @@ export abstract class Batcher<Item, Result> {
   protected readonly remedy: string = "It may have happened. Read the state before repeating it.";
   /** Explains a timeout if the connection itself has no error. */
   protected lastError: QuorateError | undefined;
+  protected inFlight: readonly Batch<Item, Result>[] = [];
   readonly #object: string;
   #waiting: Call<Item, Result>[] = [];
   /** True if `#waiting` may contain calls that have ended. */
   #hasWithdrawn = false;
-  #batch: Batch<Item, Result> | undefined;
-  #isBusy = false;
+  /** The number of running `#sendAll` loops. Each has at most one batch in flight. */
+  #senders = 0;
+  #onIdle: (() => void) | undefined;
   #timerAt = Infinity;
   #cancelTimer: Cancel | undefined;
 
@@ -88,7 +95,7 @@ export abstract class Batcher<Item, Result> {
 
   /** True while a call has not ended. */
   get isBusy(): boolean {
-    return this.#isBusy;
+    return this.#senders > 0;
   }
 
   /** Runs when the batcher becomes busy. The function that it returns runs when it is idle again. */
@@ -99,6 +106,9 @@ export abstract class Batcher<Item, Result> {
    * anything, and then settle them or `putBack`. If it throws, they fail with that error.
    */
   protected abstract sendNext(waiting: readonly Call<Item, Result>[]): Promise<void>;
+
+  /** Reports whether the first calls of `waiting` may be sent beside the batch in flight. */
+  protected mayOverlap?(waiting: readonly Call<Item, Result>[]): boolean;
 
   /** Waits for more calls to join the next batch. By default, those of the same tick do. */
   protected gather(): Promise<void> | undefined {
@@ -115,7 +125,8 @@ export abstract class Batcher<Item, Result> {
     if (call.isSettled) return call;
     this.#waiting.push(call);
     this.#setTimer(call.endsAt);
-    if (!this.#isBusy) void this.#sendAll();
+    if (this.#senders === 0) void this.#sendAll();
+    else if (this.#waiting.length === OVERLAP_CALLS_MIN) this.#overlap();
     return call;
   }
 
@@ -123,15 +134,17 @@ export abstract class Batcher<Item, Result> {
   protected take(count: number): Batch<Item, Result> {
     const calls = this.#waiting.splice(0, count);
     const endsAt = calls.reduce((latest, call) => Math.max(latest, call.endsAt), 0);
-    this.#batch = { calls, endsAt, aborting: new AbortController(), mayBeApplied: true };
-    for (const call of calls) call.batch = this.#batch;
-    return this.#batch;
+    const batch = { calls, endsAt, aborting: new AbortController(), mayBeApplied: true };
+    for (const call of calls) call.batch = batch;
+    this.inFlight = [...this.inFlight, batch];
+    this.#overlap();
+    return batch;
   }
 
   /** Returns the unsettled calls to the front of the queue. The batch's outcome must be known. */
   protected putBack(batch: Batch<Item, Result>): void {
     batch.mayBeApplied = false;
-    this.#batch = undefined;
+    this.#forget(batch);
     this.#waiting.unshift(...batch.calls.filter((call) => !call.isSettled));
   }
 
@@ -146,24 +159,36 @@ export abstract class Batcher<Item, Result> {
     if (!hasCallers) batch.aborting.abort();
   }
 
+  #overlap(): void {
+    if (this.#senders > 1 || this.inFlight.length === 0) return;
+    if (this.mayOverlap?.(this.#waiting) === true) void this.#sendAll();
+  }
+
   async #sendAll(): Promise<void> {
-    this.#isBusy = true;
-    const onIdle = this.onBusy();
+    if (this.#senders++ === 0) this.#onIdle = this.onBusy();
     for (;;) {
       await this.gather();
       this.#dropWithdrawn();
-      if (this.#waiting.length === 0) break;
+      const others = this.inFlight.length;
+      if (this.#waiting.length === 0 || (others > 0 && !this.mayOverlap?.(this.#waiting))) break;
+      let batch: Batch<Item, Result> | undefined;
       try {
-        await this.sendNext(this.#waiting);
+        const sending = this.sendNext(this.#waiting);
+        batch = this.inFlight[others];
+        await sending;
       } catch (error) {
-        for (const call of this.#batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
+        for (const call of batch?.calls ?? this.#waiting.splice(0)) call.reject(error);
       }
-      this.#batch = undefined;
+      this.#forget(batch);
     }
-    this.#isBusy = false;
+    if (--this.#senders > 0) return;
     this.#cancelTimer?.();
     this.#timerAt = Infinity;
-    onIdle();
+    this.#onIdle?.();
+  }
+
+  #forget(batch: Batch<Item, Result> | undefined): void {
+    this.inFlight = this.inFlight.filter((each) => each !== batch);
   }
 
   #dropWithdrawn(): void {
@@ -173,6 +198,7 @@ export abstract class Batcher<Item, Result> {
 
   #listen(call: Call<Item, Result>, signal: AbortSignal): void {
     const abort = (): void => this.#giveUp(call, "ABORTED", "was aborted", signal.reason);
+    call.signal = signal;
     if (signal.aborted) abort();
     else call.stopListening = onAbort(signal, abort);
   }
@@ -203,7 +229,7 @@ export abstract class Batcher<Item, Result> {
     const detail = cause === undefined ? "" : `; ${cause.object} ${cause.failure.what}`;
     this.#timerAt = Infinity;
     let next = Infinity;
-    for (const call of [...(this.#batch?.calls ?? []), ...this.#waiting]) {
+    for (const call of [...this.inFlight.flatMap(({ calls }) => calls), ...this.#waiting]) {
       if (call.isSettled) continue;
       if (call.endsAt > now) next = Math.min(next, call.endsAt);
       else

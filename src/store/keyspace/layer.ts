@@ -6,7 +6,7 @@
  * hides the key.
  *
  * Most transactions change one key, so the map is allocated lazily. Many never read a range, so the
- * keys are sorted only from the first scan until the layer is empty again.
+ * keys are sorted only from the first scan until most of them have been dropped without another.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { OrderedMap } from "../../base/ordered-map.ts";
@@ -31,6 +31,7 @@ export class Layer implements RangeSource {
   #only: KeyValue | undefined;
   #map: Map<Bytes, KeyValue> | undefined;
   #sorted: OrderedMap<KeyValue> | undefined;
+  #dropsSinceScan = 0;
 
   constructor(below: RangeSource) {
     this.#below = below;
@@ -58,6 +59,7 @@ export class Layer implements RangeSource {
     }
   }
   drop(key: Bytes): void {
+    if (++this.#dropsSinceScan > 4 * this.size) this.#sorted = undefined;
     this.#sorted?.delete(key);
     if (this.#map !== undefined) this.#map.delete(key);
     else if (this.#only?.key === key) this.#only = undefined;
@@ -65,6 +67,7 @@ export class Layer implements RangeSource {
   }
 
   #ensureSorted(): OrderedMap<KeyValue> {
+    this.#dropsSinceScan = 0;
     if (this.#sorted !== undefined) return this.#sorted;
     this.#sorted = new OrderedMap();
     for (const kv of this.all()) this.#sorted.set(kv.key, kv);

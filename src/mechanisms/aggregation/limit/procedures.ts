@@ -67,7 +67,7 @@ export const take: BatchProcedure<TakeStep, PackedReply> = batchProcedure(
   "aggregation/limit/take@3",
   takeStep,
   (tx, step) => packReply(takeOne(tx, step)),
-  { fold, unfold },
+  { folding: { fold, unfold }, keysOf: ({ keys }) => keys },
 );
 
 function takeOne(tx: Tx, step: TakeStep): Reply {
