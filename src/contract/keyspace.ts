@@ -53,6 +53,16 @@ export interface WatchRequest {
   readonly progress?: boolean | undefined;
   /** Allows the events of one revision to be split across batches. */
   readonly fragment?: boolean | undefined;
+  /** Asks a server for hints. The backend sets it for `onHint`. */
+  readonly hints?: boolean | undefined;
+}
+
+export interface WatchOptions extends CallOptions {
+  /**
+   * A server calls this when a procedure has deleted a key in the range, before that is committed.
+   * The hint may be missing, and the deletion may never commit.
+   */
+  readonly onHint?: (() => void) | undefined;
 }
 
 export interface WatchEvent {
@@ -94,7 +104,7 @@ export interface Keyspace {
   /** The backend's URL for use in messages, such as `memory:` or `quorate://127.0.0.1:2379`. */
   readonly label: string;
   call<R extends Request>(request: R, options?: CallOptions): Promise<ResponseOf[R["kind"]]>;
-  watch(request: WatchRequest, options?: CallOptions): Watch;
+  watch(request: WatchRequest, options?: WatchOptions): Watch;
   /**
    * Runs `procedure` atomically. The backend runs the procedure if it is registered there.
    * Otherwise this process runs it and commits optimistically. Rethrows the procedure's errors.

@@ -21,6 +21,8 @@ export interface WatchSink {
   hasCapacity?(): boolean;
   /** Receives a batch. Return false to pause the watch until `resume()`. */
   batch(batch: WatchBatch): boolean;
+  /** See `WatchOptions.onHint`. */
+  hint?(): void;
   /**
    * Called once when the watch ends with COMPACTED, SLOW_CONSUMER, SHUTDOWN or an argument error.
    * No calls follow.

@@ -74,7 +74,7 @@ const FAILOVER_TIMEOUTS = { pingAfterMs: 400, silenceMaxMs: 1_000 };
 
 export type WatchMessage = Extract<
   ServerMessage,
-  { readonly kind: "watchStarted" | "watchBatch" | "watchEnded" }
+  { readonly kind: "watchStarted" | "watchBatch" | "watchHint" | "watchEnded" }
 >;
 
 type Hello = Extract<ServerMessage, { readonly kind: "hello" }>;
@@ -491,6 +491,7 @@ export class Link {
         this.#hasLoggedIn = this.#options.credentials !== undefined;
         return this.#events.watch(message);
       case "watchBatch":
+      case "watchHint":
         return this.#events.watch(message);
       case "watchEnded":
         if (this.#dropIfLoginRefused(message.failure)) return;

@@ -251,7 +251,11 @@ class Remote implements Keyspace {
         return { resume: () => {}, cancel: () => {} };
       }, options?.signal);
     }
-    return watchStream((sink) => this.#watches.open(request, sink), options?.signal);
+    const { signal, onHint: hint } = options ?? {};
+    return watchStream(
+      (sink) => this.#watches.open(request, hint ? { ...sink, hint } : sink),
+      signal,
+    );
   }
 
   async run<A, R>(

@@ -80,6 +80,8 @@ export class RemoteWatches {
         return;
       case "watchBatch":
         return this.#handleBatch(watch, message.batch);
+      case "watchHint":
+        return watch.sink.hint?.();
       case "watchEnded":
         // The watch resumes on the next connection.
         if (message.failure.code === "SHUTDOWN" && this.#isServerDraining()) return;
@@ -111,7 +113,8 @@ export class RemoteWatches {
    * from which the watch resumes. Without them, an idle watch could fall behind a compaction.
    */
   #sendOpen(watch: RemoteWatch, startRevision: number | undefined): void {
-    const request = { ...watch.request, startRevision, progress: true };
+    const hints = watch.sink.hint !== undefined || undefined;
+    const request = { ...watch.request, startRevision, progress: true, hints };
     const reason = this.#send({ kind: "watchOpen", id: watch.id, request });
     if (reason === undefined) return;
     this.#open.delete(watch.id);

@@ -15,6 +15,7 @@ import {
   type CallOptions,
   type WatchBatch,
   type WatchEvent,
+  type WatchOptions,
   type WatchRequest,
 } from "../../contract/keyspace.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
@@ -107,7 +108,7 @@ export async function* readAndWatch<S extends { readonly revision: number }>(
   on: PrimitiveObject,
   read: () => Promise<S>,
   range: WatchRequest,
-  { signal, after: known }: FollowOptions,
+  { signal, after: known, onHint }: FollowOptions & WatchOptions,
 ): AsyncGenerator<Update<S>, void> {
   const { closing } = on.layer;
   const isStopped = (): boolean => signal?.aborted === true;
@@ -124,7 +125,7 @@ export async function* readAndWatch<S extends { readonly revision: number }>(
       }
       const request = { ...range, startRevision: from + 1 };
       from = undefined;
-      for await (const { events, revision } of watchUntilRewound(on, request, signal)) {
+      for await (const { events, revision } of watchUntilRewound(on, request, { signal, onHint })) {
         backoff.reset();
         if (events.length > 0) yield { kind: "changes", revision, events };
       }
@@ -142,7 +143,7 @@ export async function* readAndWatch<S extends { readonly revision: number }>(
 async function* watchUntilRewound(
   { layer }: PrimitiveObject,
   request: WatchRequest & { readonly startRevision: number },
-  given: AbortSignal | undefined,
+  { signal: given, onHint }: WatchOptions,
 ): AsyncGenerator<WatchBatch, void> {
   const rewound = new AbortController();
   const { signal, stop } = layer.anySignal([given, rewound.signal]);
@@ -157,7 +158,7 @@ async function* watchUntilRewound(
     wasAway = state !== "connected";
   });
   try {
-    for await (const batch of layer.keyspace.watch(request, { signal })) {
+    for await (const batch of layer.keyspace.watch(request, { signal, onHint })) {
       seen = Math.max(seen, batch.revision);
       yield batch;
     }

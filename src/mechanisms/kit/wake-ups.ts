@@ -5,6 +5,8 @@
  * Invariants:
  * - I1 A deletion wakes the worker only if no turn has seen it. Otherwise that turn would be empty.
  * - I2 A watch that starts or restarts counts as a deletion, because it may have missed one.
+ * - I3 A server's hint wakes an idle worker before the deletion is committed. Its turn sees the new
+ *   work, and the reply waits for both commits.
  */
 import type { Bytes } from "../../base/bytes.ts";
 import { readAndWatch } from "./follow.ts";
@@ -38,7 +40,10 @@ export class WakeUps {
     const range = { key, end: prefixEnd(key), without: "put" } as const;
     const read = (): Promise<{ readonly revision: number }> =>
       on.unordered.read(idleKey, { signal });
-    for await (const update of readAndWatch(on, read, range, { signal }))
+    const onHint = (): void => {
+      if (this.#idleSince < Infinity) this.#wake();
+    };
+    for await (const update of readAndWatch(on, read, range, { signal, onHint }))
       if (update.kind === "current") this.#deleted(update.revision);
       else for (const { kv } of update.events) this.#deleted(kv.modRevision);
   }

@@ -8,6 +8,7 @@ import type { WatchRequest } from "../../contract/keyspace.ts";
 import { isServing, movedFailure } from "../../contract/move.ts";
 import { openAuthorizedWatch } from "../keyspace/auth/authorized-watch.ts";
 import type { Base } from "../keyspace/base.ts";
+import type { Change } from "../keyspace/effects.ts";
 import { WatchHub } from "../keyspace/watch-hub.ts";
 import type { HubHandle } from "../keyspace/watcher.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
@@ -43,6 +44,10 @@ export class Deliveries {
 
   open(request: WatchRequest, identity: Identity, sink: WatchSink): HubHandle {
     return openAuthorizedWatch(this.#hub, { request, identity }, sink);
+  }
+
+  hint(changes: readonly Change[]): void {
+    this.#hub.hint(changes);
   }
 
   schedule(): void {

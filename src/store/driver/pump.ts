@@ -427,6 +427,8 @@ export class Pump implements Driver {
         return this.#reply(output.id, output.reply);
       case "query":
         return this.#query(output.id, output.request, output.identity);
+      case "hint":
+        return this.#deliveries.hint(output.changes);
       case "applied":
         return this.#applied();
       case "replaced":

@@ -78,6 +78,8 @@ export interface Evaluation {
   readonly wrote: boolean;
   /** Set if the reply came from deduplication and the command was not evaluated. */
   readonly recalled?: boolean | undefined;
+  /** The changes about which watches may get a hint before the commit. */
+  readonly hinted?: readonly Change[] | undefined;
 }
 
 /** A command with its caller, time and identity. */
@@ -273,7 +275,9 @@ export class Head {
     this.trim();
     for (const change of changes)
       if (change.key.startsWith(DEADLINE_PREFIX)) this.onDeadline(change);
-    return { reply, wrote: true };
+    // A watch is checked against the committed permissions, so they must be the latest ones.
+    const mayHint = command.kind === "run" && this.#overlay.users.state === this.#base.users.state;
+    return { reply, wrote: true, hinted: mayHint ? changes : undefined };
   }
 
   /** Throws QUOTA if the command makes the store grow beyond the share for its purpose. */

@@ -15,6 +15,7 @@ import type { Bytes } from "../../base/bytes.ts";
 import type { Failure } from "../../base/errors.ts";
 import type { WatchBatch, WatchEvent, WatchRequest } from "../../contract/keyspace.ts";
 import type { Base } from "./base.ts";
+import type { Change } from "./effects.ts";
 import { RangeWatchers } from "./range-watchers.ts";
 import type { Version } from "./versions.ts";
 import type { WatchSink } from "../../contract/watch-stream.ts";
@@ -58,6 +59,7 @@ export class WatchHub {
   /** Single-key watches. Most watched keys have only one watch and need no Set. */
   readonly #byKey = new Map<Bytes, Watcher | Set<Watcher>>();
   readonly #ranges = new RangeWatchers<Watcher>();
+  readonly #hinted = new RangeWatchers<Watcher>();
   /** Watchers that have something to do at the next delivery. */
   readonly #pending = new Set<Watcher>();
   readonly #paused = new Set<Watcher>();
@@ -128,6 +130,15 @@ export class WatchHub {
   /** Implements `Watcher.cancel`. */
   cancel(watcher: Watcher): void {
     this.#remove(watcher);
+  }
+
+  /** Queues a hint for each range watch that has asked for hints, and in which `changes` delete a key. */
+  hint(changes: readonly Change[]): void {
+    const queue = (watcher: Watcher): void => {
+      watcher.wantsHint = true;
+      this.#schedule(watcher);
+    };
+    for (const { kind, key } of changes) if (kind === "delete") this.#hinted.visit(key, queue);
   }
 
   /** Ends all watches with `reason`. */
@@ -216,6 +227,7 @@ export class WatchHub {
     this.#count++;
     const { request } = watcher;
     const same = request.end === undefined ? this.#byKey.get(request.key) : undefined;
+    if (request.end !== undefined && request.hints === true) this.#hinted.add(watcher);
     if (request.end !== undefined) this.#ranges.add(watcher);
     else if (same === undefined) return void this.#byKey.set(request.key, watcher);
     else if (same instanceof Set) same.add(watcher);
@@ -246,6 +258,7 @@ export class WatchHub {
     const { group } = watcher;
     if (group !== undefined && --group.watchers === 0) this.#groups.delete(group.name);
     this.#ranges.delete(watcher);
+    this.#hinted.delete(watcher);
     const { key } = watcher.request;
     const same = this.#byKey.get(key);
     const last = same instanceof Set ? same.delete(watcher) && same.size === 0 : same === watcher;
@@ -305,6 +318,8 @@ export class WatchHub {
       return this.#pause(watcher);
     }
     if (watcher.behind && !this.#catchUp(watcher)) return;
+    if (watcher.wantsHint && !watcher.ended) watcher.sink.hint?.();
+    watcher.wantsHint = false;
     if (watcher.wantsProgress && !watcher.behind && !watcher.ended) {
       if (this.#marked < this.#base.revision) {
         // The hub has not examined all changes yet, and some may affect this watch. Report progress

@@ -72,6 +72,7 @@ export class Watcher implements HubHandle {
    */
   hadValidStart: boolean;
   wantsProgress = false;
+  wantsHint = false;
   ended = false;
 
   constructor(hub: WatcherHub, request: WatchRequest, sink: WatchSink, revision: number) {

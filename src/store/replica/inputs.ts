@@ -12,6 +12,7 @@ import type { Clock } from "../../base/ports/clock.ts";
 import type { Identity } from "../../contract/auth.ts";
 import type { CallerStamp, KeyValue, Query, Reply, Request } from "../../contract/requests.ts";
 import type { Base } from "../keyspace/base.ts";
+import type { Change } from "../keyspace/effects.ts";
 import type { HeadOptions } from "../keyspace/head.ts";
 import type { KeyspaceTime } from "../keyspace/keyspace-time.ts";
 import type { ChunkRead, ChunkWrite, RaftInput, RoleState } from "../raft/inputs.ts";
@@ -90,6 +91,8 @@ export type ReplicaOutput =
       readonly request: Query;
       readonly identity: Identity;
     }
+  /** A procedure has made these changes, which are not committed yet. */
+  | { readonly kind: "hint"; readonly changes: readonly Change[] }
   /** Entries were applied, so watches may have new events. */
   | { readonly kind: "applied"; readonly index: number }
   /** A snapshot replaced the committed state. The driver must use `base` from now on. */

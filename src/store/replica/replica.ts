@@ -387,7 +387,8 @@ export class Replica {
   ): void {
     const head = this.#head;
     const evaluation = head.evaluate(command, caller, this.#advance(), identity);
-    const { reply, wrote, recalled } = evaluation;
+    const { reply, wrote, recalled, hinted } = evaluation;
+    if (hinted !== undefined) this.#outputs.push({ kind: "hint", changes: hinted });
     if (command.kind === "move" && wrote) this.#deadlines = new DeadlineRunner(this.#base, head);
     if (!this.#rules.waitsForCommit) return this.#sink.reply(id, reply);
     // Even a command that wrote nothing may have read uncommitted changes. Its reply must wait

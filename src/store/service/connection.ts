@@ -503,7 +503,7 @@ export class ServiceConnection implements StreamHandler {
     // Flush replies early, so that the client can start processing them. Watch messages use larger
     // batches, because one change may go to many watches.
     const { kind } = message;
-    const isForMany = kind === "watchBatch" || kind === "watchStarted";
+    const isForMany = kind === "watchBatch" || kind === "watchStarted" || kind === "watchHint";
     if (isForMany ? this.#writer.large : this.#writer.full) return this.#flush();
     if (this.#flushScheduled) return;
     this.#flushScheduled = true;

@@ -43,6 +43,9 @@ export class OpenWatch implements WatchSink {
     this.#paused = this.#unacknowledged >= WATCH_WINDOW || this.#owner.blocked;
     return !this.#paused;
   }
+  hint(): void {
+    this.#owner.send({ kind: "watchHint", id: this.#id });
+  }
   /** Records that the client acknowledged `batches` batches. */
   acknowledge(batches: number): void {
     this.#unacknowledged = Math.max(0, this.#unacknowledged - batches);

@@ -59,6 +59,9 @@ class CountedWatch implements WatchSink, HubHandle {
   batch(batch: WatchBatch): boolean {
     return this.#sink.batch(batch);
   }
+  hint(): void {
+    this.#sink.hint?.();
+  }
   ended(reason: Failure): void {
     if (this.#release === undefined) return;
     this.cancel();

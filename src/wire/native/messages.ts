@@ -45,7 +45,7 @@ import { clusterCommandCodec, clusterReplyCodec, type ClusterReply } from "./mem
  * peers report their versions instead of misreading bytes. The server replies to a mismatch with
  * `goAway`, so the format of that message must never change.
  */
-export const PROTOCOL = 3;
+export const PROTOCOL = 4;
 /** The offset of the version in `MAGIC`. */
 export const PROTOCOL_AT = 6;
 /** First bytes of a native connection. No HTTP request starts with a zero byte. */
@@ -103,6 +103,7 @@ export type ServerMessage =
     }
   | { readonly kind: "watchStarted"; readonly id: number; readonly revision: number }
   | { readonly kind: "watchBatch"; readonly id: number; readonly batch: WatchBatch }
+  | { readonly kind: "watchHint"; readonly id: number }
   | { readonly kind: "watchEnded"; readonly id: number; readonly failure: Failure }
   | { readonly kind: "pong" }
   /**
@@ -136,6 +137,7 @@ export const watchRequestCodec: Codec<WatchRequest> = struct<Omit<WatchRequest, 
   prevKv: optional(booleanCodec),
   progress: optional(booleanCodec),
   fragment: optional(booleanCodec),
+  hints: optional(booleanCodec),
 });
 const watchEventCodec: Codec<WatchEvent> = struct<WatchEvent>({
   kind: oneOf(["put", "delete"]),
@@ -244,4 +246,5 @@ export const serverCodec: Codec<ServerMessage> = union<ServerMessage>({
   }),
   members: struct({ urls: listOf(textCodec), leaderUrls: listOf(textCodec) }),
   ordered: struct({ id: uintCodec, reply: clusterReplyCodec }),
+  watchHint: idOnly,
 } as Parameters<typeof union<ServerMessage>>[0]);

@@ -77,7 +77,7 @@ export const SEEDS: Readonly<Record<string, number>> = {
   C1: 4,
   C3: 1,
   C2: 1,
-  S1: 3,
+  S1: 1,
   S2: 4,
   V2: 1,
   V1: 3,

@@ -2,7 +2,7 @@
  * A watch that ends when its user loses permission to read the watched range.
  *
  * Invariants:
- * - I1 After users or roles change, permission is checked again before the next batch is delivered.
+ * - I1 After users or roles change, permission is checked again before the next batch or hint.
  * - I2 A watch that lost permission gets an error instead of its next batch. This includes watches
  *   opened before authentication was enabled.
  *
@@ -64,15 +64,21 @@ class AuthorizingSink implements WatchSink {
   }
 
   batch(batch: WatchBatch): boolean {
-    const { users, authority } = this.#hub.base;
-    const known = this.#checkedState === users.state;
-    if (!known && !this.#acceptOrEnd(authority.reauthorizeWatch(this.#identity, this.#request)))
-      return false;
-    return this.#sink.batch(batch);
+    return this.#isPermitted() && this.#sink.batch(batch);
+  }
+
+  hint(): void {
+    if (this.#isPermitted()) this.#sink.hint?.();
   }
 
   ended(failure: Failure): void {
     this.#sink.ended(failure);
+  }
+
+  #isPermitted(): boolean {
+    const { users, authority } = this.#hub.base;
+    const known = this.#checkedState === users.state;
+    return known || this.#acceptOrEnd(authority.reauthorizeWatch(this.#identity, this.#request));
   }
 
   #acceptOrEnd(refused: Failure | undefined): boolean {
