@@ -11,6 +11,8 @@ class FakeSocket implements RedisSocket {
   readonly events: RedisEvents;
   readonly sent: string[] = [];
   readonly answers: ((reply: RedisReply) => void)[] = [];
+  runId = "a";
+  isSilent = false;
   isClosed = false;
   keepsAlive = false;
 
@@ -20,7 +22,8 @@ class FakeSocket implements RedisSocket {
   }
 
   send(command: string, args: readonly unknown[]): Promise<RedisReply> {
-    if (command === "AUTH") return Promise.resolve(null);
+    if (command === "INFO") return Promise.resolve(Buffer.from(`run_id:${this.runId}`));
+    if (command === "PING" && !this.isSilent) return Promise.resolve(null);
     this.sent.push([command, ...args].join(" "));
     return new Promise((resolve) => this.answers.push(resolve));
   }
@@ -40,11 +43,12 @@ function setUp(logIn = () => Promise.resolve()) {
     sockets.push(new FakeSocket(events, logIn()));
     return sockets.at(-1) as FakeSocket;
   });
-  return { sockets, open, first: () => sockets[0] as FakeSocket };
+  const kept = () => sockets.filter(({ isClosed }) => !isClosed);
+  return { sockets, kept, open, first: () => sockets[0] as FakeSocket };
 }
 
 test("[RDG-15] only equal options share a socket", async () => {
-  const { sockets, open } = setUp();
+  const { kept, open } = setUp();
   const variants = [1, 2].flatMap((n) => {
     const [secureContext, checkServerIdentity] = [createSecureContext(), () => n];
     return [
@@ -57,7 +61,7 @@ test("[RDG-15] only equal options share a socket", async () => {
     ];
   });
   for (const options of [...variants, ...variants]) await open(options(), DEAF);
-  assert.equal(sockets.length, variants.length);
+  assert.equal(kept().length, variants.length);
 });
 
 test("[RDG-16] a connection that closes loses only its own commands", async () => {
@@ -109,8 +113,8 @@ test("[RDG-16] a channel reaches only its subscribers, until the last one leaves
 test("[RDG-14] a recent reply serves all that accept one", async () => {
   const { open, first } = setUp();
   for (const reuseMs of [1e9, 1e9, 1e9, 1e-9])
-    void (await open({}, DEAF)).send("PING", [], reuseMs);
-  assert.deepEqual(first().sent, ["PING", "PING"]);
+    void (await open({}, DEAF)).send("TIME", [], reuseMs);
+  assert.deepEqual(first().sent, ["TIME", "TIME"]);
 });
 
 for (const [cause, expected] of [
@@ -119,11 +123,11 @@ for (const [cause, expected] of [
   [new Error("a timeout"), 4],
 ] as const)
   test(`[RDG-17] after ${cause.message}, two clients have ${expected} sockets`, async () => {
-    const { sockets, open } = setUp();
+    const { kept, open } = setUp();
     await (await open({}, DEAF)).openBeside({}, DEAF);
     (await open({}, DEAF)).close(cause);
     await (await open({}, DEAF)).openBeside({}, DEAF);
-    assert.equal(sockets.filter(({ isClosed }) => !isClosed).length, expected);
+    assert.equal(kept().length, expected);
   });
 
 test("[RDG-17] clients share the attempts to reach a node that is down", async () => {
@@ -140,3 +144,40 @@ test("[RDG-17] a login that the server accepts again works at the next attempt",
   for (let attempt = 0; attempt < 5; attempt++) await assert.rejects(open({}, DEAF), /WRONGPASS/);
   await open({}, DEAF);
 });
+
+test("[RDG-20] clients that join at the same time share one dial, and close it", async () => {
+  const { sockets, kept, open, first } = setUp();
+  await open({}, DEAF);
+  await Promise.all(Array.from({ length: 64 }, () => open({}, DEAF)));
+  assert.deepEqual([sockets.length, kept()], [2, [first()]]);
+});
+
+test("[RDG-20] a dial that fails ends the join, and leaves the open socket to later ones", async () => {
+  let dials = 0;
+  const { kept, open, first } = setUp(async () => {
+    if (++dials === 2) throw new RedisError("unsent", "down");
+  });
+  await open({}, DEAF);
+  await assert.rejects(open({}, DEAF), /down/);
+  await open({}, DEAF);
+  assert.deepEqual(kept(), [first()]);
+});
+
+for (const [what, fault] of [
+  ["is silent", { isSilent: true }],
+  ["leads to another server", { runId: "b" }],
+] as const)
+  test(`[RDG-20] no subscriber joins a socket that ${what}`, async () => {
+    const { sockets, kept, open } = setUp();
+    const { openBeside } = await open({}, DEAF);
+    const opening = openBeside({}, DEAF);
+    Object.assign(sockets[1] as FakeSocket, fault);
+    await opening;
+    for (const channel of "xy") void (await openBeside({}, DEAF)).send("SSUBSCRIBE", [channel]);
+    assert.deepEqual(
+      kept()
+        .slice(2)
+        .map(({ sent }) => sent),
+      [["SSUBSCRIBE x", "SSUBSCRIBE y"]],
+    );
+  });

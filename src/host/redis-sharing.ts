@@ -9,9 +9,11 @@
  * - I4 Subscribers share a socket only if their commands do. An address may lead to another server
  *   after a failover, and nobody must hear the old one.
  * - I5 After a server has refused or failed an attempt, no other attempt begins during a pause.
- * - I6 A connection that joins an open socket repeats the login. If that is refused, it dials itself.
+ * - I6 A connection gets what a socket of its own would give. It dials, together with those that
+ *   open at the same time, and moves to the open socket only if that answers from the same server.
  */
 import { sleep } from "../base/ports/clock.ts";
+import { randomId } from "../base/ports/entropy.ts";
 import { onAbort } from "../base/ports/on-abort.ts";
 import {
   RedisError,
@@ -21,6 +23,7 @@ import {
   type RedisReply,
 } from "../base/ports/redis.ts";
 import { hostClock, idleClock } from "./clock.ts";
+import { hostEntropy } from "./entropy.ts";
 
 /** Options of `ioredis` that say where a server is and how to log in. */
 export type NodeOptions = Readonly<Record<string, unknown>>;
@@ -53,6 +56,8 @@ export const CONNECT_MS = 10_000;
 const PAUSE_MS_MAX = 700;
 /** After this time without a failure, the pauses start again at 0. */
 const FORGET_MS = 2_000;
+/** How much later than a new socket an open one may answer. */
+const LAG_MS_MAX = 500;
 /** These errors concern one slot or prefix, and say nothing against the socket. */
 const OF_ONE_STORE = /^(MOVED|ASK|TRYAGAIN|CLUSTERDOWN|NOPERM)$/;
 const decoder = new TextDecoder();
@@ -60,17 +65,33 @@ const decoder = new TextDecoder();
 /** Returns a function whose connections share the sockets that `dial` opens. */
 export function shareSockets(dial: Dial, isForSubscribers = false): OpenNode {
   const sockets = new Map<string, SharedSocket>();
+  const attempts = new Map<string, SharedSocket>();
   const pauses = new Map<string, { error: RedisError; ms: number; from: number }>();
   const retire = (key: string, socket: SharedSocket, error: RedisError | undefined): void => {
-    if (sockets.get(key) !== socket) return;
-    sockets.delete(key);
+    const home = [attempts, sockets].find((each) => each.get(key) === socket);
+    if (home === undefined) return;
+    home.delete(key);
     if (error === undefined) return;
     const ms = Math.min(PAUSE_MS_MAX, 2 * (pauses.get(key)?.ms ?? -1) + 2);
     const pause = { error, ms, from: hostClock.monotonicMs() };
     pauses.set(key, pause);
     idleClock.after(FORGET_MS, () => pauses.get(key) === pause && pauses.delete(key));
   };
-  const open: OpenNode = async (options, events, limitMs = CONNECT_MS, signal) => {
+  const attempt = (key: string, options: NodeOptions): SharedSocket => {
+    const fresh: SharedSocket = new SharedSocket(dial, options, {
+      isForSubscribers,
+      current: () => sockets.get(key),
+      promote: () => {
+        if (attempts.get(key) !== fresh) return;
+        attempts.delete(key);
+        if (!sockets.has(key)) sockets.set(key, fresh);
+      },
+      retire: (error) => retire(key, fresh, error),
+    });
+    attempts.set(key, fresh);
+    return fresh;
+  };
+  return async (options, events, limitMs = CONNECT_MS, signal) => {
     const key = keyOf(options);
     const { error: last, from = 0, ms = 0 } = pauses.get(key) ?? {};
     const leftMs = from + ms - hostClock.monotonicMs();
@@ -78,22 +99,12 @@ export function shareSockets(dial: Dial, isForSubscribers = false): OpenNode {
     // A refused login ends `connect`, so nobody gets an old refusal.
     if (leftMs > 0) await sleep(hostClock, leftMs, signal);
     if (signal?.aborted === true) throw new RedisError("unsent", "the attempt was ended");
-    const socket: SharedSocket =
-      sockets.get(key) ?? new SharedSocket(dial, options, (error) => retire(key, socket, error));
-    sockets.set(key, socket);
-    // A socket with a subscription accepts no AUTH. Its users have logged in for their commands.
-    const login = isForSubscribers ? undefined : loginOf(options);
-    const connection = await socket.join(events, limitMs, login, signal);
-    return connection ?? (await open(options, events, limitMs, signal));
+    return await (attempts.get(key) ?? attempt(key, options)).join(events, limitMs, signal);
   };
-  return open;
 }
 
-/** Returns the arguments of AUTH. Without a password, a client certificate may have chosen the user. */
-function loginOf({ username, password, tls }: NodeOptions): readonly string[] | undefined {
-  const { cert, pfx, secureContext } = (tls ?? {}) as NodeOptions;
-  if (!password && (cert ?? pfx ?? secureContext) !== undefined) return undefined;
-  return [username || "default", password ?? ""] as string[];
+function textOf(reply: RedisReply): string {
+  return reply instanceof Uint8Array ? decoder.decode(reply) : "";
 }
 
 const identities = new WeakMap<object, number>();
@@ -117,19 +128,34 @@ interface Share {
   readonly inFlight: Set<(error: RedisError) => void>;
 }
 
+/** The place of a socket among those with equal options. */
+interface Place {
+  readonly isForSubscribers: boolean;
+  /** Returns the open socket that new connections may move to. */
+  current(): SharedSocket | undefined;
+  /** Ends the attempt. Its socket becomes the current one, if there is none. */
+  promote(): void;
+  /** Keeps new connections away. With an error, it also starts a pause. */
+  retire(error?: RedisError): void;
+}
+
 class SharedSocket {
   readonly #socket: RedisSocket;
   readonly #openBeside: OpenNode;
-  /** Keeps new connections away. With an error, it also starts a pause. */
-  readonly #retire: (error?: RedisError) => void;
+  readonly #place: Place;
+  /** Undefined if the server hides it. It is read first, because a subscriber cannot ask. */
+  readonly #runId: Promise<string | undefined>;
+  /** A script that only this socket sends. It returns the hash of its argument. */
+  readonly #mark = `return redis.sha1hex(ARGV[1]) -- ${randomId(hostEntropy)}`;
+  /** Resolves when the connections that have dialed this socket can open. */
+  readonly #checked: Promise<void>;
   readonly #shares = new Set<Share>();
   readonly #channels = new Map<string, Set<Share>>();
   readonly #recent = new Map<string, { sentAt: number; reply: Promise<RedisReply> }>();
   #inFlight = 0;
-  #isOpen = false;
 
-  constructor(dial: Dial, options: NodeOptions, retire: (error?: RedisError) => void) {
-    this.#retire = retire;
+  constructor(dial: Dial, options: NodeOptions, place: Place) {
+    this.#place = place;
     this.#openBeside = shareSockets(dial, true);
     this.#socket = dial(options, {
       message: (channel, payload) => {
@@ -137,21 +163,49 @@ class SharedSocket {
           events?.message(channel, payload);
       },
       broken: () => {
-        retire();
+        place.retire();
         for (const { events } of this.#shares) events?.broken();
       },
     });
-    this.#socket.ready.then(() => (this.#isOpen = true), retire);
+    this.#runId = this.#socket.ready
+      .then(() => this.#socket.send("INFO", ["server"]))
+      .then(
+        (info) => /^run_id:(0*[1-9a-f]\S*)/m.exec(textOf(info))?.[1],
+        () => undefined,
+      );
+    this.#checked = this.#check(place.current());
+    this.#checked.catch((error: RedisError) => place.retire(error));
   }
 
-  /** Returns undefined if the server now refuses `login`. Redis then keeps the socket's earlier login. */
-  async join(
-    events: RedisEvents,
-    limitMs: number,
-    login: readonly string[] | undefined,
-    signal?: AbortSignal,
-  ): Promise<NodeConnection | undefined> {
-    const repeated = this.#isOpen && login ? this.#socket.send("AUTH", login) : undefined;
+  /** Waits for the login. Retires `old`, unless it is as good as this socket. */
+  async #check(old: SharedSocket | undefined): Promise<void> {
+    if (old === undefined) return await this.#socket.ready;
+    const isSame = this.#hasServerOf(old).catch(() => false);
+    await Promise.all([this.#socket.ready, this.#runId]);
+    // After a stall of this process, the answer may be waiting to be read.
+    const late = sleep(idleClock, LAG_MS_MAX).then(
+      () => new Promise<void>((end) => hostClock.soon(end)),
+    );
+    const answer = await Promise.race([isSame, late]);
+    // A socket that all have left is closed, so its failure says nothing against `old`.
+    if (answer === undefined || (!answer && this.#shares.size > 0)) old.#place.retire();
+  }
+
+  /** Resolves only after `old` has answered. */
+  async #hasServerOf(old: SharedSocket): Promise<boolean> {
+    const runId = await old.#runId;
+    // A subscriber cannot run a script. Without INFO, it relies on the check of its commands (I4).
+    if (runId !== undefined || this.#place.isForSubscribers) {
+      await old.#socket.send("PING", []);
+      return runId === (await this.#runId);
+    }
+    // Redis neither saves nor replicates its scripts, so no other server knows this one.
+    const hash = await old.#socket.send("EVAL", [old.#mark, 0, old.#mark]);
+    await this.#socket.ready;
+    return String(await this.#socket.send("SCRIPT", ["EXISTS", textOf(hash)])) === "1";
+  }
+
+  async join(events: RedisEvents, limitMs: number, signal?: AbortSignal): Promise<NodeConnection> {
     const share: Share = { inFlight: new Set() };
     const stops: (() => void)[] = [];
     this.#shares.add(share);
@@ -160,17 +214,22 @@ class SharedSocket {
         const end = (why: string) => () => reject(new RedisError("unsent", why));
         stops.push(onAbort(signal, end("the attempt was ended")));
         stops.push(hostClock.after(limitMs, end(`no answer in ${limitMs} ms`)));
-        (repeated ?? this.#socket.ready).then(resolve, reject);
+        this.#checked.then(resolve, reject);
       });
     } catch (error) {
-      const isOutdated = repeated !== undefined && (error as RedisError).fate === "refused";
-      if (isOutdated) this.#retire();
       this.#leave(share, signal?.aborted === true ? undefined : error);
-      if (isOutdated) return undefined;
       throw error;
     } finally {
       for (const stop of stops) stop();
     }
+    this.#place.promote();
+    const chosen = this.#place.current() ?? this;
+    if (chosen !== this) this.#leave(share, undefined);
+    return chosen.#admit(share, events);
+  }
+
+  #admit(share: Share, events: RedisEvents): NodeConnection {
+    this.#shares.add(share);
     share.events = events;
     return {
       send: (...command) => this.#send(share, ...command),
@@ -230,9 +289,9 @@ class SharedSocket {
     if (!this.#shares.delete(share)) return;
     for (const fail of share.inFlight) fail(new RedisError("lost", "the connection was closed"));
     const refusal = cause instanceof RedisError && cause.fate === "refused" ? cause : undefined;
-    if (cause !== undefined && !OF_ONE_STORE.test(refusal?.code ?? "")) this.#retire(refusal);
+    if (cause !== undefined && !OF_ONE_STORE.test(refusal?.code ?? "")) this.#place.retire(refusal);
     if (this.#shares.size === 0) {
-      this.#retire();
+      this.#place.retire();
       return this.#socket.close();
     }
     for (const channel of this.#channels.keys()) this.#unsubscribe(share, channel).catch(() => {});

@@ -1,5 +1,6 @@
 /** Several stores in one process, on shared sockets. */
 import assert from "node:assert/strict";
+import { loadRedisDriver } from "../../../src/host/redis.ts";
 import type { Quorate } from "../../../src/sdk/index.ts";
 import { until } from "../../support/until.ts";
 import { startRedis, type RedisProcess } from "./redis-process.ts";
@@ -33,6 +34,14 @@ async function untilServes(server: RedisProcess, stores: string): Promise<readon
       return found === `${stores} on ${stores === "" ? 0 : 2}` && sockets;
     },
     () => found,
+  );
+}
+
+/** A client that joins has a further socket for a moment. */
+async function untilAtMost(server: RedisProcess, sockets: number): Promise<void> {
+  await until(
+    async () => (await servers.socketsOf(server)).length <= sockets,
+    () => `at most ${sockets} sockets`,
   );
 }
 
@@ -117,11 +126,41 @@ onRedis("stores that share sockets", (test) => {
       const others = (await servers.socketsOf(server)).length;
       const q = await scene.client(url, ACCEPT);
       for (let more = 0; more < 4; more++) await scene.client(url, ACCEPT);
-      assert.ok((await servers.socketsOf(server)).length <= others + 3, "a valid login shares");
+      await untilAtMost(server, others + 3);
       await server.command("ACL", "SETUSER", user, "resetpass", ">changed");
       await refusal("UNAUTHENTICATED", () => scene.client(url, ACCEPT));
       await count(q);
       await count(await scene.client(server.url.replace("//", `//${user}:changed@`), ACCEPT));
     }
   });
+
+  for (const [how, urlOf] of [
+    ["with INFO", ({ url }: { readonly url: string }) => url],
+    ["without INFO", asApp],
+  ] as const) {
+    const config = [...servers.VOLATILE, APP_USER];
+
+    test(`[RDG-20] ${how}, a client connects although the open socket is silent`, async (scene) => {
+      const proxy = await proxyFor(scene, await scene.server(config));
+      const { port, username, password } = new URL(urlOf(proxy));
+      const options = { host: "127.0.0.1", port: Number(port), username, password };
+      const openNode = await loadRedisDriver();
+      const open = async () =>
+        scene.atEnd(await openNode(options, { message() {}, broken() {} }), (each) => each.close());
+      await (await open()).send("PING", []);
+      proxy.stallReplies();
+      assert.equal(await (await open()).send("DBSIZE", []), 0);
+    });
+
+    test(`[RDG-20] ${how}, new clients share the server that the address leads to now`, async (scene) => {
+      const [old, next] = [await scene.server(config), await scene.server(config)];
+      const proxy = await proxyFor(scene, old);
+      await scene.client(urlOf(proxy), ACCEPT);
+      await servers.untilReplies(old, /quorate/, "PUBSUB", "SHARDCHANNELS");
+      proxy.port = next.port;
+      for (let more = 0; more < 4; more++) await count(await scene.client(urlOf(proxy), ACCEPT));
+      await untilAtMost(next, 2);
+      assert.equal(await (await scene.client(next.url, ACCEPT)).counter("n").get(), 4);
+    });
+  }
 });
