@@ -17,7 +17,8 @@ import type { JoinOptions } from "./sql.ts";
 type Poll = (of: JoinOptions | undefined, isWanted: () => boolean) => Promise<void>;
 type Waiter = (error?: unknown) => void;
 
-const LONG_BACKLOG = "To wait for a large transaction, omit timeoutMs.";
+const LONG_BACKLOG =
+  "To wait for a large transaction, omit timeoutMs, or raise --timeout-ms (CLI) or waitMs (HTTP).";
 
 export class StagedWaiters {
   readonly #keyspace: Pick<Keyspace, "label" | "connectionError">;

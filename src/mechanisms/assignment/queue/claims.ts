@@ -59,6 +59,8 @@ import { queueSteps, queueTurns } from "./procedures.ts";
 export const CLAIM_LIMIT_MAX = 100;
 /** A claim or an outcome waits for this many staged calls of its queue. */
 const STAGED_MAX = 1_000;
+/** An outcome waits no longer than this, because its claim runs out meanwhile. */
+const STAGED_MS_MAX = 500;
 /** A claim id is the name of the job and the token. */
 const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 
@@ -86,8 +88,11 @@ export class Claims<T> implements ClaimMethods<T> {
           throw time.timeoutError(on.object, `no ${on.itemName} is ready`, on.layer.keyspace);
         const waits = time.waitMs > 0;
         mayBeIdle ||= waits;
-        const take = (): Promise<Taken> =>
-          this.#take({ ...step, waits }, Math.min(TIMEOUT_MS, time.requestTimeoutMs));
+        const take = async (): Promise<Taken> => {
+          const timeoutMs = options.timeoutMs && time.requestTimeoutMs;
+          if (on.layer.keyspace.sql !== undefined) await this.#awaitStaged({ signal, timeoutMs });
+          return await this.#take({ ...step, waits }, Math.min(TIMEOUT_MS, time.requestTimeoutMs));
+        };
         const taken = await retryWhileWaiting(on, time, signal, take);
         mayBeIdle = taken.pauseMs !== undefined;
         const jobs = await this.#accept(taken, step.claimMs);
@@ -241,7 +246,14 @@ export class Claims<T> implements ClaimMethods<T> {
   }
 
   async #report(claimId: string, outcome: Outcome, call: CallOptions = {}): Promise<Settled> {
-    const [ref, { signal, timeoutMs }] = [this.#parse(claimId), call];
+    const [ref, { signal }, { clock, keyspace }] = [this.#parse(claimId), call, this.#on.layer];
+    const time = new CallTime(clock, call, Infinity);
+    if (keyspace.sql !== undefined) {
+      const timeoutMs = Math.min(STAGED_MS_MAX, Math.ceil(time.requestTimeoutMs / 2));
+      // The step itself reports an outage or an abort.
+      await this.#awaitStaged({ signal, timeoutMs }).catch(() => {});
+    }
+    const timeoutMs = call.timeoutMs && time.requestTimeoutMs;
     const step = { do: "report", ...ref, ...outcome } as const;
     const reply = await this.#send<Reported>(step, { signal, timeoutMs });
     if (reply.is === "ok") return { ok: true, duplicate: reply.duplicate };
@@ -267,11 +279,11 @@ export class Claims<T> implements ClaimMethods<T> {
     return { ok: false, reason, why: `${this.#on.itemName} ${formatJobNumber(job)} ${what}` };
   }
 
+  #awaitStaged(call: CallOptions): Promise<unknown> {
+    return waitForStaged(this.#on, call, { ...this.#on.inSql, onlyFirst: STAGED_MAX });
+  }
+
   #send<R>(step: CallerStep, options?: CallOptions): Promise<R> {
-    const on = this.#on;
-    const send = (call?: CallOptions): Promise<R> =>
-      on.step(queueTurns, { ...step, prefix: on.prefix }, call) as Promise<R>;
-    if (step.do === "renew" || on.layer.keyspace.sql === undefined) return send(options);
-    return waitForStaged(on, options, { ...on.inSql, onlyFirst: STAGED_MAX }).then(send);
+    return this.#on.step(queueTurns, { ...step, prefix: this.#on.prefix }, options) as Promise<R>;
   }
 }

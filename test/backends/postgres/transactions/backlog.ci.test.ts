@@ -75,6 +75,16 @@ describe("a backlog of staged calls", SUITE, () => {
     assert.ok((await advanceUntil("claims", 200, jobs.complete(claimId))).ok);
   });
 
+  test("[UTX-18] an outcome is stored although it does not advance, and a claim can be aborted", async () => {
+    const jobs = fixture.q.queue(define.queue("outcomes", { claimMs: 300_000 }));
+    await jobs.add(1);
+    const claimId = (await jobs.claim()).jobs[0]?.claimId ?? "";
+    await pool.query(holdUp("outcomes"));
+    const claiming = jobs.claim({ signal: AbortSignal.timeout(50) });
+    const aborted = assert.rejects(claiming, { code: "ABORTED", outcome: "definite" });
+    assert.ok((await Promise.all([jobs.complete(claimId), aborted]))[0].ok);
+  });
+
   test("[UTX-18] a handler gets the results of its children", async () => {
     await using q = await connect(fixture.url);
     await q.queue("flows").add("parent", { children: [{ payload: "child" }] });
