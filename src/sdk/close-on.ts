@@ -7,6 +7,7 @@
  * Invariants:
  * - I1 The process exits only after every connection that listens for the signal has closed.
  * - I2 A second signal takes effect immediately, without waiting for connections to close.
+ * - I3 No connection closes before the workers of all have stopped. A handler may use any of them.
  */
 import { constants } from "node:os";
 import type { Quorate } from "./quorate.ts";
@@ -16,6 +17,7 @@ import type { Quorate } from "./quorate.ts";
  * module.
  */
 const LISTENER_TAG = Symbol.for("quorate.closeOn");
+let draining: Promise<unknown> | undefined;
 
 /** Drains the workers of `q` and closes it when any of `signals` arrives. Calls `warn` with the error if closing fails. */
 export function closeOn(
@@ -35,7 +37,13 @@ export function closeOn(
     isClosing = true;
     const handled = process.listeners(signal).some((each) => !(LISTENER_TAG in each));
     // Closing aborts the signals of handlers, so let them finish first.
-    await Promise.allSettled(Array.from(q.commitment.workers, (stop) => stop()));
+    draining = Promise.allSettled([
+      draining,
+      ...Array.from(q.commitment.workers, (stop) => stop()),
+    ]);
+    await draining;
+    // The listeners of the other connections have added their workers by now.
+    await draining;
     await q.close({ because: `at ${signal}` }).catch(warn);
     stop();
     if (!handled) endProcess(signal);

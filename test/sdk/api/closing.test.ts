@@ -82,6 +82,7 @@ describe("closing", { timeout: 60_000 }, () => {
       child.on("message", (message) => {
         messages.push(message);
         if (message === "works") child.kill("SIGTERM");
+        if (message === "works" && mode === "leaves") child.kill("SIGUSR2");
       });
       assert.deepEqual(await once(child, "exit"), ending);
       assert.deepEqual(messages, ["works", "has ended its work"]);
