@@ -1,6 +1,8 @@
 /** Compares the range index with a linear scan. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { fc } from "../../../test/support/properties.ts";
 import type { Bytes } from "../../base/bytes.ts";
 import { prng } from "../../base/prng.ts";
@@ -58,4 +60,19 @@ test("[WATCH-9] a lookup among 10,000 disjoint ranges does not scan unrelated ra
   index.visit("15000/x" as Bytes, () => void found++);
   assert.equal(found, 1);
   assert.ok(looked <= 4, `read ${looked} range ends`);
+});
+
+test("[WATCH-14] deleted ranges are freed without a lookup", async () => {
+  const index = new RangeWatchers();
+  const deleted = Array.from({ length: 3_000 }, () => {
+    const range = { from: "a" as Bytes, until: undefined };
+    index.add(range);
+    index.delete(range);
+    return new WeakRef(range);
+  });
+  await new Promise(setImmediate);
+  setFlagsFromString("--expose-gc");
+  (runInNewContext("gc") as () => void)();
+  assert.ok(deleted.filter((each) => each.deref() !== undefined).length < 300);
+  assert.deepEqual([...index], []);
 });

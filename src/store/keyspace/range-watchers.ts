@@ -50,7 +50,8 @@ export class RangeWatchers<T extends Ranged> {
     this.#added.push(range);
   }
   delete(range: T): void {
-    if (this.#all.delete(range)) this.#deleted++;
+    // An index without lookups must free its ranges too.
+    if (this.#all.delete(range) && ++this.#deleted > PENDING_MIN + this.#all.size) this.#sort();
   }
 
   /** Visits every range that contains `key`. The visitor must not add or delete. */
