@@ -89,6 +89,7 @@ function wrapRemote(remote: Keyspace, takeover: Takeover): Keyspace {
   return {
     guarantee: remote.guarantee,
     label: remote.label,
+    overlapsRequests: remote.overlapsRequests,
     call: (request, options) =>
       remote.call(request, options).catch(async (error: unknown) => {
         throw await takeover.explainTimeout(error);

@@ -223,10 +223,10 @@ describe("commands against a server", () => {
     const [enter, leave] = ["\x1b[?1049h", "\x1b[?1049l"];
     assert.ok(stdout.indexOf(enter) >= 0 && stdout.lastIndexOf(leave) > stdout.indexOf(enter));
     assert.equal(stdout.split("\x1b[H\x1b[J").length, 3, "drawn twice");
-    assert.match(stdout, /writes +\d+\/s, at revision \d+/);
+    assert.match(stdout, /revisions +\d+\/s, now at \d+/);
     assert.match(stdout, /store +\[[#.]+\] .* of /);
     assert.match(stdout, /queue +0-shown: 1 ready, no worker/);
     const plain = await shell.run("quorate top --updates 1");
-    assert.match(plain.stdout, /^revision=\d+ writesPerS=0 flushesPerS=\d+ .*alarms=\n$/);
+    assert.match(plain.stdout, /^revision=\d+ revisionsPerS=0 flushesPerS=\d+ .*alarms=\n$/);
   });
 });

@@ -41,7 +41,7 @@ export class Bypass {
   }
 
   /** Returns the first call that needs the executor. */
-  firstOther(calls: Iterable<OwnCall>): OwnCall | undefined {
+  firstForExecutor(calls: Iterable<OwnCall>): OwnCall | undefined {
     for (const call of calls) if (!this.allows(call)) return call;
     return undefined;
   }

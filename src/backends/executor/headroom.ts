@@ -1,6 +1,6 @@
 /**
- * Chooses how many revisions the executor's next round leaves to the commits that bypass it. The
- * choice affects only speed. Without such commits it is 0.
+ * Chooses how many revisions the executor's next round leaves to the commits that bypass it.
+ * Below `PER_MS_MAX`, the choice affects only speed. Without such commits it is 0.
  */
 
 const SPARE = 8;

@@ -179,7 +179,7 @@ export class Rounds {
   #shouldYield(calls: readonly OwnCall[], mayTakeOver: boolean): boolean {
     const { isNotified } = this.#options.backend;
     if (mayTakeOver && isNotified && this.#role.takeOver !== undefined) return true;
-    return canPost(this.#bypass.firstOther(calls), this.#role, this.#options);
+    return canPost(this.#bypass.firstForExecutor(calls), this.#role, this.#options);
   }
 
   #input(calls: readonly OwnCall[]): Input {
@@ -190,9 +190,10 @@ export class Rounds {
   #plan({ calls, posted, now }: Input, mayWrite = true): Plan {
     const { backend, clock } = this.#options;
     const beganAt = clock.monotonicMs();
-    const isBypassed = this.#role.isHeld && backend.bypassing !== undefined;
-    const needsRoom = isBypassed && (this.hasPosts || this.#bypass.firstOther(calls) !== undefined);
-    const headroom = needsRoom && mayWrite ? this.#headroom.at(beganAt) : 0;
+    const mayBeBypassed = this.#role.isHeld && backend.bypassing !== undefined;
+    const needsHeadroom =
+      mayBeBypassed && (this.hasPosts || this.#bypass.firstForExecutor(calls) !== undefined);
+    const headroom = needsHeadroom && mayWrite ? this.#headroom.at(beganAt) : 0;
     const evaluation = new Evaluation(this.#mirror, backend, clock, now, headroom);
     const runOwn = (): Plan["own"] => evaluation.run(calls.filter(({ isOver }) => !isOver));
     const first = this.#ownFirst ? runOwn() : undefined;
@@ -264,8 +265,9 @@ export class Rounds {
     const { sequence, until } = this.#messages.next(writers, ROUND_MS_MAX);
     // An answer holds revisions, so its round must commit at exactly those.
     // But answers that only read are true at the mirror's revision, if that is new enough.
-    const areTrue = this.#areListed && writes.length + needs.size + misses.length === 0;
-    const canShift = (posts.length === 0 || areTrue) && !hasSeenOwnRevision && isSmall(evaluation);
+    const onlyReadsFresh = this.#areListed && writes.length + needs.size + misses.length === 0;
+    const canShift =
+      (posts.length === 0 || onlyReadsFresh) && !hasSeenOwnRevision && isSmall(evaluation);
     const listsReads = headroom > 0 ? isSmall(evaluation, HEADROOM_SIZES) : canShift;
     return {
       sequence,

@@ -197,7 +197,7 @@ export class Runner {
     if (role.isHeld && (this.#isClosing || !isNotified || role.review()))
       return await this.#resign();
     this.#bypass.review();
-    const first = this.#bypass.firstOther(this.#calls);
+    const first = this.#bypass.firstForExecutor(this.#calls);
     if (canPost(first, role, this.#options))
       return await this.#bypassDuring(this.#send("post"), backoff);
     await this.#send(first === undefined && role.isTaken && isNotified ? "bypass" : "round");

@@ -75,7 +75,7 @@ export function failureOf(error: unknown, object: string, outcome: Outcome): Fai
 export function noRoom(object: string): Failure {
   return failure("QUOTA", {
     object,
-    what: "has reached the maxmemory of Redis, so nothing was written",
+    what: "has reached the maxmemory of Redis",
     remedy:
       "Try again when work has finished or records have expired. Or delete data, or raise maxmemory.",
   });

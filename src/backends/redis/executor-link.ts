@@ -204,7 +204,10 @@ function encodeRound(round: port.Round, since: number): object {
     guesses: guesses.keys.length + guesses.ranges.length > 0 ? encodeExpected(guesses) : undefined,
     reads: reads && encodeExpected(reads),
     writes,
-    summary: JSON.stringify(summarize(round.writes, since + round.headroom) ?? [null]).slice(1, -1),
+    summary: JSON.stringify(summarize(round.writes, since + round.headroom) ?? [null, null]).slice(
+      1,
+      -1,
+    ),
     leases: round.leases.map(String),
     answers: round.answers.map(({ post, answer }) => [
       post.caller,

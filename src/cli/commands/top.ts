@@ -39,7 +39,7 @@ interface Sample {
 /** The values shown in one refresh of `quorate top`. Also the shape of the JSON output. */
 interface Stats {
   readonly revision: number;
-  readonly writesPerS: number;
+  readonly revisionsPerS: number;
   readonly flushesPerS: number | undefined;
   readonly flushMs: number | undefined;
   readonly keys: number;
@@ -147,7 +147,8 @@ function computeStats(before: Sample | undefined, now: Sample): Stats {
   const native = metrics.get("quorate_connections");
   return {
     revision: status.revision,
-    writesPerS: rate(status.revision - (before?.status.revision ?? status.revision), elapsedS) ?? 0,
+    revisionsPerS:
+      rate(status.revision - (before?.status.revision ?? status.revision), elapsedS) ?? 0,
     flushesPerS: rate(flushes, elapsedS),
     flushMs:
       flushes === undefined || flushSeconds === undefined || flushes === 0
@@ -184,7 +185,7 @@ function round(value: number): number {
 
 function formatScreen(url: string, { version, term, time }: StatusResponse, stats: Stats): string {
   const rows: readonly (readonly [string, string | undefined])[] = [
-    ["writes", `${stats.writesPerS}/s, at revision ${stats.revision}`],
+    ["revisions", `${stats.revisionsPerS}/s, now at ${stats.revision}`],
     [
       "flushes",
       mapDefined(stats.flushesPerS, (count) => `${count}/s${formatFlush(stats.flushMs)}`),

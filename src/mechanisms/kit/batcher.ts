@@ -7,7 +7,7 @@
  *   second one.
  * - I2 A call that is aborted or times out is definite only if no part of it can have been applied.
  *   It joins no later batch.
- * - I3 A batch is aborted when all its callers have given up, so that it is not sent later.
+ * - I3 A batch whose callers have all given up is aborted or times out, so it is not sent later.
  * - I4 All calls share one timer, set to the earliest of their timeouts.
  */
 import { fail, type QuorateError } from "../../base/errors.ts";

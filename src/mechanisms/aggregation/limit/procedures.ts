@@ -64,7 +64,7 @@ export type TakeStep = is.Read<typeof takeStep>;
 
 /** Takes capacity for a batch of calls. Cost: each call reads and writes one key per policy. */
 export const take: BatchProcedure<TakeStep, PackedReply> = batchProcedure(
-  "aggregation/limit/take@3",
+  "aggregation/limit/take@4",
   takeStep,
   (tx, step) => packReply(takeOne(tx, step)),
   { folding: { fold, unfold }, keysOf: ({ keys }) => keys },

@@ -127,5 +127,6 @@ function withProgress(error: unknown, progress: Progress, total: number): unknow
   if (added + unknown === 0) return new QuorateError(failure, error.cause);
   const doubt = unknown === 0 ? "" : `, and the next ${unknown} may have been`;
   const what = `${failure.what}; the first ${added} of ${total} jobs were added${doubt}`;
-  return new QuorateError({ ...failure, what, outcome: "indefinite" }, error.cause);
+  const remedy = `${error.help} Continue at jobs[${added}].`;
+  return new QuorateError({ ...failure, what, remedy, outcome: "indefinite" }, error.cause);
 }
