@@ -168,12 +168,17 @@ declare
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
   has_waited := take_lock();
-  perform require_serving();
   if current_setting('synchronous_commit') = 'off' then perform set_config('synchronous_commit', 'on', true); end if;
-  perform keep_time(earliest);
-  perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
-  if not found then perform recover(); end if;
-  select * into head, now_ms, expiry from present;
+  -- Each statement is costly, so one makes all three checks.
+  select present.* into head, now_ms, expiry from present, meta where is_serving(move_phase)
+    and greatest(earliest, at) <= (select wall + lead + 1000 from clock) and server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
+  if not found then
+    perform require_serving();
+    perform keep_time(earliest);
+    perform from meta where server_started = pg_postmaster_start_time() and starts_with(lineage, 'keys'::regclass::oid || '/');
+    if not found then perform recover(); end if;
+    select * into head, now_ms, expiry from present;
+  end if;
   since := head;
   for turn in 1 .. 256 loop
     exit when (expiry <= now_ms) is not true;
@@ -729,12 +734,14 @@ CREATE FUNCTION quorate.last_staged(step jsonb) RETURNS text
 declare up_to bigint := coalesce((step->>'upTo')::bigint, 9223372036854775807);
 begin
   if not step ? 'object' then return (select id from staged where id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by id desc limit 1); end if;
+  if step ? 'onlyFirst' then
+    return (select max(id) from (select id from staged
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object, id limit (step->>'onlyFirst')::bigint) oldest);
+  end if;
   if (step->>'onlyUrgent')::boolean then return (select id from staged
-    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
-      and is_urgent and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1); end if;
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and is_urgent and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1); end if;
   return (select id from staged
-    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to)
-      and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1);
+    where (object, id) > (step->>'object', 0) and (object, id) <= (step->>'object', up_to) and id <= up_to and (error is null or (step->>'release')::bigint <> all (refused_by)) order by object desc, id desc limit 1);
 end $$;
 
 
@@ -944,7 +951,11 @@ begin
     when sqlstate 'QR003' then null;
     when lock_not_available then return 'locked';
   end;
-  return values_of(names, true, (select o from once o where key = hash));
+  return (select at || ' ' || to_json(array(
+      select case when name = held.written then held.value else (select encode(value, 'escape') from keys where key = bytes(name)) end
+      from json_array_elements_text(names::json) name))::text
+    from present left join once held on held.key = hash
+      and held.staged is not distinct from (select id from staged where id = held.staged));
 end $$;
 
 
@@ -1039,16 +1050,16 @@ declare
   result json; answers json[]; results json[] := '{}'; size bigint := 0;
 begin
   if pg_is_in_recovery() then raise read_only_sql_transaction using message = 'the server is a standby'; end if;
-  perform require_serving();
-  select * into head, now_ms, expiry from present;
+  select present.* into head, now_ms, expiry from present, meta where is_serving(move_phase);
+  if not found then perform require_serving(); end if;
   for c in 0 .. jsonb_array_length(commands) - 1 loop
     if size >= 4194304 then
       results := results || null::json;
       continue;
     end if;
     command := commands->c;
-    held := decide(command->'conditions');
-    result := refusal(command->'needs', held, head);
+    held := case when command->'conditions' = '[]' then '{}' else decide(command->'conditions') end;
+    result := case when command->'needs' <> '[]' then refusal(command->'needs', held, head) end;
     if result is null then
       answers := '{}';
       for s in 0 .. jsonb_array_length(command->'steps') - 1 loop
@@ -1887,12 +1898,12 @@ guard/doc/last	7	"ann"
 
 COPY quorate.history (revision, ordinal, at, key, before, after) FROM stdin;
 1	0	0	\\x	\N	\N
-2	1	1798548796542	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
-3	1	1798548796559	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
-3	2	1798548796559	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534383739363535337d",3,3,1,0)
-3	3	1798548796559	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
-3	4	1798548796559	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
-3	5	1798548796559	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
+2	1	1798559614797	\\x6772656574696e67	\N	("\\\\x6772656574696e67","\\\\x68656c6c6f",2,2,1,0)
+3	1	1798559614811	\\x712f656d61696c732f6e	\N	("\\\\x712f656d61696c732f6e","\\\\x31",3,3,1,0)
+3	2	1798559614811	\\x712f656d61696c732f6a6131	\N	("\\\\x712f656d61696c732f6a6131","\\\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383535393631343830357d",3,3,1,0)
+3	3	1798559614811	\\x712f656d61696c732f722f64776131	\N	("\\\\x712f656d61696c732f722f64776131","\\\\x30",3,3,1,0)
+3	4	1798559614811	\\x712f656d61696c732f743030303030306c666c732f	\N	("\\\\x712f656d61696c732f743030303030306c666c732f","\\\\x31",3,3,1,0)
+3	5	1798559614811	\\x712f656d61696c732f67	\N	("\\\\x712f656d61696c732f67","\\\\x3030303030306c666c73",3,3,1,0)
 \.
 
 
@@ -1904,7 +1915,7 @@ COPY quorate.keys (key, value, created, modified, version, lease) FROM stdin;
 \\x	\\x	1	1	1	0
 \\x6772656574696e67	\\x68656c6c6f	2	2	1	0
 \\x712f656d61696c732f6e	\\x31	3	3	1	0
-\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383534383739363535337d	3	3	1	0
+\\x712f656d61696c732f6a6131	\\x7b226c61796f7574223a312c227061796c6f6164223a2273746f726564222c227265747279223a5b352c313030302c36303030305d2c226b656570223a5b302c313230393630303030305d2c2261646465644174223a313739383535393631343830357d	3	3	1	0
 \\x712f656d61696c732f722f64776131	\\x30	3	3	1	0
 \\x712f656d61696c732f743030303030306c666c732f	\\x31	3	3	1	0
 \\x712f656d61696c732f67	\\x3030303030306c666c73	3	3	1	0
@@ -1924,7 +1935,7 @@ COPY quorate.leases (id, ttl, expires) FROM stdin;
 --
 
 COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_started, lineage, skips, rewrite_at_bytes, lead_ms, lead_since, move_phase, move_id, move_other) FROM stdin;
-1	1	4d43fce3-b7c7-4394-9131-ecd521145b5e	1798548796508558	1	2026-12-29 12:53:15.014438+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
+1	1	b3da3b03-a5f4-4d6b-b6af-b744a6cdec2b	1798559614769387	1	2026-12-29 15:53:33.449716+00	16784/00000001/7724551163142306186	[]	0	0	0	none		
 \.
 
 
@@ -1933,7 +1944,7 @@ COPY quorate.meta (layout, oldest_client, id, token_base, compacted, server_star
 --
 
 COPY quorate.once (key, expires, is_running, staged, written, value) FROM stdin;
-\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1rmovflnz4b22pyywpegbt6wk","salt":"21b81e5c6b048884236639a30c64d057","attempt":1,"until":1798548796578,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
+\\x5b0ff4c0383b1e3795a7fddb71bc5b2d7dcde393162be4a831c68d0a9209b672	0	f	1	o/payments/order-1	{"layout":1,"print":"","claim":"1346eyiyo1ysl4tgtudpgo6xa","salt":"1fe950b436cfaa204dc54e8010a950a7","attempt":1,"until":1798559614832,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}
 \.
 
 
@@ -1950,9 +1961,9 @@ COPY quorate.posts (until, caller, sequence, calls) FROM stdin;
 --
 
 COPY quorate.replies (caller, sequence, at, results) FROM stdin;
-2818822664137923793	1	1798548796526	[]
-2818822664137923793	2	1798548796542	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
-5025814147243778524	1	1798548796559	"2"
+3452896092406772882	1	1798559614786	[]
+3452896092406772882	2	1798559614797	[{"revision" : 2, "held" : {}, "answers" : [[]]}]
+402538132328516268	1	1798559614811	"2"
 \.
 
 
@@ -1961,8 +1972,8 @@ COPY quorate.replies (caller, sequence, at, results) FROM stdin;
 --
 
 COPY quorate.staged (id, at, procedure, call, pending, error, refused_by, object, is_open, is_urgent) FROM stdin;
-1	1798548796579	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1rmovflnz4b22pyywpegbt6wk","state":{"print":"","claim":"1rmovflnz4b22pyywpegbt6wk","salt":"21b81e5c6b048884236639a30c64d057","attempt":1,"until":1798548796578,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
-3	1798548796584	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"i22yxixcpvo11sn4ekzax47pi","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
+1	1798559614833	suppression/once/steps@3	{"procedure":"suppression/once/steps@3","args":[{"do":"store","key":"o/payments/order-1","claim":"1346eyiyo1ysl4tgtudpgo6xa","state":{"print":"","claim":"1346eyiyo1ysl4tgtudpgo6xa","salt":"1fe950b436cfaa204dc54e8010a950a7","attempt":1,"until":1798559614832,"keep":9007199254740991,"keepMs":3153600000000,"done":true,"result":"receipt"}}],"prefix":""}	\N	\N	\N	once%20payments	f	f
+3	1798559614837	assignment/queue/steps@4	{"procedure":"assignment/queue/steps@4","args":[{"do":"add","prefix":"q/emails/","job":{"payload":"staged","id":"1c6vnfh7jmwyx1w9lhszv3q875","retry":[5,1000,60000],"keep":[0,1209600000]},"delayMs":0}],"prefix":""}	\N	\N	\N	queue%20emails	f	f
 \.
 
 
