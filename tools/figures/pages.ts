@@ -23,6 +23,20 @@ const COMPARISON = [
   ["jobs, added in bulk", "PostgreSQL", "postgres", "jobs, added in bulk", "pg-boss"],
   ["a rate limit for each user", "Redis", "redis", "a limit for each", "rate-limiter-flexible"],
   ["a lock for each caller", "Redis", "redis", "a lock for each", "redlock"],
+  [
+    "median time of a rate limit, at 600/s",
+    "Redis",
+    "latency",
+    "`limit.allow` on Redis: p50",
+    "rate-limiter-flexible",
+  ],
+  [
+    "median time to add a job, at 600/s",
+    "PostgreSQL",
+    "latency",
+    "`queue.add` on PostgreSQL: p50",
+    "pg-boss",
+  ],
 ] as const;
 
 export function writePages(results: Results): void {
@@ -99,7 +113,8 @@ function comparison(results: Results): string {
     const { rows, failure } = outcomeOf(name, results);
     const row = rows.find((each) => each.what.startsWith(label) && each.peerName === peerName);
     if (row?.peer === undefined) return [workload, backend, failure ?? "not measured", peerName];
-    const [ours, peer] = [amount(median(row.ours), "/s"), amount(median(row.peer), "/s")];
+    const unit = row.unit === "ms" ? "ms" : "/s";
+    const [ours, peer] = [amount(median(row.ours), unit), amount(median(row.peer), unit)];
     return isBehind(row)
       ? [workload, backend, ours, peerName, `**${peer}**`]
       : [workload, backend, `**${ours}**`, peerName, peer];
