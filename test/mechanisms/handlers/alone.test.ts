@@ -125,3 +125,23 @@ test("[WRK-5] a job that kills its process slowly fails, and a long job beside i
   const states = [(await jobs.get("long"))?.state, (await jobs.get("culprit"))?.state];
   assert.deepEqual(states, ["done", "failed"]);
 });
+
+test("[WRK-5] a job that kills its process fails soon, although earlier jobs hang", async () => {
+  await using world = await virtual();
+  const policy = { retry: { attempts: 1 } };
+  const jobs = world.q.queue<string>("j", policy);
+  for (const id of ["hangs", "hangs too", "culprit"]) await jobs.add(id, { id });
+  const start = async (): Promise<void> => {
+    const process = await world.another("worker");
+    const handle = async ({ payload }: { readonly payload: string }): Promise<void> => {
+      await (payload === "culprit" ? world.clock.sleep(100) : never);
+      process.kill();
+      await start();
+    };
+    process.q.queue<string>("j", policy).work(handle, { concurrency: 3, drainMs: 0, onError });
+  };
+  await start();
+  await world.clock.advance(600_000);
+  const { failed, running } = await jobs.explain();
+  assert.deepEqual([(await jobs.get("culprit"))?.state, failed, running], ["failed", 1, 2]);
+});

@@ -238,19 +238,20 @@ export function loseClaim(
 ): void {
   const lost = (before.lost ?? 0) + 1;
   const tries = { ...withEnded(jobs, before, by, LOST_ERROR), lost };
-  // A job with many attempts would otherwise be first in each new process, and kill it.
-  const mayPause = claims === 1 && jobs.owner === undefined;
-  const pauseMs = mayPause
-    ? aloneMsOf({ ...tries, lost: lost - LOST_ALONE_BEFORE_PAUSE })
-    : undefined;
-  endAttempt(
-    jobs,
-    name,
-    job,
-    tries,
-    isCulprit(job, tries, claims),
-    pauseMs && jobs.tx.now + pauseMs,
-  );
+  const pauseMs = pauseAfterLoss(jobs, before, claims);
+  const retryAt = pauseMs && jobs.tx.now + pauseMs;
+  endAttempt(jobs, name, job, tries, isCulprit(job, tries, claims), retryAt);
+}
+
+/** Returns the delay for a job that would otherwise be first in each new process. */
+function pauseAfterLoss({ tx, owner }: Jobs, before: Tries, claims: number): number | undefined {
+  const { lost = 0, startedAt = tx.now } = before;
+  // A job with many attempts would kill each of them.
+  if (claims === 1)
+    return owner ? undefined : aloneMsOf({ ...before, lost: lost + 1 - LOST_ALONE_BEFORE_PAUSE });
+  // A job that hangs would keep the other suspects from ever running alone.
+  const aloneMs = aloneMsOf(before) ?? Infinity;
+  return tx.now - startedAt >= aloneMs ? aloneMs : undefined;
 }
 
 /**
