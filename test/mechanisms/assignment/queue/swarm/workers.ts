@@ -19,7 +19,12 @@ interface Worker {
   /** The number of its handlers that hang. */
   hanging: number;
   hadFault: boolean;
+  /** Set if a pause may have let a turn time out. The worker then asks for that turn's claims. */
+  mayRepeatTurn?: boolean;
 }
+
+/** The longest pause before a worker repeats a turn for the first time. */
+const FIRST_BACKOFF_MS = 50;
 
 export class Workers {
   readonly #ledger: Ledger;
@@ -87,7 +92,8 @@ export class Workers {
     if (worker.hadFault) await process.sleep(0);
     // Guide: "Call `signal.throwIfAborted()` before each effect."
     if (worker.hadFault) signal.throwIfAborted();
-    const run = ledger.start(given, process.pausedUntil + 1 >= ledger.world.now());
+    const resumedAt = process.pausedUntil + (worker.mayRepeatTurn ? FIRST_BACKOFF_MS : 0);
+    const run = ledger.start(given, resumedAt + 1 >= ledger.world.now());
     const { spec, n, namedBy, runs } = run.job;
     worker.runs.push(run);
     // Guide: after a pause, "another worker may now have the job".
@@ -148,6 +154,8 @@ export class Workers {
     const { process, runs, stop } = worker;
     if (kind === "kill" && !process.kill()) return;
     if (kind === "pauseProcess" && !process.pause(ms)) return;
+    const turnMs = (this.#ledger.options.claimMs ?? 10_000) / 3;
+    worker.mayRepeatTurn ||= kind === "pauseProcess" && ms >= turnMs;
     worker.hadFault = this.#ledger.hadFault = true;
     this.#ledger.risks++;
     const { faultEndsAt, world } = this.#ledger;
