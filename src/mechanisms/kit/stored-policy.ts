@@ -1,0 +1,191 @@
+/**
+ * The policy that an object stores, and the order of its definitions during a deployment. Only the
+ * policy in force is stored in full. A process that brings an earlier one back has its data.
+ *
+ * Invariants:
+ * - I1 A worker's definition comes into force unless one that first appeared later is alive.
+ * - I2 A restarted worker does not make its definition the newest. The order outlives all workers.
+ * - I3 Only a worker's own request, or `set`, replaces a policy. So it stays if no worker is alive.
+ * - I4 A definition that was set is alive until it gets a worker, or a new definition appears.
+ * - I5 Nothing is written while the same workers keep working.
+ */
+import type { Bytes } from "../../base/bytes.ts";
+import type { Tx } from "../../contract/procedure.ts";
+import { hashKey } from "../../structures/hash.ts";
+import { warn } from "./error-text.ts";
+import { canonicalJson } from "./fingerprint.ts";
+import { lru } from "./lru.ts";
+import type { PrimitiveObject } from "./object.ts";
+import { record, type RecordOf } from "./record.ts";
+import * as is from "./schema.ts";
+
+/** A definition that has appeared. Its primitive may count its workers, or give it a time, or both. */
+export interface Appeared {
+  readonly id: string;
+  workers?: number | undefined;
+  /** It is alive until then, even without workers. */
+  aliveUntil?: number | undefined;
+  isSet?: boolean | undefined;
+}
+
+export const DEFINITIONS_MAX = 8;
+export const appearedFields: is.FieldsOf<Appeared> = {
+  id: is.text,
+  workers: is.optional(is.count),
+  aliveUntil: is.optional(is.number),
+  isSet: is.optional(is.flag),
+};
+export const definitionsSchema: is.Schema<readonly Appeared[]> = is.list(
+  is.struct<Appeared>(appearedFields),
+  DEFINITIONS_MAX,
+);
+
+/** Returns a short id that equal JSON data shares. */
+export function definitionId(data: unknown): string {
+  const hash = hashKey("a definition", canonicalJson(data));
+  return (hash[0] >>> 0).toString(36) + (hash[1] >>> 0).toString(36);
+}
+
+/** The definitions of one object, oldest first. The caller stores `all`. */
+export class Definitions<D extends Appeared = Appeared> {
+  readonly all: D[];
+  readonly #isAlive: (definition: D) => boolean;
+
+  /** `hasWorker` replaces the count of workers. */
+  constructor(
+    stored: readonly D[] | undefined,
+    now: number,
+    hasWorker: (definition: D) => boolean = ({ workers = 0 }) => workers > 0,
+  ) {
+    this.all = (stored ?? []).map((each) => ({ ...each }));
+    this.#isAlive = (each) => each.isSet || now < (each.aliveUntil ?? 0) || hasWorker(each);
+  }
+
+  find(id: string | undefined): D | undefined {
+    return this.all.find((each) => each.id === id);
+  }
+
+  /** Notes a request of a worker, and returns the entry of its definition. That is `fresh` if it is new. */
+  arrive(fresh: D): D {
+    const own = this.find(fresh.id) ?? this.#append(fresh);
+    own.isSet = undefined;
+    return own;
+  }
+
+  /** Makes a definition the newest, for an explicit call. */
+  set(fresh: D): void {
+    const at = this.all.findIndex(({ id }) => id === fresh.id);
+    const [known = fresh] = at < 0 ? [] : this.all.splice(at, 1);
+    this.#append(known).isSet = true;
+  }
+
+  /** Returns the live definitions that appeared after `id`, or all live ones without it. */
+  newerThan(id?: string): readonly D[] {
+    return this.all.slice(this.all.findIndex((each) => each.id === id) + 1).filter(this.#isAlive);
+  }
+
+  /** Counts a worker that was registered with the definition `before`, and now is with `after`. */
+  count(before: string | undefined, after: string | undefined): void {
+    const [left, joined] = [this.find(before), this.find(after)];
+    if (left !== undefined) left.workers = Math.max(0, (left.workers ?? 0) - 1);
+    if (joined !== undefined) joined.workers = (joined.workers ?? 0) + 1;
+  }
+
+  #append(added: D): D {
+    const { all } = this;
+    for (const each of all) each.isSet = undefined;
+    // A definition that is dropped while it is alive would return as the newest.
+    const unused = (): number => all.findIndex((each) => !this.#isAlive(each));
+    if (all.length >= DEFINITIONS_MAX) all.splice(Math.max(0, unused()), 1);
+    all.push(added);
+    return added;
+  }
+}
+
+/** `policy` and `override` are checked apart, so that the fields of a newer release survive. */
+export const policyRecord = record(
+  "policy",
+  is.shape({
+    policy: is.optional(is.json),
+    override: is.optional(is.json),
+    definitions: is.optional(definitionsSchema),
+  }),
+);
+
+/** The policy record of one object within a transaction. An unreadable one counts as absent. */
+export class StoredPolicy<P extends object> {
+  /** The policy in force, without the override. */
+  policy: P | undefined;
+  readonly #tx: Tx;
+  readonly #key: Bytes;
+  readonly #schema: is.Schema<P>;
+  #stored: RecordOf<typeof policyRecord>;
+
+  constructor(tx: Tx, key: string, schema: is.Schema<P>) {
+    [this.#tx, this.#key, this.#schema] = [tx, key as Bytes, schema];
+    const kv = tx.get(this.#key);
+    this.#stored = (kv && policyRecord.read(kv)) ?? {};
+    this.policy = schema.read(this.#stored.policy);
+  }
+
+  /** The fields that an operator has overridden. */
+  get override(): P | undefined {
+    return this.#schema.read(this.#stored.override);
+  }
+
+  /** `policy` must come from the schema, which orders its fields. */
+  isInForce(policy: P | undefined): boolean {
+    return JSON.stringify(policy) === JSON.stringify(this.policy);
+  }
+
+  /** Stores the policy of a producer if there is none. */
+  offer(policy: P | undefined): void {
+    if (policy !== undefined && this.policy === undefined) this.arrive(policy);
+  }
+
+  /** Notes a request of a worker, whose policy may come into force. Returns the id of its definition. */
+  arrive(policy: P): string {
+    const id = definitionId(policy);
+    this.change((definitions) => {
+      definitions.arrive({ id });
+      return definitions.newerThan(id).length === 0 ? policy : undefined;
+    });
+    return id;
+  }
+
+  /** Brings a policy into force, whichever workers are alive. */
+  set(policy: P): void {
+    this.change((definitions) => {
+      definitions.set({ id: definitionId(policy) });
+      return policy;
+    });
+  }
+
+  /** Replaces or clears the override. */
+  setOverride(override: P | undefined): void {
+    this.#store({ ...this.#stored, override });
+  }
+
+  /** Stores what `change` does to the definitions. If it returns a policy, that comes into force. */
+  change(change: (definitions: Definitions) => P | void): void {
+    const definitions = new Definitions(this.#stored.definitions, this.#tx.now);
+    const policy = change(definitions) ?? this.#stored.policy;
+    this.#store({ ...this.#stored, policy, definitions: definitions.all });
+  }
+
+  #store(next: RecordOf<typeof policyRecord>): void {
+    if (JSON.stringify(next) === JSON.stringify(this.#stored)) return;
+    this.#tx.put(this.#key, policyRecord.encode(next));
+    [this.#stored, this.policy] = [next, this.#schema.read(next.policy)];
+  }
+}
+
+/** Warns that the policy in force is not that of the caller, once for each connection and definition. */
+export function warnOfOtherPolicy(on: PrimitiveObject, own: object, inForce: object): void {
+  const key = `policy ${on.withNamespace(on.prefix)} ${JSON.stringify(own)}`;
+  const [first, { keyspace }] = [{}, on.layer];
+  if (lru(keyspace, key, first) !== first) return;
+  const both = `${JSON.stringify(inForce)} applies, and not ${JSON.stringify(own)}`;
+  const remedy = "That is normal during a deployment. If it stays so, call setPolicy.";
+  warn(on, "the stored policy differs from this definition", `${both}. ${remedy}`);
+}
