@@ -56,6 +56,13 @@ export interface Session {
   removeLater(attempt: () => Promise<unknown>): void;
 }
 
+/** What a structured logger gets beside a line. */
+export interface LogEntry {
+  /** The line without the stack of `fields.err`. */
+  readonly summary: string;
+  readonly fields: Record<string, unknown>;
+}
+
 export interface CommitmentLayer {
   readonly keyspace: Keyspace;
   readonly clock: Clock;
@@ -68,7 +75,7 @@ export interface CommitmentLayer {
    */
   readonly accept?: Guarantee["consistency"] | undefined;
   /** Receives errors from background work. Never throws. */
-  readonly logger?: { warn(message: string): void } | undefined;
+  readonly logger?: { warn(message: string, entry?: LogEntry): void } | undefined;
   /** Receives work that has failed for good, if there is no `logger` and no `onError`. */
   readonly standardError?: CommitmentLayer["logger"];
   /** Receives events for metrics. Absent where the runtime has no diagnostics channels. */

@@ -91,6 +91,10 @@ export interface ConnectOptions {
 /** The logger interface that Quorate needs. */
 export interface Logger {
   warn(message: string): void;
+  /** Receives work that has failed for good. Default: `warn`. */
+  error?(message: string): void;
+  /** Returns a logger that adds `fields` to its lines, such as `queue`, `id`, `attempt` and `err`. */
+  child?(fields: Record<string, unknown>): Logger;
 }
 
 /** A connection that opens on its first call. */
@@ -246,7 +250,7 @@ function quorateOptions(options: ConnectOptions): ConstructorParameters<typeof Q
     detached: platform.detached,
     accept: options.accept,
     logger: options.logger,
-    standardError: console,
+    standardError: safeLogger(console),
     channels: hostChannels,
     tracer: options.tracer,
   };

@@ -1,8 +1,17 @@
 /** Calls a user's logger from background work, which must go on if the logger fails. */
-import type { CommitmentLayer } from "../contract/layer.ts";
+import type { CommitmentLayer, LogEntry } from "../contract/layer.ts";
+import type { Logger } from "./connect.ts";
 
 /** Returns a logger that never throws. The errors of a logger are dropped: nothing can log them. */
-export function safeLogger(logger: CommitmentLayer["logger"]): CommitmentLayer["logger"] {
-  const warn = async (message: string): Promise<void> => logger?.warn(message);
-  return logger && { warn: (message) => void warn(message).catch(() => {}) };
+export function safeLogger(logger: Logger | undefined): CommitmentLayer["logger"] {
+  return logger && { warn: (message, entry) => void write(logger, message, entry).catch(() => {}) };
+}
+
+async function write(root: Logger, message: string, entry?: LogEntry): Promise<void> {
+  if (entry === undefined) return root.warn(message);
+  // Loggers disagree on the place of fields among the arguments, but they agree on `child`.
+  const logger = root.child?.(entry.fields) ?? root;
+  // pino writes the stack of `err`. Other loggers may drop it, so their line keeps it.
+  const line = "bindings" in logger ? entry.summary : message;
+  return entry.fields["isFinal"] === true && logger.error ? logger.error(line) : logger.warn(line);
 }

@@ -10,6 +10,7 @@ import { fail, type QuorateError } from "../../base/errors.ts";
 import { type Cancel, REAL_IO_REMEDY } from "../../base/ports/clock.ts";
 import { plural } from "../../base/plural.ts";
 import type { DiagnosticEvents } from "../../contract/diagnostics.ts";
+import type { CommitmentLayer } from "../../contract/layer.ts";
 import { type Failure, LOST_ERROR } from "./attempt-history.ts";
 import { type Claim, HandlerSignal } from "./claim.ts";
 import { subjectOf } from "./diagnostics.ts";
@@ -38,6 +39,13 @@ export interface AttemptContext<T extends Task, J, D> {
 
 /** An outbox retries without limit, and a message should not show that number. */
 const ATTEMPTS_SHOWN_MAX = 1_000_000;
+
+/** Returns the fields of a log line about a task. */
+export function logFieldsOf(task: Task, isFinal?: boolean): object {
+  const { id, step, fields, attempt, lastAttempt } = task;
+  const maxAttempts = lastAttempt > ATTEMPTS_SHOWN_MAX ? undefined : lastAttempt;
+  return { id, step, ...fields, attempt, maxAttempts, isFinal };
+}
 
 export class Attempt<T extends Task, J, D> {
   task: T;
@@ -169,12 +177,16 @@ export class Attempt<T extends Task, J, D> {
     const [{ on, onError }, { argument }] = [this.#context, this];
     const logger = on.layer.logger ?? (isFinal ? on.layer.standardError : undefined);
     if (onError === undefined || argument === undefined)
-      return warn(on, `${what}${isFinal ? ", failed for good" : ""}`, thrown, logger);
+      return this.#log(`${what}${isFinal ? ", failed for good" : ""}`, thrown, logger, isFinal);
     try {
       await onError(thrown, argument, { isFinal });
     } catch (error) {
-      warn(on, "onError threw", error);
+      this.#log("onError threw", error);
     }
+  }
+
+  #log(what: string, thrown: unknown, logger?: CommitmentLayer["logger"], isFinal?: boolean): void {
+    warn(this.#context.on, what, thrown, logger, logFieldsOf(this.task, isFinal));
   }
 
   get #title(): string {
@@ -223,12 +235,12 @@ export class Attempt<T extends Task, J, D> {
     const what = `${label} runs again after ${plural(lost, "lost claim")}`;
     const last = isLastClaim ? ". It fails for good if this process stops too" : "";
     const logger = on.layer.logger ?? (isLastClaim ? on.layer.standardError : undefined);
-    warn(on, what, LOST_ERROR + last, logger);
+    this.#log(what, LOST_ERROR + last, logger);
   }
 
   #refuse(problem: string): void {
     const error = errorText(problem);
-    warn(this.#context.on, `${this.task.label} waits for another worker`, error);
+    this.#log(`${this.task.label} waits for another worker`, error);
     this.end({ is: "refused", error });
   }
 

@@ -1,8 +1,12 @@
 /** Formats values thrown by user code, for stored records and logs. */
+import { text } from "../../base/bytes.ts";
 import type { QuorateError } from "../../base/errors.ts";
 import { isStoreGone } from "../../contract/gone.ts";
 import type { CommitmentLayer } from "../../contract/layer.ts";
+import { subjectOf } from "./diagnostics.ts";
+import { decodeKeyPart } from "./name.ts";
 import type { PrimitiveObject } from "./object.ts";
+import { withoutUndefined } from "./results.ts";
 
 const LINE_LENGTH_MAX = 1_000;
 const CAUSES_MAX = 4;
@@ -32,15 +36,25 @@ export function shortStack(thrown: unknown): string | undefined {
   return frames.join("\n").slice(0, LINE_LENGTH_MAX) || undefined;
 }
 
-/** Logs a warning with the stack of `thrown`, if there is a logger. Never throws. */
+/** Logs `thrown` with its stack: as an error if `details.isFinal`, or else as a warning. Never throws. */
 export function warn(
   on: PrimitiveObject,
   what: string,
   thrown: unknown,
   logger: CommitmentLayer["logger"] = on.layer.logger,
+  details?: object,
 ): void {
+  if (logger === undefined) return;
   try {
-    logger?.warn(`${on.object}: ${what}: ${errorText(thrown)}${framesOf(thrown)}`);
+    const { kind, name } = subjectOf(on);
+    const path = text(on.layer.prefix)
+      .split("/")
+      .filter((_, at) => at % 2 === 1);
+    const namespace = path.map(decodeKeyPart).join("/") || undefined;
+    const err = typeof thrown === "string" ? undefined : thrown;
+    const fields = withoutUndefined({ [kind]: name, namespace, ...details, err });
+    const summary = `${on.object}: ${what}: ${errorText(thrown)}`;
+    logger.warn(summary + framesOf(thrown), { summary, fields });
   } catch {
     // A broken logger must not stop a worker.
   }

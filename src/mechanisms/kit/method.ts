@@ -124,7 +124,7 @@ interface Deletable {
 export function deletion(
   summary: string,
   handle: (target: Target) => Deletable,
-  traits?: Pick<Traits<never>, "cost" | "preview">,
+  traits?: Pick<Traits<never>, "cost" | "preview" | "bulk">,
 ): Method {
   return write({
     summary,

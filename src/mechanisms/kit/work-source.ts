@@ -30,6 +30,8 @@ export interface Task {
   readonly cancelled?: string | undefined;
   /** When the work was added or planned, by the backend's clock. */
   readonly addedAt?: number | undefined;
+  /** Further fields for the log lines about this work. */
+  readonly fields?: object | undefined;
   /** These describe the work to a tracer. See `TracedAttempt`. */
   readonly id?: string | undefined;
   readonly step?: string | undefined;

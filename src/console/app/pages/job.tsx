@@ -27,7 +27,9 @@ export function JobPage({ subject, id }: { readonly subject: Subject; readonly i
   return (
     <>
       <Heading title={job?.id ?? id} crumbs={crumbsOf(subject)} state={job?.state}>
-        {job?.state === "done" && <ActionButton {...action} method="delete" affects="1 job" />}
+        {job?.state === "done" && (
+          <ActionButton {...action} method="deleteJob" title="Delete" affects="1 job" />
+        )}
         {job !== undefined && job.state !== "done" && (
           <div className="row">
             {job.state === "failed" && <ActionButton {...action} method="retry" isPrimary />}

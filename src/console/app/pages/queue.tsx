@@ -127,7 +127,7 @@ function BulkButtons(props: {
   if (ids.length > 0) {
     const selected = { subject, ids, affects: countOf(ids.length, noun) };
     if (isDone)
-      return <ActionButton {...selected} method="delete" title={`Delete ${ids.length}`} />;
+      return <ActionButton {...selected} method="deleteJob" title={`Delete ${ids.length}`} />;
     return (
       <>
         <ActionButton {...selected} method="retry" title={`Retry ${ids.length}`} />

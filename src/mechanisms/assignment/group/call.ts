@@ -135,7 +135,7 @@ export class Call<J> {
   }
 
   #report(thrown: unknown, argument: J | undefined): void {
-    const { on, onError } = this.#context;
+    const { on, onError, source } = this.#context;
     this.error = errorText(thrown);
     if (onError !== undefined && argument !== undefined) {
       const call = async (): Promise<unknown> =>
@@ -146,7 +146,9 @@ export class Call<J> {
     const logger = on.layer.logger ?? (this.#isFirst ? on.layer.standardError : undefined);
     // A move is not a bug, so it needs no stack.
     const shown = QuorateError.is(thrown, "MOVED") ? thrown.message : thrown;
-    warn(on, `the callback of ${this.label} failed`, shown, logger);
+    warn(on, `the callback of ${this.label} failed`, shown, logger, {
+      [source.unitName]: this.ownership.unit,
+    });
   }
 
   #endedError(): QuorateError {

@@ -6,6 +6,7 @@ import { durationMs } from "./add-fields.ts";
 import type { ClaimMethods, JobClaim } from "./claim-types.ts";
 import { CLAIM_LIMIT_MAX } from "./claims.ts";
 import { CLAIM_MS_MIN } from "./definition.ts";
+import { LOG_LINES_MAX } from "./layout.ts";
 
 type Optional<S extends z.ZodType> = z.ZodOptional<S>;
 
@@ -31,6 +32,10 @@ export const claims: z.ZodType<readonly (Omit<JobClaim<unknown>, "token"> & { to
         effectKey: z.string().describe("an idempotency key that no other job has"),
         payload: is.userValue.optional(),
         attempt: is.positive,
+        maxAttempts: is.count.describe("it fails for good if the attempt with this number fails"),
+        tenant: z.string().optional(),
+        key: z.string().optional().describe("its ordering key"),
+        addedAt: is.instant,
         lostClaims: is.count.describe("earlier claims that expired; from 2 on, run it alone"),
         token: z.int().describe("a fencing token that grows with each claim"),
         expiresAt: is.instant,
@@ -55,14 +60,20 @@ export function claimMethods(
 ): Api["methods"] {
   return {
     extend: write({
-      summary: `extend the claim on a ${item}, and learn whether it was cancelled`,
+      summary: `extend the claim on a ${item}, report progress, and learn whether it was cancelled`,
       positional: ["claimId"],
-      input: { claimId, claimMs },
+      input: {
+        claimId,
+        claimMs,
+        progress: is.userValue.optional().describe("replaces the progress that get shows"),
+        logs: z.array(is.text).max(LOG_LINES_MAX).optional().describe("lines to append to its log"),
+      },
       result: z.union([
         is.ok({ expiresAt: is.instant }),
         is.refused(["lost", "cancelled", "timeout", "not-found"]),
       ]),
-      call: (at, { claimId, claimMs }) => handle(at).extend(claimId, { claimMs, ...at.options }),
+      call: (at, { claimId, ...options }) =>
+        handle(at).extend(claimId, { ...options, ...at.options }),
     }),
     fail: write({
       summary: `record a failed attempt of a claimed ${item}`,

@@ -20,6 +20,7 @@ import {
   type Job,
   jobOfHolder,
   keys,
+  linesSchema,
   rateSchema,
   type Tries,
   triesOf,
@@ -27,7 +28,7 @@ import {
   workerOf,
 } from "./layout.ts";
 import { type ClaimedJob, claimJobs } from "./claiming.ts";
-import { applyLateReport, applyReport } from "./reports.ts";
+import { applyLateReport, applyReport, type Report, storeNotes } from "./reports.ts";
 import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
 import { removeWorker, storeWorker } from "./worker-records.ts";
 
@@ -43,7 +44,7 @@ export interface ClaimRef {
   readonly token: number;
 }
 
-interface RenewStep extends ClaimRef {
+interface RenewStep extends ClaimRef, Pick<Report, "value" | "lines"> {
   readonly claimMs: number;
 }
 
@@ -75,7 +76,12 @@ export const callerStepFields: {
     waiter: workerId,
     waits: is.flag,
   },
-  renew: { ...refFields, claimMs: is.durationMs },
+  renew: {
+    ...refFields,
+    value: is.optional(is.json),
+    lines: is.optional(linesSchema),
+    claimMs: is.durationMs,
+  },
   report: {
     ...refFields,
     is: is.oneOf("done", "failed", "refused", "release"),
@@ -173,6 +179,8 @@ export function renew(jobs: Jobs, step: RenewStep): Renewed {
   const until = claimEnd(job, startedAt, Math.max(record.until, now + claimMs));
   const renewed = { ...record, until, graceMs: outageGraceMs(claimMs) };
   storeWorker(jobs, holderOf(name), renewed, record.dueAt);
+  if (step.value !== undefined || step.lines !== undefined)
+    storeNotes(jobs, job, { ...step, is: "progress", claim: entry.modRevision }, true);
   return { is: "renewed", until };
 }
 

@@ -4,23 +4,28 @@ import type { WaitOptions } from "../../kit/follow.ts";
 import type { Refused } from "../../kit/object.ts";
 import type { Accepted } from "../../kit/results.ts";
 import type { When } from "../../kit/when.ts";
-import type { RunningJob } from "./running-job.ts";
+import type { JobFacts, RunningJob } from "./running-job.ts";
 
 export interface QueueExtendOptions extends CallOptions {
   /** How long the claim lasts from now, in ms. At least 100. Default: that of the definition. */
   readonly claimMs?: number | undefined;
+  /** The job's progress, as JSON data of up to 64 KiB. Default: the last progress stays. */
+  readonly progress?: unknown;
+  /**
+   * Lines to append to the job's log, as by `job.log`. They are skipped if the claim's previous
+   * report had the same lines, so the call is safe to repeat.
+   */
+  readonly logs?: readonly string[] | undefined;
 }
 
-export interface ClaimOptions extends QueueExtendOptions, WaitOptions {
+export interface ClaimOptions extends Pick<QueueExtendOptions, "claimMs">, WaitOptions {
   /** The maximum number of jobs, from 1 to 100. Default: 1. */
   readonly limit?: number | undefined;
 }
 
 /** A job that is held until `expiresAt`. */
-export interface JobClaim<T> extends Pick<
-  RunningJob<T>,
-  "id" | "effectKey" | "payload" | "attempt" | "token" | "plannedAt"
-> {
+export interface JobClaim<T>
+  extends JobFacts, Pick<RunningJob<T>, "effectKey" | "payload" | "plannedAt"> {
   /** Names this claim in `extend`, `complete`, `fail` and `release`, in any process. It is opaque. */
   readonly claimId: string;
   /** When another worker may get the job, by the backend's clock. */
@@ -91,7 +96,8 @@ export interface ClaimMethods<T, Result = unknown> {
   claim(options?: ClaimOptions): Promise<Claimed<T>>;
   /**
    * Moves the deadline of a claim to `claimMs` from now. It never shortens the claim, and the
-   * claim never outlasts the job's time limit.
+   * claim never outlasts the job's time limit. It also stores `progress` and `logs`, unless the
+   * store is full.
    */
   extend(claimId: string, options?: QueueExtendOptions): Promise<QueueExtended>;
   /**

@@ -22,7 +22,7 @@ import type { Turn } from "./turn.ts";
 /** The parts of a job that its worker needs. The store logs each reply, so a small one matters. */
 export interface ClaimedJob extends Pick<
   Job,
-  "payload" | "id" | "addedAt" | "plannedAt" | "timeoutMs" | "traceparent"
+  "payload" | "id" | "tenant" | "key" | "addedAt" | "plannedAt" | "timeoutMs" | "traceparent"
 > {
   readonly name: string;
   /** The revision of the claim. */
@@ -67,6 +67,8 @@ export function claimedJob(
     salt,
     payload,
     id,
+    tenant: job.tenant,
+    key: job.key,
     addedAt,
     plannedAt,
     timeoutMs,

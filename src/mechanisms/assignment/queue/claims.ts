@@ -25,7 +25,7 @@ import {
   isTemporary,
   retryWhileWaiting,
 } from "../../kit/retry-waiting.ts";
-import { fencingToken } from "../../kit/token.ts";
+import { withoutUndefined } from "../../kit/results.ts";
 import { parseWhen } from "../../kit/when.ts";
 import { storedResult, tryValidate } from "../../kit/typed-values.ts";
 import { failureOf, unstorableResult } from "../../kit/outcome.ts";
@@ -52,8 +52,9 @@ import {
 } from "./claim-steps.ts";
 import { keepsResult } from "./claiming.ts";
 import { CLAIM_MS_MIN, policyOf, type QueueDefinition } from "./definition.ts";
-import { CALLER_SIGN, effectKeyOf, formatJobId, formatJobNumber, keys } from "./layout.ts";
+import { CALLER_SIGN, formatJobNumber, keys, LOG_LINES_MAX } from "./layout.ts";
 import { queueSteps, queueTurns } from "./procedures.ts";
+import { factsOf, progressOf } from "./running-job.ts";
 
 /** The maximum number of jobs that one call claims. */
 export const CLAIM_LIMIT_MAX = 100;
@@ -108,10 +109,18 @@ export class Claims<T> implements ClaimMethods<T> {
   }
 
   async extend(claimId: string, options: QueueExtendOptions = {}): Promise<QueueExtended> {
-    requireCallOptions(this.#on.object, options, { claimMs: true });
+    requireCallOptions(this.#on.object, options, { claimMs: true, progress: true, logs: true });
+    const { progress, logs } = options;
+    if (logs !== undefined && !Array.isArray(logs))
+      throw this.#on.invalidValue("logs", logs, "Give a list of strings.");
+    const lines = logs?.slice(-LOG_LINES_MAX).map((line) => errorText(line));
+    const value = progress === undefined ? undefined : progressOf(this.#on, progress);
     const [{ signal, timeoutMs }, ref] = [options, this.#parse(claimId)];
     const step = { do: "renew", ...ref, claimMs: this.#claimMsOf(options) } as const;
-    const reply = await this.#send<Renewed>(step, { signal, timeoutMs });
+    const send = (notes = {}) => this.#send<Renewed>({ ...step, ...notes }, { signal, timeoutMs });
+    const reply = await send({ value, lines }).catch((error: unknown) =>
+      QuorateError.is(error, "QUOTA") ? send() : Promise.reject(error),
+    );
     if (reply.is === "renewed") return { ok: true, expiresAt: dateOf(reply.until) };
     return this.#refusal(ref, reply);
   }
@@ -190,9 +199,9 @@ export class Claims<T> implements ClaimMethods<T> {
   /** Returns the jobs whose payload matches the schema. The others wait for another worker. */
   async #accept({ jobs, tokenBase, at }: Taken, claimMs: number): Promise<readonly JobClaim<T>[]> {
     const claims = jobs.map(async (job): Promise<JobClaim<T>[]> => {
-      const { name, attempt, lost = 0, plannedAt, timeoutMs, traceparent } = job;
-      const token = fencingToken(tokenBase, job.claim);
-      const claimId = `${name}-${token}`;
+      const { name, lost = 0, timeoutMs, traceparent } = job;
+      const facts = withoutUndefined(factsOf(job, tokenBase));
+      const claimId = `${name}-${facts.token}`;
       const parsed = await tryValidate(this.#definition.payload, job.payload);
       if ("problem" in parsed) {
         const error = errorText(
@@ -205,14 +214,10 @@ export class Claims<T> implements ClaimMethods<T> {
       return [
         {
           claimId,
-          id: formatJobId(name, job),
-          effectKey: effectKeyOf(job),
+          ...facts,
           payload: parsed.value,
-          attempt,
           lostClaims: lost,
-          token,
           expiresAt: dateOf(claimEnd(job, at, at + claimMs)),
-          ...(plannedAt !== undefined && { plannedAt: dateOf(plannedAt) }),
           ...(timeoutMs !== undefined && { attemptTimeoutMs: timeoutMs }),
           ...(traceparent !== undefined && { traceparent }),
         },

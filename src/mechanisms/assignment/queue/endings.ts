@@ -1,7 +1,8 @@
 /**
  * Remembers how a deleted job has ended, so that `result` and `follow` can name every end.
  *
- * Invariant: for `ENDING_MS` after its end, a deleted job has an ending unless it is done.
+ * Invariant: for `ENDING_MS` after its end, a deleted job has an ending unless it is done, or
+ * its queue was deleted.
  */
 import * as is from "../../kit/schema.ts";
 import type { Jobs } from "./jobs.ts";
@@ -30,7 +31,7 @@ export function storeEnding(jobs: Jobs, name: string, job: Job, how: HowEnded): 
   const { id, addedAt, keep } = job;
   const until = how.endedAt + Math.max(ENDING_MS, how.is === "failed" ? 0 : (keep[0] ?? 0));
   // An owner records the ends of its jobs itself.
-  if (jobs.owner !== undefined || until <= jobs.tx.now) return false;
+  if (jobs.owner !== undefined || jobs.isDeleting || until <= jobs.tx.now) return false;
   const why = how.why?.slice(0, WHY_LENGTH_MAX);
   jobs.putJson(keys.ending(name), { ...how, why, id, addedAt } satisfies Ending);
   jobs.put(keys.timed("ending", until, name), "");

@@ -94,7 +94,7 @@ const READS = {
   failed: [STATE_LETTERS.failed, COUNT],
   unreadable: [SET_ASIDE, COUNT],
   refused: [ranges.refused, COUNT],
-  pause: [keys.paused, COUNT],
+  pause: [keys.paused, { limit: 1 }],
   lastNumber: [keys.lastNumber, { limit: 1 }],
   workers: [ranges.workers, { limit: WORKERS_MAX, skipCount: true }],
 } as const satisfies Record<string, readonly [part: string, Range]>;
@@ -136,6 +136,8 @@ export async function explainQueue<Kind extends string>(
     paused && "paused",
   );
   const failures = joinFacts(
+    Boolean(found.pause.entries[0]?.value) &&
+      "partly deleted (if that has stopped, delete it again)",
     counts.failed > 0 && `${counts.failed} failed`,
     refused > 0 && `${refused} refused by a ${worker}'s schema`,
     describeStuck(on, found.delayed, oldest),

@@ -54,6 +54,8 @@ export interface Family {
   openUntil?: number | undefined;
   /** The earliest start time of the parent, in ms. */
   readonly runAt: number;
+  /** An older job is no descendant. It names a parent whose queue was deleted. */
+  readonly addedAt?: number | undefined;
   /** The parent's own parent. */
   readonly above?: JobRef | undefined;
   /** Set once a child has ended without being done, or before its own descendants were. */
@@ -90,6 +92,7 @@ const familySchema = is.struct<Family>({
   error: is.optional(is.text),
   openUntil: is.optional(is.number),
   runAt: is.number,
+  addedAt: is.optional(is.number),
   above: is.optional(is.shape(refFields)),
   hasLeftovers: is.optional(is.oneOf(true)),
   isCancelled: is.optional(is.oneOf(true)),
@@ -147,7 +150,8 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
 /** Returns the counts of a new parent, whose children are still to be added. */
 export function newFamily(now: number, runAt: number, { parent }: Job): Family {
   const above = parent && { prefix: parent.prefix, name: parent.name };
-  return { added: 0, pending: 0, failing: 0, starting: 0, runAt, openUntil: now + OPEN_MS, above };
+  const counts = { added: 0, pending: 0, failing: 0, starting: 0 };
+  return { ...counts, runAt, addedAt: now, openUntil: now + OPEN_MS, above };
 }
 
 /** Makes a parent job wait until its children end. */
@@ -166,12 +170,13 @@ export const PARENT_CANCELLED = "its parent was cancelled";
 /** Returns a test for jobs that have a cancelled ancestor. It reads each ancestor once. */
 export function cancelledAncestorTest(jobs: Jobs): (job: Job) => boolean {
   let known: Map<string, Family | undefined> | undefined;
-  return ({ parent }) => {
+  return ({ parent, addedAt }) => {
     let above: JobRef | undefined = parent;
     for (let level = 0; above !== undefined && level < ANCESTORS_MAX; level++) {
       const key = above.prefix + above.name;
       if (!(known ??= new Map()).has(key)) known.set(key, readableFamily(jobs, above));
       const family: Family | undefined = known.get(key);
+      if ((family?.addedAt ?? 0) > addedAt) return false;
       if (family?.isCancelled === true) return true;
       above = family?.above;
     }

@@ -2,7 +2,15 @@
 import * as z from "zod";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
-import { type Api, explains, read, stream, type Target, write } from "../../kit/method.ts";
+import {
+  type Api,
+  deletion,
+  explains,
+  read,
+  stream,
+  type Target,
+  write,
+} from "../../kit/method.ts";
 import type { Refused } from "../../kit/object.ts";
 import type { QueueExplanation } from "./explain.ts";
 import type { JobInfo } from "./job-info.ts";
@@ -12,7 +20,7 @@ import type { QueueHandle } from "./queue.ts";
 /** The methods of a queue that an outbox has too. */
 type SharedMethods = Pick<
   QueueHandle,
-  "get" | "list" | "retry" | "retryAll" | "cancel" | "follow" | "pause" | "resume"
+  "get" | "list" | "retry" | "retryAll" | "cancel" | "delete" | "follow" | "pause" | "resume"
 >;
 
 /** What differs between a queue and an outbox. */
@@ -156,6 +164,15 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
       ]),
       call: (at, { id, reason }) => handle(at).cancel(id, { reason, ...at.options }),
     }),
+    delete: deletion(
+      `delete the ${item === "job" ? "queue" : "outbox"} with all its ${item}s`,
+      handle,
+      {
+        cost: `2 round trips and 1 flush for up to 64 ${item}s`,
+        preview: "explain",
+        bulk: true,
+      },
+    ),
     pause: write({
       summary: `start no more ${item}s`,
       idempotent: true,

@@ -15,6 +15,7 @@ import { prefixEnd } from "../../kit/name.ts";
 import { PAGE_BYTES } from "../../kit/procedure.ts";
 import { readJson } from "../../kit/record.ts";
 import { count, type Schema } from "../../kit/schema.ts";
+import { definitionId } from "../../kit/stored-policy.ts";
 import type { Start } from "../../kit/when.ts";
 import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
 import { countFailed } from "./failed-ids.ts";
@@ -141,6 +142,8 @@ export class Jobs {
   readonly idle: IdleWorkers;
   /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
   isInTurn = false;
+  /** Set in a step that deletes the queue. Its jobs leave no endings. */
+  isDeleting = false;
   /** Set during a worker's turn. That worker gets the failures that its reports cause. */
   reporter: { worker: string; failures: FailedJob[]; claims: number } | undefined;
   readonly deadlines: Deadlines;
@@ -256,13 +259,13 @@ export class Jobs {
     return found;
   }
 
-  /** Returns the salt of the effect keys. `random` becomes the salt if there is none yet. */
+  /** Returns the salt of the effect keys. If there is none yet, it is a hash of `random`. */
   salt(random?: string): string | undefined {
     // An owner has keys of its own.
     if (this.owner !== undefined) return undefined;
     this.#salt ??= this.get(keys.salt)?.value.slice(0, SALT_LENGTH);
     if (this.#salt === undefined && random !== undefined)
-      this.put(keys.salt, (this.#salt = random.slice(0, SALT_LENGTH)));
+      this.put(keys.salt, (this.#salt = definitionId(random).slice(0, SALT_LENGTH)));
     return this.#salt;
   }
 

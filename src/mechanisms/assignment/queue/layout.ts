@@ -15,6 +15,7 @@
  * Other keys:
  * - `n`: the last job number assigned.
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
+ * - `nd`: the highest job number that a deletion of the queue has reached.
  * - `ns`: the random part of the effect keys, from the id of the first worker that claimed a job.
  * - `u<id>`: the latest job with this id, and then the earlier one if that still runs.
  * - `F<id>`: how many failed jobs have this id, and the number of the latest job that replaced them.
@@ -31,7 +32,7 @@
  * - `m<job>`: a parent's child counts.
  * - `o<job>/<index>`: the outcome of one child.
  * - `!<instant><job>`: a failure that no listener has had yet. See `notices.ts`.
- * - `q`: exists while the queue is paused.
+ * - `q`: exists while the queue is paused. A deletion stores its mark here. See `deletion.ts`.
  * - `a`: the rate-limit state of the whole queue.
  * - `a/<instant><job>`: a ready message of an outbox, by its latest failure. It may have started since.
  * - `ap`: when the next of those may pass new messages, and the number of the one that did so last.
@@ -75,6 +76,7 @@ export const ranges = {
   workers: "w",
   idle: "b",
   cancelled: "x",
+  families: "m",
   refused: "y",
   demoted: "a/",
   ready: (tenant: string): string => `${STATE_LETTERS.ready}${tenant}/`,
@@ -99,6 +101,7 @@ export const keys = {
   lastNumber: "n",
   running: "nr",
   salt: "ns",
+  lastDeleted: "nd",
   id: (id: string): string => `u${id}`,
   failedWithId: (id: string): string => `F${id}`,
   ending: (job: string): string => `v${job}`,
@@ -110,7 +113,7 @@ export const keys = {
   cancelled: (job: string): string => ranges.cancelled + job,
   refused: (job: string): string => ranges.refused + job,
   notes: (job: string): string => `l${job}`,
-  family: (job: string): string => `m${job}`,
+  family: (job: string): string => ranges.families + job,
   child: (job: string, index: number): string => ranges.children(job) + jobName(index),
   paused: "q",
   rate: "a",
@@ -423,6 +426,16 @@ export function formatJobNumber(name: string): string {
 /** Returns the id that the caller chose, or else the job number. */
 export function formatJobId(name: string, { id }: Pick<Job, "id">): string {
   return id === undefined ? formatJobNumber(name) : text(id as Bytes);
+}
+
+/** Decodes a job's tenant or ordering key. */
+export function partText(part: string | undefined): string | undefined {
+  return part && decodeKeyPart(text(part as Bytes));
+}
+
+/** Returns the number of a job's last attempt. A lost claim uses up no attempt. */
+export function maxAttemptsOf(job: { attempts: number; lost?: number | undefined }): number {
+  return Math.min(job.attempts + (job.lost ?? 0), Number.MAX_SAFE_INTEGER);
 }
 
 /** The time tells apart the jobs that get the same number after a restore, or in a copy of the store. */

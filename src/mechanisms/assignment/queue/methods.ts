@@ -144,12 +144,12 @@ export const queueApi: Api = {
           (child) => child.state === (state ?? child.state),
         ),
     }),
-    delete: write({
+    deleteJob: write({
       ...itemDeletion,
       summary: "delete a job that is done or has failed",
       positional: ["id"],
       input: { id },
-      call: (at, { id }) => handle(at).delete(id, at.options),
+      call: (at, { id }) => handle(at).deleteJob(id, at.options),
     }),
     cancelAll: write({
       summary: "cancel all jobs in a state, or delete those that are failed or done",

@@ -16,6 +16,7 @@ import {
   instantOf,
   type Job,
   jsonBytes,
+  maxAttemptsOf,
   ranges,
   type Tries,
   workerId,
@@ -32,9 +33,12 @@ const NOTICES = ranges.timed("notice");
 const noticeSchema = is.shape({
   error: is.text,
   attempt: is.count,
+  attempts: is.count,
   addedAt: is.instantMs,
   plannedAt: is.optional(is.instantMs),
   id: is.optional(is.bytes),
+  tenant: is.optional(is.bytes),
+  key: is.optional(is.bytes),
   copy: is.optional(is.shape({ payload: is.optional(is.json) })),
   worker: is.optional(workerId),
 });
@@ -49,12 +53,15 @@ export interface FailedJob {
 }
 
 /** Stores a notice. During a worker's turn, that worker gets it, and knows the payload already. */
-export function addNotice(jobs: Jobs, name: string, job: Job, { count, error = "" }: Tries): void {
+export function addNotice(jobs: Jobs, name: string, job: Job, tries: Tries): void {
+  const [{ count: attempt, lost = 0, error = "" }, { tenant, key }] = [tries, job];
+  const attempts = maxAttemptsOf({ attempts: Math.ceil(job.retry[0] ?? 1), lost });
   const [{ payload, addedAt, plannedAt, id, keep }, { tx, prefix, reporter }] = [job, jobs];
   const keepMs = Math.max(KEEP_MS_MIN, keep[1] ?? 0);
   const isCopied = keepMs !== keep[1] && jsonBytes(payload) <= PAYLOAD_BYTES_MAX;
   const [copy, worker] = [isCopied ? { payload } : undefined, reporter?.worker];
-  const notice: Notice = { error, attempt: count, addedAt, plannedAt, id, copy, worker };
+  const facts = { attempt, attempts, addedAt, plannedAt, id, tenant, key };
+  const notice: Notice = { error, ...facts, copy, worker };
   const rest = encodeInstant(tx.now + keepMs) + name;
   jobs.putJson(NOTICES + rest, notice);
   // Any other notice is deleted with its job.
@@ -118,11 +125,11 @@ export function wakeForNotices(jobs: Jobs): void {
 
 function failedJob(
   rest: string,
-  { error, attempt, addedAt, plannedAt, id }: Notice,
+  { error, copy: _copy, worker: _worker, ...facts }: Notice,
   source: Pick<Job, "payload"> | undefined,
   salt: string | undefined,
 ): FailedJob {
   const [name, payload] = [afterInstant(rest), source?.payload];
-  const job = { name, claim: 0, attempt, attempts: attempt, addedAt, plannedAt, id, payload, salt };
+  const job = { ...facts, name, claim: 0, payload, salt };
   return { notice: rest, error, job, hasPayload: source !== undefined };
 }

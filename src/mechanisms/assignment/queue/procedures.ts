@@ -16,6 +16,7 @@ import {
   type Renewed,
   type Taken,
 } from "./claim-steps.ts";
+import { numberedSince, sweep, type SweepStep, type Swept } from "./deletion.ts";
 import { deleteEnding, type Ending, endingOf, type HowEnded } from "./endings.ts";
 import { countFailed, replaceFailed, replacementOf } from "./failed-ids.ts";
 import {
@@ -103,7 +104,8 @@ export type QueueStep = QueueArgs &
         readonly parts: readonly FlowPart[];
       }
     | { readonly do: "cancel"; readonly name: string; readonly reason: string }
-    | { readonly do: "retry" | "look"; readonly name: string }
+    | { readonly do: "retry" | "look" | "follow"; readonly name: string }
+    | ({ readonly do: "sweep" } & SweepStep)
     /** With `state`, it spares a job that somebody has retried since the caller listed it. */
     | { readonly do: "delete"; readonly name: string; readonly state?: Ended | undefined }
     | { readonly do: "pause" | "resume" }
@@ -122,6 +124,12 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     retry: { name: is.bytes },
     delete: { name: is.bytes, state: is.optional(is.oneOf("done", "failed")) },
     look: { name: is.bytes },
+    follow: { name: is.bytes },
+    sweep: {
+      mark: is.optional(is.bytes),
+      range: is.optional(is.bytes),
+      rest: is.optional(is.bytes),
+    },
     pause: {},
     resume: {},
   },
@@ -147,6 +155,7 @@ export type QueueReply =
   | TurnResult
   | Taken
   | Renewed
+  | Swept
   | { readonly is: "found"; readonly found: FoundJob }
   /** `started` is true if a worker has claimed the cancelled job, now or earlier. */
   | { readonly is: "ok"; readonly duplicate?: boolean | undefined; readonly started?: boolean }
@@ -280,6 +289,14 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
         return deleteEnded(jobs, nameOf(jobs, step.name), step.state);
       case "retry":
         return retry(jobs, nameOf(jobs, step.name));
+      case "sweep":
+        return sweep(jobs, step, (name, reason) => {
+          if (cancel(jobs, name, reason).is === "none") deleteEnded(jobs, name, "done");
+        });
+      case "follow": {
+        const name = nameOf(jobs, step.name);
+        return Object.assign(inspect(jobs, name), { since: numberedSince(jobs, name) });
+      }
       case "look":
         return inspect(jobs, nameOf(jobs, step.name));
       case "pause":

@@ -28,5 +28,5 @@ export type {
   QueueHandle,
   Retried,
 } from "./queue.ts";
-export type { Handler, RunningJob } from "./running-job.ts";
+export type { Handler, JobFacts, RunningJob } from "./running-job.ts";
 export type { ChildJobs } from "./child-types.ts";

@@ -32,7 +32,7 @@ import { type BulkOptions, changeAll } from "../../kit/bulk.ts";
 import { traceSend } from "../../kit/diagnostics.ts";
 import { errorText } from "../../kit/error-text.ts";
 import { type Listed, listItems, type ListOptions, requireListOptions } from "../../kit/list.ts";
-import { type Accepted, notFound, stillOpen } from "../../kit/results.ts";
+import { type Accepted, type Deleted, notFound, stillOpen } from "../../kit/results.ts";
 import { watchExplanation } from "../../kit/watch-explanation.ts";
 import { addMany } from "./add-many.ts";
 import {
@@ -69,6 +69,7 @@ import {
 import type { ChildJobs } from "./child-types.ts";
 import type { ClaimMethods } from "./claim-types.ts";
 import { Claims } from "./claims.ts";
+import { deleteQueue } from "./delete-queue.ts";
 import { type Ending, ENDING_MS } from "./endings.ts";
 import { explainQueue, type QueueExplanation } from "./explain.ts";
 import type { FoundJob, JobToAdd } from "./jobs.ts";
@@ -218,7 +219,16 @@ export interface QueueHandle<
    */
   cancelAll(state: JobState, options?: BulkOptions): Promise<number>;
   /** Deletes a job that is done or has failed, with its result. */
-  delete(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  deleteJob(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
+  /**
+   * Deletes the queue or outbox with its data. Its jobs are cancelled, and running ones also lose their
+   * claims. Jobs that are added meanwhile stay, and workers go on. Throws INVALID if it is given an id
+   * or `undefined`.
+   *
+   * Works page by page, and `timeoutMs` applies to each page. After an indefinite error, no job may
+   * start until you call it again, or call `resume`.
+   */
+  delete(...options: [] | [options: CallOptions]): Promise<Deleted>;
   /**
    * Lists jobs as an async iterable. A job that changes state during the listing may be missed.
    * Cost: two round trips per 16 jobs.
@@ -232,7 +242,8 @@ export interface QueueHandle<
   /**
    * Yields the job now and after each change, at most once a second. Its last state is `done`,
    * `failed`, `cancelled` or `replaced`. Yields nothing for an unknown job. Throws TIMEOUT if the job
-   * is gone after a minute without a read, because its end is then unknown.
+   * is gone after a minute without a read, because its end is then unknown. Throws CANCELLED if the
+   * queue is deleted.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<FollowedJob<Out, ResultOut>, void>;
   /** Stops all workers from starting jobs until `resume` is called. */
@@ -452,7 +463,12 @@ export class Queue<K extends string> extends Claims<unknown> {
     });
   }
 
-  async delete(id: string, options?: CallOptions): ReturnType<QueueHandle["delete"]> {
+  delete(...given: [] | [CallOptions]): Promise<Deleted> {
+    // A default parameter would let `delete(job?.id)` delete the queue.
+    return deleteQueue(this.#on, given.length === 0 ? {} : given[0]);
+  }
+
+  async deleteJob(id: string, options?: CallOptions): ReturnType<QueueHandle["deleteJob"]> {
     const reply = await this.#step({ do: "delete", name: this.#nameOf(id) }, options);
     if (reply.is !== "none") return toAccepted(reply);
     return (reply.exists === true ? stillOpen : notFound)(`${this.#on.itemName} ${id}`);
@@ -498,10 +514,15 @@ export class Queue<K extends string> extends Claims<unknown> {
     const { clock } = this.#on.layer;
     let [last, seenAt]: [JobInfo | undefined, number] = [undefined, 0];
     let [addedAt, epoch]: [number | undefined, number] = [undefined, 0];
+    let [since, isDeleted]: [number | undefined, boolean] = [undefined, false];
     const read = async (): Promise<Looked> => {
       const sentAt = clock.wallMs();
-      const looked = await this.#look(last?.number ?? id, options);
-      const own = onlyOf((addedAt ??= looked.found?.job.addedAt), looked);
+      const name = this.#nameOf(last?.number ?? id);
+      const looked = (await this.#step({ do: "follow", name }, options)) as Looked;
+      isDeleted = looked.since !== (since ??= looked.since ?? NaN);
+      const isRenumbered =
+        isDeleted && looked.since !== undefined && epoch === epochOf(this.#on.layer);
+      const own = isRenumbered ? {} : onlyOf((addedAt ??= looked.found?.job.addedAt), looked);
       if (own.found !== undefined) [seenAt, epoch] = [sentAt, epochOf(this.#on.layer)];
       return own;
     };
@@ -522,6 +543,10 @@ export class Queue<K extends string> extends Claims<unknown> {
       const what = `${this.#on.itemName} ${id} is gone, and the store has lost writes since it was last read`;
       const remedy = "Check whether its work was done, and add it again if not.";
       throw fail("LOST", { object: this.#on.object, what, remedy });
+    }
+    if (isDeleted) {
+      const remedy = `Check whether the work of ${this.#on.itemName} ${id} was done.`;
+      throw fail("CANCELLED", { object: this.#on.object, what: "was deleted", remedy });
     }
     // Only a job that is done leaves no ending.
     if (clock.wallMs() - seenAt < ENDING_MS)
@@ -605,6 +630,8 @@ function toAccepted(reply: QueueReply): Accepted {
 /** A job, or how it has ended if it was deleted. */
 interface Looked {
   readonly found?: FoundJob;
+  /** See `numberedSince`. */
+  readonly since?: number | undefined;
   readonly ending?: (Ending & { readonly name: string }) | undefined;
 }
 

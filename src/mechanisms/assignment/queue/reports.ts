@@ -264,9 +264,12 @@ function isCulprit({ retry: [attempts = 1] }: Job, tries: Tries, claims: number)
   return hasLostTooMany(lost, attempts) && (wasAlone || aloneMs === ALONE_MS_MAX);
 }
 
-function storeNotes(jobs: Jobs, job: Job, { job: name, claim, value, lines = [] }: Report): void {
+/** A report has all lines of its attempt. With `appends`, it has only the new ones. */
+export function storeNotes(jobs: Jobs, job: Job, report: Report, appends = false): void {
+  const { job: name, claim, value, lines = [] } = report;
   const old = jobs.getJson(keys.notes(name), notesSchema);
-  const all = old?.earlier.concat(old.claim === claim ? [] : old.lines) ?? [];
+  const replaces = old?.claim === claim && (!appends || old.lines.join("\n") === lines.join("\n"));
+  const all = old?.earlier.concat(replaces ? [] : old.lines) ?? [];
   let left = LOG_BYTES_MAX;
   const fits = (line: string): boolean => (left -= jsonBytes(line) + 1) >= 0;
   const latest = [...all, ...lines].slice(-LOG_LINES_MAX);

@@ -1,7 +1,7 @@
 /** The argument of a job handler, and what the handler leaves in it for the worker to report. */
 import { fail } from "../../../base/errors.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { optionalDate } from "../../kit/date-of.ts";
+import { dateOf, optionalDate } from "../../kit/date-of.ts";
 import { errorText } from "../../kit/error-text.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { unstorableResult } from "../../kit/outcome.ts";
@@ -11,7 +11,16 @@ import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { readResult, storedResult } from "../../kit/typed-values.ts";
 import { definitionOf } from "./definition.ts";
 import { type ChildInfo, type ChildQueue, childrenOf } from "./job-info.ts";
-import { effectKeyOf, jsonBytes, keys, LOG_LINES_MAX, PROGRESS_BYTES_MAX } from "./layout.ts";
+import {
+  effectKeyOf,
+  formatJobId,
+  jsonBytes,
+  keys,
+  LOG_LINES_MAX,
+  maxAttemptsOf,
+  partText,
+  PROGRESS_BYTES_MAX,
+} from "./layout.ts";
 import { type OnSuccess, StagedChanges } from "./on-success.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import type { Report } from "./reports.ts";
@@ -31,6 +40,17 @@ export interface RunningJob<T> {
   readonly effectKey: string;
   /** The attempt number, starting at 1. It also increases after a lost claim. */
   readonly attempt: number;
+  /**
+   * The job fails for good if the attempt with this number fails. It is `retry.attempts` plus the lost
+   * claims, or `Number.MAX_SAFE_INTEGER` without a limit.
+   */
+  readonly maxAttempts: number;
+  /** The job's tenant, if it has one. */
+  readonly tenant?: string | undefined;
+  /** The job's ordering key, if it has one. */
+  readonly key?: string | undefined;
+  /** When the job entered the queue, by the backend's clock. */
+  readonly addedAt: Date;
   /** The planned time, if a schedule has added the job. */
   readonly plannedAt?: Date | undefined;
   /**
@@ -75,10 +95,30 @@ export interface JobTask extends Task {
 
 export type JobData = Pick<Report, "value" | "changes">;
 
+/** What a handler, a claim by id and a message of an outbox all say about their job. */
+export type JobFacts = Pick<
+  RunningJob<unknown>,
+  "id" | "attempt" | "maxAttempts" | "tenant" | "key" | "addedAt" | "token"
+>;
+
+export function factsOf(job: ClaimedJob, tokenBase: number) {
+  return {
+    id: formatJobId(job.name, job),
+    effectKey: effectKeyOf(job),
+    attempt: job.attempt,
+    maxAttempts: maxAttemptsOf(job),
+    tenant: partText(job.tenant),
+    key: partText(job.key),
+    addedAt: dateOf(job.addedAt),
+    plannedAt: optionalDate(job.plannedAt),
+    token: fencingToken(tokenBase, job.claim),
+  };
+}
+
 /** Builds the handler's argument. `onNotes` receives all progress and log lines after each change. */
 export function prepareRun<T>(
   on: PrimitiveObject,
-  { job, id, tokenBase }: JobTask,
+  { job, tokenBase }: JobTask,
   {
     payload,
     resultSchema,
@@ -86,17 +126,13 @@ export function prepareRun<T>(
   signal: () => AbortSignal,
   onNotes: (notes: Report) => void,
 ): Prepared<RunningJob<T>, JobData> {
-  const { name, claim, attempt, plannedAt } = job;
+  const { name, claim } = job;
   let notes: Report = { job: name, claim, is: "progress" };
   const note = (changed: Partial<Report>): void => onNotes((notes = { ...notes, ...changed }));
   let staged: StagedChanges | undefined;
-  const argument = Object.assign(new LazyFields(signal, () => (staged ??= new StagedChanges(on))), {
+  const lazy = new LazyFields(signal, () => (staged ??= new StagedChanges(on)));
+  const argument = Object.assign(lazy, factsOf(job, tokenBase), {
     payload,
-    id,
-    effectKey: effectKeyOf(job),
-    attempt,
-    plannedAt: optionalDate(plannedAt),
-    token: fencingToken(tokenBase, claim),
     progress: (given: unknown) => note({ value: progressOf(on, given) }),
     log: (line: string) =>
       note({ lines: [...(notes.lines ?? []), errorText(line)].slice(-LOG_LINES_MAX) }),
@@ -147,7 +183,7 @@ class LazyFields {
   }
 }
 
-function progressOf(on: PrimitiveObject, given: unknown): unknown {
+export function progressOf(on: PrimitiveObject, given: unknown): unknown {
   const copy = toJsonData(given, "progress");
   if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
   if (jsonBytes(copy.value) <= PROGRESS_BYTES_MAX) return copy.value;
@@ -171,9 +207,9 @@ async function allChildren<Result>(
     }
   }
   // After a lost claim or a cancellation, the children's outcomes may have been deleted during the read.
-  const { kv } = await on.read(on.key(keys.cancelled(name)));
+  const found = await on.countEach({ job: keys.job(name), marks: keys.cancelled(name) }, {});
   signal.throwIfAborted();
-  if (kv !== undefined)
+  if (found.marks > 0 || found.job === 0)
     throw fail("CANCELLED", {
       object: on.object,
       what: "the job was cancelled",

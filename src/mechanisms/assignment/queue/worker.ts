@@ -22,7 +22,7 @@ import { validateWithSchema } from "../../kit/standard-schema.ts";
 import type * as kit from "../../kit/work-source.ts";
 import type { ClaimedJob } from "./claiming.ts";
 import { policyOf, type QueueDefinition } from "./definition.ts";
-import { formatJobId, keys, ranges } from "./layout.ts";
+import { formatJobId, keys, maxAttemptsOf, partText, ranges } from "./layout.ts";
 import { queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
 import { Replacements } from "./replacements.ts";
@@ -115,9 +115,10 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
         worker,
         tokenBase,
         // Job numbers start again if the queue is deleted or a backup is restored.
-        key: `${name} ${job.addedAt}`,
+        key: `${name} ${job.addedAt} ${job.salt}`,
         label: `${itemName} ${id}`,
-        lastAttempt: attempts + lost,
+        fields: { tenant: partText(job.tenant), key: partText(job.key) },
+        lastAttempt: maxAttemptsOf(job),
         isLastClaim: aloneMs !== undefined && hasLostTooMany(lost + 1, attempts),
         timeoutMs: job.timeoutMs,
         addedAt: job.addedAt,

@@ -101,7 +101,13 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       pollInMs = Math.min(pollInMs, waitMs > 0 ? waitMs : this.claimMs);
       if (!isOwn && (waitMs > 0 || !request.wantsFailures)) return [];
       const counts = { attempt, lastAttempt: attempt, isLastClaim: false };
-      const task = { ...namesOf(at), ...counts, claim, token: fencingToken(0, 0) };
+      const task = {
+        ...namesOf(at),
+        ...counts,
+        fields: { plannedAt: dateOf(at) },
+        claim,
+        token: fencingToken(0, 0),
+      };
       return { id: task.key, task, error, hasPayload: true };
     });
     return { ...reply, failures, pollInMs, isFinished: false };
@@ -204,6 +210,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
       isLastClaim: hasLostTooMany(lost + 1, state.plan.attempts),
       timeoutMs: this.#timeoutMs,
       addedAt: at,
+      fields: { plannedAt: dateOf(at) },
       claim,
       token: fencingToken(tokenBase, revision),
     };

@@ -21,7 +21,7 @@ import type { QueueExplanation } from "../../assignment/queue/explain.ts";
 import type { JobPolicy } from "../../assignment/queue/producer.ts";
 import { type Added, Queue, type QueueHandle } from "../../assignment/queue/queue.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
-import type { RunningJob } from "../../assignment/queue/running-job.ts";
+import type { JobFacts, RunningJob } from "../../assignment/queue/running-job.ts";
 import { type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
 import { requireSuccess } from "./response.ts";
 import type { BulkOptions } from "../../kit/bulk.ts";
@@ -33,7 +33,7 @@ import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { defineOutbox, OUTBOX, type OutboxDefinition, type OutboxOptions } from "./definition.ts";
 
 /** `id` is identical for all attempts. Send it with the message so the receiver can deduplicate. */
-export type Message<T> = Pick<RunningJob<T>, "id" | "payload" | "attempt" | "token" | "signal">;
+export type Message<T> = JobFacts & Pick<RunningJob<T>, "payload" | "signal">;
 
 export interface OutboxPublishOptions extends TxOptions, Pick<JobPolicy, "attemptTimeoutMs"> {
   /** The ordering key of this message. Default: that of the definition. */
@@ -53,6 +53,7 @@ type Shared =
   | "list"
   | "retry"
   | "cancel"
+  | "delete"
   | "follow"
   | "pause"
   | "resume"
@@ -157,6 +158,7 @@ export function outbox(
     pause: (options) => messages.pause(options),
     resume: (options) => messages.resume(options),
     cancel: (id, options) => messages.cancel(id, options),
+    delete: (...given) => messages.delete(...given),
     explain: (options) => messages.explain(options),
     follow: (id, options) => messages.follow(id, options),
     watch: (options) => messages.watch(options),

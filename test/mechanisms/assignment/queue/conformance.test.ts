@@ -2,6 +2,7 @@
 import { variants } from "../../../conformance/variants.ts";
 import { onVariant } from "../../fixture.ts";
 import { claimByIdCases } from "./claim-cases.ts";
+import { deleteCases } from "./delete-cases.ts";
 import { flowCases } from "./flow-cases.ts";
 import { withQueues, withWorkers } from "./fixture.ts";
 import {
@@ -23,6 +24,7 @@ const suites = [
   limitCases,
   flowCases,
   claimByIdCases,
+  deleteCases,
 ];
 
 for (const variant of variants) {

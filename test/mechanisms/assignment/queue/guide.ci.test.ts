@@ -7,8 +7,10 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
+import { connect } from "../../../../src/sdk/index.ts";
 import { startServer } from "../../../../src/server/index.ts";
 import { Recipe, type RunningProgram } from "../../../docs/guide/recipe.ts";
+import { eventually } from "./fixture.ts";
 
 const root = join(import.meta.dirname, "../../../../..");
 
@@ -70,4 +72,31 @@ test("[QUE-40] the guide's report job receives the results of its children", asy
 test("[QUE-50] the guide's program without a worker loop claims its job", async () => {
   using recipe = new Recipe("queue");
   assert.equal(await recipe.run("drain.mjs", {}).waitForExit(), "sending to ann\n");
+});
+
+test("[WRK-6] the guide's pool ends a thread that computes, after a cancellation and a timeout", async (t) => {
+  using recipe = new Recipe("workers");
+  const backend = await startServer({ listen: "127.0.0.1:0" });
+  t.after(() => backend.close());
+  await using q = await connect(backend.url);
+  const primes = q.queue("primes", { timeoutMs: 600_000, keepResultMs: 3_600_000 });
+  const worker = recipe.run("threads.mjs", { QUORATE_URL: backend.url, THREADS: "1" });
+  t.after(() => worker.child.kill("SIGKILL"));
+  const [short, endless, retry] = [{ below: 100 }, { below: 1e15 }, { attempts: 1 }];
+  // The only thread can run each short job only if the endless one before it was ended.
+  const added = await primes.addMany([
+    ...[short, endless, short].map((payload) => ({ payload })),
+    { payload: endless, attemptTimeoutMs: 200, retry },
+    { payload: null, retry },
+    { payload: short },
+  ]);
+  await eventually("a start", async () => (await primes.get("#2"))?.state === "running");
+  await primes.cancel("#2");
+  const ends = await Promise.all(added.map(({ id }) => primes.result(id)));
+  assert.deepEqual(
+    ends.map((end) => (end.ok ? end.value : end.reason)),
+    [25, "cancelled", 25, "failed", "failed", 25],
+  );
+  worker.child.kill("SIGTERM");
+  await worker.waitForExit();
 });

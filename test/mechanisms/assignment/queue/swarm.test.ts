@@ -53,6 +53,8 @@ async function run(world: World, { options, steps }: QueueProgram): Promise<void
         return await operator.retry(step.which, step.options.byId);
       case "cancelAll":
         return await operator.cancelAll(step.state, view);
+      case "deleteQueue":
+        return await operator.deleteQueue();
       case "delete":
         return await operator.delete(step.which, view);
       case "retryAll":

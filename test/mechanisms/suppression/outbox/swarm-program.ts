@@ -5,7 +5,7 @@ export const FEATURES = [
   ...["key", "attempts", "own-policy", "tx", "backlog", "concurrency", "drain"],
   ...["slow", "throws", "status", "hangs", "ignores-signal"],
   ...["stop", "close", "kill", "crash-loop", "stall"],
-  ...["pause", "cancel", "retry", "retry-all", "claim"],
+  ...["pause", "cancel", "retry", "retry-all", "claim", "delete"],
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -36,7 +36,7 @@ export type Step =
   /** Each kills or stalls all relays, `times` times in a row. */
   | { readonly do: "crash" | "stall"; readonly times: number }
   | { readonly do: "advance"; readonly ms: number }
-  | { readonly do: "pause" | "resume" | "retry-all" }
+  | { readonly do: "pause" | "resume" | "retry-all" | "delete" }
   | {
       readonly do: "claim";
       readonly limit: number;
@@ -104,6 +104,7 @@ export function generate(draw: Draw<Feature>): OutboxProgram {
       ["cancel", 1, () => ({ do: "cancel", which: which() })],
       ["retry", 1, () => ({ do: "retry", which: which() })],
       ["retry-all", 1, () => ({ do: "retry-all" })],
+      ["delete", 1, () => ({ do: "delete" })],
       ["claim", 2, claim],
     ]),
   };

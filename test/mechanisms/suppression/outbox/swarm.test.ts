@@ -62,6 +62,11 @@ class Run {
     } else if (step.do === "resume") {
       promises.pausedAt = Infinity;
       await box.resume();
+    } else if (step.do === "delete") {
+      promises.pausedAt = Infinity;
+      await box.delete();
+      for (const message of promises.sent) message.cancelledAt ??= world.now();
+      world.check("delete-is-true", (await promises.look()).length === 0, () => "some are left");
     } else if (!("which" in step)) {
       for (const message of promises.sent) promises.retries(message);
       await box.retryAll();

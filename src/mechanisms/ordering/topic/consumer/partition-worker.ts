@@ -12,7 +12,12 @@ import type { QuorateError } from "../../../../base/errors.ts";
 import { type Cancel, idle } from "../../../../base/ports/clock.ts";
 import { onAbort } from "../../../../base/ports/on-abort.ts";
 import type { OwnedPartition } from "../../../assignment/group/partitions.ts";
-import { Attempt, type AttemptContext, type ErrorListener } from "../../../kit/attempt.ts";
+import {
+  Attempt,
+  logFieldsOf,
+  type AttemptContext,
+  type ErrorListener,
+} from "../../../kit/attempt.ts";
 import { hasLostTooMany, LOST_BEFORE_ALONE, LOST_ERROR } from "../../../kit/attempt-history.ts";
 import { warn } from "../../../kit/error-text.ts";
 import { JobError, type Outcome, UNSTARTED } from "../../../kit/outcome.ts";
@@ -266,7 +271,13 @@ export class PartitionWorker<T> {
     if (delivery.span.from > firstOf(delivery.events).position) {
       const { logger, standardError } = subscription.on.layer;
       const what = `${delivery.label} is not repeated, because it failed after its transaction`;
-      warn(subscription.on, what, outcome.error, logger ?? standardError);
+      warn(
+        subscription.on,
+        what,
+        outcome.error,
+        logger ?? standardError,
+        logFieldsOf(delivery, true),
+      );
     }
     const step = failureStep(subscription.on, policy, delivery, outcome, durationMs);
     await this.cursor.step(step);
@@ -278,7 +289,7 @@ export class PartitionWorker<T> {
   async #report(delivery: Delivery, when: string, problem: string): Promise<void> {
     const [{ on }, { source, onError }] = [this.#context, this.#worker];
     const what = `${delivery.label} has failed for good ${when}`;
-    warn(on, what, problem, on.layer.logger ?? on.layer.standardError);
+    warn(on, what, problem, on.layer.logger ?? on.layer.standardError, logFieldsOf(delivery, true));
     if (onError === undefined) return;
     const signal = (): AbortSignal => this.#overdue;
     const prepared = await source.prepare(delivery, signal).catch(() => ({ problem }));
@@ -339,6 +350,7 @@ export class PartitionWorker<T> {
     return {
       key: id,
       id,
+      fields: { group, partition, position },
       label: `${which} ${position} of partition ${partition} in group ${group}`,
       attempt,
       lastAttempt,

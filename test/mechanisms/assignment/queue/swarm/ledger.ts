@@ -1,5 +1,5 @@
 /** What the queue's users were told and what its handlers saw, and the promises about each run. */
-import type { ChildJob } from "../../../../../src/sdk/index.ts";
+import type { ChildJob, JobFacts } from "../../../../../src/sdk/index.ts";
 import type { World } from "../../../swarm/world.ts";
 import type { JobSpec, Options } from "./program.ts";
 
@@ -34,7 +34,9 @@ export interface Entry {
   /** When `add` was called, and when it accepted the job. */
   readonly addedAt: number;
   acceptedAt?: number;
-  number?: string;
+  number?: string | undefined;
+  /** Set if its queue was deleted. */
+  isDeleted?: boolean;
   effectKey?: string;
   /** The later calls that may have ended the job. */
   readonly namedBy: Set<"cancelled" | "replaced">;
@@ -150,10 +152,7 @@ export class Ledger {
    * Checks the start of a run, and records it. `wasPaused` is true if its process has just resumed.
    * Guide: its handler then continues, "although another worker may now have the job".
    */
-  start(
-    given: { payload: Payload; token: number; attempt: number; effectKey: string },
-    wasPaused = false,
-  ): Run {
+  start(given: JobFacts & { payload: Payload; effectKey: string }, wasPaused = false): Run {
     const [{ world }, job, { token, attempt, effectKey }] = [this, this.of(given.payload), given];
     const [now, last, { delayMs = 0 }] = [world.now(), job.runs.at(-1), job.spec];
     const check = (promise: string, holds: boolean, what: string): void =>
@@ -170,6 +169,16 @@ export class Ledger {
       "with a claim after its end",
     );
     check("paused", !isAfter(this.pausedAt), "in a paused queue");
+    const lost = given.maxAttempts - (this.options.retry?.attempts ?? 5);
+    const isItsOwn = given.tenant === job.spec.tenant && given.key === job.spec.key;
+    const isItsTime =
+      Number(given.addedAt) + this.lagMs >= job.addedAt &&
+      Number(given.addedAt) <= now + this.lagMs;
+    check(
+      "facts-are-true",
+      isItsOwn && isItsTime && lost >= 0 && lost < attempt,
+      "with wrong facts",
+    );
     check("token-grows", token > (last?.token ?? 0), "with an old token");
     if (last !== undefined) {
       // On a busy machine, a claim can expire before the outcome is stored.
@@ -243,6 +252,12 @@ export class Ledger {
   /** Guide: "While a batch fills, its jobs count as running". */
   #mayHaveRunAt({ runs }: Entry, atMs: number): boolean {
     return this.fillMs > 0 || runs.some((run) => run.heldUntil + 1 >= atMs || run.isDisturbed);
+  }
+
+  /** Guide: "A running job also loses its claim", and the queue's "rates" start again. */
+  forgetRuns(): void {
+    for (const run of this.#runs.splice(0))
+      run.heldUntil = Math.min(run.heldUntil, this.world.now());
   }
 
   /** Records that a run has ended, or may have lost its claim. */

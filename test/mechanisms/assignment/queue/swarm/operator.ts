@@ -112,11 +112,15 @@ export class Operator {
         failed: ledger.mayHaveFailed(job),
         cancelled: job.namedBy.has("cancelled"),
         replaced: job.namedBy.has("replaced"),
+        // Guide: after `delete`, "`result` returns `not-found`, and `follow` throws `CANCELLED`".
+        "not-found": job.isDeleted,
       }[end ?? ""];
       ledger.world.check("end-has-name", isTrue === true, () => `job ${job.n} ends as ${end}`);
     };
     const follow = async (): Promise<void> => {
-      const seen = await take(this.#queue.follow(id));
+      const seen = await take(this.#queue.follow(id)).catch((error: unknown) =>
+        QuorateError.is(error, "CANCELLED") ? [{ state: "not-found" }] : Promise.reject(error),
+      );
       // Guide: without `keepResultMs`, "a job is deleted when it is done".
       check(seen.at(-1)?.state ?? "done");
     };
@@ -183,13 +187,32 @@ export class Operator {
     const state = view.get(job)?.state;
     // Deleting a failed job cancels its children.
     if (state === "failed" || !isExact) this.#name(job, "cancelled");
-    const reply = await this.#queue.delete(name);
+    const reply = await this.#queue.deleteJob(name);
     world.note(`delete ${name}`, reply);
     const wanted = state === undefined ? "not-found" : /done|failed/.test(state) ? "ok" : "open";
     const isGone = !reply.ok || (await this.#queue.get(name)) === undefined;
     const isTrue = isGone && (!isExact || wanted === (reply.ok ? "ok" : reply.reason));
     world.check("delete-is-true", isTrue, () => `${name} was ${state}`);
     if (isExact && state === "failed") this.#stop(job);
+  }
+
+  async deleteQueue(): Promise<void> {
+    const ledger = this.#ledger;
+    const accepted = ledger.jobs.filter((job) => job.acceptedAt ?? job.number);
+    const nameAll = (): void => {
+      for (const job of ledger.jobs) [job.isDeleted] = [true, job.namedBy.add("cancelled")];
+      ledger.forgetRuns();
+    };
+    nameAll();
+    ledger.pausedAt = Infinity;
+    await this.#queue.delete();
+    // A handler may have begun, or added a job, before the call reached the backend.
+    nameAll();
+    for (const job of ledger.jobs) job.number = undefined;
+    for (const job of accepted) this.#stop(job);
+    const view = await this.view();
+    const left = accepted.find((job) => view.has(job));
+    ledger.world.check("delete-is-true", left === undefined, () => `job ${left?.n} is left`);
   }
 
   async #deleteDone(view: View): Promise<void> {

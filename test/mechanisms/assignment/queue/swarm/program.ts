@@ -9,7 +9,7 @@ export const FEATURES = [
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
-  ...(["echo", "burst", "addMany"] as const),
+  ...(["echo", "burst", "addMany", "deleteQueue"] as const),
 ];
 export type Feature = (typeof FEATURES)[number];
 
@@ -67,6 +67,7 @@ export type Step =
   | { do: "cancel" | "retry"; which: number; options: Some<{ byId: boolean }> }
   | { do: "cancelAll"; state: JobState }
   | { do: "delete"; which: number }
+  | { do: "deleteQueue" }
   | { do: "retryAll" | "pause" | "resume" }
   | { do: "backlog"; options: BacklogSpec };
 
@@ -129,6 +130,7 @@ export function generate(given: Draw<Feature>): QueueProgram {
       ["cancel", 4, byName("cancel")],
       ["retry", 2, byName("retry")],
       ["cancelAll", 2, () => ({ do: "cancelAll", state: draw.pick(STATES) })],
+      ["deleteQueue", 1, () => ({ do: "deleteQueue" })],
       ["delete", 3, () => ({ do: "delete", which: draw.below(6) })],
       ["retryAll", 1, () => ({ do: "retryAll" })],
       ["pause", 2, () => ({ do: draw.pick(["pause", "resume"] as const) })],

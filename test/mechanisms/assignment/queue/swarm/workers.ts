@@ -105,7 +105,7 @@ export class Workers {
         CANCELLED: namedBy.size > 0 || (!ledger.isExact && run.job.acceptedAt === undefined),
         TIMEOUT: ledger.mayHaveTimedOut(run, Infinity),
         // Reference: the signal aborts if the job "loses its claim (`LOST`), or if the worker shuts down".
-        LOST: worker.hadFault || ledger.hasStalled,
+        LOST: worker.hadFault || run.job.isDeleted || ledger.hasStalled,
         SHUTDOWN: worker.hadFault,
       }[code];
       ledger.world.note(`job ${n} is aborted`, code);
@@ -201,11 +201,16 @@ export class Workers {
     const isOverdue = world.now() > run.startedAt + timeoutMs + world.slackMs;
     if (how !== "extend") run.heldUntil = Math.min(run.heldUntil, world.now());
     if (how === "fail") run.hasFailed = true;
+    const note = `${run.token} at ${world.now()}`;
     const reply = await {
       complete: () => this.#queue.complete(claimId, { result: job.n }),
       fail: () => this.#queue.fail(claimId, "failed", { final: job.spec.rejects }),
       release: () => this.#queue.release(claimId),
-      extend: () => this.#queue.extend(claimId),
+      extend: () =>
+        this.#queue.extend(
+          claimId,
+          job.spec.reportsProgress ? { progress: note, logs: [note] } : {},
+        ),
     }[how]();
     world.note(`job ${job.n}`, reply);
     world.check("claim-holds", reply.ok || !isHeld, () => `${how} of job ${job.n} is refused`);
@@ -215,6 +220,11 @@ export class Workers {
     world.check("timeout", !(goesOn && isOverdue), () => `job ${job.n} outlives its timeout`);
     if ("expiresAt" in reply)
       run.heldUntil = Math.min(run.startedAt + timeoutMs, Number(reply.expiresAt));
+    if (how === "extend" && job.spec.reportsProgress && job.number && ledger.isExact) {
+      const { progress, logs = [] } = (await this.#queue.get(job.number)) ?? {};
+      const isShown = progress === note && logs.at(-1) === note && logs.at(-2) !== note;
+      world.check("progress-is-shown", isShown, () => `of job ${job.n}`);
+    }
     if (how !== "complete") return;
     ledger.end(run, "done");
     job.stoppedAt = world.now();

@@ -1,0 +1,54 @@
+/** The caller's side of deleting a queue. `deletion.ts` has the invariants. */
+import { requireCallOptions } from "../../../contract/call-options.ts";
+import { epochOf } from "../../../contract/epoch.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { readPages } from "../../kit/pages.ts";
+import { type Deleted, notFound } from "../../kit/results.ts";
+import { asIndefinite } from "../../kit/retry-waiting.ts";
+import { type SweepStep, type Swept, SWEPT_RANGES } from "./deletion.ts";
+import { queueSteps } from "./procedures.ts";
+
+const PAGING = { limit: 64, isSnapshot: false, keysOnly: true };
+
+export async function deleteQueue(on: PrimitiveObject, call: CallOptions): Promise<Deleted> {
+  if (typeof call !== "object" || call === null || Array.isArray(call) || "id" in call) {
+    const remedy = `To remove one ${on.itemName}, call ${on.itemName === "job" ? "deleteJob" : "cancel"}(id).`;
+    throw on.invalid(`delete removes all ${on.itemName}s, and takes no id`, remedy);
+  }
+  requireCallOptions(on.object, call, {});
+  // Only this request waits for staged calls. Later ones belong to the queue that remains.
+  if ((await on.count(on.prefix, prefixEnd(on.prefix), call)) === 0) return notFound(on.object);
+  for (;;) if (await sweepAll(on.unordered, call)) return { ok: true };
+}
+
+/** Returns false if the deletion must start again, because its mark or some of its steps are lost. */
+async function sweepAll(on: PrimitiveObject, call: CallOptions): Promise<boolean> {
+  const epoch = epochOf(on.layer);
+  const send = async (step: SweepStep): Promise<Swept> => {
+    if (epoch !== epochOf(on.layer)) return { is: "swept", next: "start" };
+    const reply = (await on.step(
+      queueSteps,
+      { do: "sweep", prefix: on.prefix, ...step },
+      call,
+    )) as Swept;
+    return reply.next === "same" ? await send(step) : reply;
+  };
+  const { mark } = await send({});
+  try {
+    for (const range of SWEPT_RANGES) {
+      const { length } = on.withNamespace(on.key(range));
+      for await (const { kvs } of readPages(on, range, call, PAGING)) {
+        const replies = await Promise.all(
+          kvs.map(({ key }) => send({ mark, range, rest: key.slice(length) })),
+        );
+        if (replies.some(({ next }) => next === "start")) return false;
+        if (replies.at(-1)?.next === "range") break;
+      }
+    }
+    return (await send({ mark })).next !== "start" && epoch === epochOf(on.layer);
+  } catch (error) {
+    throw asIndefinite(error);
+  }
+}

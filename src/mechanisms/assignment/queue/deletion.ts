@@ -1,0 +1,114 @@
+/**
+ * The steps that delete a queue. The caller lists the keys, and each step removes one of them.
+ *
+ * Invariants:
+ * - I1 Jobs end by the transitions of `cancel`, so the queue and its flows are valid after each step.
+ * - I2 The queue is paused meanwhile. The value of that key is the deletion's mark, which begins with
+ *   the number of the last job to delete. Without a mark, a step changes nothing.
+ * - I3 No call is refused for a deletion. The jobs that are added after its mark stay.
+ * - I4 Other keys are deleted only while no job was added. The job counter goes last.
+ */
+import { deleteEnding } from "./endings.ts";
+import { detachChildren } from "./flows.ts";
+import type { Jobs } from "./jobs.ts";
+import { jobAt, jobNumber, keys, ranges, STATE_LETTERS } from "./layout.ts";
+import { confirmNotices } from "./notices.ts";
+
+export interface SweepStep {
+  /** Absent in the first step, which returns it. */
+  readonly mark?: string | undefined;
+  /** The range that the caller is listing, and what follows it in the key. Absent in the last step. */
+  readonly range?: string | undefined;
+  readonly rest?: string | undefined;
+}
+
+/** What the caller takes next: the `same` key, the next `key` or `range`, or a new `start`. */
+type Next = "same" | "key" | "range" | "start";
+
+export interface Swept {
+  readonly is: "swept";
+  readonly next?: Next;
+  readonly mark?: string;
+}
+
+/**
+ * The first pass over the jobs cancels parents before their children. The second one ends the jobs
+ * whose state entry is damaged.
+ */
+export const SWEPT_RANGES: readonly string[] = [
+  ...[ranges.jobs, STATE_LETTERS.running, ranges.jobs, ranges.families],
+  ...[ranges.timed("ending"), ranges.timed("notice"), ""],
+];
+
+type Remove = (name: string, reason: string) => void;
+
+/** `remove` cancels a job, or deletes it if it has ended. */
+export function sweep(jobs: Jobs, { mark, range, rest = "" }: SweepStep, remove: Remove): Swept {
+  jobs.tx.useReserve("locks");
+  jobs.isDeleting = true;
+  if (mark === undefined) {
+    const own = `${jobs.lastNumber} ${jobs.tx.now}`;
+    jobs.put(keys.paused, own);
+    return { is: "swept", mark: own };
+  }
+  const stored = jobs.get(keys.paused)?.value;
+  if (!stored) return { is: "swept", next: "start" };
+  if (range)
+    return { is: "swept", next: sweepJob(jobs, Number.parseFloat(stored), range, rest, remove) };
+  // A later deletion has taken over, and may have jobs left.
+  if (stored !== mark) return { is: "swept", next: "range" };
+  const isUnused = mark.startsWith(`${jobs.lastNumber} `);
+  const last: string[] = isUnused
+    ? [keys.paused, keys.lastNumber, keys.lastDeleted]
+    : [keys.paused];
+  if (range === undefined) {
+    for (const key of last) jobs.delete(key);
+    jobs.wakeIfReady();
+  } else if (isUnused && !last.includes(rest)) jobs.delete(rest);
+  return { is: "swept", next: isUnused ? "key" : "range" };
+}
+
+function sweepJob(jobs: Jobs, upTo: number, range: string, rest: string, remove: Remove): Next {
+  const [{ tx, prefix }, name] = [jobs, jobAt(range, rest)];
+  if (jobNumber(name) > upTo)
+    return range === ranges.jobs || range === ranges.families ? "range" : "key";
+  if (jobNumber(name) > lastDeleted(jobs)) jobs.put(keys.lastDeleted, String(jobNumber(name)));
+  if (range === ranges.jobs) {
+    remove(name, "its queue was deleted");
+    if (jobs.scan(STATE_LETTERS.running, 1).length === 0) endCancelled(jobs, name);
+  } else if (jobs.get(range + rest) === undefined) return "key";
+  else if (range === STATE_LETTERS.running) {
+    // A worker that has missed the cancellation learns in its next turn that its claims are lost.
+    const worker = rest.slice(0, rest.indexOf("/"));
+    jobs.delete(keys.worker(worker));
+    jobs.idle.remove(worker);
+    jobs.removeClaim(prefix + range + rest);
+    endCancelled(jobs, name);
+  } else if (range === ranges.families) {
+    detachChildren(jobs, rest, true);
+    jobs.deadlines.settle.run(tx, { prefix, name: rest, children: "cancel" });
+    return "same";
+  } else if (range === ranges.timed("notice")) confirmNotices(jobs, [rest]);
+  else {
+    jobs.delete(range + rest);
+    deleteEnding(jobs, name);
+  }
+  return "key";
+}
+
+/** Ends a job that has no state entry, if it exists. */
+function endCancelled(jobs: Jobs, name: string): void {
+  const job = jobs.job(name);
+  if (job !== undefined)
+    jobs.end(name, job, { count: 0 }, { is: "cancelled" }, job.end === undefined);
+}
+
+function lastDeleted(jobs: Jobs): number {
+  return jobs.numbers(keys.lastDeleted)[0] ?? 0;
+}
+
+/** Returns the revision at which the job numbers began, or undefined if a deletion has reached the job. */
+export function numberedSince(jobs: Jobs, name: string): number | undefined {
+  const counter = jobNumber(name) > lastDeleted(jobs) ? jobs.get(keys.lastNumber) : undefined;
+  return counter && (counter.createRevision || jobs.tx.commitRevision);
+}

@@ -1,0 +1,115 @@
+/** Tests the deletion of a queue under traffic, with faults, and in flows. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { queue } from "../../../../src/mechanisms/assignment/queue/queue.ts";
+import type { Quorate } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { take, upTo } from "../../../support/shorthands.ts";
+import { observed } from "../../handlers/observed.ts";
+import { gate, HOUR_MS } from "./fixture.ts";
+import { checkQueue } from "./invariants.ts";
+
+const keysOf = async (q: Quorate): Promise<string[]> =>
+  (await q.kv.range({ prefix: "q/a/" })).entries.map(({ key }) => key);
+const payloadsOf = async (q: Quorate, name: string): Promise<unknown[]> =>
+  (await take(q.queue(name).list())).map(({ payload }) => payload);
+
+/** Gives the queue `a` a job in each state, a parent in `above`, and children in `below`. */
+async function fill(q: Quorate): Promise<void> {
+  const jobs = q.queue("a");
+  for (const at of upTo(6))
+    await jobs.add(at, {
+      id: `${at}`,
+      key: `${at % 4}`,
+      tenant: `${at % 2}`,
+      keepResultMs: HOUR_MS,
+    });
+  const [done, failed] = (await jobs.claim({ limit: 3 })).jobs;
+  await jobs.complete(done?.claimId ?? "");
+  await jobs.fail(failed?.claimId ?? "", "no", { final: true });
+  await jobs.cancel("5");
+  await jobs.add("later", { delayMs: HOUR_MS });
+  const children = upTo(10).map((payload) => ({ queue: "below", payload }));
+  await q.queue("above").add("root", { children: [{ queue: "a", payload: 0, children }] });
+}
+
+test("[QUE-114] a deletion that stops after any request leaves a valid queue, and the next call ends it", async () => {
+  for (let [stopAt, isDone] = [1, false]; !isDone; stopAt++) {
+    await using world = await virtual();
+    const [{ q }, { on, state }] = [world, observed(world.q)];
+    await fill(q);
+    let left = stopAt;
+    state.around = (_args, call) => ((state.isAway = --left <= 0), call());
+    isDone = await queue(on, "a")
+      .delete()
+      .then(
+        () => true,
+        ({ outcome }) => (assert.equal(outcome, "indefinite"), false),
+      );
+    for (const name of ["a", "above", "below"]) await checkQueue(q, name);
+    if (!isDone) {
+      assert.match((await q.queue("a").explain()).trouble ?? "", /partly deleted/);
+      assert.deepEqual(await q.queue("a").delete(), { ok: true });
+    }
+    assert.deepEqual([await keysOf(q), await payloadsOf(q, "below")], [[], []]);
+    await world.clock.advance(2 * HOUR_MS);
+    assert.deepEqual(await keysOf(q), []);
+    assert.match((await q.queue("above").get("#1"))?.error ?? "", /of a was cancelled/);
+  }
+});
+
+test("[QUE-113] a job that is added after any request of a deletion stays, and can start", async () => {
+  for (let [addAt, left] = [1, 0]; left <= 0; addAt++) {
+    await using world = await virtual();
+    const [{ q }, { on, state }] = [world, observed(world.q)];
+    await fill(q);
+    left = addAt;
+    const add = () => q.queue("a").add("new", { key: "2", tenant: "0" });
+    state.around = (_args, call) => call().finally(() => --left === 0 && add());
+    await queue(on, "a").delete();
+    if (left > 0) await add();
+    await checkQueue(q, "a");
+    assert.deepEqual(await payloadsOf(q, "a"), ["new"]);
+    assert.equal((await q.queue("a").claim({ waitMs: 0 })).jobs.length, 1);
+  }
+});
+
+test("[QUE-112] two callers delete a large queue with damaged records", async () => {
+  await using world = await virtual();
+  const [{ q }, size] = [world, 300 * Number(process.env["QUORATE_EFFORT"] ?? 1)];
+  await q.queue("a").addMany(upTo(size).map((payload) => ({ payload, tenant: `${payload % 7}` })));
+  for (const key of ["ja1", "jzzzz", "m?", "c?", "n", "?"]) await q.kv.put(`q/a/${key}`, "{");
+  await Promise.all([q.queue("a").delete(), q.queue("a").delete()]);
+  assert.deepEqual(await keysOf(q), []);
+});
+
+test("[QUE-113] a hung handler's late success does not end the new job with its number", async () => {
+  await using world = await virtual();
+  const [jobs, { opened, open }] = [world.q.queue("a", { keepResultMs: HOUR_MS }), gate()];
+  const effectKeys = new Set<string>();
+  jobs.work(({ payload, effectKey }) => (effectKeys.add(effectKey), opened.then(() => payload)), {
+    concurrency: 2,
+  });
+  await jobs.add("old");
+  await world.clock.advance(0);
+  const following = assert.rejects(take(jobs.follow("#1")), { code: "CANCELLED" });
+  await world.clock.advance(0);
+  await jobs.delete();
+  assert.equal((await jobs.add("new")).id, "#1");
+  await world.clock.advance(5_000);
+  open();
+  await world.clock.advance(1_000);
+  assert.deepEqual([await jobs.result("#1"), effectKeys.size], [{ ok: true, value: "new" }, 2]);
+  await following;
+});
+
+test("[QUE-115] delete refuses a job's id, also one that is undefined", async () => {
+  await using world = await virtual();
+  await world.q.queue("a").add(1);
+  await world.q.outbox("a").publish(1);
+  for (const handle of [world.q.queue("a"), world.q.outbox("a")]) {
+    for (const id of [undefined, null, "", "#1", 1, [], { id: undefined }])
+      await assert.rejects(handle.delete(id as never), { code: "INVALID" });
+    assert.equal((await handle.explain()).ready, 1);
+  }
+});
