@@ -24,14 +24,10 @@ test("[INPUT-1] every registered procedure refuses arguments of the wrong form",
 });
 
 test("[INPUT-1] an invalid step names its field, and the rest of its batch runs", () => {
-  const add = { do: "add", prefix: "q/x/", delayMs: 0, job: { retry: [1], keep: [] } } as const;
-  const steps = [
-    { ...add, job: { retry: [1, -1], keep: [] } },
-    { ...add, prefix: "q/\u0141/" },
-    add,
-  ];
+  const add = { do: "add", prefix: "q/x/", delayMs: 0, job: { retry: { attempts: 1 } } } as const;
+  const steps = [{ ...add, job: { retry: { minMs: -1 } } }, { ...add, prefix: "q/\u0141/" }, add];
   const [negative, wide, valid] = new ProcedureStore().run(queueSteps, steps);
-  assert.throws(() => unwrapStep(negative), /arguments\.job\.retry\.1 must be a number from 0/);
+  assert.throws(() => unwrapStep(negative), /arguments\.job\.retry\.minMs must be a number from 0/);
   assert.throws(() => unwrapStep(wide), /arguments\.prefix must be a byte string/);
   assert.deepEqual(unwrapStep(valid), { is: "added", name: "a1" });
 });

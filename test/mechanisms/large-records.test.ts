@@ -10,7 +10,8 @@ import { ProcedureStore } from "../support/procedure-store.ts";
 
 const large = "x".repeat(PAGE_BYTES);
 const prefix = "q/d/";
-const job = { payload: large, retry: [1], keep: [0, 60_000] };
+const policy = { retry: { attempts: 1 }, keepFailedMs: 60_000, claimMs: 4_000 };
+const job = { payload: large, policy };
 
 /** Records the most keys under `watched` that one transaction has changed. */
 class CountingStore extends ProcedureStore {
@@ -34,9 +35,9 @@ class CountingStore extends ProcedureStore {
 
 test("[INPUT-5] the large jobs of a dead worker become ready, and failed ones are deleted one at a time", () => {
   const store = new CountingStore();
-  const turn = { do: "turn", prefix, by: "w", turn: 1, claimMs: 4_000, want: 4 } as const;
+  const turn = { do: "turn", prefix, by: "w", turn: 1, want: 4 } as const;
   for (let i = 0; i < 3; i++) store.run(queueSteps, [{ do: "add", prefix, job, delayMs: 0 }]);
-  store.run(queueSteps, [{ do: "add", prefix, job: { retry: [5], keep: [] }, delayMs: 0 }]);
+  store.run(queueSteps, [{ do: "add", prefix, job: { retry: { attempts: 5 } }, delayMs: 0 }]);
   store.run(queueSteps, [{ ...turn, worker: "dead", reports: [] }]);
   assert.equal(store.keys(`${prefix}c`).length, 4);
   store.tick(4_500);

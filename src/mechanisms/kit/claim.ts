@@ -45,9 +45,9 @@ export class Claim {
   }
 
   /** Records that the backend confirmed a renewal that was sent at `sentAt`. */
-  renewed(sentAt: number): void {
+  renewed(sentAt: number, claimMs: number = this.#claimMs): void {
     if (!this.isHeld()) return;
-    this.#safeUntil = sentAt + this.#claimMs * SAFE_SHARE;
+    this.#safeUntil = sentAt + claimMs * SAFE_SHARE;
     this.#setTimer();
   }
 

@@ -116,26 +116,32 @@ export const policyRecord = record(
 export class StoredPolicy<P extends object> {
   /** The policy in force, without the override. */
   policy: P | undefined;
+  /** Each change replaces this object. */
+  record: RecordOf<typeof policyRecord>;
   readonly #tx: Tx;
   readonly #key: Bytes;
   readonly #schema: is.Schema<P>;
-  #stored: RecordOf<typeof policyRecord>;
 
   constructor(tx: Tx, key: string, schema: is.Schema<P>) {
     [this.#tx, this.#key, this.#schema] = [tx, key as Bytes, schema];
     const kv = tx.get(this.#key);
-    this.#stored = (kv && policyRecord.read(kv)) ?? {};
-    this.policy = schema.read(this.#stored.policy);
+    this.record = (kv && policyRecord.read(kv)) ?? {};
+    this.policy = schema.read(this.record.policy);
   }
 
   /** The fields that an operator has overridden. */
   get override(): P | undefined {
-    return this.#schema.read(this.#stored.override);
+    return this.#schema.read(this.record.override);
   }
 
   /** `policy` must come from the schema, which orders its fields. */
   isInForce(policy: P | undefined): boolean {
     return JSON.stringify(policy) === JSON.stringify(this.policy);
+  }
+
+  /** Returns the policy in force if it is not `own`, for the reply to a caller. */
+  otherThan(own: P | undefined): P | undefined {
+    return this.isInForce(own) ? undefined : this.policy;
   }
 
   /** Stores the policy of a producer if there is none. */
@@ -163,25 +169,26 @@ export class StoredPolicy<P extends object> {
 
   /** Replaces or clears the override. */
   setOverride(override: P | undefined): void {
-    this.#store({ ...this.#stored, override });
+    this.#store({ ...this.record, override });
   }
 
   /** Stores what `change` does to the definitions. If it returns a policy, that comes into force. */
   change(change: (definitions: Definitions) => P | void): void {
-    const definitions = new Definitions(this.#stored.definitions, this.#tx.now);
-    const policy = change(definitions) ?? this.#stored.policy;
-    this.#store({ ...this.#stored, policy, definitions: definitions.all });
+    const definitions = new Definitions(this.record.definitions, this.#tx.now);
+    const policy = change(definitions) ?? this.record.policy;
+    this.#store({ ...this.record, policy, definitions: definitions.all });
   }
 
   #store(next: RecordOf<typeof policyRecord>): void {
-    if (JSON.stringify(next) === JSON.stringify(this.#stored)) return;
+    if (JSON.stringify(next) === JSON.stringify(this.record)) return;
     this.#tx.put(this.#key, policyRecord.encode(next));
-    [this.#stored, this.policy] = [next, this.#schema.read(next.policy)];
+    [this.record, this.policy] = [next, this.#schema.read(next.policy)];
   }
 }
 
 /** Warns that the policy in force is not that of the caller, once for each connection and definition. */
-export function warnOfOtherPolicy(on: PrimitiveObject, own: object, inForce: object): void {
+export function warnOfOtherPolicy(on: PrimitiveObject, own?: object, inForce?: object): void {
+  if (own === undefined || inForce === undefined) return;
   const key = `policy ${on.withNamespace(on.prefix)} ${JSON.stringify(own)}`;
   const [first, { keyspace }] = [{}, on.layer];
   if (lru(keyspace, key, first) !== first) return;

@@ -106,6 +106,7 @@ export interface Prepared<J, D> {
 }
 
 export interface WorkSource<T extends Task, J, D> {
+  /** A turn may change it. The backend must not shorten a claim for that. */
   readonly claimMs: number;
   /** Stores outcomes, renews claims and claims new work. The worker takes one turn at a time. */
   turn(request: TurnRequest<T, D>): Promise<TurnReply<T>>;

@@ -207,17 +207,17 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
 
   async #loop(): Promise<void> {
     const stopping = this.#stopping.signal;
-    const { claimMs } = this.#context.source;
     const ports = { clock: this.#clock, entropy: this.#on.layer.entropy };
     // Return from an outage well before its grace time ends.
-    const maxMs = Math.max(PAUSE_MS_MIN, outageGraceMs(claimMs) * RENEW_SHARE);
-    const backoff = new Backoff(ports, { maxMs });
+    const maxMs = (): number =>
+      Math.max(PAUSE_MS_MIN, outageGraceMs(this.#context.source.claimMs) * RENEW_SHARE);
+    let backoff: Backoff | undefined;
     const warnOf = waitWarner(this.#on, "a worker");
     for (;;) {
       const leaves = this.#mayLeave;
       try {
         if (leaves || this.#msUntilTurn() <= 0) await this.#turn(leaves);
-        backoff.reset();
+        backoff = undefined;
         if (this.#ended.size === 0) warnOf(undefined);
       } catch (error) {
         if (!QuorateError.is(error) || isStoreReplaced(error)) throw error;
@@ -229,6 +229,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         if (!this.#hasWorked && !isOutage && error.code !== "QUOTA") throw error;
         // The connection logs an outage once for all of its workers.
         if (!isOutage) warnOf(error);
+        backoff ??= new Backoff(ports, { maxMs: maxMs() });
         await backoff.pause(stopping.aborted ? undefined : stopping);
         continue;
       }
@@ -279,8 +280,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     const held = (): T[] => [...this.#attempts.values()].flatMap((a) => (a.isHeld ? a.task : []));
     const sentAt = this.#clock.monotonicMs();
     const want = sentAt < this.#claimsFrom ? 0 : Math.min(this.#capacity, limit, this.#startLimit);
-    const renewMs = source.claimMs * RENEW_SHARE;
-    const timeoutMs = Math.max(REQUEST_MS_MIN, renewMs);
+    const timeoutMs = Math.max(REQUEST_MS_MIN, source.claimMs * RENEW_SHARE);
     this.#pollAt = this.#renewAt = Infinity;
     this.#wakeUps.turnBegins();
     const [told, isWorking] = [this.#failures.told(limit), !this.#stopping.signal.aborted];
@@ -299,7 +299,8 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
     // Without capacity the worker did not ask for work, so it asks as soon as it has some.
     const now = this.#clock.monotonicMs();
     this.#pollAt = Math.min(this.#pollAt, want === 0 ? 0 : now + reply.pollInMs);
-    if (this.#attempts.size > 0) this.#renewAt = Math.min(this.#renewAt, sentAt + renewMs);
+    if (this.#attempts.size > 0)
+      this.#renewAt = Math.min(this.#renewAt, sentAt + source.claimMs * RENEW_SHARE);
     const [claim, hasMore] = [this.#claim, reply.tasks.length > 0 && reply.pollInMs === 0];
     if (claim?.isHeld() && this.#batches?.startIfDue(this.#waiting, claim, now, hasMore))
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
@@ -316,7 +317,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
   #accept(reply: TurnReply<T> & { readonly is: "ok" }, sentAt: number): void {
     const { tasks, isPaused, isFinished } = reply;
     // Settle the old claim first, so that its loss does not abort the new attempts.
-    this.#claim?.renewed(sentAt);
+    this.#claim?.renewed(sentAt, this.#context.source.claimMs);
     const now = this.#clock.monotonicMs();
     for (const task of tasks) {
       let attempt = this.#attempts.get(task.key);

@@ -107,7 +107,7 @@ async function cancelFlow(t: TestContext): Promise<void> {
 }
 
 async function runFlow(t: TestContext): Promise<void> {
-  const Jobs = define.queue<number, number>("flow");
+  const Jobs = define.queue<number, number>("flow", { keepResultMs: 3_600_000 });
   const children = upTo(ITEMS).map((payload) => ({ payload }));
   await using _ = startWorkers((on, signal) =>
     on.queue(Jobs).work(
@@ -119,7 +119,7 @@ async function runFlow(t: TestContext): Promise<void> {
     ),
   );
   const run = async () => {
-    const { id } = await q.queue(Jobs).add(ITEMS, { children, keepResultMs: 3_600_000 });
+    const { id } = await q.queue(Jobs).add(ITEMS, { children });
     return await q.queue(Jobs).result(id);
   };
   assert.deepEqual(await underLoad(t, "add and run", run), { ok: true, value: ITEMS });

@@ -122,7 +122,7 @@ for (const [limit, options, turnsMax] of [
   });
 
 test("[WRK-11] a job that commits together with a worker's turn wakes that worker", async () => {
-  const add = { do: "add", prefix: "q/j/", job: { retry: [1], keep: [] }, delayMs: 0 } as const;
+  const add = { do: "add", prefix: "q/j/", job: { retry: { attempts: 1 } }, delayMs: 0 } as const;
   // The turn creates the worker's key, or stores it again after an add has deleted it.
   for (const [concurrency, before] of [
     [1, []],

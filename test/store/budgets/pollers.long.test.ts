@@ -66,7 +66,7 @@ for (const [name, skip, start] of STORES)
     after(() => q.close().finally(stop));
 
     test("[DLN-8] a deadline has a maximum size", async () => {
-      const job = { payload: 1, retry: [1], keep: [] };
+      const job = { payload: 1, retry: { attempts: 1 } };
       const target = { queue: "q".repeat(300_000), schedule: "s", job };
       const plan = {
         times: { at: Date.now() + 15_000 },

@@ -73,7 +73,11 @@ test("[AUTH-20] a rate limit's sweep does not delete another namespace", () => {
 
 test("[AUTH-21] a forged schedule adds no job to a foreign queue", () => {
   const store = new SharedStore();
-  const target = { queue: "pay", schedule: "x", job: { payload: "forged", retry: [1], keep: [] } };
+  const target = {
+    queue: "pay",
+    schedule: "x",
+    job: { payload: "forged", retry: { attempts: 1 } },
+  };
   const plan = { times: { everyMs: 500 }, overlap: "allow", misfire: "all", attempts: 1, target };
   store.asTenant(put("ns/a/sx", JSON.stringify({ layout: 1, since: 1_000, last: 1_000, plan })));
   const args = { key: "ns/a/sx", queue: "pay" };

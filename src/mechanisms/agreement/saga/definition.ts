@@ -6,7 +6,7 @@ import { fail } from "../../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import { isDuration, type RetryOptions } from "../../../contract/retry-options.ts";
-import { policyOf, QUEUE } from "../../assignment/queue/definition.ts";
+import { QUEUE, requirePolicy } from "../../assignment/queue/definition.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
@@ -77,8 +77,6 @@ export interface SagaDefinition<
   extends SagaOptions, SagaSchemas<In, Out, S, Results> {
   readonly kind: "saga";
   readonly name: string;
-  readonly timeoutMs: number;
-  readonly keepMs: number;
 }
 
 /**
@@ -100,12 +98,12 @@ export function defineSaga(given: Name, options: SagaOptions = {}): SagaDefiniti
   const object = `saga ${name}`;
   const names = { input: 0, signals: 0, results: 0, retry: 0, timeoutMs: 0, claimMs: 0, keepMs: 0 };
   requireKnownOptions(object, options, names);
-  const { timeoutMs = 30_000, keepMs = 86_400_000 } = options;
+  const { keepMs } = options;
   const invalid = (what: string, value: unknown, remedy: string): Error =>
     fail("INVALID", { object, what: `${what} is ${formatValue(value)}`, remedy });
-  if (!(isDuration(keepMs) && keepMs >= 1_000))
+  if (keepMs !== undefined && !(isDuration(keepMs) && keepMs >= 1_000))
     throw invalid("keepMs", keepMs, "Give milliseconds, from 1,000 up to 100 years.");
-  const definition = { ...options, kind: "saga", name, timeoutMs, keepMs } as SagaDefinition;
+  const definition = { ...options, kind: "saga", name } as SagaDefinition;
   requireSchemas(object, { input: definition.input });
   for (const option of ["signals", "results"] as const) {
     const schemas = definition[option] ?? {};
@@ -123,7 +121,7 @@ export function defineSaga(given: Name, options: SagaOptions = {}): SagaDefiniti
       what: `${twice} has a schema in both signals and results`,
       remedy: "Remove it from results. The value of a signal is the result of its step.",
     });
-  policyOf(definition, "saga");
+  requirePolicy(object, options);
   return definition;
 }
 

@@ -8,9 +8,12 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { STATE_PARTS } from "./layout.ts";
 import { survey, type Survey } from "./procedures.ts";
 import type { WorkerVersion } from "./versions.ts";
+import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
+import { withoutUndefined } from "../../kit/results.ts";
+import type { SagaOptions } from "./definition.ts";
 
 /** The number of runs in each state, and the workers. */
-export interface SagaExplanation extends Explanation<"saga"> {
+export interface SagaExplanation extends Explanation<"saga">, PolicyInfo<SagaOptions> {
   readonly running: number;
   readonly waiting: number;
   readonly compensating: number;
@@ -30,7 +33,8 @@ export async function explainSaga(
   call: CallOptions,
 ): Promise<SagaExplanation> {
   const counts = await on.countEach({ ...STATE_PARTS, refused: ranges.refused }, call);
-  const { versions, refused: job, stuck } = await on.step(survey, { prefix: on.prefix }, call);
+  const surveyed = await on.step(survey, { prefix: on.prefix }, call);
+  const { versions, refused: job, stuck, policy, override } = surveyed;
   const { "needs-attention": needsAttention, refused: steps, ...runs } = counts;
   const workers = versions.reduce((sum, each) => sum + each.workers, 0);
   const refused = job && {
@@ -44,6 +48,7 @@ export async function explainSaga(
   const summary = joinFacts(
     joinFacts(attention, ...states) || "no runs",
     workers === 0 ? "no worker" : plural(workers, "worker"),
+    override && "limits overridden",
   );
   const active = runs.running + runs.compensating;
   const trouble = joinFacts(
@@ -51,7 +56,10 @@ export async function explainSaga(
     workers === 0 && active > 0 && `${plural(active, "run has", "runs have")} no worker`,
     refused && `workers refuse a step of run ${refused.id}: ${refused.why}`,
   );
-  const shared = explanationOf("saga", on, summary, trouble);
+  const shared = {
+    ...explanationOf("saga", on, summary, trouble),
+    ...withoutUndefined({ policy, override }),
+  };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };
 }
 

@@ -19,6 +19,7 @@ import type { SagaExplanation } from "./explanation.ts";
 import { RUN_STATES, type RunState, STEP_ACTIONS, STEP_STATES } from "./layout.ts";
 import type { RunInfo } from "./run-info.ts";
 import { saga, type SagaHandle } from "./saga.ts";
+import { handlerPolicy, override, policyMethods } from "../../assignment/queue/policy-methods.ts";
 
 const step = is.object({
   name: z.string(),
@@ -63,6 +64,10 @@ const runResult = z.union([
   is.refused(["compensated", "needs-attention"], stepError),
   is.refused(["not-found", "timeout"]),
 ]);
+const policy = is.object({
+  ...handlerPolicy,
+  keepMs: is.durationMs.min(1_000).optional().describe("how long a finished run is kept"),
+});
 const explanation = is.object({
   ...is.explanation,
   running: is.count,
@@ -75,6 +80,8 @@ const explanation = is.object({
     .object({ steps: is.count, id: z.string(), why: z.string() })
     .optional()
     .describe("the steps that workers refuse, with one of their runs"),
+  policy: policy.optional(),
+  override,
   workers: is.count,
   versions: z
     .array(is.object({ steps: z.array(z.string()), workers: is.count }))
@@ -111,14 +118,10 @@ export const sagaApi: Api = {
       input: {
         input: is.userValue.optional(),
         id: id.optional().describe("start nothing if a run has this id; default: a random id"),
-        keepMs: is.durationMs
-          .min(1_000)
-          .optional()
-          .describe("how long to keep the finished run; default 24 hours"),
       },
       result: is.accepted.extend({ id }),
-      call: async (at, { input, id, keepMs }) => {
-        const started = await saga(at, at.name, { keepMs }).start(input, { id, ...at.options });
+      call: async (at, { input, id }) => {
+        const started = await handle(at).start(input, { id, ...at.options });
         return { ok: true, duplicate: started.duplicate, id: started.id };
       },
     }),
@@ -220,6 +223,7 @@ export const sagaApi: Api = {
       input: { id },
       call: (at, { id }) => handle(at).delete(id, at.options),
     }),
+    ...policyMethods(policy, handle),
     deleteAll: bulkDeletion(
       "delete all runs that are done or compensated",
       "2 round trips and 1 flush for 32 runs",

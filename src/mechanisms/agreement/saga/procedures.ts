@@ -47,9 +47,14 @@ import { type RunRef, runRefSchema } from "./locks.ts";
 import type { Machine } from "./machine.ts";
 import { BEGUN_PRIORITY, Runs } from "./runs.ts";
 import { Versions, type WorkerVersion } from "./versions.ts";
+import { type DefinedPolicy, policySchema } from "../../assignment/queue/policy.ts";
+import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
 
 export type RunRequest =
-  | ({ readonly do: "start" } & Pick<Run, "input" | "nonce" | "keepMs" | "traceparent">)
+  | ({ readonly do: "start"; readonly policy?: DefinedPolicy | undefined } & Pick<
+      Run,
+      "input" | "nonce" | "traceparent"
+    >)
   /** `replaces` is an earlier value that the sender's schema refuses. */
   | {
       readonly do: "signal";
@@ -69,7 +74,7 @@ const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
     start: {
       input: is.optional(is.json),
       nonce: is.shortText,
-      keepMs: is.between(0, 1e13),
+      policy: is.optional(policySchema),
       traceparent: traceparentField,
     },
     signal: { name: stepName, value: is.optional(is.json), replaces: is.optional(is.json) },
@@ -91,7 +96,12 @@ export interface FoundRun {
 }
 
 export type RunReply =
-  | { readonly is: "ok"; readonly duplicate?: boolean | undefined }
+  /** `policy` is the policy in force, if a start has brought another. */
+  | {
+      readonly is: "ok";
+      readonly duplicate?: boolean | undefined;
+      readonly policy?: DefinedPolicy | undefined;
+    }
   | { readonly is: "none" }
   /** The run exists, or the signal exists with this value. */
   | { readonly is: "exists"; readonly value?: unknown }
@@ -101,7 +111,7 @@ export type RunReply =
 
 /** Applies a batch of requests about single runs. */
 export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batchProcedure(
-  "agreement/saga/requests@1",
+  "agreement/saga/requests@2",
   requestSchema,
   (tx, request) => {
     const [runs, { id }] = [runsOf(tx, request.prefix), request];
@@ -115,10 +125,11 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
         return { is: "exists" };
       }
       if (run !== undefined) remove(runs, id);
-      const [{ input, nonce, keepMs, traceparent }, bytes] = [request, jsonBytes(request.input)];
+      const [{ input, nonce, policy, traceparent }, bytes] = [request, jsonBytes(request.input)];
       requireFits("saga", sizeProblem("the input", bytes));
-      runs.create(id, { input, nonce, keepMs, bytes, traceparent });
-      return { is: "ok" };
+      runs.jobs.stored.offer(policy);
+      runs.create(id, { input, nonce, keepMs: runs.jobs.policy.keepRunMs, bytes, traceparent });
+      return { is: "ok", policy: policy && runs.jobs.stored.otherThan(policy) };
     }
     if (run === undefined) return { is: "none" };
     if (request.do === "look") return look(runs, id, run);
@@ -136,7 +147,7 @@ type SagaTurn = QueueArgs & WorkerStep & { readonly plan: readonly PlannedStep[]
 
 /** Applies the turns of workers. The payload of each claimed job is its `Assignment`. */
 export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
-  "agreement/saga/turns@1",
+  "agreement/saga/turns@2",
   is.variants<SagaTurn, "do", "prefix" | "plan">(
     "do",
     { prefix: is.prefix, plan: planSchema },
@@ -151,7 +162,7 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
         runs.assignment(name, id),
       );
     const versions = new Versions(jobs);
-    const version = versions.arrive(step.plan, step);
+    const version = versions.arrive(step.plan);
     const priority = versions.isNewest(version) ? undefined : BEGUN_PRIORITY;
     const turn = versions.count(step.worker, () => {
       const taken = takeTurn(jobs, { ...step, version, priority });
@@ -168,7 +179,7 @@ export const sagaTurns: BatchProcedure<SagaTurn, TurnResult> = batchProcedure(
 
 /** Summarises the workers, and finds a refused step and a run that needs attention. Writes nothing. */
 export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
-  "agreement/saga/survey@1",
+  "agreement/saga/survey@2",
   is.shape({ prefix: is.prefix }),
   (tx, { prefix }) => {
     const runs = runsOf(tx, prefix);
@@ -178,6 +189,8 @@ export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
     const name = jobs.firstRefused();
     const reply = name === undefined ? undefined : inspect(jobs, name);
     return {
+      policy: jobs.stored.policy,
+      override: jobs.stored.override,
       versions: new Versions(jobs).live,
       refused: reply?.is === "found" ? reply.found : undefined,
       stuck: id === undefined ? undefined : { id, why: run && shortened(failuresOf(run)) },
@@ -185,7 +198,7 @@ export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
   },
 );
 
-export interface Survey {
+export interface Survey extends PolicyInfo {
   readonly versions: readonly WorkerVersion[];
   readonly refused?: FoundJob | undefined;
   /** `why` is absent if the run is unreadable. */
@@ -206,7 +219,7 @@ export const wake: Procedure<RunRef, void> = deadlineProcedure(
 
 /** Expires the claims of a worker that has stopped reporting. */
 export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
-  "agreement/saga/expire@1",
+  "agreement/saga/expire@2",
   expireArgs,
   (tx, args) => {
     const { jobs } = runsOf(tx, args.prefix);

@@ -68,6 +68,9 @@ import {
 } from "./run-info.ts";
 import type { RequiredResults, StepContext, StepList, Steps } from "./steps.ts";
 import { startSagaWorker } from "./worker.ts";
+import { policyOf } from "../../assignment/queue/policy.ts";
+import { PolicyCalls, type PolicyMethods } from "../../assignment/queue/policy-calls.ts";
+import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 /**
  * With `tx`, the run starts about 50 ms after the commit. `duplicate` is always false. If the id has
@@ -112,7 +115,7 @@ export interface SagaHandle<
   Out = In,
   S extends NamedSchemas = NamedSchemas,
   Results extends NamedSchemas = NamedSchemas,
-> {
+> extends PolicyMethods<SagaOptions> {
   readonly name: string;
   /**
    * Starts a run. Throws INVALID (definite) if the input is invalid, or if a run with this id has
@@ -198,12 +201,13 @@ export function saga(
   return new Saga(objectOf(on, SAGA, definition.name), definition);
 }
 
-class Saga implements SagaHandle {
+class Saga extends PolicyCalls implements SagaHandle {
   readonly name: string;
   readonly #on: PrimitiveObject;
   readonly #definition: SagaDefinition;
 
   constructor(on: PrimitiveObject, definition: SagaDefinition) {
+    super(on, definition, defineSaga);
     [this.name, this.#on, this.#definition] = [on.name, on, definition];
   }
 
@@ -212,17 +216,18 @@ class Saga implements SagaHandle {
   }
 
   async #start(given: unknown, options: StartOptions): Promise<StartedRun> {
-    const [on, { keepMs }] = [this.#on, this.#definition];
+    const [on, policy] = [this.#on, policyOf(this.#definition)];
     requireCallOptions(on.object, options, { id: true, tx: true });
     const nonce = randomId(on.layer.entropy);
     const { id = nonce, tx, signal, timeoutMs } = options;
     const traceparent = currentTraceparent(on.layer);
     const prepare = () => this.#storable("input", given, this.#definition.input);
     const send: OrderedCall<unknown, StartedRun>["send"] = async (input, onSent, left, joining) => {
-      const request = { do: "start", input, nonce, keepMs, traceparent } as const;
+      const request = { do: "start", input, nonce, policy, traceparent } as const;
       const result: StartedRun["result"] = (wait) => this.#result(id, wait, { input });
       if (joining === undefined) {
         const reply = await this.#send(id, request, left);
+        if (reply.is === "ok") warnOfOtherPolicy(on, policy, reply.policy);
         return { ok: true, duplicate: reply.is === "exists", id, result };
       }
       const deferred = sagaRequests.defer({ ...request, prefix: on.prefix, id: this.#idOf(id) });

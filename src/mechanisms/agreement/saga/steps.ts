@@ -8,7 +8,7 @@ import {
   requireHandlerTimeout,
   type RetryOptions,
 } from "../../../contract/retry-options.ts";
-import { policyOf } from "../../assignment/queue/definition.ts";
+import { RETRY } from "../../assignment/queue/policy.ts";
 import { partOf } from "../../assignment/queue/producer.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { InputOf, OutputOf } from "../../kit/standard-schema.ts";
@@ -203,7 +203,7 @@ export interface StepCode extends Pick<AnyStep, "compensate" | "timeoutMs"> {
   readonly planned: PlannedStep;
   readonly prepare: Call<Preparation>;
   readonly run?: Call<unknown> | undefined;
-  readonly retry?: readonly [attempts: number, minMs: number, maxMs: number] | undefined;
+  readonly retry?: RetryOptions | undefined;
 }
 
 export class StepList {
@@ -282,11 +282,9 @@ export class StepList {
   #addRunnable(planned: PlannedStep, options: AnyStep): StepList {
     const names = { run: 0, retry: 0, timeoutMs: 0, ...(!planned.kind && { compensate: 0 }) };
     const object = this.#check(planned.name, options, names, "run");
-    const { run, compensate, timeoutMs } = options;
+    const { run, compensate, retry, timeoutMs } = options;
     requireHandlerTimeout(object, timeoutMs);
-    const [attempts, minMs, maxMs] = policyOf(this.definition, "saga").retry;
-    const policy = parseRetry(object, { attempts, minMs, maxMs }, options.retry);
-    const retry = [policy.attempts, policy.minMs, policy.maxMs] as const;
+    parseRetry(object, RETRY, retry);
     const full = { ...planned, hasCompensation: compensate && (true as const) };
     return this.#add(full, options, () => ({}), { run, compensate, retry, timeoutMs });
   }

@@ -8,7 +8,7 @@
  */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
-import { policyOf } from "../../assignment/queue/definition.ts";
+import { withRetry } from "../../assignment/queue/policy.ts";
 import type { JobData, JobTask } from "../../assignment/queue/running-job.ts";
 import type { TurnResult, WorkerStep } from "../../assignment/queue/turn.ts";
 import { JobSource } from "../../assignment/queue/worker.ts";
@@ -65,7 +65,7 @@ class SagaSource extends JobSource<Call> {
   readonly #code: ReadonlyMap<string, StepCode>;
 
   constructor(on: PrimitiveObject, steps: StepList, events: kit.WorkerEvents<JobTask>) {
-    super(on, policyOf(steps.definition, "saga").claimMs, events);
+    super(on, steps.definition, events);
     [this.#on, this.#definition] = [on, steps.definition];
     this.#plan = steps.list.map(({ planned }) => planned);
     this.#code = new Map(steps.list.map((code) => [code.planned.name, code]));
@@ -79,13 +79,13 @@ class SagaSource extends JobSource<Call> {
     );
   }
 
-  /** Policies come from the worker's code, so a deployment can correct them for open runs. */
+  /** Each attempt gets the policy in force, so a deployment can correct it for open runs. */
   protected override describe(task: JobTask): JobTask {
     const assignment = task.job.payload as Assignment | undefined;
     if (assignment === undefined) return task;
     const { id, action, step, traceparent } = assignment;
     const code = this.#code.get(step.name);
-    const retry = (action === "run" && code?.retry) || policyOf(this.#definition, "saga").retry;
+    const retry = withRetry(this.policy.retry, action === "run" ? code?.retry : undefined);
     return {
       ...task,
       retry,
@@ -94,7 +94,7 @@ class SagaSource extends JobSource<Call> {
       step: action === "run" ? step.name : `${action} ${step.name}`,
       label: `${actionText(action, step.name)} of run ${text(id as Bytes)}`,
       lastAttempt: retry[0] + (task.lost ?? 0),
-      timeoutMs: code?.timeoutMs ?? this.#definition.timeoutMs,
+      timeoutMs: code?.timeoutMs ?? this.policy.timeoutMs,
     };
   }
 

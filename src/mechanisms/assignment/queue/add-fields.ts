@@ -15,10 +15,6 @@ export const rate: z.ZodType<Rate> = is.word
 
 export const policyFields: Fields<JobPolicy> = {
   key: is.word.optional().describe("those with the same key start in order, one at a time"),
-  perKey: is
-    .object({ concurrency: is.positive.optional(), rate: rate.optional() })
-    .optional()
-    .describe("limits for the key: how many run at once, and how often they start"),
   tenant: is.word.optional().describe("tenants take turns, however many jobs each has"),
   weight: z.number().min(0.1).max(10_000).optional().describe("the tenant's share; default 1"),
   retry: is
@@ -35,6 +31,4 @@ export const policyFields: Fields<JobPolicy> = {
     .max(HANDLER_MS_MAX)
     .optional()
     .describe("an attempt fails after this time"),
-  keepResultMs: durationMs.optional().describe("how long the result is kept; default 0"),
-  keepFailedMs: durationMs.optional().describe("how long it is kept if it fails; default 14 days"),
 };

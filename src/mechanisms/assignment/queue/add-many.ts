@@ -22,6 +22,7 @@ import { jsonBytes } from "./layout.ts";
 import { type Addition, PAGE_JOBS, type PageReply, queueSteps } from "./procedures.ts";
 import { addedOf, deferAdd, explainSize, JOB_OPTIONS, prepareJob } from "./producer.ts";
 import type { Added, BulkJob } from "./queue.ts";
+import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 const FIELDS = { payload: 0, ...JOB_OPTIONS, id: 0, replace: 0 };
 const REMEDY = "Give a list of { payload }.";
@@ -108,7 +109,9 @@ async function sendPages(
     try {
       // The first page has waited for the transactions that committed before the call.
       const object = added.length === 0 ? on : on.unordered;
-      const { replies } = (await object.step(queueSteps, step, call)) as PageReply;
+      const page = await object.step(queueSteps, step, call);
+      const { replies } = page as PageReply;
+      warnOfOtherPolicy(on, jobs[0]?.job.policy, page.policy);
       added.push(...replies.map((reply, at) => addedOf(reply, jobs[at]?.job.id)));
     } catch (error) {
       if (jobs.length === 1) throw explainSize(on, jobs[0]?.job.payload, error);

@@ -20,7 +20,7 @@ export function claimForWorker(jobs: Jobs, turn: Turn, awaited: string | undefin
   const { name, job, tries } = found;
   jobs.removeEntry(found);
   if ((turn.busyMs ?? Infinity) < aloneMs) {
-    jobs.delay(name, { ...tries, slot: true }, jobs.tx.now + turn.claimMs);
+    jobs.delay(name, { ...tries, slot: true }, jobs.tx.now + jobs.policy.claimMs);
     return { taken: [], isCutShort: false, awaits: name };
   }
   jobs.admit(name, job, { ...tries, slot: true });

@@ -5,8 +5,8 @@ import { type Api, type Target, write } from "../../kit/method.ts";
 import { durationMs } from "./add-fields.ts";
 import type { ClaimMethods, JobClaim } from "./claim-types.ts";
 import { CLAIM_LIMIT_MAX } from "./claims.ts";
-import { CLAIM_MS_MIN } from "./definition.ts";
 import { LOG_LINES_MAX } from "./layout.ts";
+import { CLAIM_MS_MIN } from "./policy.ts";
 
 type Optional<S extends z.ZodType> = z.ZodOptional<S>;
 
@@ -15,7 +15,7 @@ export const claimId: z.ZodString = is.word.describe("the claimId that claim has
 const claimMs = durationMs
   .min(CLAIM_MS_MIN)
   .optional()
-  .describe("how long the claim lasts from now; default 10,000");
+  .describe("how long the claim lasts from now; default: that of the policy");
 
 export const claimInput: Readonly<Record<"limit" | "claimMs" | "waitMs", Optional<z.ZodNumber>>> = {
   limit: is.positive.max(CLAIM_LIMIT_MAX).optional().describe("claim at most this many; default 1"),

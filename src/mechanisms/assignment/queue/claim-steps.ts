@@ -21,7 +21,6 @@ import {
   jobOfHolder,
   keys,
   linesSchema,
-  rateSchema,
   type Tries,
   triesOf,
   workerId,
@@ -30,9 +29,11 @@ import {
 import { type ClaimedJob, claimJobs } from "./claiming.ts";
 import { applyLateReport, applyReport, type Report, storeNotes } from "./reports.ts";
 import { goIdle, IDLE_MS, IDLE_TURN_MS, type Turn } from "./turn.ts";
-import { removeWorker, storeWorker } from "./worker-records.ts";
+import { arrive, countWorker, removeWorker, storeWorker } from "./worker-records.ts";
+import { policySchema } from "./policy.ts";
 
-interface ClaimStep extends Pick<Turn, "by" | "claimMs" | "want" | "concurrency" | "rate"> {
+interface ClaimStep extends Pick<Turn, "by" | "want" | "policy"> {
+  readonly claimMs?: number | undefined;
   /** The name under which the caller waits, or has waited before this step. */
   readonly waiter: string;
   /** True if the caller waits when it gets no job. */
@@ -45,13 +46,12 @@ export interface ClaimRef {
 }
 
 interface RenewStep extends ClaimRef, Pick<Report, "value" | "lines"> {
-  readonly claimMs: number;
+  readonly claimMs?: number | undefined;
 }
 
 export interface ReportStep extends ClaimRef, Failure {
   readonly is: "done" | "failed" | "refused" | "release";
   readonly value?: unknown;
-  readonly rate?: readonly number[] | undefined;
 }
 
 /** The requests of a caller that holds claims by id. */
@@ -69,10 +69,9 @@ export const callerStepFields: {
 } = {
   claim: {
     by: is.shortText,
-    claimMs: is.durationMs,
+    claimMs: is.optional(is.durationMs),
     want: is.count,
-    concurrency: is.optional(is.positive),
-    rate: is.optional(rateSchema),
+    policy: is.optional(policySchema),
     waiter: workerId,
     waits: is.flag,
   },
@@ -80,13 +79,12 @@ export const callerStepFields: {
     ...refFields,
     value: is.optional(is.json),
     lines: is.optional(linesSchema),
-    claimMs: is.durationMs,
+    claimMs: is.optional(is.durationMs),
   },
   report: {
     ...refFields,
     is: is.oneOf("done", "failed", "refused", "release"),
     value: is.optional(is.json),
-    rate: is.optional(rateSchema),
     ...failureFields,
   },
 };
@@ -97,6 +95,9 @@ export interface Taken {
   readonly jobs: readonly ClaimedJob[];
   /** When the jobs were claimed, in ms. See `claimEnd`. */
   readonly at: number;
+  readonly claimMs: number;
+  /** The policy in force, if it is not the caller's. */
+  readonly policy?: Turn["policy"];
   /** Set if the caller is idle: when it must ask again even if nothing wakes it, in ms. */
   readonly pauseMs?: number | undefined;
 }
@@ -123,10 +124,12 @@ export function claimEnd(
 }
 
 export function claim(jobs: Jobs, step: ClaimStep): Taken {
-  const [{ tx }, { by, claimMs, waits }] = [jobs, step];
+  const [{ tx }, { by, waits }] = [jobs, step];
   const waiter = CALLER_SIGN + step.waiter;
   // As in a turn: without claims, a store that is full of jobs could not drain.
   tx.useReserve("locks");
+  const definition = arrive(jobs, step.policy);
+  const { claimMs = jobs.policy.claimMs } = step;
   jobs.isInTurn = true;
   jobs.idle.arrive(waiter);
   const result = claimJobs(jobs, { ...step, worker: undefined });
@@ -137,16 +140,18 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
     storeWorker(jobs, holderOf(job.name), { ...held, until }, undefined);
   }
   // The process counts as a worker between its calls too.
-  keepRegistered(jobs, CALLER_SIGN + utf8(keyPart(by)), by);
+  keepRegistered(jobs, CALLER_SIGN + utf8(keyPart(by)) + (definition ?? ""), by, definition);
   const taken = {
     is: "taken-jobs",
     tokenBase: tx.tokenBase,
     jobs: result.taken,
     at: tx.now,
+    claimMs,
+    policy: jobs.stored.otherThan(step.policy),
   } as const;
   if (waits && result.taken.length === 0 && !result.isCutShort) {
     keepRegistered(jobs, waiter, by);
-    return { ...taken, pauseMs: goIdle(jobs, waiter, step, result).pauseMs ?? IDLE_TURN_MS };
+    return { ...taken, pauseMs: goIdle(jobs, waiter, {}, result).pauseMs ?? IDLE_TURN_MS };
   }
   const record = workerOf(jobs.get(keys.worker(waiter)));
   if (record !== undefined) removeWorker(jobs, waiter, record);
@@ -156,17 +161,23 @@ export function claim(jobs: Jobs, step: ClaimStep): Taken {
 }
 
 /** Stores a worker without jobs. Most calls write nothing, so polling an empty queue is a read. */
-function keepRegistered(jobs: Jobs, worker: string, by: string): void {
+function keepRegistered(jobs: Jobs, worker: string, by: string, definition?: string): void {
   const [before, until] = [
     workerOf(jobs.get(keys.worker(worker))),
     Math.ceil(jobs.tx.now + IDLE_MS),
   ];
   if (before !== undefined && before.until > until - IDLE_TURN_MS) return;
-  storeWorker(jobs, worker, { by, turn: 0, claims: 0, until, graceMs: 0 }, before?.dueAt);
+  storeWorker(
+    jobs,
+    worker,
+    { by, turn: 0, claims: 0, until, graceMs: 0, definition },
+    before?.dueAt,
+  );
+  countWorker(jobs, before?.definition, definition);
 }
 
 export function renew(jobs: Jobs, step: RenewStep): Renewed {
-  const [{ job: name, claimMs }, { now }] = [step, jobs.tx];
+  const [{ job: name, claimMs = jobs.policy.claimMs }, { now }] = [step, jobs.tx];
   const [entry, record] = [entryOf(jobs, step), workerOf(jobs.get(keys.worker(holderOf(name))))];
   const job = jobs.job(name);
   if (job === undefined) return { is: "claim-ended", reason: "not-found" };

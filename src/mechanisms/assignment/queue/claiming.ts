@@ -89,7 +89,7 @@ export interface ClaimResult {
 }
 
 /** Without `worker`, each job is claimed by a holder of its own. */
-type Wanted = Pick<Turn, "want" | "claimMs" | "busyMs" | "concurrency" | "rate" | "priority"> & {
+type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
   readonly worker: string | undefined;
   readonly waiter?: string | undefined;
   readonly stopsAtId?: Turn["stopsAtId"];
@@ -100,7 +100,8 @@ type Wanted = Pick<Turn, "want" | "claimMs" | "busyMs" | "concurrency" | "rate" 
  * job `first` goes before all others.
  */
 export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
-  const { worker, waiter, want, claimMs, busyMs = Infinity, concurrency, rate, priority } = wanted;
+  const { worker, waiter, want, busyMs = Infinity, priority } = wanted;
+  const { claimMs, concurrency, rate } = jobs.policy;
   const [{ tx }, onlyPriority] = [jobs, priority === undefined ? "" : priorityText(priority)];
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };

@@ -51,10 +51,13 @@ import {
   type Taken,
 } from "./claim-steps.ts";
 import { keepsResult } from "./claiming.ts";
-import { CLAIM_MS_MIN, policyOf, type QueueDefinition } from "./definition.ts";
+import type { QueueDefinition } from "./definition.ts";
 import { CALLER_SIGN, formatJobNumber, keys, LOG_LINES_MAX } from "./layout.ts";
 import { queueSteps, queueTurns } from "./procedures.ts";
 import { factsOf, progressOf } from "./running-job.ts";
+import { CLAIM_MS_MIN, policyOf } from "./policy.ts";
+import { type Define, PolicyCalls } from "./policy-calls.ts";
+import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 /** The maximum number of jobs that one call claims. */
 export const CLAIM_LIMIT_MAX = 100;
@@ -68,11 +71,12 @@ const CLAIM_ID = /^([a-k][0-9a-z]{1,11})-(\d{1,16})$/;
 type ClaimStep = CallerStep & { readonly do: "claim" };
 type Outcome = Omit<ReportStep, keyof ClaimRef>;
 
-export class Claims<T> implements ClaimMethods<T> {
+export class Claims<T> extends PolicyCalls implements ClaimMethods<T> {
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition<unknown, T>;
 
-  constructor(on: PrimitiveObject, definition: QueueDefinition<unknown, T>) {
+  constructor(on: PrimitiveObject, definition: QueueDefinition<unknown, T>, define: Define) {
+    super(on, definition, define);
     [this.#on, this.#definition] = [on.unordered, definition];
   }
 
@@ -96,7 +100,8 @@ export class Claims<T> implements ClaimMethods<T> {
         };
         const taken = await retryWhileWaiting(on, time, signal, take);
         mayBeIdle = taken.pauseMs !== undefined;
-        const jobs = await this.#accept(taken, step.claimMs);
+        warnOfOtherPolicy(on, step.policy, taken.policy);
+        const jobs = await this.#accept(taken);
         if (isStopped()) await this.#releaseAll(jobs);
         else if (jobs.length > 0 || !waits) return { ok: true, jobs };
         else if (taken.pauseMs !== undefined)
@@ -174,14 +179,14 @@ export class Claims<T> implements ClaimMethods<T> {
     const { limit: want = 1 } = options;
     if (!(Number.isInteger(want) && want >= 1 && want <= CLAIM_LIMIT_MAX))
       throw on.invalidValue("limit", want, `Give a whole number, 1 to ${CLAIM_LIMIT_MAX}.`);
-    const { concurrency, rate } = policyOf(this.#definition);
+    const policy = policyOf(this.#definition);
     const caller = { by: processName(on), waiter: id63(on.layer.entropy).toString(36) };
     const claimMs = this.#claimMsOf(options);
-    return { do: "claim", ...caller, claimMs, want, concurrency, rate, waits: false };
+    return { do: "claim", ...caller, claimMs, want, policy, waits: false };
   }
 
-  #claimMsOf({ claimMs = policyOf(this.#definition).claimMs }: QueueExtendOptions): number {
-    if (isDuration(claimMs) && claimMs >= CLAIM_MS_MIN) return claimMs;
+  #claimMsOf({ claimMs }: QueueExtendOptions): number | undefined {
+    if (claimMs === undefined || (isDuration(claimMs) && claimMs >= CLAIM_MS_MIN)) return claimMs;
     const remedy = `Give at least ${CLAIM_MS_MIN} milliseconds.`;
     throw this.#on.invalidValue("claimMs", claimMs, remedy);
   }
@@ -197,7 +202,7 @@ export class Claims<T> implements ClaimMethods<T> {
   }
 
   /** Returns the jobs whose payload matches the schema. The others wait for another worker. */
-  async #accept({ jobs, tokenBase, at }: Taken, claimMs: number): Promise<readonly JobClaim<T>[]> {
+  async #accept({ jobs, tokenBase, at, claimMs }: Taken): Promise<readonly JobClaim<T>[]> {
     const claims = jobs.map(async (job): Promise<JobClaim<T>[]> => {
       const { name, lost = 0, timeoutMs, traceparent } = job;
       const facts = withoutUndefined(factsOf(job, tokenBase));
@@ -207,8 +212,7 @@ export class Claims<T> implements ClaimMethods<T> {
         const error = errorText(
           `the payload does not match the worker's schema: ${parsed.problem}`,
         );
-        const refusal = { is: "refused", error, rate: policyOf(this.#definition).rate } as const;
-        await waitBounded(this.#on.layer.clock, this.#report(claimId, refusal));
+        await waitBounded(this.#on.layer.clock, this.#report(claimId, { is: "refused", error }));
         return [];
       }
       return [

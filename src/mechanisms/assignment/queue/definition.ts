@@ -21,6 +21,7 @@ import {
 } from "../../../contract/retry-options.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { type HasSchema, requireSchemas, type SchemaFor } from "../../kit/typed-values.ts";
+import { CLAIM_MS_MIN, FUNCTIONS, RETRY } from "./policy.ts";
 
 export const QUEUE: Kind & { readonly name: "queue" } = {
   name: "queue",
@@ -29,9 +30,6 @@ export const QUEUE: Kind & { readonly name: "queue" } = {
   isStaged: true,
   requires: { consistency: "linearizable" },
 };
-
-/** What the prefix of an outbox begins with. */
-export const OUTBOX_PREFIX = "outbox";
 
 /** `T` is the payload type that the handler receives. */
 export interface QueueOptions<T> {
@@ -101,11 +99,7 @@ export interface QueueDefinition<In = unknown, Out = In, ResultIn = unknown, Res
   readonly name: string;
 }
 
-export const CLAIM_MS_MIN = 100;
-const DAY_MS = 86_400_000;
-const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 };
-
-export const PER_KEY_OPTIONS: OptionNames<NonNullable<QueueOptions<never>["perKey"]>> = {
+export const LIMIT_OPTIONS: OptionNames<NonNullable<QueueOptions<never>["perKey"]>> = {
   concurrency: true,
   rate: true,
 };
@@ -145,7 +139,7 @@ export function defineQueue(name: Name, options: QueueOptions<never> = {}): obje
   requireKnownOptions(`queue ${definition.name}`, options, NAMES);
   const { payload, result } = definition as QueueSchemas;
   requireSchemas(`queue ${definition.name}`, { payload, result });
-  policyOf(definition);
+  requirePolicy(`queue ${definition.name}`, definition);
   const needsOption = (name: string, remedy: string): Error =>
     fail("INVALID", { object: `queue ${definition.name}`, what: `${name} is undefined`, remedy });
   if (definition.perKey !== undefined && definition.key === undefined)
@@ -167,44 +161,16 @@ export function definitionOf(
     : defineQueue(given as Name, options);
 }
 
-/** The parsed options of a queue, with defaults applied. */
-export interface QueuePolicy {
-  readonly retry: readonly [attempts: number, minMs: number, maxMs: number];
-  readonly keep: readonly [resultMs: number, failedMs: number];
-  readonly slots: number;
-  readonly keyRate?: readonly [count: number, periodMs: number] | undefined;
-  readonly concurrency?: number | undefined;
-  readonly rate?: readonly [count: number, periodMs: number] | undefined;
-  readonly claimMs: number;
-  readonly timeoutMs?: number | undefined;
-}
-
-type Named = QueueOptions<never> & { readonly name: string };
-const POLICY_CACHE = new WeakMap<Named, QueuePolicy>();
-
-/** Returns the policy of a definition, and caches it. Throws INVALID for invalid options. */
-export function policyOf(definition: Named, kind = "queue"): QueuePolicy {
-  const policy =
-    POLICY_CACHE.get(definition) ?? readPolicy(definition, `${kind} ${definition.name}`);
-  POLICY_CACHE.set(definition, policy);
-  return policy;
-}
-
-/** Parses options. Throws INVALID for an invalid one. */
-export function readPolicy(definition: QueueOptions<never>, label: string): QueuePolicy {
+/** Throws INVALID for an invalid option. */
+export function requirePolicy(label: string, definition: QueueOptions<never>): void {
   const { perKey = {}, concurrency, timeoutMs } = definition;
-  requireKnownOptions(`${label}, perKey`, perKey, PER_KEY_OPTIONS);
-  const { claimMs = 10_000, keepResultMs = 0, keepFailedMs = 14 * DAY_MS } = definition;
-  const { attempts, minMs, maxMs } = parseRetry(label, RETRY, definition.retry);
-  const rateOf = (what: string, rate: string | undefined): QueuePolicy["rate"] => {
-    if (rate === undefined) return undefined;
-    const parsed = parseRate(rate);
-    if (parsed === undefined) throw invalidValue(label, what, rate, RATE_REMEDY);
-    return [parsed.count, parsed.periodMs];
-  };
-  const keyRate = rateOf("perKey.rate", perKey.rate);
-  const { concurrency: slots = 1 } = perKey;
-  const counts = { concurrency, "perKey.concurrency": slots };
+  requireKnownOptions(`${label}, perKey`, perKey, LIMIT_OPTIONS);
+  const { claimMs = CLAIM_MS_MIN, keepResultMs = 0, keepFailedMs = 0 } = definition;
+  parseRetry(label, RETRY, definition.retry);
+  for (const [what, given] of Object.entries({ rate: definition.rate, "perKey.rate": perKey.rate }))
+    if (given !== undefined && parseRate(given) === undefined)
+      throw invalidValue(label, what, given, RATE_REMEDY);
+  const counts = { concurrency, "perKey.concurrency": perKey.concurrency };
   for (const [what, given] of Object.entries(counts))
     if (given !== undefined && !(Number.isSafeInteger(given) && given >= 1))
       throw invalidValue(label, what, given, "Give a positive whole number.");
@@ -214,10 +180,7 @@ export function readPolicy(definition: QueueOptions<never>, label: string): Queu
   if (!(claimMs >= CLAIM_MS_MIN && isDuration(claimMs)))
     throw invalidValue(label, "claimMs", claimMs, `Give at least ${CLAIM_MS_MIN} milliseconds.`);
   requireHandlerTimeout(label, timeoutMs);
-  for (const what of ["key", "tenant", "weight"] as const)
+  for (const what of FUNCTIONS)
     if (!["function", "undefined"].includes(typeof definition[what]))
       throw invalidValue(label, what, definition[what], "Give a function.");
-  const [retry, keep] = [[attempts, minMs, maxMs] as const, [keepResultMs, keepFailedMs] as const];
-  const rate = rateOf("rate", definition.rate);
-  return { retry, keep, slots, keyRate, concurrency, rate, claimMs, timeoutMs };
 }

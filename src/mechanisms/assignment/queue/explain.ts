@@ -29,6 +29,10 @@ import {
   triesOf,
   workerOf,
 } from "./layout.ts";
+import { policyRecord } from "../../kit/stored-policy.ts";
+import { withoutUndefined } from "../../kit/results.ts";
+import type { PolicyInfo } from "./policy-calls.ts";
+import { overrideSchema, policySchema } from "./policy.ts";
 
 /** A process that runs jobs. */
 export interface JobHolder extends Party {
@@ -37,11 +41,8 @@ export interface JobHolder extends Party {
 }
 
 /** The number of jobs in each state. `holders` has up to 100 processes that run jobs. */
-export interface QueueExplanation<Kind extends string = "queue"> extends Explanation<
-  Kind,
-  JobHolder,
-  never
-> {
+export interface QueueExplanation<Kind extends string = "queue">
+  extends Explanation<Kind, JobHolder, never>, PolicyInfo {
   readonly ready: number;
   readonly delayed: number;
   /** Jobs that are waiting for earlier jobs with the same key or id. */
@@ -95,6 +96,7 @@ const READS = {
   unreadable: [SET_ASIDE, COUNT],
   refused: [ranges.refused, COUNT],
   pause: [keys.paused, { limit: 1 }],
+  policy: [keys.policy, { limit: 1, skipCount: true }],
   lastNumber: [keys.lastNumber, { limit: 1 }],
   workers: [ranges.workers, { limit: WORKERS_MAX, skipCount: true }],
 } as const satisfies Record<string, readonly [part: string, Range]>;
@@ -122,6 +124,11 @@ export async function explainQueue<Kind extends string>(
   };
   const [unreadable, refused] = [found.unreadable.count, found.refused.count];
   const paused = found.pause.count > 0;
+  const [stored] = found.policy.entries.map(policyRecord.read);
+  const [policy, override] = [
+    policySchema.read(stored?.policy),
+    overrideSchema.read(stored?.override),
+  ];
   const { workers, holders } = workersIn(found.workers);
   const oldest = await findOldest(found, get);
   const waitedMs = oldest?.state === "ready" && on.layer.clock.wallMs() - Number(oldest.addedAt);
@@ -134,6 +141,7 @@ export async function explainQueue<Kind extends string>(
     joinFacts(...states) || "empty",
     workers === 0 ? `no ${worker}` : plural(workers, worker),
     paused && "paused",
+    override && "limits overridden",
   );
   const failures = joinFacts(
     Boolean(found.pause.entries[0]?.value) &&
@@ -155,6 +163,7 @@ export async function explainQueue<Kind extends string>(
     ...(oldest && { oldest: summaryOf(oldest) }),
     workers,
     paused,
+    ...withoutUndefined({ policy, override }),
   };
 }
 

@@ -134,7 +134,8 @@ export function addParts(root: Jobs, open: JobRef[], parts: readonly FlowPart[])
     else {
       const { prefix, job, onFailure } = part;
       const index = family.added++;
-      const name = root.other(prefix).create({ ...job, parent: { ...parent, index } }, part);
+      const below = root.other(prefix);
+      const name = below.create({ ...below.withPolicy(job), parent: { ...parent, index } }, part);
       const entry: ChildEntry = { prefix, name, onFailure, state: "pending" };
       jobs.putJson(keys.child(parent.name, index), entry);
       jobs.putJson(keys.family(parent.name), { ...family, pending: family.pending + 1 });

@@ -162,5 +162,5 @@ export function childOf({ value }: KeyValue): ChildInfo | undefined {
   if (entry === undefined) return undefined;
   const { prefix, name, onFailure, ...outcome } = entry;
   if (onFailure === "remove" && ["failed", "cancelled"].includes(outcome.state)) return undefined;
-  return { queue: queueOf({ prefix, name }), number: formatJobNumber(name), ...outcome };
+  return { queue: queueOf({ prefix }), number: formatJobNumber(name), ...outcome };
 }

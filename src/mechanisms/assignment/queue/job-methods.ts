@@ -16,6 +16,7 @@ import type { QueueExplanation } from "./explain.ts";
 import type { JobInfo } from "./job-info.ts";
 import { type JobState, STATE_LETTERS } from "./layout.ts";
 import type { QueueHandle } from "./queue.ts";
+import { override, queuePolicy } from "./policy-methods.ts";
 
 /** The methods of a queue that an outbox has too. */
 type SharedMethods = Pick<
@@ -83,6 +84,8 @@ export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
       .optional(),
     workers: is.count,
     paused: z.boolean(),
+    policy: queuePolicy.optional(),
+    override,
   }),
 );
 

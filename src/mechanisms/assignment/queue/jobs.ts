@@ -28,9 +28,11 @@ import {
   jobName,
   jobNumber,
   jobRecord,
+  type JobRequest,
   type JobState,
   keys,
   type Notes,
+  queueOf,
   ranges,
   readJob,
   requireRoom,
@@ -43,6 +45,14 @@ import {
 } from "./layout.ts";
 import { addNotice, type FailedJob } from "./notices.ts";
 import { addTenant, requeueTenant } from "./tenants.ts";
+import { StoredPolicy } from "../../kit/stored-policy.ts";
+import {
+  applyDefaults,
+  type DefinedPolicy,
+  policySchema,
+  type QueuePolicy,
+  withRetry,
+} from "./policy.ts";
 
 /**
  * Deadlines for delayed jobs are rounded up to a multiple of this interval. Deadlines that delete old
@@ -97,7 +107,7 @@ export interface FoundJob {
 export type NewJob = Omit<Job, "addedAt">;
 
 export interface JobToAdd extends Start {
-  readonly job: NewJob;
+  readonly job: JobRequest;
 }
 
 export interface QueueArgs {
@@ -157,6 +167,8 @@ export class Jobs {
   /** The number of claims, if they were counted and no counter is stored yet. */
   #claims: number | undefined;
   #salt: string | undefined;
+  #stored: StoredPolicy<DefinedPolicy> | undefined;
+  #applied: { readonly of: unknown; readonly policy: QueuePolicy } | undefined;
 
   constructor(tx: Tx, prefix: string, deadlines: Deadlines, owner?: JobOwner) {
     [this.tx, this.prefix, this.deadlines, this.owner] = [tx, prefix, deadlines, owner];
@@ -169,6 +181,21 @@ export class Jobs {
     const other = new Jobs(this.tx, prefix, this.deadlines);
     other.#read = this.#read;
     return other;
+  }
+
+  get stored(): StoredPolicy<DefinedPolicy> {
+    return (this.#stored ??= new StoredPolicy(this.tx, this.prefix + keys.policy, policySchema));
+  }
+
+  /** The policy in force, with the override and the defaults. */
+  get policy(): QueuePolicy {
+    const { stored, prefix } = this;
+    if (this.#applied?.of !== stored.record) this.#applied = undefined;
+    this.#applied ??= {
+      of: stored.record,
+      policy: applyDefaults(prefix, { ...stored.policy, ...stored.override }),
+    };
+    return this.#applied.policy;
   }
 
   /** True once a deadline has read so much that it must leave other jobs to its next run. */
@@ -356,6 +383,30 @@ export class Jobs {
     this.delete(entry);
     if (state === "ready") requeueTenant(this, job.tenant ?? "", 0);
     if (state === "delayed") this.delete(keys.delay(name));
+  }
+
+  /**
+   * Returns the job that a producer gets under the policy in force. Throws INVALID if the producer has
+   * no definition, and has left out what a definition would compute.
+   */
+  withPolicy({ policy: own, mayRefuse, retry: ownRetry, ...job }: JobRequest): NewJob {
+    this.stored.offer(own);
+    for (const part of own === undefined && mayRefuse ? (["key", "tenant"] as const) : [])
+      if (this.stored.policy?.[part] && job[part] === undefined) {
+        const what = `the policy of ${queueOf(this)} needs a ${part}`;
+        throw fail("INVALID", {
+          object: "queue",
+          what,
+          remedy: `Give ${part}, or use the definition.`,
+        });
+      }
+    const { retry, keep, timeoutMs, slots, keyRate: rate } = this.policy;
+    const applied = {
+      retry: withRetry(retry, ownRetry),
+      keep,
+      timeoutMs: job.timeoutMs ?? timeoutMs,
+    };
+    return Object.assign(job, applied, job.key === undefined ? undefined : { slots, rate });
   }
 
   /** Creates a job and returns its name. See `giveId` for `earlier`. */

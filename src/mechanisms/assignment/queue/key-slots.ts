@@ -137,12 +137,8 @@ export function chargeRate(state: State, now: number, rate: readonly number[]): 
 }
 
 /** Takes back what a claim at `claimedAt` has counted against the rates of its key and its queue. */
-export function refundRates(
-  jobs: Jobs,
-  { key, rate }: Job,
-  claimedAt: number,
-  queueRate: readonly number[] | undefined,
-): void {
+export function refundRates(jobs: Jobs, { key, rate }: Job, claimedAt: number): void {
+  const queueRate = jobs.policy.rate;
   const refund = (state: State, policy: Policy): State => {
     const rules = RULES[policy.algorithm];
     return rules.refund(state, jobs.tx.now, policy, 1, rules.mark(state, policy, claimedAt));

@@ -32,6 +32,7 @@
  * - `m<job>`: a parent's child counts.
  * - `o<job>/<index>`: the outcome of one child.
  * - `!<instant><job>`: a failure that no listener has had yet. See `notices.ts`.
+ * - `P`: the policy, its override and the order of definitions. See `StoredPolicy` in the kit.
  * - `q`: exists while the queue is paused. A deletion stores its mark here. See `deletion.ts`.
  * - `a`: the rate-limit state of the whole queue.
  * - `a/<instant><job>`: a ready message of an outbox, by its latest failure. It may have started since.
@@ -48,6 +49,8 @@ import { readJson, record, type StoredRecord } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
 import type { Start } from "../../kit/when.ts";
 import { fieldsOf } from "../../kit/fields.ts";
+import type { RetryOptions } from "../../../contract/retry-options.ts";
+import { type DefinedPolicy, policySchema, retrySchema } from "./policy.ts";
 
 /**
  * Maps each job state to a one-letter key prefix. Jobs in that state are indexed under the prefix.
@@ -115,6 +118,7 @@ export const keys = {
   notes: (job: string): string => `l${job}`,
   family: (job: string): string => ranges.families + job,
   child: (job: string, index: number): string => ranges.children(job) + jobName(index),
+  policy: "P",
   paused: "q",
   rate: "a",
   demoted: (atMs: number, job: string): string => ranges.demoted + encodeInstant(atMs) + job,
@@ -168,11 +172,28 @@ export interface Job {
     | undefined;
 }
 
-/** The fields of a job that its producer chooses. Procedures write the others. */
-type JobRequest = Omit<
+/** The fields of a job that its producer chooses. The policy and the procedures give the others. */
+type Chosen = Pick<
   Job,
-  "addedAt" | "demotedAt" | "parent" | "hasNotes" | "isUnreadable" | "end"
+  | "payload"
+  | "plannedAt"
+  | "traceparent"
+  | "id"
+  | "priority"
+  | "tenant"
+  | "weight"
+  | "key"
+  | "timeoutMs"
+  | "isParent"
 >;
+
+export interface JobRequest extends Chosen {
+  readonly retry?: RetryOptions | undefined;
+  /** The policy of the producer's definition, if it has one. */
+  readonly policy?: DefinedPolicy | undefined;
+  /** Set if a caller waits for the reply. Other jobs were accepted before, and must not be refused. */
+  readonly mayRefuse?: boolean | undefined;
+}
 
 export const PRIORITY_MAX = 500;
 /** The transaction that ends a job stores it again, with its progress, log and 128 KiB of history. */
@@ -193,9 +214,9 @@ export function jsonBytes(value: unknown): number {
   return utf8(JSON.stringify(value) ?? "").length;
 }
 
-export const rateSchema: is.Schema<readonly number[]> = is.tuple(is.positive, is.positive);
+const rateSchema: is.Schema<readonly number[]> = is.tuple(is.positive, is.positive);
 
-const requestFields: is.FieldsOf<JobRequest> = {
+const requestFields: is.FieldsOf<Chosen> = {
   payload: is.optional(is.json),
   plannedAt: is.optional(is.instantMs),
   traceparent: traceparentField,
@@ -204,15 +225,16 @@ const requestFields: is.FieldsOf<JobRequest> = {
   tenant: is.optional(is.bytes),
   weight: is.optional(is.between(0.1, 10_000)),
   key: is.optional(is.bytes),
-  slots: is.optional(is.positive),
-  rate: is.optional(rateSchema),
-  retry: is.list(is.durationMs, 3),
   timeoutMs: is.optional(is.durationMs),
-  keep: is.list(is.durationMs, 2),
   isParent: is.optional(is.flag),
 };
 
-export const newJobSchema: is.Schema<JobRequest> = is.struct(requestFields);
+export const newJobSchema: is.Schema<JobRequest> = is.struct({
+  ...requestFields,
+  retry: is.optional(retrySchema),
+  policy: is.optional(policySchema),
+  mayRefuse: is.optional(is.flag),
+});
 export const addFields: is.FieldsOf<Start & { readonly job: JobRequest }> = {
   job: newJobSchema,
   atMs: is.optional(is.instantMs),
@@ -221,6 +243,10 @@ export const addFields: is.FieldsOf<Start & { readonly job: JobRequest }> = {
 
 const jobFields: is.FieldsOf<Omit<Job, "isUnreadable">> = {
   ...requestFields,
+  slots: is.optional(is.positive),
+  rate: is.optional(rateSchema),
+  retry: is.list(is.durationMs, 3),
+  keep: is.list(is.durationMs, 2),
   addedAt: is.instantMs,
   demotedAt: is.optional(is.instantMs),
   parent: is.optional(is.shape({ ...refFields, index: is.count })),
@@ -376,7 +402,9 @@ const workerSchema = is.shape({
   /** How long the claims are extended after an outage. 0 once that has happened. */
   graceMs: is.durationMs,
   /** Identifies the worker's code, for the owner of the jobs. */
-  version: is.optional(is.count),
+  version: is.optional(is.shortText),
+  /** The id of its definition, if it has one. */
+  definition: is.optional(is.shortText),
   /** The job that the worker runs alone once its handlers have ended. See `alone.ts`. */
   awaits: is.optional(is.key),
 });
@@ -452,8 +480,8 @@ export function endedAtOf({ end, keep }: Job): number | undefined {
   return end && end.until - (keep[end.is === "done" ? 0 : 1] ?? 0);
 }
 
-export function queueOf({ prefix }: JobRef): string {
-  return decodeKeyPart(text(prefix.slice("q/".length, -1) as Bytes));
+export function queueOf({ prefix }: Pick<JobRef, "prefix">): string {
+  return decodeKeyPart(text(prefix.slice(prefix.indexOf("/") + 1, -1) as Bytes));
 }
 
 /** Returns the job name in an entry's key. `rest` is the key after its first letter. */

@@ -3,7 +3,7 @@ import * as z from "zod";
 import { pageOf, paging, scanPage } from "../../kit/method-pages.ts";
 import * as is from "../../kit/method-schemas.ts";
 import { type Api, itemDeletion, read, type Target, write } from "../../kit/method.ts";
-import { durationMs, policyFields, rate } from "./add-fields.ts";
+import { durationMs, policyFields } from "./add-fields.ts";
 import { CLAIM_COST, claimId, claimInput, claimMethods, claims, settled } from "./claim-methods.ts";
 import { queueDescriptor } from "./descriptor.ts";
 import { CHILD_STATES } from "./job-info.ts";
@@ -12,6 +12,7 @@ import { CHILD_POLICIES, PRIORITY_MAX } from "./layout.ts";
 import { PAGE_JOBS } from "./procedures.ts";
 import { type ChildJob, PARTS_MAX } from "./producer.ts";
 import { type BulkJob, queue, type QueueHandle } from "./queue.ts";
+import { policyMethods, queuePolicy } from "./policy-methods.ts";
 
 const handle = (at: Target): QueueHandle => queue(at, at.name);
 
@@ -86,16 +87,9 @@ export const queueApi: Api = {
       room: "reserve",
       waits: true,
       creates: true,
-      input: {
-        ...claimInput,
-        concurrency: is.positive
-          .optional()
-          .describe("the most jobs that may run in the whole queue"),
-        rate: rate.optional().describe("the most job starts in the whole queue"),
-      },
+      input: claimInput,
       result: is.ok({ jobs: claims }),
-      call: (at, { concurrency, rate, ...options }) =>
-        queue(at, at.name, { concurrency, rate }).claim({ ...options, ...at.options }),
+      call: (at, options) => handle(at).claim({ ...options, ...at.options }),
     }),
     complete: write({
       summary: "end a claimed job successfully",
@@ -110,8 +104,9 @@ export const queueApi: Api = {
     }),
     ...claimMethods("job", handle),
     ...jobMethods(jobs),
+    ...policyMethods(queuePolicy, handle),
     result: read({
-      summary: "wait for the result of a job that was added with keepResultMs",
+      summary: "wait for the result of a job, if the policy has keepResultMs",
       cost: "2 round trips, 1 watch",
       waits: true,
       positional: ["id"],
@@ -120,9 +115,7 @@ export const queueApi: Api = {
         is.ok({ value: is.userValue.optional() }),
         is.refused(["failed", "cancelled", "replaced", "not-found", "timeout"]),
       ]),
-      // Each job has its own retention. The handle's only says that a missing job is no mistake.
-      call: (at, { id, waitMs }) =>
-        queue(at, at.name, { keepResultMs: 1 }).result(id, { waitMs, ...at.options }),
+      call: (at, { id, waitMs }) => handle(at).result(id, { waitMs, ...at.options }),
     }),
     children: read({
       summary: "list the children of a job",

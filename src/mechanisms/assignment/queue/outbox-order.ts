@@ -7,7 +7,7 @@
  *   the order of their latest failures.
  * - I3 Those that pass and fail again take only a share of one handler's time.
  */
-import { OUTBOX_PREFIX } from "./definition.ts";
+import { OUTBOX_PREFIX } from "./policy.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
 import {
   afterInstant,

@@ -71,6 +71,7 @@ import { keepNotice } from "./notices.ts";
 import { ACTIONS, phaseOf } from "./states.ts";
 import { claimsOf, takeTurn, type TurnResult, type WorkerStep, workerStepFields } from "./turn.ts";
 import { expireArgs, expireWorker } from "./worker-records.ts";
+import { type DefinedPolicy, overrideSchema, policySchema } from "./policy.ts";
 
 /** The most jobs in one step. If they have ids, they still fit into one transaction. */
 export const PAGE_JOBS = 200;
@@ -92,11 +93,17 @@ interface AddStep extends Addition {
 
 type Ended = "done" | "failed";
 
+export type PolicyStep =
+  | { readonly do: "setPolicy"; readonly policy: DefinedPolicy }
+  /** Without `limits`, it clears the override. */
+  | { readonly do: "override"; readonly limits?: is.Read<typeof overrideSchema> | undefined };
+
 export type QueueStep = QueueArgs &
   (
     | WorkerStep
     | CallerStep
     | AddStep
+    | PolicyStep
     | { readonly do: "addMany"; readonly jobs: readonly Addition[] }
     | {
         readonly do: "extend";
@@ -123,6 +130,8 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
     cancel: { name: is.bytes, reason: is.text },
     retry: { name: is.bytes },
     delete: { name: is.bytes, state: is.optional(is.oneOf("done", "failed")) },
+    setPolicy: { policy: policySchema },
+    override: { limits: is.optional(overrideSchema) },
     look: { name: is.bytes },
     follow: { name: is.bytes },
     sweep: {
@@ -140,7 +149,10 @@ export interface PageReply {
   readonly replies: readonly QueueReply[];
 }
 
-export type QueueReply =
+/** `policy` is the policy in force. A producer gets it if its own differs, and `look` if it finds no job. */
+export type QueueReply = StepReply & { readonly policy?: DefinedPolicy | undefined };
+
+type StepReply =
   | PageReply
   | { readonly is: "added"; readonly name: string }
   /** The job tree is incomplete. The client must send its next page. */
@@ -205,7 +217,7 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
 
 /** Expires the claims of a worker that has stopped reporting. */
 export const expire: Procedure<ExpireArgs, void> = deadlineProcedure(
-  "assignment/queue/expire@2",
+  "assignment/queue/expire@3",
   expireArgs,
   (tx, args) => {
     const jobs = jobsOf(tx, args.prefix);
@@ -261,7 +273,7 @@ function jobsOf(tx: Tx, prefix: string): Jobs {
 
 /** Applies a batch of queue operations from the producers and workers in one process. */
 export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
-  "assignment/queue/steps@4",
+  "assignment/queue/steps@5",
   queueStep,
   (tx, step) => {
     if (step.do !== "add" && step.do !== "addMany" && step.do !== "extend") tx.useReserve("work");
@@ -276,9 +288,14 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "report":
         return report(jobs, step);
       case "add":
-        return add(jobs, step);
-      case "addMany":
-        return { is: "page", replies: step.jobs.map((each) => add(jobsOf(tx, step.prefix), each)) };
+        return withOtherPolicy(jobs, add(jobs, step), step);
+      case "addMany": {
+        const replies = step.jobs.map((each) => add(jobs, each));
+        return withOtherPolicy(jobs, { is: "page", replies }, step.jobs[0]);
+      }
+      case "setPolicy":
+      case "override":
+        return changePolicy(jobs, step);
       case "extend":
         return extend(jobs, [...step.open], step.parts);
       case "claims":
@@ -316,7 +333,23 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
  * The same procedure under a second name, so that a turn never shares a transaction with an add.
  * That add could wake the worker only through a deadline, which a client must poll for.
  */
-export const queueTurns: typeof queueSteps = { ...queueSteps, name: "assignment/queue/turns@1" };
+export const queueTurns: typeof queueSteps = { ...queueSteps, name: "assignment/queue/turns@2" };
+
+function withOtherPolicy(jobs: Jobs, reply: QueueReply, added: JobToAdd | undefined): QueueReply {
+  const policy = added?.job.policy && jobs.stored.otherThan(added.job.policy);
+  return policy === undefined ? reply : { ...reply, policy };
+}
+
+function changePolicy(jobs: Jobs, step: PolicyStep): QueueReply {
+  const { stored } = jobs;
+  const state = (): string => JSON.stringify([stored.policy, stored.override]);
+  const before = state();
+  if (step.do === "setPolicy") stored.set(step.policy);
+  else stored.setOverride(step.limits && { ...stored.override, ...step.limits });
+  const duplicate = state() === before;
+  if (!duplicate) jobs.wakeIfReady();
+  return { is: "ok", duplicate };
+}
 
 function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "do">): QueueReply {
   const owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
@@ -326,7 +359,7 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "
     endWaiting(jobs, owner.found, { is: "cancelled", isReplaced: true });
   if (owner.action === "delete" && owner.found !== undefined)
     keepNotice(jobs, owner.name, owner.found.job, () => void cancel(jobs, owner.name, ""));
-  const name = jobs.create(job, { atMs, delayMs }, owner.running);
+  const name = jobs.create(jobs.withPolicy(job), { atMs, delayMs }, owner.running);
   if (replace === true && job.id !== undefined) replaceFailed(jobs, name, job.id);
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
@@ -379,7 +412,7 @@ export function inspect(jobs: Jobs, name: string): QueueReply {
   const found = jobs.find(name);
   if (found === undefined) {
     const ending = endingOf(jobs, name);
-    return { is: "none", ending: ending && { ...ending, name } };
+    return { is: "none", ending: ending && { ...ending, name }, policy: jobs.stored.policy };
   }
   const { job, state } = found;
   const notes = job.hasNotes === true ? jobs.getJson(keys.notes(name), notesSchema) : undefined;

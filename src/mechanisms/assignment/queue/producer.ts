@@ -1,6 +1,6 @@
 /**
- * The producer side of a queue. Validates jobs, attaches the queue's policy to them, and splits
- * large job trees into several requests.
+ * The producer side of a queue. Validates jobs, and splits large
+ * job trees into several requests.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
@@ -12,23 +12,19 @@ import {
 } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { JSON_REMEDY, toJsonData } from "../../../contract/json-data.ts";
-import { parseRetry } from "../../../contract/retry-options.ts";
+import {
+  parseRetry,
+  requireHandlerTimeout,
+  type RetryOptions,
+} from "../../../contract/retry-options.ts";
 import type { DeferredCall, JoinOptions } from "../../../contract/sql.ts";
 import { currentTraceparent } from "../../kit/diagnostics.ts";
 import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
-import {
-  definitionOf,
-  PER_KEY_OPTIONS,
-  policyOf,
-  QUEUE,
-  readPolicy,
-  type QueueDefinition,
-  type QueueOptions,
-  type QueuePolicy,
-} from "./definition.ts";
+import { definitionOf, QUEUE, type QueueDefinition } from "./definition.ts";
+import { policyOf, RETRY } from "./policy.ts";
 import type { FlowPart } from "./flows.ts";
 import type { JobToAdd } from "./jobs.ts";
 import {
@@ -43,10 +39,9 @@ import { type Addition, type QueueReply, queueSteps } from "./procedures.ts";
 import type { Added, AddOptions } from "./queue.ts";
 
 /** How one job is run. Each field replaces what the queue's definition computes or sets. */
-export interface JobPolicy extends Pick<
-  QueueOptions<unknown>,
-  "perKey" | "retry" | "keepResultMs" | "keepFailedMs"
-> {
+export interface JobPolicy {
+  /** The retry policy. Default: for each field, that of the queue's policy. */
+  readonly retry?: RetryOptions | undefined;
   /**
    * The ordering key. Jobs with the same key start in the order they were added. Default: the
    * result of `key` of the definition.
@@ -56,7 +51,7 @@ export interface JobPolicy extends Pick<
   readonly tenant?: string | undefined;
   /** The weight of the tenant, from 0.1 to 10,000. Default: that of the definition, or 1. */
   readonly weight?: number | undefined;
-  /** The timeout of one attempt. Default: `timeoutMs` of the definition. */
+  /** The timeout of one attempt. Default: `timeoutMs` of the queue's policy. */
   readonly attemptTimeoutMs?: number | undefined;
 }
 
@@ -88,13 +83,10 @@ export const JOB_OPTIONS: OptionNames<Omit<JobOptions, "children">> = {
   delayMs: true,
   priority: true,
   key: true,
-  perKey: true,
   tenant: true,
   weight: true,
   retry: true,
   attemptTimeoutMs: true,
-  keepResultMs: true,
-  keepFailedMs: true,
 };
 const CHILD_NAMES = { queue: 0, payload: 0, onFailure: 0, ...JOB_OPTIONS, children: 0 };
 const DEPTH_MAX = 100;
@@ -138,46 +130,24 @@ export async function prepareJob<Out>(
     throw on.invalid(`weight is ${formatValue(weight)}`, "Give a number, 0.1 to 10,000.");
   if (weight !== undefined && tenant === undefined)
     throw on.invalid("weight needs a tenant", "Give tenant, or define the queue with one.");
-  if (options.perKey !== undefined && key === undefined)
-    throw on.invalid("perKey needs a key", "Give key, or define the queue with one.");
-  const { retry, keep, slots, keyRate, timeoutMs } = policyFor(on, definition, options);
+  const { retry, attemptTimeoutMs: timeoutMs } = options;
+  if (retry !== undefined) parseRetry(on.object, RETRY, retry);
+  requireHandlerTimeout(on.object, timeoutMs);
   const job = {
     payload,
-    retry,
-    keep,
+    policy: policyOf(definition),
+    mayRefuse: true,
+    retry: retry && { ...retry },
     timeoutMs,
     priority,
     weight,
     traceparent: currentTraceparent(on.layer),
     id: partOf(on, "id", id),
     tenant: partOf(on, "tenant", tenant),
+    key: partOf(on, "key", key),
     isParent: children.length > 0 || undefined,
   };
-  if (key === undefined) return { job, ...start };
-  return { job: { ...job, key: partOf(on, "key", key), slots, rate: keyRate }, ...start };
-}
-
-/** Returns the policy of the definition, with the fields of one job laid over it. */
-function policyFor(
-  on: PrimitiveObject,
-  definition: QueueOptions<never> & { readonly name: string },
-  { perKey, retry, attemptTimeoutMs, keepResultMs, keepFailedMs }: JobPolicy,
-): QueuePolicy {
-  const given = [perKey, retry, attemptTimeoutMs, keepResultMs, keepFailedMs];
-  if (given.every((each) => each === undefined)) return policyOf(definition);
-  if (perKey !== undefined) requireKnownOptions(`${on.object}, perKey`, perKey, PER_KEY_OPTIONS);
-  const [attempts, minMs, maxMs] = policyOf(definition).retry;
-  const options = {
-    perKey: {
-      concurrency: perKey?.concurrency ?? definition.perKey?.concurrency,
-      rate: perKey?.rate ?? definition.perKey?.rate,
-    },
-    retry: parseRetry(on.object, { attempts, minMs, maxMs }, retry),
-    timeoutMs: attemptTimeoutMs ?? definition.timeoutMs,
-    keepResultMs: keepResultMs ?? definition.keepResultMs,
-    keepFailedMs: keepFailedMs ?? definition.keepFailedMs,
-  };
-  return readPolicy(options, on.object);
+  return { job, ...start };
 }
 
 /** Returns the result of `add`. `id` is in its stored form. */
@@ -191,7 +161,11 @@ export function deferAdd(
   { prefix, layer }: PrimitiveObject,
   addition: Addition,
 ): { readonly call: DeferredCall; readonly added: Added } {
-  const job = { ...addition.job, id: addition.job.id ?? randomId(layer.entropy) };
+  const job = {
+    ...addition.job,
+    id: addition.job.id ?? randomId(layer.entropy),
+    mayRefuse: undefined,
+  };
   const call = queueSteps.defer({ do: "add", prefix, ...addition, job });
   return {
     call: { ...call, isUrgent: addition.replace === true },

@@ -30,3 +30,5 @@ export type {
 } from "./queue.ts";
 export type { Handler, JobFacts, RunningJob } from "./running-job.ts";
 export type { ChildJobs } from "./child-types.ts";
+export type { PolicyOf } from "./policy.ts";
+export type { PolicyOverride } from "./policy-calls.ts";

@@ -51,7 +51,7 @@ import {
 import type { BatchHandler, BatchOptions } from "./batches.ts";
 import {
   definitionOf,
-  policyOf,
+  defineQueue,
   QUEUE,
   type QueueDefinition,
   type QueueOptions,
@@ -93,6 +93,8 @@ import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../ki
 import { dateOf } from "../../kit/date-of.ts";
 import { fail, QuorateError } from "../../../base/errors.ts";
 import { readResult, withSchemas } from "../../kit/typed-values.ts";
+import type { Define, PolicyMethods } from "./policy-calls.ts";
+import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 /**
  * With `tx`, the job is added about 50 ms after the commit, and `id` defaults to a random id. If
@@ -156,12 +158,8 @@ export type Retried =
  * Methods identify a job by the id given to `add`, or by its number, such as `#17`. An id names the
  * latest job that has it. `cancel` also stops an earlier one that still runs.
  */
-export interface QueueHandle<
-  In = unknown,
-  Out = In,
-  ResultIn = unknown,
-  ResultOut = ResultIn,
-> extends ClaimMethods<Out, ResultIn> {
+export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultOut = ResultIn>
+  extends ClaimMethods<Out, ResultIn>, PolicyMethods<QueueOptions<never>> {
   readonly name: string;
   /**
    * Adds a job. Throws INVALID for an invalid payload. The jobs of one connection, or of one `tx`,
@@ -178,6 +176,8 @@ export interface QueueHandle<
   /**
    * Adds any number of jobs in their order, and returns a result for each. If one is invalid, it
    * throws INVALID and adds none. Await the call before you change its jobs, or add one that must follow them.
+   *
+   * A missing key or tenant is found by the backend, so it refuses only its page and the later ones.
    *
    * With `tx`, all jobs commit together. Without it, only each page of up to 200 jobs is atomic, and
    * `timeoutMs` applies to each page. After an error, the first `error.details.added` jobs were added or
@@ -274,9 +274,14 @@ export class Queue<K extends string> extends Claims<unknown> {
   readonly #on: PrimitiveObject;
   readonly #definition: QueueDefinition;
 
-  constructor(on: OnCommitment, definition: QueueDefinition, kind: Kind & { readonly name: K }) {
+  constructor(
+    on: OnCommitment,
+    definition: QueueDefinition,
+    kind: Kind & { readonly name: K },
+    define: Define = defineQueue,
+  ) {
     const object = objectOf(on, kind, definition.name);
-    super(object, definition);
+    super(object, definition, define);
     this.#kind = kind.name;
     this.#on = object;
     this.name = this.#on.name;
@@ -331,6 +336,7 @@ export class Queue<K extends string> extends Claims<unknown> {
           throw explainSize(on, job.payload, error);
         })
       : addFlow(on, { job, ...start }, parts, call));
+    warnOfOtherPolicy(on, job.policy, reply.policy);
     return addedOf(reply, job.id);
   }
 
@@ -372,8 +378,8 @@ export class Queue<K extends string> extends Claims<unknown> {
   async result(id: string, options: WaitOptions = {}): Promise<JobResult> {
     requireCallOptions(this.#on.object, options, { waitMs: true });
     const call = { signal: options.signal, timeoutMs: options.timeoutMs };
-    const { found, ending } = await this.#look(id, call);
-    const [keepMs] = (found?.job ?? policyOf(this.#definition)).keep;
+    const { found, ending, policy = this.#definition } = await this.#look(id, call);
+    const keepMs = (found ? found.job.keep[0] : policy.keepResultMs) ?? 0;
     if (keepMs === 0 && ending === undefined)
       throw this.#on.invalid("keeps no results", "Define the queue with keepResultMs.");
     if (found === undefined) return this.#refusalOf(id, ending);
@@ -628,7 +634,7 @@ function toAccepted(reply: QueueReply): Accepted {
 }
 
 /** A job, or how it has ended if it was deleted. */
-interface Looked {
+interface Looked extends Pick<QueueReply, "policy"> {
   readonly found?: FoundJob;
   /** See `numberedSince`. */
   readonly since?: number | undefined;

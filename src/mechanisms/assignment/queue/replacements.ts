@@ -17,27 +17,29 @@ const CLAIM_SHARE = 1 / 6;
 
 export class Replacements {
   readonly #on: PrimitiveObject;
-  readonly #waitMs: number;
   #hasMetId = false;
   #isWaiting = false;
 
-  constructor(on: PrimitiveObject, claimMs: number) {
-    [this.#on, this.#waitMs] = [on, Math.min(WAIT_MS_MAX, claimMs * CLAIM_SHARE)];
+  constructor(on: PrimitiveObject) {
+    this.#on = on;
   }
 
   /** Takes a turn that may claim jobs. */
-  async turn(send: (stopsAtId: boolean) => Promise<TurnResult>): Promise<TurnResult> {
-    if (this.#hasMetId && !this.#isWaiting) await this.#wait();
+  async turn(
+    claimMs: number,
+    send: (stopsAtId: boolean) => Promise<TurnResult>,
+  ): Promise<TurnResult> {
+    if (this.#hasMetId && !this.#isWaiting) await this.#wait(claimMs);
     const reply = await send(!this.#hasMetId);
     this.#hasMetId ||= reply.is === "claimed" && reply.hasMetId === true;
     return reply;
   }
 
-  #wait(): Promise<void> {
+  #wait(claimMs: number): Promise<void> {
     const on = this.#on;
     this.#isWaiting = true;
     return new Promise((resolve) => {
-      const cancel = on.layer.clock.after(this.#waitMs, resolve);
+      const cancel = on.layer.clock.after(Math.min(WAIT_MS_MAX, claimMs * CLAIM_SHARE), resolve);
       const end = (): void => {
         this.#isWaiting = false;
         cancel();

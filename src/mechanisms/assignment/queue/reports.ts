@@ -33,7 +33,6 @@ import {
   LOG_LINES_MAX,
   notesSchema,
   PLAIN,
-  rateSchema,
   retryDelay,
   type Tries,
   triesOf,
@@ -75,8 +74,6 @@ export const reportSchema = is.shape({
   changes: is.optional(is.list(changeSchema, CHANGES_MAX)),
   /** The retry policy for a failed attempt, if it is not the one that is stored with the job. */
   retry: is.optional(is.list(is.durationMs, 3)),
-  /** The queue's rate, if the claim was counted against one. */
-  rate: is.optional(rateSchema),
   /** The log of this attempt. Only in `progress` reports. */
   lines: is.optional(linesSchema),
   ...failureFields,
@@ -159,7 +156,7 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
     return succeed(jobs, job, tries, report);
   if (outcome === "refused" || report.isUnstarted === true) {
     jobs.owner?.returned(name, job);
-    refundRates(jobs, job, tries.startedAt ?? 0, report.rate);
+    refundRates(jobs, job, tries.startedAt ?? 0);
   }
   const uncounted = { ...tries, count: Math.max(0, tries.count - 1), startedAt: undefined };
   if (isCancelled) return jobs.end(name, job, uncounted, { is: "cancelled", result: report.value });
@@ -192,11 +189,11 @@ function applyOutcome(jobs: Jobs, job: Job, tries: Tries, report: Report, by: st
 function succeed(jobs: Jobs, job: Job, tries: Tries, report: Report): void {
   jobs.end(report.job, job, tries, { is: "done", result: report.value });
   for (const change of report.changes ?? []) {
-    if (change.do === "add")
-      jobs
-        .other(change.prefix)
-        .create({ ...change.job, id: undefined, isParent: undefined }, change);
-    else if (change.value === undefined) jobs.tx.delete(change.key as Bytes);
+    if (change.do === "add") {
+      const target = jobs.other(change.prefix);
+      const added = { ...change.job, id: undefined, isParent: undefined, mayRefuse: false };
+      target.create(target.withPolicy(added), change);
+    } else if (change.value === undefined) jobs.tx.delete(change.key as Bytes);
     else jobs.tx.put(change.key as Bytes, change.value as Bytes);
   }
 }

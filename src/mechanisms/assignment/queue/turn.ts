@@ -13,11 +13,12 @@ import { RENEW_SHARE } from "../../kit/claim.ts";
 import * as is from "../../kit/schema.ts";
 import { claimForWorker } from "./alone.ts";
 import { type ClaimedJob, claimedJob, type ClaimResult } from "./claiming.ts";
-import { keys, PRIORITY_MAX, ranges, rateSchema, triesOf, workerId, workerOf } from "./layout.ts";
+import { keys, PRIORITY_MAX, ranges, triesOf, workerId, workerOf } from "./layout.ts";
 import type { Jobs } from "./jobs.ts";
 import { confirmNotices, type FailedJob, takeNotices, wakeForNotices } from "./notices.ts";
 import { applyLateReport, applyReport, type Report, reportSchema } from "./reports.ts";
-import { removeWorker, storeWorker } from "./worker-records.ts";
+import { arrive, countWorker, removeWorker, storeWorker } from "./worker-records.ts";
+import { type DefinedPolicy, policySchema } from "./policy.ts";
 
 export interface Turn {
   readonly worker: string;
@@ -25,7 +26,8 @@ export interface Turn {
   readonly by: string;
   /** The sequence number of this turn, starting at 1. */
   readonly turn: number;
-  readonly claimMs: number;
+  /** The policy of the worker's definition, if it has one. */
+  readonly policy?: DefinedPolicy | undefined;
   /** How long the worker stays registered without jobs, if that is more than `IDLE_MS`. */
   readonly restMs?: number | undefined;
   readonly reports: readonly Report[];
@@ -37,15 +39,12 @@ export interface Turn {
   readonly busyMs?: number | undefined;
   /** True if the worker is stopping, so its entry can be deleted. */
   readonly leaves?: boolean | undefined;
-  /** `concurrency` and `rate` are limits for the whole queue. */
-  readonly concurrency?: number | undefined;
-  readonly rate?: readonly number[] | undefined;
   /** If set, the worker stops claiming at the first job with another priority. */
   readonly priority?: number | undefined;
   /** If set, the worker stops claiming at the first job with an id. See `Replacements`. */
   readonly stopsAtId?: boolean | undefined;
   /** Stored in the worker's record. */
-  readonly version?: number | undefined;
+  readonly version?: string | undefined;
 }
 
 export type TurnResult =
@@ -54,6 +53,10 @@ export type TurnResult =
       readonly tokenBase: number;
       readonly jobs: readonly ClaimedJob[];
       readonly failures?: readonly FailedJob[] | undefined;
+      /** The policy in force, if it is not the worker's. */
+      readonly policy?: DefinedPolicy | undefined;
+      /** Set if the claims count against a rate. */
+      readonly hasRate?: true | undefined;
       /** When to ask again, in ms, because the queue's rate limit then allows another job. */
       readonly pauseMs?: number | undefined;
       /** Set if the worker has claims in a paused queue. */
@@ -70,7 +73,7 @@ const turnFields: is.FieldsOf<Turn> = {
   worker: workerId,
   by: is.shortText,
   turn: is.count,
-  claimMs: is.durationMs,
+  policy: is.optional(policySchema),
   restMs: is.optional(is.durationMs),
   reports: is.list(reportSchema),
   want: is.count,
@@ -78,11 +81,9 @@ const turnFields: is.FieldsOf<Turn> = {
   wantsFailures: is.optional(is.flag),
   busyMs: is.optional(is.count),
   leaves: is.optional(is.flag),
-  concurrency: is.optional(is.positive),
-  rate: is.optional(rateSchema),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
   stopsAtId: is.optional(is.flag),
-  version: is.optional(is.count),
+  version: is.optional(is.shortText),
 };
 
 /** The requests of a worker. */
@@ -121,12 +122,14 @@ export const RULES: QueueRules = {
 };
 
 export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
-  const { worker, by, turn, claimMs, leaves, version } = step;
+  const { worker, by, turn, leaves, version } = step;
   const { tx } = jobs;
   // Claims take little room, and without them a store that is full of jobs could not drain.
   if (step.reports.every((report) => report.is === "release")) tx.useReserve("locks");
   const before = workerOf(jobs.get(keys.worker(worker)));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
+  const definition = leaves === true ? before?.definition : arrive(jobs, step.policy);
+  const { claimMs, rate } = jobs.policy;
   jobs.isInTurn = true;
   jobs.idle.arrive(worker);
   confirmNotices(jobs, step.told ?? []);
@@ -134,8 +137,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const want = isLarge ? 0 : step.want;
   let claims = before?.claims ?? 0;
   jobs.reporter = { worker, failures, claims };
-  for (const given of step.reports) {
-    const report = step.rate === undefined ? given : { ...given, rate: step.rate };
+  for (const report of step.reports) {
     const claim = RULES.claimOf(jobs, report.worker ?? worker, report);
     if (claim === undefined) applyLateReport(jobs, report);
     else if (applyReport(jobs, report, claim, by) && report.worker === undefined) claims--;
@@ -143,24 +145,31 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const result = claimForWorker(jobs, { ...step, want }, before?.awaits);
   const { taken, isCutShort, isAtLimit, awaits } = result;
   claims = Math.max(0, claims + taken.length);
-  if (leaves === true && claims === 0) removeWorker(jobs, worker, before);
+  const isGone = leaves === true && claims === 0;
+  if (isGone) removeWorker(jobs, worker, before);
   else {
     const idleMs = Math.max(claimMs, IDLE_MS, step.restMs ?? 0);
-    const until = Math.ceil(tx.now + (claims === 0 ? idleMs : claimMs));
+    // If this reply is lost, the worker does not learn of a shorter `claimMs`.
+    const promised = before?.claims && claims > taken.length ? before.until : 0;
+    const until = Math.max(promised, Math.ceil(tx.now + (claims === 0 ? idleMs : claimMs)));
     const graceMs = outageGraceMs(claimMs);
-    storeWorker(jobs, worker, { by, turn, claims, until, graceMs, version, awaits }, before?.dueAt);
+    const record = { by, turn, claims, until, graceMs, version, definition, awaits };
+    storeWorker(jobs, worker, record, before?.dueAt);
   }
+  const isIdle = want > taken.length && !isCutShort && leaves !== true;
+  if (!isIdle) jobs.idle.remove(worker);
+  countWorker(jobs, before?.definition, isGone ? undefined : definition);
   const claimed = {
     is: "claimed",
     tokenBase: tx.tokenBase,
     jobs: taken,
+    policy: jobs.stored.otherThan(step.policy),
+    hasRate: rate && true,
     ...(result.hasMetId === true && { hasMetId: true as const }),
     ...(failures.length > 0 && { failures }),
     ...(claims > 0 && jobs.get(keys.paused) !== undefined && { isPaused: true as const }),
   } as const;
-  if (want > taken.length && !isCutShort && leaves !== true)
-    return { ...claimed, ...goIdle(jobs, worker, step, result) };
-  jobs.idle.remove(worker);
+  if (isIdle) return { ...claimed, ...goIdle(jobs, worker, step, result) };
   if (isAtLimit !== true) jobs.wakeIfReady();
   if (leaves === true) wakeForNotices(jobs);
   return claimed;
@@ -170,18 +179,14 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
 export function goIdle(
   jobs: Jobs,
   worker: string,
-  step: Pick<Turn, "concurrency" | "rate" | "priority" | "restMs">,
-  { pauseMs, isAtLimit, awaits }: ClaimResult,
+  { priority, restMs = 0 }: Pick<Turn, "priority" | "restMs">,
+  { pauseMs, awaits }: ClaimResult,
 ): { readonly idleSince: number; readonly pauseMs: number | undefined } {
-  const { concurrency, rate, priority, restMs = 0 } = step;
   const waitMs = Math.min(pauseMs ?? Infinity, Math.max(IDLE_TURN_MS, restMs * RENEW_SHARE));
   const isAwaited = pauseMs !== undefined && jobs.idle.expect(worker, jobs.tx.now + waitMs);
-  // During a deployment, another worker may have a higher concurrency or rate.
-  const isLimited = isAtLimit === true || (priority ?? awaits) !== undefined;
-  const isHeldBack = pauseMs !== undefined || (isLimited && jobs.hasReady());
-  const limits = JSON.stringify([concurrency, rate, priority, awaits]);
+  const isHeldBack = (priority ?? awaits) !== undefined && jobs.hasReady();
   return {
-    idleSince: jobs.idle.add(worker, limits, isHeldBack),
+    idleSince: jobs.idle.add(worker, JSON.stringify([priority, awaits]), isHeldBack),
     pauseMs: isAwaited ? waitMs : undefined,
   };
 }

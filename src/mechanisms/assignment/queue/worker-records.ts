@@ -5,6 +5,7 @@ import { keys, ranges, triesOf, workerId, workerOf, type WorkerRecord } from "./
 import type { ExpireArgs, Jobs } from "./jobs.ts";
 import { wakeForNotices } from "./notices.ts";
 import { loseClaim } from "./reports.ts";
+import type { DefinedPolicy } from "./policy.ts";
 
 export const expireArgs: is.Schema<ExpireArgs> = is.struct({
   prefix: is.prefix,
@@ -17,6 +18,35 @@ export const expireArgs: is.Schema<ExpireArgs> = is.struct({
  * keys, because it may release waiting jobs, unblock a parent or create a replacement job.
  */
 export const ENDED_PAGE = 3;
+
+/** A worker may have expired in an outage. Its definition stays alive until it has had time to return. */
+const RETURN_MS = 30_000;
+
+/** Notes the request of a worker whose definition has `policy`, and returns the id of that. */
+export function arrive(jobs: Jobs, policy: DefinedPolicy | undefined): string | undefined {
+  const [before, id] = [jobs.stored.policy, policy && jobs.stored.arrive(policy)];
+  // The awaited worker may be waiting out a rate that no longer applies.
+  if (!jobs.stored.isInForce(before)) jobs.wakeIfReady();
+  return id;
+}
+
+/** Counts a worker whose record had the definition `before`, and now has `after`. */
+export function countWorker(
+  jobs: Jobs,
+  before?: string,
+  after?: string,
+  aliveUntil?: number,
+): void {
+  if ((before ?? after) === undefined) return;
+  jobs.stored.change((definitions) => {
+    const [own, newest] = [definitions.find(before), definitions.newerThan().at(-1)];
+    definitions.count(before, after);
+    if (own !== undefined && aliveUntil !== undefined) own.aliveUntil = aliveUntil;
+    // In a rollback, the turn of an older worker brings its policy back.
+    const next = definitions.newerThan().at(-1);
+    if (after === undefined && next !== undefined && next !== newest) jobs.idle.wakeAnother();
+  });
+}
 
 /** Stores a worker. Its deadline, at `dueAt`, moves only if it would fire too late. */
 export function storeWorker(
@@ -56,6 +86,7 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
   }
   jobs.delete(keys.worker(worker));
   jobs.idle.remove(worker);
+  countWorker(jobs, record?.definition, undefined, Math.ceil(tx.now + RETURN_MS));
   if (record !== undefined) wakeForNotices(jobs);
   // The ended claims may have kept other workers at the queue's concurrency limit.
   if ((record?.claims ?? 0) > 0 || args.by !== undefined) jobs.wakeIfReady();

@@ -21,13 +21,15 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import type * as kit from "../../kit/work-source.ts";
 import type { ClaimedJob } from "./claiming.ts";
-import { policyOf, type QueueDefinition } from "./definition.ts";
+import type { QueueDefinition, QueueOptions } from "./definition.ts";
 import { formatJobId, keys, maxAttemptsOf, partText, ranges } from "./layout.ts";
 import { queueTurns } from "./procedures.ts";
 import { type JobData, type JobTask, prepareRun, type RunningJob } from "./running-job.ts";
 import { Replacements } from "./replacements.ts";
 import type { Report } from "./reports.ts";
 import { IDLE_TURN_MS, type TurnResult, type WorkerStep } from "./turn.ts";
+import { applyDefaults, type DefinedPolicy, policyOf, type QueuePolicy } from "./policy.ts";
+import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 
 type Request = kit.TurnRequest<JobTask, JobData>;
 
@@ -36,7 +38,9 @@ const FULL_PAUSE_MS = 1_000;
 
 /** Takes turns for any primitive whose work is stored as jobs. `J` is the handler's argument. */
 export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData> {
-  readonly claimMs: number;
+  /** The policy that was in force at the latest turn, without the override. */
+  protected policy: QueuePolicy;
+  readonly #ownPolicy: DefinedPolicy | undefined;
   readonly idleKey: Bytes;
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[] = [
     (signal) => this.#watchCancellations(signal),
@@ -59,12 +63,21 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
   #restMs: number | undefined;
   readonly #endRest = (): void => this.#events.flush();
 
-  constructor(on: PrimitiveObject, claimMs: number, events: kit.WorkerEvents<JobTask>) {
-    [this.#on, this.claimMs, this.#events] = [on, claimMs, events];
+  constructor(
+    on: PrimitiveObject,
+    definition: QueueOptions<never>,
+    events: kit.WorkerEvents<JobTask>,
+  ) {
+    [this.#on, this.#ownPolicy, this.#events] = [on, policyOf(definition), events];
+    this.policy = applyDefaults(on.prefix, this.#ownPolicy);
     this.#id = `${id63(on.layer.entropy).toString(36)}.`;
     this.idleKey = on.key(keys.idle(this.#id));
     this.#epoch = epochOf(on.layer);
     this.#rename();
+  }
+
+  get claimMs(): number {
+    return this.policy.claimMs;
   }
 
   abstract prepare(
@@ -105,7 +118,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     const idleTurnMs = Math.max(IDLE_TURN_MS, (this.#restMs ?? 0) * RENEW_SHARE);
     const { tokenBase, idleSince, isPaused, pauseMs = idleTurnMs } = reply;
     const taskOf = (job: ClaimedJob): JobTask => {
-      const { name, attempt, attempts, lost = 0, aloneMs, claimIsStart } = job;
+      const { name, attempt, attempts, lost = 0, aloneMs, claimIsStart = reply.hasRate } = job;
       const id = formatJobId(name, job);
       return this.describe({
         job,
@@ -161,8 +174,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     // The unanswered turn may already have claimed as many jobs as the worker can run.
     const want = this.#isReplyLost || isFull ? 0 : request.want;
     const [by, turn, reports] = [processName(on), ++this.#turn, [...progress, ...outcomes]];
-    const [claimMs, restMs] = [this.claimMs, this.#restMs];
-    const step = { worker, by, turn, claimMs, restMs, reports, want, busyMs, leaves };
+    const [policy, restMs] = [this.#ownPolicy, this.#restMs];
+    const step = { worker, by, turn, policy, restMs, reports, want, busyMs, leaves };
     const notices = { told: request.told, wantsFailures: request.wantsFailures && !isFull };
     const reply = await this.call({ do: "turn", ...step, ...notices }, { timeoutMs }).catch(
       (error: unknown) => {
@@ -173,6 +186,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       },
     );
     if (reply.is !== "claimed") return reply;
+    this.policy = applyDefaults(on.prefix, reply.policy ?? policy);
+    warnOfOtherPolicy(on, policy, reply.policy);
     for (const sent of progress)
       if (this.#progress.get(sent.claim + sent.job) === sent)
         this.#progress.delete(sent.claim + sent.job);
@@ -182,8 +197,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
     const claims = await this.call({ do: "claims", worker, knows }, { timeoutMs });
-    const { failures, isPaused } = reply;
-    return claims.is === "claimed" ? { ...claims, failures, isPaused } : claims;
+    const { failures, isPaused, hasRate } = reply;
+    return claims.is === "claimed" ? { ...claims, failures, isPaused, hasRate } : claims;
   }
 
   #rename(): void {
@@ -220,24 +235,19 @@ export class QueueSource<T> extends JobSource<RunningJob<T>> {
     definition: QueueDefinition<unknown, T>,
     events: kit.WorkerEvents<JobTask>,
   ) {
-    super(on, policyOf(definition).claimMs, events);
+    super(on, definition, events);
     [this.#on, this.#definition] = [on, definition];
     // The messages of an outbox cannot be replaced.
     if (on.layer.keyspace.sql !== undefined && on.itemName === "job")
-      this.#replacements = new Replacements(on, this.claimMs);
-  }
-
-  protected override describe(task: JobTask): JobTask {
-    return this.#definition.rate === undefined ? task : { ...task, claimIsStart: true };
+      this.#replacements = new Replacements(on);
   }
 
   protected call(step: WorkerStep, options: CallOptions): Promise<TurnResult> {
-    const [{ prefix }, { concurrency, rate }] = [this.#on, policyOf(this.#definition)];
-    const given = step.do === "turn" ? { ...step, prefix, concurrency, rate } : { ...step, prefix };
+    const given = { ...step, prefix: this.#on.prefix };
     const send = (sent: typeof given): Promise<TurnResult> =>
       this.#on.unordered.step(queueTurns, sent, options) as Promise<TurnResult>;
     if (given.do !== "turn" || given.want === 0 || !this.#replacements) return send(given);
-    return this.#replacements.turn((stopsAtId) => send({ ...given, stopsAtId }));
+    return this.#replacements.turn(this.claimMs, (stopsAtId) => send({ ...given, stopsAtId }));
   }
 
   async prepare(

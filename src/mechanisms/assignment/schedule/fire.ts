@@ -109,7 +109,7 @@ function advance(
 
 /** Adds the job for a planned time, unless it is already waiting or running. */
 function addJob(tx: Tx, target: Target, at: number, backfill: boolean): Added {
-  const job = { ...target.job, id: utf8(jobId(target, at)), plannedAt: at };
+  const job = { ...target.job, id: utf8(jobId(target, at)), plannedAt: at, mayRefuse: false };
   const prefix = queuePrefix(target.queue);
   const [outcome] = queueSteps.run(tx, [{ do: "add", prefix, job, delayMs: 0 }]);
   const added = unwrapStep(outcome);

@@ -2,8 +2,7 @@
 import { requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import {
-  OUTBOX_PREFIX,
-  policyOf,
+  requirePolicy,
   QUEUE,
   type QueueDefinition,
   type QueueOptions,
@@ -11,6 +10,7 @@ import {
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
+import { OUTBOX_PREFIX } from "../../assignment/queue/policy.ts";
 
 export const OUTBOX: Kind & { readonly name: "outbox" } = {
   name: "outbox",
@@ -62,14 +62,6 @@ export function defineOutbox(given: Name, options: OutboxOptions<never> = {}): o
   const name = nameText(given, "outbox");
   const names = { payload: true, key: true, retry: true, timeoutMs: true, claimMs: true };
   requireKnownOptions(`outbox ${name}`, options, names);
-  const { retry: wanted = {}, timeoutMs = 30_000 } = options;
-  requireKnownOptions(`outbox ${name}, retry`, wanted, {
-    attempts: true,
-    minMs: true,
-    maxMs: true,
-  });
-  const retry = { ...wanted, attempts: wanted.attempts ?? Number.MAX_SAFE_INTEGER };
-  const queue = { ...options, kind: "queue", name, retry, timeoutMs };
-  policyOf(queue, "outbox");
-  return { kind: "outbox", name, queue };
+  requirePolicy(`outbox ${name}`, options);
+  return { kind: "outbox", name, queue: { ...options, kind: "queue", name } };
 }

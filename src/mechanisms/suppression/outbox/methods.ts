@@ -14,6 +14,11 @@ import * as is from "../../kit/method-schemas.ts";
 import { type Api, type Target, write } from "../../kit/method.ts";
 import { outboxDescriptor } from "./descriptor.ts";
 import { outbox, type OutboxHandle } from "./outbox.ts";
+import {
+  handlerPolicy,
+  policyMethods,
+  queuePolicy,
+} from "../../assignment/queue/policy-methods.ts";
 
 const handle = (at: Target): OutboxHandle => outbox(at, at.name);
 
@@ -67,6 +72,7 @@ export const outboxApi: Api = {
     }),
     ...claimMethods("message", handle),
     ...jobMethods(messages),
+    ...policyMethods(queuePolicy.pick({ key: true }).extend(handlerPolicy), handle),
   },
   streams: jobStreams(messages),
   sdkOnly: { relay: ["send each message", "1 round trip and 1 flush for many messages"] },

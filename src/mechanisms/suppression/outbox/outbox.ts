@@ -31,6 +31,7 @@ import { isDefinition } from "../../kit/definition.ts";
 import type { TxOptions } from "../../kit/sql-transaction.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
 import { defineOutbox, OUTBOX, type OutboxDefinition, type OutboxOptions } from "./definition.ts";
+import type { Define, PolicyMethods } from "../../assignment/queue/policy-calls.ts";
 
 /** `id` is identical for all attempts. Send it with the message so the receiver can deduplicate. */
 export type Message<T> = JobFacts & Pick<RunningJob<T>, "payload" | "signal">;
@@ -38,7 +39,7 @@ export type Message<T> = JobFacts & Pick<RunningJob<T>, "payload" | "signal">;
 export interface OutboxPublishOptions extends TxOptions, Pick<JobPolicy, "attemptTimeoutMs"> {
   /** The ordering key of this message. Default: that of the definition. */
   readonly key?: string | undefined;
-  /** The retry policy of this message. Default: that of the definition. */
+  /** The retry policy of this message. Default: that of the outbox. */
   readonly retry?: JobPolicy["retry"];
   /**
    * The id that receivers use to deduplicate. Default: a random id. Set it to retry `publish`
@@ -66,7 +67,8 @@ export type OutboxExplanation = QueueExplanation<"outbox">;
 const PUBLISH_OPTIONS = { id: true, tx: true, key: true, retry: true, attemptTimeoutMs: true };
 
 /** The inherited methods behave as they do on a queue. */
-export interface OutboxHandle<In = unknown, Out = In> extends Pick<QueueHandle<In, Out>, Shared> {
+export interface OutboxHandle<In = unknown, Out = In>
+  extends Pick<QueueHandle<In, Out>, Shared>, PolicyMethods<OutboxOptions<never>> {
   /**
    * Publishes a message, unless an undelivered message has the same `id`. With `tx`, `duplicate` is
    * always false, because that check runs after the commit. Throws INVALID for an invalid payload.
@@ -120,7 +122,8 @@ export function outbox(
   const definition = isDefinition("outbox", given, policy)
     ? (given as OutboxDefinition)
     : defineOutbox(given as Name, policy);
-  const messages = new Queue(on, definition.queue, OUTBOX);
+  const define: Define = (name, options) => defineOutbox(name, options).queue;
+  const messages = new Queue(on, definition.queue, OUTBOX, define);
   const { name } = messages;
   return {
     name,
@@ -157,6 +160,9 @@ export function outbox(
     },
     pause: (options) => messages.pause(options),
     resume: (options) => messages.resume(options),
+    setPolicy: (stored, options) => messages.setPolicy(stored, options),
+    override: (limits, options) => messages.override(limits, options),
+    clearOverride: (options) => messages.clearOverride(options),
     cancel: (id, options) => messages.cancel(id, options),
     delete: (...given) => messages.delete(...given),
     explain: (options) => messages.explain(options),

@@ -92,8 +92,10 @@ export class TestSaga {
   async claimAndGoSilent(...names: readonly string[]): Promise<void> {
     const on = objectOf(this.#sessions.b, SAGA, this.definition.name);
     const plan = names.map((name) => ({ name, hasCompensation: true as const }));
-    const turn = { worker: "silent", by: "silent", turn: 1, claimMs: 100, want: 1, reports: [] };
+    const turn = { worker: "silent", by: "silent", turn: 1, want: 1, reports: [] };
+    await this.runs.setPolicy({ claimMs: 100 });
     const reply = await on.step(sagaTurns, { do: "turn", prefix: on.prefix, plan, ...turn }, {});
+    await this.runs.setPolicy();
     assert.equal(reply.is === "claimed" && reply.jobs.length, 1);
   }
 

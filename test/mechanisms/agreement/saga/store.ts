@@ -22,6 +22,7 @@ import type { Assignment } from "../../../../src/mechanisms/agreement/saga/runs.
 import type { Report } from "../../../../src/mechanisms/assignment/queue/reports.ts";
 import { unwrapStep } from "../../../../src/mechanisms/kit/batch.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
+import { queueSteps } from "../../../../src/mechanisms/assignment/queue/procedures.ts";
 
 export const PREFIX = "saga/s/";
 export const KEEP_MS = 1e9;
@@ -78,7 +79,7 @@ export class SagaStore extends ProcedureStore {
   }
 
   start(id: string, input?: unknown): string {
-    return this.request(id, { do: "start", input, nonce: "nonce", keepMs: KEEP_MS });
+    return this.request(id, { do: "start", input, nonce: "nonce", policy: { keepMs: KEEP_MS } });
   }
 
   /** Lets a new worker ask for one action. If there is none, that worker stays idle. */
@@ -118,7 +119,10 @@ export class SagaStore extends ProcedureStore {
     want: number,
     claimMs: number,
   ): Held | undefined {
-    const step = { worker, by: this.by, turn, claimMs, reports, want, leaves: want === 0 };
+    this.run(queueSteps, [
+      { do: "setPolicy", prefix: PREFIX, policy: { keepMs: KEEP_MS, claimMs } },
+    ]);
+    const step = { worker, by: this.by, turn, reports, want, leaves: want === 0 };
     const all = this.run(sagaTurns, [{ do: "turn", ...step, prefix: PREFIX, plan: this.plan }]);
     const reply = unwrapStep(all[0]);
     assert.equal(reply.is, "claimed");

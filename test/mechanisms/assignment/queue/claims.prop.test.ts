@@ -41,14 +41,19 @@ class Run {
     if (what === "pass") this.store.tick(ms);
     else if (what === "claim") this.claim(which);
     else if (what === "add") {
-      const job = { key, retry: [1_000, 100, 100], keep: [0, 0] };
+      const job = { key, retry: { attempts: 1_000, minMs: 100, maxMs: 100 } };
       const reply = this.step({ do: "add", job, delayMs: 0 });
       this.open.set(reply.is === "added" ? reply.name : assert.fail(), key);
     } else this.use(what, which);
   }
 
   claim(want: number): void {
-    const caller = { by: "test", waiter: "w", waits: want % 2 === 0, concurrency: CONCURRENCY };
+    const caller = {
+      by: "test",
+      waiter: "w",
+      waits: want % 2 === 0,
+      policy: { concurrency: CONCURRENCY },
+    };
     const reply = this.step({ do: "claim", ...caller, claimMs: CLAIM_MS, want });
     assert.ok(reply.is === "taken-jobs");
     const held = () => this.claims.filter((c) => c.until > this.store.now && !c.outcome);

@@ -179,15 +179,19 @@ test("[WRK-8] claim leaves a payload that its schema refuses to another worker",
 
 test("[QUE-57] the fields of add replace the policy of the definition for one job", async () => {
   await using world = await virtual({ strict: true });
-  const jobs = world.q.queue("jobs", { key: () => "same", retry: { minMs: 60_000 } });
-  for (const at of [1, 2, 3]) await jobs.add(at, { key: "own", perKey: { concurrency: 2 } });
+  const jobs = world.q.queue("jobs", {
+    key: () => "same",
+    perKey: { concurrency: 2 },
+    retry: { minMs: 60_000 },
+  });
+  for (const at of [1, 2, 3]) await jobs.add(at, { key: "own" });
   await jobs.add(4, { retry: { attempts: 1 }, tenant: "acme", weight: 2 });
   const claimed = await claimNow(jobs);
   for (const each of claimed) await jobs.fail(each.claimId, "down");
   await world.clock.advance(20_000);
   const { delayed, parked, failed } = await jobs.explain();
   assert.deepEqual([claimed.length, delayed, parked, failed], [3, 2, 1, 1]);
-  for (const options of [{ weight: 2 }, { retry: { attempts: 0 } }, { keepResultMs: -1 }])
+  for (const options of [{ weight: 2 }, { retry: { attempts: 0 } }, { attemptTimeoutMs: -1 }])
     await assert.rejects(jobs.add(5, options), { code: "INVALID" });
   await assert.rejects(jobs.add("x".repeat(5e6)), /the payload has 5 MB; the limit is 3.5 MiB/);
 });

@@ -22,7 +22,6 @@ async function fill(q: Quorate): Promise<void> {
       id: `${at}`,
       key: `${at % 4}`,
       tenant: `${at % 2}`,
-      keepResultMs: HOUR_MS,
     });
   const [done, failed] = (await jobs.claim({ limit: 3 })).jobs;
   await jobs.complete(done?.claimId ?? "");

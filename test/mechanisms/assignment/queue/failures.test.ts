@@ -21,7 +21,8 @@ for (const way of ["work", "claim"])
 test("[QUE-21] a refused payload uses none of its key's rate", async () => {
   await using world = await virtual();
   const [jobs, ran] = [world.q.queue("j"), [] as unknown[]];
-  for (const n of [-1, 1]) await jobs.add(n, { key: "k", perKey: { rate: "1/d" } });
+  await jobs.setPolicy({ key: true, perKey: { rate: "1/d" } });
+  for (const n of [-1, 1]) await jobs.add(n, { key: "k" });
   await world.q.queue("j", { payload: positive }).claim({ waitMs: 0 });
   jobs.work(({ payload }) => void ran.push(payload));
   await world.clock.advance(60_000);
@@ -103,7 +104,8 @@ test("[WRK-14] another worker gets a failure whose listener had not finished", a
 test("[WRK-5] a handler that gives up a lost claim with its library's error loses no attempt", async () => {
   await using world = await virtual();
   const [jobs, other] = [world.q.queue("j"), await world.another("p")];
-  await jobs.add(1, { retry: { attempts: 1 }, keepResultMs: 600_000 });
+  await jobs.setPolicy({ retry: { attempts: 1 }, keepResultMs: 600_000 });
+  await jobs.add(1);
   other.q.queue("j").work(async ({ attempt, signal }) => {
     if (attempt > 1) return;
     await new Promise((resolve) => signal.addEventListener("abort", resolve));

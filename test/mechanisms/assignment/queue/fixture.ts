@@ -19,6 +19,7 @@ import { define } from "../../../../src/sdk/define.ts";
 import { checkQueue } from "./invariants.ts";
 import { until } from "../../../support/until.ts";
 import type { Sessions, Test } from "../../fixture.ts";
+import { policyOf } from "../../../../src/mechanisms/assignment/queue/policy.ts";
 
 export type MakeQueue = <T = unknown>(options?: QueueOptions<T>) => TestQueue<T>;
 export type QueueTest = (title: string, body: (make: MakeQueue) => Promise<void>) => void;
@@ -118,17 +119,15 @@ export class TestQueue<T> {
     reports: readonly Report[],
   ): Promise<readonly ClaimedJob[] | undefined> {
     const [prefix, want] = [`q/${this.definition.name}/`, 1 - reports.length];
-    const step = {
-      prefix,
-      worker,
-      by: worker,
-      turn: 1 + reports.length,
-      claimMs: 20,
-      want,
-      reports,
-    };
+    const policy = policyOf(this.definition) ?? {};
+    // Only this turn gets a short claim.
+    const steps = [
+      { do: "setPolicy", prefix, policy: { ...policy, claimMs: 20 } },
+      { do: "turn", prefix, worker, by: worker, turn: 1 + reports.length, want, reports },
+      { do: "setPolicy", prefix, policy },
+    ] as const;
     const { keyspace } = this.#sessions.b.commitment;
-    const [outcome] = (await keyspace.run(queueSteps, [{ do: "turn", ...step }])).result;
+    const [, outcome] = (await keyspace.run(queueSteps, steps)).result;
     assert.ok(outcome !== undefined && "result" in outcome);
     return outcome.result.is === "claimed" ? outcome.result.jobs : undefined;
   }

@@ -20,7 +20,8 @@ import { fc } from "../../../support/properties.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { checkInvariants } from "./invariants.ts";
 
-const QUEUES = ["q/a/", "q/b/"] as const;
+const KEEPS_NOTHING = "q/c/";
+const QUEUES = ["q/a/", "q/b/", KEEPS_NOTHING] as const;
 const KEEP_MS = 1e9;
 
 const planned = fc.record({
@@ -28,7 +29,6 @@ const planned = fc.record({
   under: fc.nat({ max: 9 }),
   prefix: fc.constantFrom(...QUEUES),
   onFailure: fc.constantFrom<ChildPolicy>("fail-parent", ...CHILD_POLICIES),
-  isKept: fc.constantFrom(true, true, false),
 });
 const action = fc.record({
   do: fc.constantFrom(
@@ -121,8 +121,13 @@ class Comparison {
     if (page.length === 0) return;
     const parts = page.map((each): FlowPart => {
       if ("ends" in each) return "end";
-      const { prefix, onFailure, isKept, children } = each;
-      const job = { retry: [1], keep: [0, isKept ? KEEP_MS : 0], isParent: children.length > 0 };
+      const { prefix, onFailure, children } = each;
+      const policy = {
+        retry: { attempts: 1 },
+        keepFailedMs: prefix === KEEPS_NOTHING ? 0 : KEEP_MS,
+        claimMs: 5,
+      };
+      const job = { policy, isParent: children.length > 0 };
       return { prefix, onFailure, job, delayMs: 0 };
     });
     const { prefix, state } = this.#root;
@@ -149,7 +154,7 @@ class Comparison {
   #work(ready: Node | undefined, is: string): void {
     if (ready === undefined) return;
     const { prefix } = ready;
-    const turn = { do: "turn", prefix, worker: `w${++this.#workers}`, by: "test", claimMs: 5 };
+    const turn = { do: "turn", prefix, worker: `w${++this.#workers}`, by: "test" };
     const reply = this.#step({ ...turn, turn: 1, want: 1, reports: [] });
     assert.ok(reply?.is === "claimed");
     const { name, claim } = reply.jobs[0] ?? assert.fail("a ready job was not handed out");
@@ -211,7 +216,7 @@ function hasBad({ children }: Node, policy: ChildPolicy): boolean {
 }
 
 function fail(node: Node): void {
-  [node.state, node.outcome] = [node.isKept ? "failed" : "gone", "bad"];
+  [node.state, node.outcome] = [node.prefix !== KEEPS_NOTHING ? "failed" : "gone", "bad"];
 }
 
 function cancel(node: Node): void {
@@ -233,7 +238,7 @@ test("[QUE-45] random trees of parent and child jobs match the reference model a
       // A deleted parent with unfinished descendants checks its own parent once an hour.
       for (const _ of plan) both.store.tick(3_600_000);
       assert.deepEqual(
-        [...both.store.kvs.keys()].filter((key) => !/\/ns?$/.test(key)),
+        [...both.store.kvs.keys()].filter((key) => !/\/(ns?|P)$/.test(key)),
         [],
       );
     }),

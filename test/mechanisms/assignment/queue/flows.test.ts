@@ -73,7 +73,7 @@ test("[QUE-42] a job with a forged parent reference cannot affect that parent", 
   await using world = await virtual();
   const { q, clock } = world;
   await q.queue("victim").add("parent", { children: [{}] });
-  const job = { retry: [1], keep: [], parent: { prefix: "q/victim/", name: "a1", index: 0 } };
+  const job = { retry: { attempts: 1 }, parent: { prefix: "q/victim/", name: "a1", index: 0 } };
   await q.commitment.keyspace.run(queueSteps, [
     { do: "add", prefix: "q/forger/", job, delayMs: 0 },
   ]);

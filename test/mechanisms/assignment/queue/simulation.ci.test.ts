@@ -53,7 +53,6 @@ async function acknowledgeLate(q: Incarnation["q"], id: string, token: number): 
     worker: `late${token}`,
     by: "late",
     turn: 1,
-    claimMs: 100,
     want: 0,
     leaves: true,
     reports,

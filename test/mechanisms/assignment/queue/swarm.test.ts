@@ -26,10 +26,16 @@ function needsView(step: Step, isExact: boolean): boolean {
   return ["cancel", "retry", "cancelAll", "retryAll", "delete"].includes(step.do);
 }
 
+function rateOf(perSecond: number | undefined): `${number}/s` | undefined {
+  return perSecond === undefined ? undefined : `${perSecond}/s`;
+}
+
 async function run(world: World, { options, steps }: QueueProgram): Promise<void> {
-  const { perSecond, slots: _slots, keyPerSecond: _rate, ...shared } = options;
-  const rate = perSecond === undefined ? undefined : (`${perSecond}/s` as const);
-  const definition = define.queue("jobs", { ...shared, rate }) as Definition;
+  const { perSecond, slots, keyPerSecond, ...shared } = options;
+  const perKey = { concurrency: slots, rate: rateOf(keyPerSecond) };
+  // Each job gets its key from the options of `add`, or has none.
+  const limits = { rate: rateOf(perSecond), perKey, key: () => undefined as never };
+  const definition = define.queue("jobs", { ...shared, ...limits }) as Definition;
   const [queue, ledger] = [world.q.queue(definition), new Ledger(world, options)];
   const [operator, workers] = [new Operator(ledger, queue), new Workers(ledger, definition)];
   const perform = async (step: Step, view: View): Promise<unknown> => {

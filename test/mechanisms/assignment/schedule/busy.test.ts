@@ -265,7 +265,7 @@ for (const mayWrite of [true, false])
     const [schedule, times] = [new ScheduleStore(0), { everyMs: 100_000 }];
     const { store } = schedule;
     const former = (): unknown[] => [...store.kvs].filter(([key]) => key.startsWith("q/old/"));
-    const target = { queue: "old", schedule: "p", job: { payload: null, retry: [1], keep: [] } };
+    const target = { queue: "old", schedule: "p", job: { payload: null, retry: { attempts: 1 } } };
     schedule.addTo(times, { overlap: "skip", target });
     store.tick(100_000);
     const before = former();

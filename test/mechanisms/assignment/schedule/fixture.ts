@@ -39,7 +39,7 @@ export class ScheduleStore {
   }
 
   addTo(times: Plan["times"], policy: Partial<Plan> = {}, payload: unknown = null): void {
-    const target = { queue: "jobs", schedule: "p", job: { payload, retry: [1], keep: [] } };
+    const target = { queue: "jobs", schedule: "p", job: { payload, retry: { attempts: 1 } } };
     this.define(times, { overlap: "allow", target, ...policy });
   }
 

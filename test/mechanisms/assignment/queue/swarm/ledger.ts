@@ -95,11 +95,8 @@ export class Ledger {
     return job;
   }
 
-  policyOf({ key, tenant }: JobSpec): Pick<ChildJob, "key" | "tenant" | "perKey" | "weight"> {
-    const { slots: concurrency, keyPerSecond } = this.options;
-    const rate = keyPerSecond === undefined ? undefined : (`${keyPerSecond}/s` as const);
-    const weight = tenant === "gold" ? 4 : undefined;
-    return { key, tenant, weight, perKey: key === undefined ? undefined : { concurrency, rate } };
+  policyOf({ key, tenant }: JobSpec): Pick<ChildJob, "key" | "tenant" | "weight"> {
+    return { key, tenant, weight: tenant === "gold" ? 4 : undefined };
   }
 
   of(payload: Payload | undefined): Entry {

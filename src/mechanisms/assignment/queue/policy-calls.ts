@@ -1,0 +1,81 @@
+/** The calls that change the stored policy of a queue, an outbox or a saga. */
+import { requireKnownOptions } from "../../../contract/call-options.ts";
+import type { CallOptions } from "../../../contract/keyspace.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import type { Accepted } from "../../kit/results.ts";
+import { LIMIT_OPTIONS, type QueueOptions, requirePolicy } from "./definition.ts";
+import { type DefinedPolicy, FUNCTIONS, policyFields, policyOf, type PolicyOf } from "./policy.ts";
+import { type PolicyStep, queueSteps } from "./procedures.ts";
+
+/** The limits that an operator can override. In a saga, they count steps. */
+export type PolicyOverride = Pick<QueueOptions<never>, "concurrency" | "rate">;
+
+/** What `explain` says about the policy. */
+export interface PolicyInfo<Options = QueueOptions<never>> {
+  /** The policy in force, as it was defined. Absent if none is stored, so the defaults apply. */
+  readonly policy?: PolicyOf<Options> | undefined;
+  /** The limits that replace those of `policy`. Absent if there is no override. */
+  readonly override?: PolicyOverride | undefined;
+}
+
+/** Each method costs one round trip and flush, and is safe to repeat. */
+export interface PolicyMethods<Options> {
+  /**
+   * Replaces the whole stored policy, by default with that of this handle. Workers whose definitions
+   * have appeared before do not undo that. Throws INVALID for an invalid option.
+   */
+  setPolicy(policy?: PolicyOf<Options>, options?: CallOptions): Promise<Accepted>;
+  /**
+   * Replaces limits of the policy for all workers, through deployments, until `clearOverride`. A
+   * limit that you leave out keeps its earlier override. Running work is not stopped.
+   */
+  override(limits: PolicyOverride, options?: CallOptions): Promise<Accepted>;
+  /** Lets the limits of the policy apply again. */
+  clearOverride(options?: CallOptions): Promise<Accepted>;
+}
+
+/** Checks the options of one kind of object, and returns them. */
+export type Define = (name: string, options: QueueOptions<unknown>) => QueueOptions<never>;
+
+export class PolicyCalls {
+  readonly #on: PrimitiveObject;
+  readonly #definition: QueueOptions<never>;
+  readonly #define: Define;
+
+  constructor(on: PrimitiveObject, definition: QueueOptions<never>, define: Define) {
+    [this.#on, this.#definition, this.#define] = [on, definition, define];
+  }
+
+  async setPolicy(
+    given: DefinedPolicy = policyOf(this.#definition) ?? {},
+    call?: CallOptions,
+  ): Promise<Accepted> {
+    const on = this.#on;
+    requireKnownOptions(on.object, given, policyFields);
+    const options: Record<string, unknown> = { ...given };
+    for (const name of FUNCTIONS)
+      if (given[name] === true) options[name] = String;
+      else if (given[name] !== undefined) throw on.invalidValue(name, given[name], "Give true.");
+    const policy = policyOf(this.#define(on.name, options)) ?? {};
+    return await send(on, { do: "setPolicy", policy }, call);
+  }
+
+  async override(limits: PolicyOverride, call?: CallOptions): Promise<Accepted> {
+    // Staged calls only add work, so an operator need not wait for a backlog of them.
+    const on = this.#on.unordered;
+    requireKnownOptions(on.object, limits, LIMIT_OPTIONS);
+    if ((limits?.concurrency ?? limits?.rate) === undefined)
+      throw on.invalid("the override is empty", "Give concurrency or rate, or clear the override.");
+    requirePolicy(on.object, limits);
+    return await send(on, { do: "override", limits: { ...limits } }, call);
+  }
+
+  clearOverride(call?: CallOptions): Promise<Accepted> {
+    return send(this.#on.unordered, { do: "override" }, call);
+  }
+}
+
+async function send(on: PrimitiveObject, step: PolicyStep, call?: CallOptions): Promise<Accepted> {
+  const reply = await on.step(queueSteps, { ...step, prefix: on.prefix }, call);
+  return { ok: true, duplicate: reply.is === "ok" && reply.duplicate === true };
+}

@@ -1,0 +1,63 @@
+/** The stored policy of a queue, an outbox or a saga in the protocol and the CLI. */
+import * as z from "zod";
+import * as is from "../../kit/method-schemas.ts";
+import { type Api, type Target, write } from "../../kit/method.ts";
+import { durationMs, policyFields, rate } from "./add-fields.ts";
+import type { PolicyMethods } from "./policy-calls.ts";
+import { CLAIM_MS_MIN } from "./policy.ts";
+
+const limits = {
+  concurrency: is.positive.optional().describe("the most that may run at once"),
+  rate: rate.optional().describe("the most starts in a period"),
+};
+const present = z.literal(true).optional();
+
+export const override = is.object(limits).optional().describe("replaces the limits of the policy");
+
+/** The options that all three kinds have. */
+export const handlerPolicy = {
+  retry: policyFields.retry,
+  timeoutMs: policyFields.attemptTimeoutMs,
+  claimMs: durationMs.min(CLAIM_MS_MIN).optional().describe("how long a claim lasts"),
+};
+
+export const queuePolicy = is.object({
+  ...limits,
+  key: present.describe("each job or message needs a key"),
+  perKey: is.object(limits).optional().describe("the limits of each key"),
+  tenant: present.describe("each job needs a tenant"),
+  weight: present.describe("the definition gives tenants a weight"),
+  ...handlerPolicy,
+  keepResultMs: durationMs.optional().describe("how long a result is kept; default 0"),
+  keepFailedMs: durationMs.optional().describe("how long a failed job is kept; default 14 days"),
+});
+
+export function policyMethods(
+  policy: z.ZodObject,
+  handle: (at: Target) => PolicyMethods<object>,
+): Api["methods"] {
+  const shared = { idempotent: true, result: is.accepted } as const;
+  return {
+    setPolicy: write({
+      ...shared,
+      summary: "replace the whole stored policy",
+      creates: true,
+      positional: ["policy"],
+      input: { policy },
+      call: (at, input) => handle(at).setPolicy(input.policy, at.options),
+    }),
+    override: write({
+      ...shared,
+      summary: "override the limits of all workers",
+      input: limits,
+      call: (at, input) => handle(at).override(input, at.options),
+    }),
+    clearOverride: write({
+      ...shared,
+      summary: "let the limits of the policy apply again",
+      room: "none",
+      input: {},
+      call: (at) => handle(at).clearOverride(at.options),
+    }),
+  };
+}

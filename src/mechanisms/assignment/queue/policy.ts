@@ -1,0 +1,104 @@
+/** The policy of a queue, an outbox or a saga: as it is stored, and as it applies. */
+import type { RetryOptions } from "../../../contract/retry-options.ts";
+import { parseRate, type Rate } from "../../kit/rate.ts";
+import * as is from "../../kit/schema.ts";
+import type { QueueOptions } from "./definition.ts";
+
+export const FUNCTIONS = ["key", "tenant", "weight"] as const;
+type FunctionName = (typeof FUNCTIONS)[number];
+
+/** The options of a definition as data, without its schemas. A function appears as `true`. */
+export type PolicyOf<Options> = {
+  readonly [N in keyof Options]?: N extends FunctionName ? true | undefined : Options[N];
+};
+
+/** The options of all three kinds. Only a saga has `keepMs`. */
+export type DefinedPolicy = PolicyOf<QueueOptions<never> & { keepMs?: number | undefined }>;
+
+export const CLAIM_MS_MIN = 100;
+const DAY_MS = 86_400_000;
+
+const [present, duration] = [is.optional(is.oneOf(true)), is.optional(is.durationMs)];
+const rate = is.where(is.shortText, "a rate", (text) => parseRate(text) !== undefined);
+const limits = {
+  concurrency: is.optional(is.positive),
+  rate: is.optional(rate as is.Schema<Rate>),
+};
+
+export const overrideSchema = is.shape(limits);
+export const retrySchema: is.Schema<RetryOptions> = is.shape({
+  attempts: is.optional(is.positive),
+  minMs: duration,
+  maxMs: duration,
+});
+
+export const policyFields: is.FieldsOf<DefinedPolicy> = {
+  ...limits,
+  key: present,
+  perKey: is.optional(is.shape(limits)),
+  tenant: present,
+  weight: present,
+  retry: is.optional(retrySchema),
+  timeoutMs: duration,
+  claimMs: is.optional(is.between(1, 1e13)),
+  keepResultMs: duration,
+  keepFailedMs: duration,
+  keepMs: is.optional(is.between(0, 1e13)),
+};
+export const policySchema: is.Schema<DefinedPolicy> = is.struct(policyFields);
+
+const POLICIES = new WeakMap<object, DefinedPolicy | undefined>();
+
+/** Returns the policy of a checked definition, or undefined if it has only a name and schemas. */
+export function policyOf(definition: QueueOptions<never>): DefinedPolicy | undefined {
+  if (!POLICIES.has(definition)) {
+    const functions = FUNCTIONS.map((name) => [name, definition[name] && true]);
+    const policy = policySchema.read({ ...definition, ...Object.fromEntries(functions) });
+    POLICIES.set(definition, JSON.stringify(policy) === "{}" ? undefined : policy);
+  }
+  return POLICIES.get(definition);
+}
+
+/** A parsed policy, with its defaults. */
+export interface QueuePolicy {
+  readonly retry: readonly [attempts: number, minMs: number, maxMs: number];
+  readonly keep: readonly [resultMs: number, failedMs: number];
+  readonly keepRunMs: number;
+  readonly slots: number;
+  readonly keyRate?: readonly [count: number, periodMs: number] | undefined;
+  readonly concurrency?: number | undefined;
+  readonly rate?: readonly [count: number, periodMs: number] | undefined;
+  readonly claimMs: number;
+  readonly timeoutMs?: number | undefined;
+}
+
+/** What the prefix of an outbox begins with. */
+export const OUTBOX_PREFIX = "outbox";
+export const RETRY = { attempts: 5, minMs: 1_000, maxMs: 60_000 } as const;
+
+/** The defaults depend on the kind of object that has `prefix`. */
+export function applyDefaults(prefix: string, policy: DefinedPolicy = {}): QueuePolicy {
+  const isOutbox = prefix.startsWith(`${OUTBOX_PREFIX}/`);
+  const attempts = isOutbox ? Number.MAX_SAFE_INTEGER : RETRY.attempts;
+  return {
+    retry: withRetry([attempts, RETRY.minMs, RETRY.maxMs], policy.retry),
+    keep: [policy.keepResultMs ?? 0, policy.keepFailedMs ?? 14 * DAY_MS],
+    keepRunMs: policy.keepMs ?? DAY_MS,
+    slots: policy.perKey?.concurrency ?? 1,
+    keyRate: rateOf(policy.perKey?.rate),
+    concurrency: policy.concurrency,
+    rate: rateOf(policy.rate),
+    claimMs: policy.claimMs ?? 10_000,
+    timeoutMs: policy.timeoutMs ?? (isOutbox || prefix.startsWith("saga/") ? 30_000 : undefined),
+  };
+}
+
+/** Lays the fields of `own` over a retry policy. */
+export function withRetry(base: QueuePolicy["retry"], own?: RetryOptions): QueuePolicy["retry"] {
+  return own ? [own.attempts ?? base[0], own.minMs ?? base[1], own.maxMs ?? base[2]] : base;
+}
+
+function rateOf(given: Rate | undefined): QueuePolicy["rate"] {
+  const parsed = parseRate(given);
+  return parsed && [parsed.count, parsed.periodMs];
+}
