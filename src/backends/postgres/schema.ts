@@ -14,6 +14,7 @@ import { commitSql, lockSql } from "./commit-sql.ts";
 import { executorSql, executorTablesSql } from "./executor-sql.ts";
 import { moveSql } from "./move-sql.ts";
 import { readSql } from "./read-sql.ts";
+import { addJobSql } from "./transactions/add-job-sql.ts";
 import { transactionsSql, transactionTablesSql } from "./transactions/sql.ts";
 
 /** One step in the history of the schema. Its position in the list is its layout, from 1. */
@@ -72,7 +73,7 @@ if ${existsSql(schema)} then
   select layout into strict installed from ${schema}.meta;
 end if;
 if installed > ${migrations.length} then return; end if;
-${steps.join("")}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}${executorSql(schema)}${moveSql(schema)}
+${steps.join("")}${transactionsSql(schema)}${readSql(schema)}${commitSql(schema)}${executorSql(schema)}${moveSql(schema)}${addJobSql(schema)}
 ${firstRowsSql(schema, migrations)}
 perform ${schema}.create_store();
 end $quorate$;

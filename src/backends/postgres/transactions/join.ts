@@ -18,15 +18,10 @@ import type { Store } from "../install.ts";
 import { NOT_SERVING } from "../move-sql.ts";
 import { DIALECT } from "../rows.ts";
 import { type OpenTransaction, overtakenError, sqlStateOf } from "./libraries.ts";
-import { ELSEWHERE, OVERTAKEN } from "./sql.ts";
+import { ELSEWHERE, NAME_BYTES_MAX, OVERTAKEN } from "./sql.ts";
 import { parseJsonAfterWord, PENDING, withPendingKey } from "./staged.ts";
 import { untilStarved } from "./starved.ts";
 
-/**
- * The maximum length of the percent-encoded namespace and name. It leaves room for an id within
- * PostgreSQL's size limit for index keys.
- */
-const NAME_BYTES_MAX = 1_500;
 /**
  * The minimum lock wait when claiming an idempotency key. With a shorter wait, PostgreSQL's brief
  * internal locks would be mistaken for a competing claim.

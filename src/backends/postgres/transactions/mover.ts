@@ -172,7 +172,7 @@ export class Mover {
       await this.#moveAll(rows.sort((a, b) => Number(a.id) - Number(b.id)));
       this.expectRows();
     }
-    const bytes = page.reduce((sum, { call }) => sum + call.length, 0);
+    const bytes = page.reduce((sum, { call }) => sum + utf8(call).length, 0);
     const [last, isFull] = [page.at(-1), page.length === ROWS_MAX || bytes >= PAGE_BYTES];
     const mayHaveMore = isFull || this.#after !== undefined;
     this.#after = isFull && last?.place === "1" ? last.object : undefined;

@@ -11,6 +11,11 @@ export const ELSEWHERE = "QR002";
 const UNDO = "QR003";
 /** `finish_key` raises this SQLSTATE if a rollback to a savepoint has released its key. */
 export const OVERTAKEN = "QR004";
+/**
+ * The maximum length of the percent-encoded namespace and name. It leaves room for an id within
+ * PostgreSQL's size limit for index keys.
+ */
+export const NAME_BYTES_MAX = 1_500;
 /** How long `peek` waits for a row. Other reads wait behind it, so this is short. */
 const PEEK_MS = 3;
 export const NOW_MS = "(extract(epoch from statement_timestamp()) * 1000)::bigint";
