@@ -9,6 +9,7 @@ test("[TOP-16] the CLI publishes the lines of its input in order, and tails them
   await shell.serve();
   const tail = shell.start("quorate topic orders tail --from beginning --output json");
   const lines = upTo(3_000).map((n) => JSON.stringify({ user: n % 3, n, text: "é".repeat(20) }));
+  assert.equal((await shell.run("quorate topic orders create --partitions 1")).code, 0);
   const published = await shell.run(
     "quorate topic orders publish --key-field user",
     lines.join("\n"),

@@ -271,7 +271,7 @@ test("[PRO-18] a document is loaded in pages", async (t) => {
 
 test("[PRO-18] a topic explains a bounded number of groups, and says so", async (t) => {
   const { acme, ask } = await setUp(t);
-  await ask("topic/publish", { name: "a", payload: 1, partitions: 1_024 });
+  await ask("topic/create", { name: "a", partitions: 1_024 });
   for (let at = 0; at < 17; at++)
     await acme.topic("a").reset(`g${at}`, "beginning", { create: true });
   const { groups, trouble } = await acme.topic("a").explain();
@@ -362,7 +362,6 @@ const many = <T>(length: number, item: (at: number) => T): T[] =>
 for (const [path, body] of Object.entries({
   "topic/publishMany": {
     name: ESCAPED,
-    partitions: 64,
     events: many(30, (partition) => ({ payload: 1, partition })),
   },
   "queue/add": { name: "a", children: [{ queue: ESCAPED, children: many(30, () => ({})) }] },
@@ -372,7 +371,13 @@ for (const [path, body] of Object.entries({
 }))
   test(`[PRO-16] ${path} with long names stays within the quota`, async (t) => {
     const { ask, storedBytes } = await setUp(t, { ...TENANT, quotaBytes: 1e6 });
-    const results = await Promise.all(many(120, (at) => ask(`${path}?namespace=${at}`, body)));
+    if (path.startsWith("topic"))
+      for (let at = 0; at < 20; at++)
+        await ask(`topic/create?namespace=${at}`, { name: ESCAPED, partitions: 64 });
+    const namespaces = path.startsWith("topic") ? 20 : 120;
+    const results = await Promise.all(
+      many(namespaces, (at) => ask(`${path}?namespace=${at}`, body)),
+    );
     assert.deepEqual(new Set(results.map(({ code }) => code)), new Set([undefined, "QUOTA"]));
     assert.ok((await storedBytes()) < 1.125e6, `${await storedBytes()} bytes`);
   });

@@ -17,7 +17,8 @@ import { byPrefix, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import { changeGroup, groupFields, readGroup } from "../../ordering/topic/consumer/positions.ts";
 import { settingsKey, topicRef } from "../../ordering/topic/layout.ts";
-import { appendEvents, readSettings } from "../../ordering/topic/log.ts";
+import { appendEvents } from "../../ordering/topic/log.ts";
+import { readSettings } from "../../ordering/topic/policy.ts";
 import { DROPS_MAX } from "./changelog.ts";
 import * as layout from "./layout.ts";
 import { OUTPUTS } from "./outputs.ts";
@@ -45,14 +46,22 @@ export const open = procedure(
   is.shape({ ...declareFields, token: is.positive, policy: layout.policySchema }),
   (tx, { prefix, form, token, policy }): layout.Run | "again" | null => {
     const job = declared(tx, { prefix, form });
-    if (job.run !== undefined) {
-      tx.useReserve("work");
-      requireSource(tx, form, job.run);
-    }
+    if (job.run !== undefined) tx.useReserve("work");
     const before = job.run ?? firstRun(tx, form);
     if (before === undefined) return null;
+    // The source may have gained partitions.
+    const partitions = Array.from(
+      { length: requireSource(tx, form, before).partitions },
+      (_, at) =>
+        before.checkpoint.partitions[at] ?? {
+          position: 0,
+          highestMs: 0,
+          activeAt: Math.floor(tx.now),
+        },
+    );
     if (token < before.token) throw staleToken();
-    const run = { ...before, token, epoch: before.epoch + 1, sequence: 0, policy };
+    const checkpoint = { ...before.checkpoint, partitions };
+    const run = { ...before, checkpoint, token, epoch: before.epoch + 1, sequence: 0, policy };
     tx.put(layout.jobKey(prefix), layout.jobRecord.encode({ ...job, run }));
     const start = layout.pageKey(prefix, run.checkpoint.pages.next);
     const staged = tx.range(start, prefixEnd((prefix + layout.PAGES) as Bytes), {

@@ -23,7 +23,8 @@ import { readPages } from "../../kit/pages.ts";
 import { isTemporaryForMember } from "../../kit/retry-waiting.ts";
 import { TOPIC, topicRefOf } from "../../ordering/topic/definition.ts";
 import { headsPrefix } from "../../ordering/topic/layout.ts";
-import { waitForTopic } from "../../ordering/topic/wait-for-topic.ts";
+import { readState } from "../../ordering/topic/fetch.ts";
+import { openTopic, waitForTopic } from "../../ordering/topic/open.ts";
 import { type Commit, Computation } from "./computation.ts";
 import type { ParsedDefinition, WindowsDefinition } from "./definition.ts";
 import { describeRefusal, readWorkers } from "./explanation.ts";
@@ -73,6 +74,7 @@ export class Processor {
       this.#wakeOn(signal, () => follow(this.#on, flushKey(this.#on.prefix), { signal })),
     ];
     try {
+      await this.#checkRetention();
       return await this.#process(await this.#open(token));
     } catch (error) {
       if (!this.#signal.aborted && !QuorateError.is(error, "STALE_TOKEN")) throw error;
@@ -81,6 +83,16 @@ export class Processor {
       ended.abort();
       stop();
       await Promise.all(watches);
+    }
+  }
+
+  /** A release can lengthen the retention of the outputs. Any other change gets a warning. */
+  async #checkRetention(): Promise<void> {
+    const call = { signal: this.#signal };
+    for (const output of OUTPUTS.map((name) => this.#definition[name])) {
+      const on = objectOf({ commitment: this.#on.layer }, TOPIC, output.name);
+      const { settings } = output.retention ? await this.#retry(() => readState(on, call)) : {};
+      if (settings) await this.#retry(() => openTopic(on, topicRefOf(output), settings, call));
     }
   }
 
@@ -107,6 +119,9 @@ export class Processor {
       const { result: polled, revision } = await this.#retry(() =>
         runProcedure(this.#on, poll, args, { signal: this.#signal }),
       );
+      // The source has gained partitions, which happens at most once.
+      if (polled.heads.length > positions.length)
+        return await this.#process(await this.#open(token));
       const polledAt = layer.clock.monotonicMs();
       const input = await this.#unlessStopped(inputOf(this.#definition, positions, polled));
       if (input === undefined) break;

@@ -42,9 +42,9 @@ export const poll = procedure(
     wanted: is.list(topic.partitionNumber, topic.PARTITIONS_MAX),
   }),
   (tx, { prefix, form, sourceCreated, positions, wanted }): Polled => {
-    const { retention } = requireSource(tx, form, { sourceCreated });
+    const { retention, partitions } = requireSource(tx, form, { sourceCreated });
     const source = layout.sourcePrefix(form);
-    const heads = readHeads(tx, source, positions.length).map(({ next }) => next);
+    const heads = readHeads(tx, source, partitions).map(({ next }) => next);
     const isBehind = (at: number): boolean => (positions[at] ?? Infinity) < (heads[at] ?? 0);
     // The partitions share one read's worth of segments. That also bounds the worker's buffers.
     const behind = heads.filter((_, partition) => isBehind(partition)).length;

@@ -9,8 +9,6 @@ import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import { YEAR_MS } from "../../kit/arguments.ts";
 import { byPrefix, deadlineProcedure, lockProcedure, procedure } from "../../kit/procedure.ts";
 import * as is from "../../kit/schema.ts";
-import { type TopicRef, topicRef } from "../../ordering/topic/layout.ts";
-import { ensureTopic } from "../../ordering/topic/log.ts";
 import { assignPartitions } from "./assignor.ts";
 import { memberKey, memberRecord, readRoster, type Roster } from "./members.ts";
 import { type MemberStep, memberStepFields, stepMember, type Stepped } from "./step.ts";
@@ -82,14 +80,6 @@ export const expire: Procedure<MemberName, null> = deadlineProcedure(
     if (expiresAt <= tx.now) tx.delete(key);
     return null;
   },
-  byPrefix,
-);
-
-/** Creates a group's topic if it does not exist, and returns its number of partitions. */
-export const openTopic: Procedure<TopicRef, number> = procedure(
-  "assignment/group/open-topic@1",
-  topicRef,
-  (tx, topic) => ensureTopic(tx, topic).partitions,
   byPrefix,
 );
 

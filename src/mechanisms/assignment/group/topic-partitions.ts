@@ -1,16 +1,13 @@
 /** Finds the number of partitions of a group's topic. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
-import { must } from "../../../base/assert.ts";
 import { follow } from "../../kit/follow.ts";
 import type { Name } from "../../kit/name.ts";
 import { objectOf } from "../../kit/object.ts";
 import { TOPIC, topicDefinitionOf, topicRefOf } from "../../ordering/topic/definition.ts";
 import { settingsKey, settingsRecord } from "../../ordering/topic/layout.ts";
-import { requirePartitions } from "../../ordering/topic/log.ts";
-import { waitForTopic } from "../../ordering/topic/wait-for-topic.ts";
+import { openTopic, waitForTopic } from "../../ordering/topic/open.ts";
 import type { GroupOptions } from "./definition.ts";
-import { openTopic } from "./procedures.ts";
 
 /**
  * Returns the topic's stored number of partitions. If there is no such topic, a definition creates
@@ -25,17 +22,15 @@ export async function topicPartitions(
   const definition = topicDefinitionOf(given as Name);
   const topic = objectOf(on, TOPIC, definition.name);
   let { kv } = await topic.read(settingsKey(topic.prefix), call);
-  if (kv === undefined && definition === given)
-    return await topic.run(openTopic, topicRefOf(definition), call);
-  if (kv === undefined && !mayWait)
-    throw topic.invalid("does not exist", "Publish to it first, or give its definition.");
-  kv ??= await waitForTopic(topic, call);
-  const { partitions } = settingsRecord.decode(must(kv, "the topic's settings"));
-  requirePartitions(topic.object, definition.partitions, partitions);
-  return partitions;
+  if (kv === undefined && definition !== given) {
+    if (!mayWait)
+      throw topic.invalid("does not exist", "Publish to it first, or give its definition.");
+    kv = await waitForTopic(topic, call);
+  }
+  return await openTopic(topic, topicRefOf(definition), kv && settingsRecord.decode(kv), call);
 }
 
-/** Resolves when the topic has been deleted and created with another number, or `signal` aborts. */
+/** Resolves when the topic has another number of partitions, or `signal` aborts. */
 export async function untilOtherNumber(
   on: OnCommitment,
   name: string,

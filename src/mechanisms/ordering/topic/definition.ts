@@ -45,16 +45,36 @@ export type RetentionOptions =
       readonly keepDeletedMs?: number | undefined;
     };
 
+/** The stored policy of a topic. */
+export interface TopicPolicy {
+  /** Absent while nobody has chosen it. The topic then has one partition. */
+  readonly partitions?: number | undefined;
+  /** `explain` shows an empty one if the topic keeps its events for ever. */
+  readonly retention: RetentionOptions;
+  /** Whether a caller without a definition must give each event a key. */
+  readonly key: boolean;
+}
+
+export interface TopicPolicyChange {
+  /** Which events the topic keeps. Default: as before. */
+  readonly retention?: RetentionOptions | undefined;
+  /** Whether a caller without a definition must give each event a key. Default: as before. */
+  readonly needsKey?: boolean | undefined;
+}
+
 /** `T` is the payload type that readers receive. */
 export interface TopicOptions<T> {
   /**
-   * The number of partitions, from 1 to 1,024. The first call that writes stores it, and it cannot
-   * change. Default: the stored number, or 1 for a new topic.
+   * The number of partitions, from 1 to 1,024. Once it is stored, it cannot change. Default: the
+   * stored number, or 1 until a definition states one or publishes a key.
    */
   readonly partitions?: number | undefined;
   /** Returns the key of an event. Events with the same key go to one partition, and keep their order. */
   readonly key?: ((payload: T) => string) | undefined;
-  /** Each publish stores it. Default: the stored retention, or 7 days for a new topic. */
+  /**
+   * A definition can only lengthen the stored retention. Use `setPolicy` for any other change.
+   * Default: the stored retention, or 7 days for a new topic.
+   */
   readonly retention?: RetentionOptions | undefined;
   /**
    * How `work` retries a handler that throws. Default: `{ attempts: 5, minMs: 1000, maxMs: 60000
@@ -137,14 +157,27 @@ export function topicDefinitionOf(
 
 /** Returns what a procedure needs to know of a definition. */
 export function topicRefOf(
-  definition: Pick<TopicDefinition, "name" | "partitions" | "retention">,
+  definition: Pick<TopicDefinition, "name" | "partitions" | "retention"> & {
+    readonly key?: unknown;
+  },
 ): TopicRef {
-  const { name, partitions, retention } = definition;
+  const { name, partitions, retention, key } = definition;
   return {
     prefix: prefixOf(TOPIC.keyPrefix, name),
     partitions,
     retention: retention === undefined ? undefined : parseRetention(`topic ${name}`, retention),
+    hasKey: (partitions ?? retention ?? key) === undefined ? undefined : key !== undefined,
   };
+}
+
+/** Returns a retention in the words of the option. It is empty if it keeps every event. */
+export function retentionOptionsOf({
+  ageMs,
+  sizeBytes,
+  keepDeletedMs,
+}: Retention): RetentionOptions {
+  if (keepDeletedMs !== undefined) return { latestPerKey: true, keepDeletedMs };
+  return { ...(ageMs !== undefined && { ageMs }), ...(sizeBytes !== undefined && { sizeBytes }) };
 }
 
 /** Throws INVALID for an invalid retention. */

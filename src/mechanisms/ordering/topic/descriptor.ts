@@ -43,14 +43,15 @@ export const topicDescriptor: Descriptor = {
     "a Quorate server keeps all events in memory: bytes × rate × retention must fit its quota",
   ],
   layout: [
-    "t/<name>/m: JSON with the number of partitions and the retention",
+    "t/<name>/m: JSON with the stored policy",
     "h/<partition>: JSON with the next position; w/<producer>: JSON with its last request",
     "s/<partition>/<last position>: lines of <key JSON><tab><payload JSON>, after a line @<position> <time>",
     "g<group>/: JSON with the start of each partition; g<group>/<partition>: JSON with the position and the highest token",
     "d<group>/<partition>/<position>: JSON with a dead letter; the same key with r asks for another attempt",
   ],
   examples: [
-    "orders publish '{\"id\":7}' --event-key ann --partitions 4",
+    "orders create --partitions 4",
+    "orders publish '{\"id\":7}' --event-key ann",
     "orders events --limit 20",
     "orders reset billing beginning --create --yes",
     "orders delete --yes",

@@ -7,9 +7,15 @@ import {
   joinFacts,
 } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { topicRefOf, type RetentionOptions, type TopicDefinition } from "./definition.ts";
+import {
+  retentionOptionsOf,
+  topicRefOf,
+  type TopicDefinition,
+  type TopicPolicy,
+} from "./definition.ts";
 import type { TopicState } from "./fetch.ts";
-import { DEFAULT_RETENTION, EMPTY_HEAD, type Retention } from "./layout.ts";
+import { EMPTY_HEAD, type Retention } from "./layout.ts";
+import { withDefinition } from "./policy.ts";
 
 export interface PartitionInfo {
   readonly partition: number;
@@ -26,8 +32,7 @@ export interface LogExplanation extends Explanation<"topic"> {
   /** The number of events that were ever published. */
   readonly published: number;
   readonly bytes: number;
-  /** The stored retention. It is empty if the topic keeps its events for ever. */
-  readonly retention: RetentionOptions;
+  readonly policy: TopicPolicy;
   readonly partitions: readonly PartitionInfo[];
 }
 
@@ -37,9 +42,9 @@ export function explainLog(
   definition: TopicDefinition,
   { settings, heads }: TopicState,
 ): LogExplanation {
-  const stated = settings ?? topicRefOf(definition);
-  const { retention = DEFAULT_RETENTION } = stated;
-  const partitions = Array.from({ length: stated.partitions ?? 1 }, (_, partition) => {
+  const stated = settings ?? withDefinition(undefined, topicRefOf(definition));
+  const { retention, isOpen, keyedAt } = stated;
+  const partitions = Array.from({ length: stated.partitions }, (_, partition) => {
     const { first, next, bytes, lastMs } = heads.get(partition) ?? EMPTY_HEAD;
     return { partition, first, next, bytes, ...(next > 0 && { lastPublishedAt: dateOf(lastMs) }) };
   });
@@ -51,15 +56,15 @@ export function explainLog(
     `${formatBytes(bytes)} stored`,
     describeRetention(retention),
   );
-  const { ageMs, sizeBytes, keepDeletedMs } = retention;
   return {
     ...explanationOf("topic", on, summary),
     published,
     bytes,
-    retention:
-      keepDeletedMs === undefined
-        ? { ...(ageMs !== undefined && { ageMs }), ...(sizeBytes !== undefined && { sizeBytes }) }
-        : { latestPerKey: true, keepDeletedMs },
+    policy: {
+      ...(!isOpen && { partitions: stated.partitions }),
+      retention: retentionOptionsOf(retention),
+      key: keyedAt !== undefined,
+    },
     partitions,
   };
 }

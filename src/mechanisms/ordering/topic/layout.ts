@@ -3,7 +3,7 @@
  *
  * | key | value |
  * |---|---|
- * | `m` | the number of partitions, and the retention |
+ * | `m` | the stored policy (`policy.ts`) |
  * | `h/<partition>` | the head: the next position, and the state of the partition's upkeep |
  * | `s/<partition>/<position>` | a segment: events up to this position (`segment.ts`) |
  * | `w/<producer>` | a producer's epoch, and its last request |
@@ -18,6 +18,7 @@ import type { Bytes } from "../../../base/bytes.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
+import { definitionsSchema } from "../../kit/stored-policy.ts";
 
 export const PARTITIONS_MAX = 1_024;
 export const partitionNumber: is.Schema<number> = is.integerBetween(0, PARTITIONS_MAX - 1);
@@ -38,10 +39,24 @@ export const topicRef = is.shape({
   prefix: is.prefix,
   partitions: is.optional(partitionCount),
   retention: is.optional(retention),
+  /** Whether the definition has `key`. Absent for a caller without a definition. */
+  hasKey: is.optional(is.flag),
 });
 export type TopicRef = is.Read<typeof topicRef>;
 
-export const settingsRecord = record("topic", is.shape({ partitions: partitionCount, retention }));
+export const settingsRecord = record(
+  "topic",
+  is.shape({
+    partitions: partitionCount,
+    /** Set while nobody has chosen the number of partitions. */
+    isOpen: is.optional(is.flag),
+    retention,
+    /** Set if events need a key: when a definition with `key` was last seen. */
+    keyedAt: is.optional(is.number),
+    /** The retentions that have appeared. */
+    definitions: is.optional(definitionsSchema),
+  }),
+);
 export type Settings = RecordOf<typeof settingsRecord>;
 
 /** The progress of keeping the latest event of each key. See `compact.ts`. */

@@ -4,7 +4,7 @@
  *
  * Invariants:
  * - I1 The positions of a partition count up from 0, in the order of the commits.
- * - I2 The number of partitions never changes, so a key always maps to the same partition.
+ * - I2 The number of partitions is fixed before the first key, so a key always maps to the same partition.
  * - I3 An append writes new segments, and never rewrites a stored one.
  *
  * Cost of an append: one read, and for each partition that it touches one read, two writes and one
@@ -15,20 +15,17 @@ import { fail } from "../../../base/errors.ts";
 import type { Tx } from "../../../contract/procedure.ts";
 import * as is from "../../kit/schema.ts";
 import {
-  DEFAULT_RETENTION,
   EMPTY_HEAD,
   type Head,
   headKey,
   headRecord,
   partitionNumber,
-  PARTITIONS_MAX,
   type Retention,
   segmentKey,
   type Settings,
-  settingsKey,
-  settingsRecord,
   type TopicRef,
 } from "./layout.ts";
+import { KEYED_MS, partitionsOf, readSettings, withDefinition, writeSettings } from "./policy.ts";
 import {
   encodeMark,
   EVENT_BYTES_MAX,
@@ -36,7 +33,7 @@ import {
   SEGMENT_BYTES,
   SMALL_SEGMENT_BYTES,
 } from "./segment.ts";
-import { putHeadAfterAppend, reviewLater } from "./upkeep.ts";
+import { putHeadAfterAppend } from "./upkeep.ts";
 
 /** Events to append: lines from `encodeEvent`, joined. Without `partition`, their keys decide. */
 const eventLinesSchema = is.shape({
@@ -49,44 +46,10 @@ export const eventLines: is.Schema<readonly EventLines[]> = is.list(eventLinesSc
 
 export interface Appended {
   readonly partitions: number;
+  /** The retention in force. A repeated request does not get it. */
+  readonly retention?: Retention;
   /** The position of the first new event, for each partition that got one. */
   readonly firsts: readonly (readonly [partition: number, position: number])[];
-}
-
-/** Returns undefined if the topic does not exist. */
-export function readSettings(tx: Tx, prefix: string): Settings | undefined {
-  const kv = tx.get(settingsKey(prefix));
-  return kv && settingsRecord.decode(kv);
-}
-
-/**
- * Creates the topic if it does not exist, and stores the retention if the caller states one. Throws
- * INVALID if the caller states another number of partitions than the topic has.
- */
-export function ensureTopic(tx: Tx, topic: TopicRef): Settings {
-  const stored = readSettings(tx, topic.prefix);
-  const partitions = stored?.partitions ?? topic.partitions ?? 1;
-  requirePartitions("topic", topic.partitions, partitions);
-  const retention = topic.retention ?? stored?.retention ?? DEFAULT_RETENTION;
-  if (stored !== undefined && isSameRetention(stored.retention, retention)) return stored;
-  const settings = { ...stored, partitions, retention };
-  tx.put(settingsKey(topic.prefix), settingsRecord.encode(settings));
-  if (stored !== undefined) reviewLater(tx, topic.prefix);
-  return settings;
-}
-
-/** Throws INVALID if a caller states a number of partitions that is not the stored one. */
-export function requirePartitions(
-  object: string,
-  stated: number | undefined,
-  stored: number,
-): void {
-  if (stated === undefined || stated === stored) return;
-  throw fail("INVALID", {
-    object,
-    what: `was given partitions: ${stated}, but was created with ${stored}`,
-    remedy: `Give partitions: ${stored}. To change the number, publish to a new topic.`,
-  });
 }
 
 /** Throws INVALID unless a topic with so many partitions has this one. */
@@ -99,21 +62,34 @@ export function requirePartition(object: string, partition: number, partitions: 
   });
 }
 
-/** Returns the error with which an append would refuse these events, each of which is one line. */
+/** Returns the error with which a topic refuses these events. `settings` include the definition. */
 export function refusalOf(
   topic: TopicRef,
-  stored: Settings | undefined,
+  settings: Settings,
   events: readonly EventLines[],
 ): unknown {
-  const partitions = stored?.partitions ?? topic.partitions ?? PARTITIONS_MAX;
-  const needsKeys = (topic.retention ?? stored?.retention)?.keepDeletedMs !== undefined;
   try {
-    requirePartitions("topic", topic.partitions, partitions);
+    const partitions = partitionsOf("topic", topic, settings);
     for (const { partition = 0 } of events) requirePartition("topic", partition, partitions);
   } catch (error) {
     return error;
   }
-  return needsKeys && events.some(({ lines }) => lines[0] !== '"') ? keyMissing() : undefined;
+  if (settings.retention.keepDeletedMs !== undefined && hasLine(events, WITHOUT_KEY))
+    return invalid("keeps the latest event per key, and was given one without a key", "Give key.");
+  if (topic.hasKey !== undefined) return undefined;
+  if (settings.keyedAt !== undefined && hasLine(events, WITHOUT_KEY))
+    return invalid("is defined with key, and was given an event without a key", "Give key.");
+  if (!settings.isOpen || !hasLine(events, WITH_KEY)) return undefined;
+  return invalid(
+    "cannot place an event with a key, because nobody has chosen its number of partitions",
+    "Define it with partitions, or run: quorate topic NAME create --partitions N",
+  );
+}
+
+const [WITH_KEY, WITHOUT_KEY] = ['"', "\t"];
+
+function hasLine(events: readonly EventLines[], start: string): boolean {
+  return events.some(({ lines }) => lines[0] === start || lines.includes(`\n${start}`));
 }
 
 /** A partition without a head has had no event. */
@@ -124,23 +100,33 @@ export function readHead(tx: Tx, prefix: string, partition: number): Head {
 
 /**
  * Appends events, and creates the topic if it does not exist. All events without a key and a
- * partition go to the partition `spread` modulo the number of partitions.
+ * partition go to the partition `spread` modulo the number of partitions. Events that are
+ * `isCommitted` were checked in their SQL transaction, so a later policy does not refuse them.
  */
 export function appendEvents(
   tx: Tx,
   topic: TopicRef,
   events: readonly EventLines[],
   spread: number = Math.floor(tx.now),
+  isCommitted = false,
 ): Appended {
-  const settings = ensureTopic(tx, topic);
-  const { partitions } = settings;
+  const stored = readSettings(tx, topic.prefix);
+  let settings = withDefinition(stored, topic, tx.now);
+  const refusal = isCommitted ? undefined : refusalOf(topic, settings, events);
+  if (refusal !== undefined) throw refusal;
+  if (settings.isOpen && hasLine(events, WITH_KEY)) settings = { ...settings, isOpen: undefined };
+  // A deployment or a rollback has removed `key` from the definition.
+  const isUnused = tx.now - (settings.keyedAt ?? Infinity) >= 2 * KEYED_MS;
+  if (isUnused && topic.hasKey === false && hasLine(events, WITHOUT_KEY))
+    settings = { ...settings, keyedAt: undefined };
+  writeSettings(tx, topic.prefix, stored, settings);
+  const { partitions, retention } = settings;
   const byPartition = new Map<number, string>();
   const add = (partition: number, lines: string): void => {
-    requirePartition("topic", partition, partitions);
     byPartition.set(partition, (byPartition.get(partition) ?? "") + lines);
   };
   for (const { lines, partition = partitions === 1 ? 0 : undefined } of events) {
-    if (partition !== undefined) add(partition, lines);
+    if (partition !== undefined) add(partition % partitions, lines);
     else
       for (let start = 0, end = 0; (end = lines.indexOf("\n", start) + 1) > 0; start = end) {
         const line = lines.slice(start, end);
@@ -150,7 +136,7 @@ export function appendEvents(
   const firsts = [...byPartition].map(([partition, lines]) => {
     return [partition, appendLines(tx, topic.prefix, partition, settings, utf8(lines))] as const;
   });
-  return { partitions, firsts };
+  return { partitions, firsts, retention };
 }
 
 /** Returns the position of the first line. */
@@ -165,7 +151,7 @@ function appendLines(
   const lastMs = Math.max(head.lastMs, Math.floor(tx.now));
   let { next, bytes, small, mergeFrom } = head;
   for (let start = 0; start < lines.length;) {
-    const { end, count } = cutSegment(lines, start, settings.retention);
+    const { end, count } = cutSegment(lines, start);
     const segment = (encodeMark(next, lastMs) + lines.slice(start, end)) as Bytes;
     if (segment.length < SMALL_SEGMENT_BYTES && small++ === 0) mergeFrom = next;
     [start, next, bytes] = [end, next + count, bytes + segment.length];
@@ -177,11 +163,7 @@ function appendLines(
 }
 
 /** Finds the end of the segment that begins at `start`, and checks each of its lines. */
-function cutSegment(
-  lines: Bytes,
-  start: number,
-  { keepDeletedMs }: Retention,
-): { readonly end: number; readonly count: number } {
+function cutSegment(lines: Bytes, start: number): { readonly end: number; readonly count: number } {
   let [end, count] = [start, 0];
   while (end < lines.length) {
     const stop = lines.indexOf("\n", end) + 1;
@@ -192,19 +174,10 @@ function cutSegment(
         "was given a line that is not an event of at most 256 KiB",
         "Correct the call.",
       );
-    if (!hasKey && keepDeletedMs !== undefined) throw keyMissing();
     end = stop;
     count++;
   }
   return { end, count };
-}
-
-function isSameRetention(a: Retention, b: Retention): boolean {
-  return a.ageMs === b.ageMs && a.sizeBytes === b.sizeBytes && a.keepDeletedMs === b.keepDeletedMs;
-}
-
-function keyMissing(): Error {
-  return invalid("keeps the latest event per key, and was given one without a key", "Give key.");
 }
 
 function invalid(what: string, remedy: string): Error {

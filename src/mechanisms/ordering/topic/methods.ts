@@ -31,13 +31,8 @@ const retention = z.union([
   is.object({ latestPerKey: z.literal(true), keepDeletedMs: is.durationMs.optional() }),
 ]);
 
-const settings = {
-  partitions: is.positive
-    .max(PARTITIONS_MAX)
-    .optional()
-    .describe("the number of partitions; default: the stored number, or 1"),
-  retention: retention.optional().describe("default: the stored retention, or 7 days"),
-};
+const partitions = is.positive.max(PARTITIONS_MAX).describe("the number of partitions");
+const needsKey = z.boolean().describe("whether each event needs a key");
 
 const routing = {
   key: is.key.optional().describe("events with the same key keep their order"),
@@ -69,7 +64,7 @@ export const topicApi: Api = {
       ...is.explanation,
       published: is.count.describe("how many events were ever published"),
       bytes: is.count,
-      retention,
+      policy: is.object({ partitions: partitions.optional(), retention, key: needsKey }),
       partitions: z.array(
         is.object({
           partition,
@@ -92,13 +87,12 @@ export const topicApi: Api = {
         payload: is.userValue.optional(),
         ...routing,
         keyField: is.word.optional().describe("without a key, take it from this field"),
-        ...settings,
       },
       result: is.ok({ partition, position }),
-      call: async (at, { payload, keyField, partition, partitions, retention, ...given }) => {
+      call: async (at, { payload, keyField, partition, ...given }) => {
         const { key = keyField && keyIn(at, payload, keyField) } = given;
         const options = { key, partition, ...at.options };
-        return await handle(at, { partitions, retention }).publish(payload, options);
+        return await handle(at).publish(payload, options);
       },
     }),
     publishMany: write({
@@ -107,11 +101,10 @@ export const topicApi: Api = {
       positional: ["events"],
       input: {
         events: z.array(is.object({ payload: is.userValue, ...routing })).max(is.ITEMS_MAX),
-        ...settings,
       },
       result: is.ok({ events: z.array(is.object({ partition, position })) }),
-      call: async (at, { events, ...options }) => {
-        const results = await handle(at, options).publishMany(events, at.options);
+      call: async (at, { events }) => {
+        const results = await handle(at).publishMany(events, at.options);
         return {
           ok: true,
           events: results.map(({ partition, position }) => ({ partition, position })),
@@ -149,14 +142,24 @@ export const topicApi: Api = {
         return { ok: true, ...(await readPage(objectOf(at, TOPIC, at.name), options)) };
       },
     }),
-    setRetention: write({
-      summary: "change which events it keeps",
+    create: write({
+      summary: "create it with a number of partitions, which cannot change",
+      creates: true,
+      idempotent: true,
+      input: { partitions, retention: retention.optional().describe("default: 7 days") },
+      result: is.ok(),
+      call: (at, options) => handle(at, options).create(at.options),
+    }),
+    setPolicy: write({
+      summary: "change which events it keeps, or whether they need a key",
       idempotent: true,
       destructive: true,
-      positional: ["retention"],
-      input: { retention },
+      input: {
+        retention: retention.optional().describe("which events it keeps"),
+        needsKey: needsKey.optional(),
+      },
       result: z.union([is.ok(), is.refused(["not-found"])]),
-      call: (at, { retention }) => handle(at).setRetention(retention, at.options),
+      call: (at, policy) => handle(at).setPolicy(policy, at.options),
     }),
     ...groupMethods,
     delete: deletion("delete it with its events", handle, {

@@ -19,10 +19,12 @@ import {
   headRecord,
   partitionNumber,
   producersPrefix,
+  type Settings,
   type TopicRef,
   topicRef,
 } from "./layout.ts";
-import { type Appended, appendEvents, ensureTopic, eventLines, readSettings } from "./log.ts";
+import { type Appended, appendEvents, eventLines } from "./log.ts";
+import { ensureTopic, readSettings, withRetention, writeSettings } from "./policy.ts";
 
 /** How long the record of an idle producer is kept. */
 export const KEEP_PRODUCER_MS = 600_000;
@@ -61,10 +63,10 @@ export type PublishArgs = is.Read<typeof publishArgs>;
 
 export const publish: Procedure<PublishArgs, Appended> = {
   ...procedure(
-    "ordering/topic/publish@1",
+    "ordering/topic/publish@2",
     publishArgs,
     (tx, { topic, events, spread, producer }): Appended => {
-      if (producer === undefined) return appendEvents(tx, topic, events, spread);
+      if (producer === undefined) return appendEvents(tx, topic, events, spread, true);
       const { id, epoch, sequence } = producer;
       const stored = readProducer(tx, topic.prefix, id);
       if (stored?.epoch !== epoch) throw fenced(stored);
@@ -72,7 +74,8 @@ export const publish: Procedure<PublishArgs, Appended> = {
         return { partitions: stored.partitions, firsts: stored.firsts };
       if (sequence < (stored?.sequence ?? 0)) throw overtaken();
       const appended = appendEvents(tx, topic, events, spread);
-      putProducer(tx, topic.prefix, id, stored, { epoch, sequence, ...appended });
+      const { partitions, firsts } = appended;
+      putProducer(tx, topic.prefix, id, stored, { epoch, sequence, partitions, firsts });
       return appended;
     },
     ({ topic }) => topic.prefix,
@@ -95,14 +98,29 @@ export const openProducer = procedure(
   ({ topic }) => topic.prefix,
 );
 
-/** Stores the retention of a topic, also on a full store. Returns false if there is no such topic. */
-export const setRetention: Procedure<TopicRef, boolean> = procedure(
-  "ordering/topic/set-retention@1",
+/** Creates a topic if it does not exist, and applies a definition. */
+export const create: Procedure<TopicRef, Settings> = procedure(
+  "ordering/topic/create@1",
   topicRef,
   (tx, topic) => {
-    if (readSettings(tx, topic.prefix) === undefined) return false;
+    // A consumer must be able to start on a full store.
+    if (readSettings(tx, topic.prefix) !== undefined) tx.useReserve("work");
+    return ensureTopic(tx, topic);
+  },
+  byPrefix,
+);
+
+/** Stores `retention` and `hasKey`, also on a full store. Returns false if there is no such topic. */
+export const setPolicy: Procedure<TopicRef, boolean> = procedure(
+  "ordering/topic/set-policy@1",
+  topicRef,
+  (tx, { prefix, retention, hasKey }) => {
+    const stored = readSettings(tx, prefix);
+    if (stored === undefined) return false;
     tx.useReserve("work");
-    ensureTopic(tx, topic);
+    const keyedAt = (hasKey ?? stored.keyedAt !== undefined) ? tx.now : undefined;
+    const settings = withRetention(stored, retention ?? stored.retention);
+    writeSettings(tx, prefix, stored, { ...settings, keyedAt });
     return true;
   },
   byPrefix,

@@ -17,6 +17,7 @@ import { type TopicDefinition, topicRefOf } from "./definition.ts";
 import { joinEvents, prepareEvent, type EventRouting } from "./events.ts";
 import { type Settings, settingsKey, settingsRecord, type TopicRef } from "./layout.ts";
 import { type EventLines, refusalOf } from "./log.ts";
+import { warnOfRetention, withDefinition } from "./policy.ts";
 import { openProducer, publish } from "./procedures.ts";
 import { type Published, Publisher } from "./publisher.ts";
 
@@ -165,25 +166,35 @@ export class Producer {
     }
   }
 
-  /** After the commit, an error could not reach the caller. Cost: one statement, for the first call. */
+  /** After the commit, an error could not reach the caller. Cost: one statement a minute. */
   async #requireAppendable(
     events: readonly EventLines[],
     joined: JoinedTransaction,
   ): Promise<void> {
-    const publisher = this.#publisher();
+    const [publisher, topic, now] = [
+      this.#publisher(),
+      this.#topic,
+      this.#on.layer.clock.monotonicMs(),
+    ];
+    const check = (stored: Settings | undefined): unknown => {
+      const settings = withDefinition(stored, topic);
+      warnOfRetention(this.#on, topic, settings.retention);
+      return refusalOf(topic, settings, events);
+    };
     const known = SETTINGS.get(publisher);
-    if (known !== undefined && refusalOf(this.#topic, known, events) === undefined) return;
+    if (known?.stored && now < known.until && check(known.stored) === undefined) return;
     const key = settingsKey(this.#on.prefix);
     const [value] = (await joined.read([key], true)).values;
     const stored = value === undefined ? undefined : settingsRecord.decode({ key, value });
-    SETTINGS.set(publisher, stored);
-    const refusal = refusalOf(this.#topic, stored, events);
+    SETTINGS.set(publisher, { stored, until: now + SETTINGS_MS });
+    const refusal = check(stored);
     if (refusal !== undefined) throw refusal;
   }
 }
 
 /** The settings that a connection has last read for a topic. */
-const SETTINGS = new WeakMap<Publisher, Settings | undefined>();
+const SETTINGS = new WeakMap<Publisher, { stored: Settings | undefined; until: number }>();
+const SETTINGS_MS = 60_000;
 
 /** The publishers of each connection, by the topic's prefix with its namespace. */
 const PUBLISHERS = new WeakMap<Keyspace, Map<string, Publisher>>();

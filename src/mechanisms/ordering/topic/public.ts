@@ -22,7 +22,13 @@ export type {
   RedriveOptions,
   ResetOptions,
 } from "./consumer/operations.ts";
-export type { RetentionOptions, TopicDefinition, TopicOptions } from "./definition.ts";
+export type {
+  RetentionOptions,
+  TopicDefinition,
+  TopicOptions,
+  TopicPolicy,
+  TopicPolicyChange,
+} from "./definition.ts";
 export type { EventInfo, EventRouting, TopicEvent } from "./events.ts";
 export type { PartitionInfo } from "./explanation.ts";
 export type { ListEventsOptions, ListedEvent } from "./pages.ts";

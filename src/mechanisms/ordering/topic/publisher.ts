@@ -23,6 +23,7 @@ import { isTransient } from "../../kit/transient.ts";
 import { joinEvents } from "./events.ts";
 import type { TopicRef } from "./layout.ts";
 import type { Appended, EventLines } from "./log.ts";
+import { warnOfRetention } from "./policy.ts";
 import { KEEP_PRODUCER_MS, publish, type PublishArgs, type Stamp } from "./procedures.ts";
 import { partitionOfLine } from "./segment.ts";
 
@@ -137,6 +138,7 @@ export class Publisher extends Batcher<Item, Published[]> {
         batch.mayBeApplied = true;
         const timeoutMs = Math.max(1, Math.min(TIMEOUT_MS, endsAt - clock.monotonicMs()));
         const appended = await this.#on.run(publish, args, { signal: aborting.signal, timeoutMs });
+        if (appended.retention) warnOfRetention(this.#on, topic, appended.retention);
         return this.#complete(request, appended, args.spread);
       } catch (error) {
         isInDoubt ||= !QuorateError.is(error) || error.outcome === "indefinite";

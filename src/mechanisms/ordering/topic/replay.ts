@@ -7,7 +7,8 @@ import { instantMs } from "../../kit/when.ts";
 import type { TopicDefinition } from "./definition.ts";
 import { applySchema, parseEvent, requirePartitionNumber, type TopicEvent } from "./events.ts";
 import { fetchEvents, positionAt, readState, type TopicState } from "./fetch.ts";
-import { requirePartition, requirePartitions } from "./log.ts";
+import { requirePartition } from "./log.ts";
+import { partitionsOf } from "./policy.ts";
 
 /** The oldest event that is kept, the next new event, the first event since a time, or a position. */
 export type From = "beginning" | "end" | Date | number;
@@ -90,11 +91,11 @@ export async function findStart(
 ): Promise<Map<number, number>> {
   const { partition, from = "beginning", signal, timeoutMs } = options;
   const state = await readState(on, options);
-  const partitions = state.settings?.partitions ?? definition.partitions;
-  if (partitions !== undefined) {
-    requirePartitions(on.object, definition.partitions, partitions);
-    requirePartition(on.object, partition ?? 0, partitions);
-  }
+  const { settings } = state;
+  const partitions = settings
+    ? partitionsOf(on.object, definition, settings)
+    : definition.partitions;
+  if (partitions !== undefined) requirePartition(on.object, partition ?? 0, partitions);
   if (typeof from !== "number") return await resolveFrom(on, state, from, { signal, timeoutMs });
   if (partition !== undefined || (partitions ?? 1) === 1) return new Map([[partition ?? 0, from]]);
   throw on.invalid(

@@ -3,7 +3,7 @@
  * and Rao, "Kafka: a Distributed Messaging System for Log Processing" (NetDB 2011).
  */
 import { QuorateError } from "../../../base/errors.ts";
-import { requireCallOptions } from "../../../contract/call-options.ts";
+import { requireCallOptions, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
@@ -22,19 +22,20 @@ import { GROUPS } from "./consumer/positions.ts";
 import { readForGroup } from "./consumer/read.ts";
 import type { GroupReadOptions, ReadEvent } from "./consumer/api.ts";
 import {
-  parseRetention,
-  type RetentionOptions,
   TOPIC,
   type TopicDefinition,
   topicDefinitionOf,
   type TopicOptions,
+  type TopicPolicyChange,
+  topicRefOf,
 } from "./definition.ts";
 import { type TopicEvent, typedEvents } from "./events.ts";
 import { explainLog, type LogExplanation } from "./explanation.ts";
 import { readState } from "./fetch.ts";
 import { producersPrefix, segmentKey, segmentsPrefix } from "./layout.ts";
+import { openTopic } from "./open.ts";
 import { type ListedEvent, listEvents, type ListEventsOptions } from "./pages.ts";
-import { cancelUpkeep, DEADLINES_PER_CANCEL, setRetention } from "./procedures.ts";
+import { cancelUpkeep, DEADLINES_PER_CANCEL, setPolicy } from "./procedures.ts";
 import {
   Producer,
   type Publishing,
@@ -97,11 +98,16 @@ export interface TopicHandle<In = unknown, Out = In> extends ConsumerMethods<Out
   /** Lists the events that exist. One that the schema refuses has `mismatch`. */
   events(options?: ListEventsOptions): AsyncGenerator<ListedEvent<Out>, void>;
   /**
-   * Changes the retention without publishing. It works on a full store. The next publish whose
-   * definition has a retention replaces it.
+   * Creates the topic from its definition, as the first `publish` would. It is safe to repeat. Throws
+   * INVALID if the topic has another number of partitions.
    */
-  setRetention(
-    retention: RetentionOptions,
+  create(options?: CallOptions): Promise<{ readonly ok: true }>;
+  /**
+   * Changes the given parts of the stored policy. Only this call shortens a retention or turns on
+   * `latestPerKey`, which deletes events. It works on a full store.
+   */
+  setPolicy(
+    policy: TopicPolicyChange,
     options?: CallOptions,
   ): Promise<{ readonly ok: true } | Refused<"not-found">>;
   /** Deletes the topic with its events and stored positions. A new topic starts at position 0. */
@@ -150,9 +156,17 @@ export function topic(
     read: read as TopicHandle["read"],
     ...consumerMethods(on, definition),
     events: (options) => typedEvents(definition, listEvents(on, options)),
-    setRetention: async (given, options) => {
-      const args = { prefix: on.prefix, retention: parseRetention(on.object, given) };
-      return (await on.run(setRetention, args, options)) ? { ok: true } : notFound(on.object);
+    create: async (options) => {
+      await openTopic(on, topicRefOf(definition), undefined, options);
+      return { ok: true };
+    },
+    setPolicy: async (policy, options) => {
+      requireKnownOptions(on.object, policy ?? null, { retention: true, needsKey: true });
+      const { retention, needsKey: hasKey } = policy;
+      if (hasKey !== undefined && typeof hasKey !== "boolean")
+        throw on.invalidValue("needsKey", hasKey, "Give true or false.");
+      const args = { ...topicRefOf({ name: on.name, retention }), hasKey };
+      return (await on.run(setPolicy, args, options)) ? { ok: true } : notFound(on.object);
     },
     delete: (options) => deleteTopic(on, options),
     explain,

@@ -328,3 +328,17 @@ test("[WND-8] explain says that a job waits for a full store, and the job contin
   await clock.runUntil(q.windows("clicks").flush());
   await assertEqualsBatch(q, job);
 });
+
+test("[TOP-4] a running job takes up the partitions that its source gains", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const job = defineJob("clicks", window, { source: define.topic<ModelEvent>("clicks") });
+  await publishAt(q, job, 10, [0]);
+  q.windows(job.job).work();
+  await clock.advance(1_000);
+  await q.topic("clicks", { partitions: 3 }).create();
+  await publishAt(q, job, 20, [0, 1, 2]);
+  await clock.advance(1_000);
+  const { events, lag, partitions } = await q.windows("clicks").explain();
+  assert.deepEqual([events, lag, partitions.length], [4, 0, 3]);
+});

@@ -225,7 +225,7 @@ function retention(test: Test): void {
     b,
   }) => {
     await a.topic("aged", { partitions: 2 }).publish("old", { partition: 1 });
-    assert.deepEqual(await b.topic("aged").setRetention({ ageMs: 1 }), { ok: true });
+    assert.deepEqual(await b.topic("aged").setPolicy({ retention: { ageMs: 1 } }), { ok: true });
     await untilStored(a.topic("aged"), 0);
     const next = a.topic("aged").read({ partition: 1, from: 0 });
     const first = next.next();

@@ -8,6 +8,7 @@ import { LETTERS } from "../../../../src/mechanisms/ordering/topic/consumer/lett
 import type { OwnerStep } from "../../../../src/mechanisms/ordering/topic/consumer/owner-steps.ts";
 import * as positions from "../../../../src/mechanisms/ordering/topic/consumer/positions.ts";
 import * as procedures from "../../../../src/mechanisms/ordering/topic/consumer/procedures.ts";
+import { create } from "../../../../src/mechanisms/ordering/topic/procedures.ts";
 import { ProcedureStore } from "../../../support/procedure-store.ts";
 import { fc } from "../../../support/properties.ts";
 
@@ -44,7 +45,8 @@ test("[CON-2] [CON-3] [CON-4] [CON-10] [CON-11] positions, failures and effects 
     const own = (step: OwnerStep) => unwrapStep(store.run(procedures.consume, [step])[0]);
     const operate = (step: procedures.Operation) =>
       unwrapStep(store.run(procedures.operate, [step])[0]);
-    operate({ do: "start", ...at, starts: [1, 1], topic: { ...at, partitions: 2 } });
+    store.run(create, { ...at, partitions: 2 });
+    operate({ do: "start", ...at, starts: [1, 1] });
     const rows = [0, 1].map((): Row => ({ position: 1, token: 0, fences: [] }));
     const [effects, letters] = [new Set<string>(), new Set<string>()];
     const reset = (row: Row, position: number): void => {

@@ -22,7 +22,7 @@ orders.work(({ payload }) => console.log("billing", payload.customer), { group: 
   },
   withOptions: (q) => [
     [q, "topic:a"],
-    [q.topic("t"), "publish:1 producer:a read delete explain watch"],
+    [q.topic("t"), "publish:1 producer:a create read delete explain watch"],
     [q.topic("t"), "work:work workBatches:work consume:g ack:g reset:g:end deleteGroup:g"],
     [q.topic("t"), "retry:g skip:g deadLetters redrive:g discard:g"],
   ],
@@ -34,11 +34,12 @@ orders.work(({ payload }) => console.log("billing", payload.customer), { group: 
     size: {
       item: "an event, with its payload of 200 bytes",
       bytes: 230,
-      keptUntil: "the retention of its topic removes it. `setRetention` works on a full store",
+      keptUntil: "the retention of its topic removes it. `setPolicy` works on a full store",
     },
     // Events stay for days, unless the retention can be shortened while the store is full.
     add: (q) => q.topic("orders").publish("x".repeat(198)),
-    finish: async (q) => assert.ok((await q.topic("orders").setRetention({ ageMs: KEEP_MS })).ok),
+    finish: async (q) =>
+      assert.ok((await q.topic("orders").setPolicy({ retention: { ageMs: KEEP_MS } })).ok),
   },
   sample: {
     async write(q, name) {

@@ -2,7 +2,7 @@
 import * as z from "zod";
 import { define, JobError, type RunningEvent } from "../../../../src/sdk/index.ts";
 import type { Process, World } from "../../swarm/world.ts";
-import type { Payload, TopicProgram, WorkerOptions } from "./swarm-program.ts";
+import { type Payload, RELEASES, type TopicProgram, type WorkerOptions } from "./swarm-program.ts";
 
 type Event = RunningEvent<Payload>;
 
@@ -37,11 +37,12 @@ interface Call {
 /** A session lasts 10 s, and its process may need as long to learn that it has expired. */
 const TAKEOVER_MS = 20_000;
 
-export function definitionOf(options: TopicProgram["options"], isOld = false) {
+export function definitionOf(options: TopicProgram["options"], isOld = false, release?: number) {
   const { partitions = 1, attempts = 5, pauseMs = 100, ...others } = options;
   return define.topic("t", {
     ...others,
     partitions,
+    retention: RELEASES[release ?? -1],
     key: ({ key }: Payload) => key,
     retry: { attempts, minMs: pauseMs + 1, maxMs: pauseMs + 1 },
     payload: z.custom<Payload>((value) => !(isOld && (value as Payload).isNew)),
@@ -109,8 +110,8 @@ export class Group {
   async work(options: WorkerOptions): Promise<void> {
     const worker = { process: await this.#world.start(), options, stop: new AbortController() };
     this.workers.push(worker);
-    const { size, waitMs, concurrency, drainMs, isOld } = options;
-    const topic = worker.process.q.topic(definitionOf(this.#options, isOld));
+    const { size, waitMs, concurrency, drainMs, isOld, release } = options;
+    const topic = worker.process.q.topic(definitionOf(this.#options, isOld, release));
     type Failed = RunningEvent<Payload | undefined>;
     const onError = (_: unknown, given: Failed | readonly Failed[], { isFinal = false }): void => {
       for (const event of isFinal ? [given].flat() : [])

@@ -17,7 +17,19 @@ export const FEATURES = [
   ...["transact", "unawaited", "includeEarlier", "throw after"],
   ...["redrive", "discard", "retry", "skip", "reset", "deleteGroup"],
   ...["stop", "kill", "pause"],
+  ...["releases", "setPolicy", "by name"],
 ];
+
+export const DAY_MS = 86_400_000;
+/** The retention of each release. The first creates the topic. No program lasts a day. */
+export const RELEASES = [
+  { ageMs: 2 * DAY_MS },
+  { ageMs: 3 * DAY_MS },
+  { ageMs: 4 * DAY_MS },
+  { ageMs: 1 },
+  { sizeBytes: 1 },
+  { latestPerKey: true },
+] as const;
 
 /** What a handler does with an event. */
 export interface Behaviour {
@@ -47,6 +59,7 @@ export interface WorkerOptions {
   readonly emptiesArray?: true | undefined;
   readonly concurrency?: number | undefined;
   readonly drainMs?: number | undefined;
+  readonly release?: number | undefined;
   readonly isOld?: true | undefined;
 }
 
@@ -55,7 +68,11 @@ export interface Publish {
   readonly key: string;
   readonly count: number;
   /** With `inTx`, so many of the events are published in a transaction, and the others after it. */
-  readonly options: Behaviour & { readonly inTx?: number | undefined };
+  readonly options: Behaviour & {
+    readonly inTx?: number | undefined;
+    readonly release?: number | undefined;
+    readonly byName?: true | undefined;
+  };
 }
 
 export interface Operate {
@@ -69,6 +86,7 @@ export interface Operate {
 export type Step =
   | Publish
   | Operate
+  | { readonly do: "setPolicy" }
   | { readonly do: "work"; readonly group: string; readonly options: WorkerOptions }
   | { readonly do: "stop" | "kill" | "pause"; readonly pick: number; readonly ms: number }
   | { readonly do: "advance"; readonly ms: number };
@@ -98,6 +116,7 @@ export function generate(draw: Draw<string>): TopicProgram {
     draw.chance(3, 4) ? when(feature, value) : undefined;
   const timeoutMs = when("timeoutMs", ms(1)) ?? when("too slow", ms(1));
   const group = (): string => draw.sometimes("two groups", () => "b") ?? "a";
+  const release = (): number | undefined => often("releases", draw.below(RELEASES.length));
   const publish = (): Step => {
     const isBacklog = draw.has("backlog") && draw.chance(1, 10);
     const count = isBacklog ? 40 : 1 + draw.below(3);
@@ -115,7 +134,12 @@ export function generate(draw: Draw<string>): TopicProgram {
       throwsAfter: flag("throw after"),
       isNew: flag("schema"),
     };
-    const options = { inTx, ...(!isBacklog && behaviour) };
+    const options = {
+      inTx,
+      release: release(),
+      byName: flag("by name"),
+      ...(!isBacklog && behaviour),
+    };
     return { do: "publish", key: draw.pick(["ann", "bob", "eve"]), count, options };
   };
   const work = (): Step => {
@@ -126,6 +150,7 @@ export function generate(draw: Draw<string>): TopicProgram {
       emptiesArray: flag("empties"),
       concurrency: draw.sometimes("concurrency", () => 2 + draw.below(2)),
       drainMs: draw.sometimes("drainMs", ms),
+      release: release(),
       isOld: flag("schema"),
     };
     return { do: "work", group: group(), options };
@@ -150,6 +175,7 @@ export function generate(draw: Draw<string>): TopicProgram {
     [undefined, 5, publish],
     [undefined, 2, work],
     [undefined, 5, () => ({ do: "advance", ms: ms() })],
+    ["setPolicy", 1, () => ({ do: "setPolicy" })],
     operate("redrive", 3),
     ...(["discard", "retry", "skip", "reset", "deleteGroup"] as const).map((v) => operate(v, 1)),
     ...(["stop", "kill", "pause"] as const).map(fault),

@@ -5,6 +5,7 @@ import { swarmTest } from "../../swarm/swarm.ts";
 import type { World } from "../../swarm/world.ts";
 import { definitionOf, Group } from "./swarm-group.ts";
 import {
+  DAY_MS,
   FEATURES,
   generate,
   LONGEST_MS,
@@ -25,9 +26,15 @@ class Run {
   readonly #published: Payload[] = [];
   readonly #healing = new AbortController();
   readonly #groups: readonly Group[];
+  readonly #options: TopicProgram["options"];
+  /** The releases that the topic may have seen, and those that it has certainly seen. */
+  readonly #started = new Set([0]);
+  readonly #seen = new Set([0]);
+  /** The bounds of the retention in force, in days. Undefined before the first release. */
+  #days: { min: number; max: number } | undefined;
 
   constructor(world: World, options: TopicProgram["options"]) {
-    this.#world = world;
+    [this.#world, this.#options] = [world, options];
     this.#topic = world.q.topic(definitionOf(options));
     const shared = { options, published: this.#published, healed: this.#healing.signal };
     this.#groups = ["a", "b"].map((name) => new Group(name, world, shared));
@@ -37,7 +44,9 @@ class Run {
     const world = this.#world;
     world.note(step.do, step);
     const group = this.#groups["group" in step && step.group === "b" ? 1 : 0] as Group;
-    if (step.do === "advance") await world.advance(step.ms);
+    if (step.do === "work" || step.do === "publish") await this.#deploy(step);
+    if (step.do === "setPolicy") await world.wait(step.do, this.#setPolicy());
+    else if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "work") await group.work(step.options);
     else if (step.do === "publish") await world.wait("publish", this.#publish(step));
     else if ("group" in step) await world.wait(step.do, this.#operate(group, step));
@@ -74,20 +83,60 @@ class Run {
     }
   }
 
-  async #publish({ key, count, options: { inTx = 0, ...behaviour } }: Publish): Promise<void> {
-    const [{ transaction }, topic] = [this.#world, this.#topic];
+  /** "A longer retention applies as soon as a publisher or a consumer has it", if it is new to the topic. */
+  async #deploy(step: Step & { do: "work" | "publish" }): Promise<void> {
+    const { release } = step.options;
+    if (release === undefined || (step.do === "publish" && step.options.byName)) return;
+    if (this.#days === undefined) {
+      const first = this.#world.q.topic(definitionOf(this.#options, false, 0));
+      await this.#world.wait("create", first.create());
+      await this.#world.wait("setPolicy", first.setPolicy({ retention: { ageMs: 2 * DAY_MS } }));
+      this.#days = { min: 2, max: 2 };
+    }
+    if (release > 2 || this.#seen.has(release)) return;
+    this.#days.max = Math.max(this.#days.max, 2 + release);
+    if (step.do === "publish") {
+      if (!this.#started.has(release)) this.#days.min = Math.max(this.#days.min, 2 + release);
+      this.#seen.add(release);
+    }
+    this.#started.add(release);
+  }
+
+  async #setPolicy(): Promise<void> {
+    if (this.#days === undefined) return;
+    await this.#topic.setPolicy({ retention: { ageMs: DAY_MS } });
+    const starting = [...this.#started].filter((each) => !this.#seen.has(each));
+    this.#days = { min: 1, max: Math.max(1, ...starting.map((each) => 2 + each)) };
+  }
+
+  async #publish({ key, count, options }: Publish): Promise<void> {
+    const [{ transaction, q }, { inTx = 0, release, byName, ...behaviour }] = [
+      this.#world,
+      options,
+    ];
+    const topic = byName
+      ? (q.topic<Payload>("t") as TopicHandle<Payload>)
+      : q.topic(definitionOf(this.#options, false, release));
+    if (byName) {
+      await this.#topic.create();
+      const error = await topic.publish({ id: -1, key }).catch((thrown: Error) => thrown.message);
+      const isRefused = typeof error === "string" && error.includes("without a key");
+      this.#world.check("needs-key", isRefused, () => JSON.stringify(error));
+    }
+    const routing = byName && { key };
     const payloads = upTo(count).map((at) => ({
       ...behaviour,
       key,
       id: this.#published.length + at,
     }));
     this.#published.push(...payloads);
-    const events = payloads.map((payload) => ({ payload }));
+    const events = payloads.map((payload) => ({ payload, ...routing }));
     if (inTx > 0 && transaction !== undefined) {
       const staged = events.splice(0, inTx);
       await transaction((tx) => topic.publishMany(staged, { tx }));
     }
-    if (count === 2) await Promise.all(events.map(({ payload }) => topic.publish(payload)));
+    if (count === 2)
+      await Promise.all(events.map(({ payload }) => topic.publish(payload, routing)));
     else await topic.publishMany(events);
   }
 
@@ -194,6 +243,14 @@ class Run {
     const world = this.#world;
     if (this.#published.length === 0) return;
     const events = await eventsOf(this.#topic);
+    const { length } = this.#published;
+    world.check("history-stays", events.length === length, () => `${events.length} of ${length}`);
+    if (this.#days !== undefined) {
+      const { retention } = (await this.#topic.explain()).policy;
+      const days = retention.latestPerKey ? NaN : Number(retention.ageMs) / DAY_MS;
+      const isRight = days >= this.#days.min && days <= this.#days.max;
+      world.check("policy-in-force", isRight, () => JSON.stringify([retention, this.#days]));
+    }
     for (const group of this.#groups.filter(({ workers }) => workers.length > 0)) {
       const { lag, letters, trouble } = await this.#survey(group);
       const hasTrouble = lag !== undefined && lag.stopped + lag.deadLetters > 0;
@@ -241,12 +298,15 @@ function liveWorkers({ workers }: Group): Group["workers"] {
   return workers.filter(({ process, stop }) => !process.isKilled && !stop.signal.aborted);
 }
 
-swarmTest("[CON-3] [CON-8] [CON-10] [CON-12] [CON-13] a topic keeps the promises of its guides", {
-  features: FEATURES,
-  generate,
-  run: async (world, { options, steps }: TopicProgram) => {
-    const run = new Run(world, options);
-    for (const step of steps) await run.step(step);
-    await run.drain();
+swarmTest(
+  "[CON-3] [CON-8] [CON-10] [CON-12] [CON-13] [TOP-12] a topic keeps the promises of its guides",
+  {
+    features: FEATURES,
+    generate,
+    run: async (world, { options, steps }: TopicProgram) => {
+      const run = new Run(world, options);
+      for (const step of steps) await run.step(step);
+      await run.drain();
+    },
   },
-});
+);

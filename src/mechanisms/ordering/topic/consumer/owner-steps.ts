@@ -24,7 +24,8 @@ import {
   withAttempt,
 } from "../../../kit/attempt-history.ts";
 import * as is from "../../../kit/schema.ts";
-import { readHead, readSettings, requirePartition } from "../log.ts";
+import { readHead, requirePartition } from "../log.ts";
+import { readSettings } from "../policy.ts";
 import type { StoredEvent } from "../segment.ts";
 import {
   firstRedriven,
@@ -211,10 +212,11 @@ export function stepOwner(tx: Tx, step: OwnerStep): Standing | Fenced | "not-fou
 function open(tx: Tx, step: Step<"open">): Standing | Fenced {
   const group = readGroup(tx, step);
   if (group === undefined) return "reset";
-  requirePartition("topic", step.partition, group.starts.length);
+  const settings = readSettings(tx, step.prefix);
+  requirePartition("topic", step.partition, settings?.partitions ?? group.starts.length);
   const stored = openPosition(tx, step, group, step.isWorker ? takenOver : undefined);
   if (stored === "stale-token") return stored;
-  const isCompacted = readSettings(tx, step.prefix)?.retention.keepDeletedMs !== undefined;
+  const isCompacted = settings?.retention.keepDeletedMs !== undefined;
   return {
     ...standingOf(tx, stored, false),
     redriven: step.isWorker ? firstRedriven(tx, step) : undefined,

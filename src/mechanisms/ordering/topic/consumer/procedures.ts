@@ -12,15 +12,9 @@ import { PROCEDURE_KEYS_MAX, type Procedure, type Tx } from "../../../../contrac
 import { type BatchProcedure, batchProcedure } from "../../../kit/batch.ts";
 import { byPrefix, procedure } from "../../../kit/procedure.ts";
 import * as is from "../../../kit/schema.ts";
-import { partitionNumber, PARTITIONS_MAX, type TopicRef, topicRef } from "../layout.ts";
-import {
-  appendEvents,
-  ensureTopic,
-  eventLines,
-  readSettings,
-  requirePartition,
-  requirePartitions,
-} from "../log.ts";
+import { partitionNumber, PARTITIONS_MAX, topicRef } from "../layout.ts";
+import { appendEvents, eventLines, requirePartition } from "../log.ts";
+import { readSettings } from "../policy.ts";
 import { firstLetter, markRedriven, readLetter, writeLetter } from "./letters.ts";
 import { type OwnerStep, ownerStep, stepOwner } from "./owner-steps.ts";
 import {
@@ -45,8 +39,8 @@ export const consume: BatchProcedure<OwnerStep, ReturnType<typeof stepOwner>> = 
 );
 
 export type Operation =
-  /** Stores `starts` if the group is new. Creates `topic` if it does not exist. */
-  | (Starts & { readonly do: "start"; readonly topic: TopicRef })
+  /** Stores `starts` if the group is new. */
+  | (Starts & { readonly do: "start" })
   | (Starts & { readonly do: "reset" })
   | (AtPosition & { readonly do: "move" })
   | (AtPosition & { readonly do: "retry" })
@@ -62,9 +56,9 @@ const starts = is.list(is.count, PARTITIONS_MAX);
 const atPosition = { partition: partitionNumber, position: is.count };
 
 export const operate: BatchProcedure<Operation, Operated> = batchProcedure(
-  "ordering/topic/operate@1",
+  "ordering/topic/operate@2",
   is.variants<Operation, "do", keyof GroupRef>("do", groupFields, {
-    start: { starts, topic: topicRef },
+    start: { starts },
     reset: { starts },
     move: atPosition,
     retry: atPosition,
@@ -77,16 +71,16 @@ export const operate: BatchProcedure<Operation, Operated> = batchProcedure(
     if (group !== undefined) tx.useReserve("work");
     if (step.do === "start" || step.do === "reset") return setStarts(tx, step, group);
     if (group === undefined) return "not-found";
-    requirePartition("topic", step.partition, group.starts.length);
+    requirePartition("topic", step.partition, readSettings(tx, step.prefix)?.partitions ?? 0);
     return step.do === "redrive" ? redrive(tx, step) : changePosition(tx, step, group);
   },
 );
 
 function setStarts(tx: Tx, step: Operation & Starts, group: GroupRecord | undefined): Operated {
-  let settings = readSettings(tx, step.prefix);
-  if (step.do === "start") settings ??= ensureTopic(tx, { ...step.topic, prefix: step.prefix });
+  const settings = readSettings(tx, step.prefix);
   if (settings === undefined) return "not-found";
-  requirePartitions("topic", step.starts.length, settings.partitions);
+  // A partition that the topic has gained since the caller read it starts at 0.
+  requirePartition("topic", step.starts.length - 1, settings.partitions);
   if (step.do === "reset" || group === undefined) changeGroup(tx, step, group, step.starts);
   return "changed";
 }

@@ -6,9 +6,8 @@ import { instantMs } from "../../../kit/when.ts";
 import { type TopicDefinition, topicRefOf } from "../definition.ts";
 import { requirePartitionNumber } from "../events.ts";
 import { readState, type TopicState } from "../fetch.ts";
-import { requirePartitions } from "../log.ts";
 import { resolveFrom } from "../replay.ts";
-import { waitForTopic } from "../wait-for-topic.ts";
+import { openTopic, waitForTopic } from "../open.ts";
 import type { Standing } from "./owner-steps.ts";
 import { type Fenced, groupKey } from "./positions.ts";
 import { consume, operate } from "./procedures.ts";
@@ -77,17 +76,16 @@ export async function startSubscription(
   call: CallOptions,
 ): Promise<number> {
   const state = await readState(on, call);
-  const partitions = state.settings?.partitions ?? definition.partitions;
-  if (partitions === undefined) {
+  if (state.settings === undefined && definition.partitions === undefined) {
     await waitForTopic(on, call);
     const since = from === "end" ? "beginning" : from;
     return await startSubscription({ on, definition, group, from: since }, call);
   }
-  requirePartitions(on.object, definition.partitions, partitions);
+  const partitions = await openTopic(on, topicRefOf(definition), state.settings, call);
   const at = { prefix: on.prefix, group };
   if ((await on.read(groupKey(at), call)).kv !== undefined) return partitions;
   const starts = await startsOf(on, state, partitions, from, call);
-  await on.step(operate, { do: "start", ...at, starts, topic: topicRefOf(definition) }, call);
+  await on.step(operate, { do: "start", ...at, starts }, call);
   return partitions;
 }
 

@@ -31,7 +31,7 @@ test("[CON-15] onError gets an event that fails because its payload is refused, 
   const options = { payload: z.number(), schemaWaitMs: 1_000, onFailure: "dead-letter" } as const;
   const orders = q.topic("orders", options);
   const told: unknown[] = [];
-  await q.topic("orders").publish("a", { key: "k" });
+  await q.topic("orders", { partitions: 1 }).publish("a", { key: "k" });
   orders.work(() => {}, {
     group: "billing",
     onError: (error, { key, payload }, { isFinal }) =>

@@ -1,10 +1,25 @@
-/** Lets a worker wait for a topic that it cannot create. */
+/** Lets a worker create its topic, or wait for one that it cannot create. */
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
 import { warn } from "../../kit/error-text.ts";
 import { waitForKey } from "../../kit/follow.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import { settingsKey } from "./layout.ts";
+import { type Settings, settingsKey, type TopicRef } from "./layout.ts";
+import { partitionsOf, warnOfRetention, withDefinition } from "./policy.ts";
+import { create } from "./procedures.ts";
+
+/** Applies a definition unless the `stored` settings include it. Returns the number of partitions. */
+export async function openTopic(
+  on: PrimitiveObject,
+  topic: TopicRef,
+  stored: Settings | undefined,
+  call?: CallOptions,
+): Promise<number> {
+  const isKnown = stored !== undefined && withDefinition(stored, topic) === stored;
+  const settings = isKnown ? stored : await on.run(create, topic, call);
+  warnOfRetention(on, topic, settings.retention);
+  return partitionsOf(on.object, topic, settings);
+}
 
 /** A worker often starts shortly before its publisher, which deserves no warning. */
 const WARN_AFTER_MS = 30_000;

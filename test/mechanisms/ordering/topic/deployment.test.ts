@@ -1,0 +1,101 @@
+/** Tests the stored policy of a topic through deployments, in virtual time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { topic } from "../../../../src/mechanisms/ordering/topic/topic.ts";
+import type { TopicOptions } from "../../../../src/sdk/index.ts";
+import { virtual } from "../../../../src/testing/index.ts";
+import { upTo } from "../../../support/shorthands.ts";
+import { payloadsOf } from "./topics.ts";
+
+const HOUR_MS = 3_600_000;
+const sorted = (all: readonly number[]): number[] => all.toSorted((a, b) => a - b);
+
+test("[TOP-12] [TOP-17] old, new, one old pod again, rollback and newer delete no event", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const old = { partitions: 2, retention: { ageMs: 100_000 } };
+  const fresh = { partitions: 2, retention: { ageMs: HOUR_MS }, key: () => "k" };
+  const newer = { ...fresh, retention: { latestPerKey: true } } as const;
+  const handled: number[] = [];
+  let published = 0;
+  for (const [releases, policy] of [
+    [[old], { ...old, key: false }],
+    [[old, fresh], { ...fresh, key: true }],
+    [[fresh, old], { ...fresh, key: true }],
+    [[old], { ...fresh, key: false }],
+    [[newer], { ...fresh, key: true }],
+  ] as [TopicOptions<number>[], { key: boolean }][]) {
+    const pods = [];
+    for (const options of releases) {
+      const pod = (await world.another("pod")).q;
+      const orders = pod.topic<number>("orders", options);
+      orders.work(({ payload }) => void handled.push(payload), { group: "billing" });
+      pods.push({ pod, orders });
+    }
+    for (const _ of upTo(5)) {
+      for (const { orders } of pods) await orders.publish(published++);
+      await clock.advance(15_000);
+    }
+    assert.deepEqual((await q.topic("orders").explain()).policy, policy);
+    if (policy.key) await assert.rejects(q.topic("orders").publish(-1), /without a key/);
+    else await q.topic("orders").publish(published++);
+    for (const { pod } of pods) await clock.runUntil(pod.close());
+  }
+  assert.deepEqual(sorted(await payloadsOf(q.topic<number>("orders"))), upTo(published));
+  assert.deepEqual(sorted(handled), upTo(published));
+});
+
+test("[TOP-12] a definition that would delete events gets one warning, and none undoes setPolicy", async () => {
+  await using world = await virtual({ strict: true });
+  const [{ q, clock }, warnings] = [world, [] as string[]];
+  const commitment = Object.create(q.commitment, {
+    logger: { value: { warn: (...line: unknown[]) => warnings.push(JSON.stringify(line)) } },
+  });
+  const publish = (retention: TopicOptions<unknown>["retention"]) =>
+    topic({ commitment }, "t", { retention }).publish(1, { key: "k" });
+  const stored = async () => (await q.topic("t").explain()).policy.retention;
+  await publish({ ageMs: HOUR_MS });
+  for (const each of [{ ageMs: 1 }, { sizeBytes: 1 }, { latestPerKey: true }] as const)
+    for (const _ of upTo(2)) await publish(each);
+  await clock.advance(60_000);
+  assert.deepEqual([(await payloadsOf(q.topic("t"))).length, warnings.length], [7, 3]);
+  await q.topic("t").setPolicy({ retention: { ageMs: 30_000 } });
+  await publish({ ageMs: HOUR_MS });
+  await clock.advance(5_000);
+  assert.deepEqual([await payloadsOf(q.topic("t")), await stored()], [[1], { ageMs: 30_000 }]);
+  q.topic("t", { retention: { ageMs: 2 * HOUR_MS } }).work(() => {}, { group: "g" });
+  await clock.settle();
+  assert.deepEqual(await stored(), { ageMs: 2 * HOUR_MS });
+});
+
+test("[TOP-4] a caller without a definition fixes no number of partitions", async () => {
+  await using world = await virtual({ strict: true });
+  const { q, clock } = world;
+  const [named, handled] = [q.topic<number>("t"), [] as number[]];
+  await named.publish(0);
+  await assert.rejects(named.publish(-1, { key: "k" }), /INVALID.*number of partitions/);
+  named.work(({ payload }) => void handled.push(payload), { group: "g" });
+  await clock.advance(1_000);
+  const defined = (await world.another("app")).q.topic<number>("t", { partitions: 4 });
+  assert.deepEqual(await payloadsOf(defined), [0]);
+  defined.work(({ payload }) => void handled.push(payload), { group: "g" });
+  for (const partition of upTo(4)) await defined.publish(1 + partition, { partition });
+  await named.publish(5, { key: "k" });
+  await clock.advance(5_000);
+  assert.deepEqual(sorted(handled), upTo(6));
+  assert.ok((await named.reset("g", "end", { partition: 3 })).ok);
+  await q.topic("keyed", { key: () => "k" }).publish(1);
+  await assert.rejects(q.topic("keyed", { partitions: 2 }).create(), /created with 1/);
+});
+
+test("[TOP-6] a committed event is appended, although the policy has changed before the commit", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  await world.transaction(async (tx) => {
+    await q.topic("t", { partitions: 8 }).publish(1, { tx, partition: 7 });
+    await q.topic("t").publish(2, { tx });
+    await q.topic("t", { partitions: 2, key: String, retention: { latestPerKey: true } }).create();
+  });
+  await clock.advance(10_000);
+  assert.deepEqual(sorted(await payloadsOf(q.topic<number>("t"))), [1, 2]);
+});
