@@ -128,7 +128,7 @@ export const ERROR_HELP: Readonly<Record<ErrorCode, ErrorHelp>> = {
   },
   OVERLOADED: {
     cause:
-      "There are too many requests in progress, or too many bytes in the queue. Or the bulkhead of a policy is full.",
+      "There are too many requests in progress, or too many bytes in the queue. Or the bulkhead of a policy is full, or a queue or saga has reached maxWaiting.",
     effect: NO_EFFECT,
     remedy:
       "Retry with backoff, or send fewer requests at a time. quorate doctor shows whether the disk is slow.",

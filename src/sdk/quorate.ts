@@ -301,7 +301,7 @@ export class Primitives implements OnCommitment {
   ): SagaHandle<In, Out, S, Results>;
   saga<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
     name: Name,
-    options: SagaOptions &
+    options: SagaOptions<NoInfer<Out>> &
       SagaSchemas<In, Out, S, Results> &
       HasSchema<"input" | "signals" | "results">,
   ): SagaHandle<In, Out, S, Results>;

@@ -4,7 +4,7 @@ import { requireCallback, requireCallOptions } from "../../contract/call-options
 import type { CallOptions } from "../../contract/keyspace.ts";
 import type { KeyValue } from "../../contract/requests.ts";
 import type { PrimitiveObject, Refused } from "./object.ts";
-import { readPages } from "./pages.ts";
+import { readPages, type Selection } from "./pages.ts";
 import { type Accepted, notFound, stillOpen } from "./results.ts";
 
 export interface BulkOptions extends CallOptions {
@@ -17,20 +17,21 @@ const PAGING = { limit: 32, isSnapshot: false, keysOnly: true };
 /** Calls `change` with what follows `part` in each key, page by page. Counts the true results. */
 export async function changeAll(
   on: PrimitiveObject,
-  part: string,
+  keys: string | Selection,
   options: BulkOptions = {},
   change: (rest: Bytes, call: CallOptions) => Promise<boolean>,
 ): Promise<number> {
   requireCallOptions(on.object, options, { onProgress: true });
   const { onProgress, ...call } = options;
+  const { part, where }: Selection = typeof keys === "string" ? { part: keys } : keys;
   if (onProgress !== undefined) requireCallback(on.object, onProgress);
   const { length } = on.withNamespace(on.key(part));
   let began: number | undefined;
   let changed = 0;
-  for await (const { kvs, revision } of readPages(on, part, call, PAGING)) {
+  for await (const { kvs, revision } of readPages(on, part, call, { ...PAGING, where })) {
     const last = (began ??= revision);
-    // Skip the keys that were created later. Otherwise a failing job could be retried forever.
-    const older = kvs.filter(({ createRevision }) => createRevision <= last);
+    // Skip the keys that entered the selection later. Otherwise a failing job could be retried forever.
+    const older = kvs.filter((kv) => (where ? kv.modRevision : kv.createRevision) <= last);
     const changes = older.map(({ key }) => change(key.slice(length) as Bytes, call));
     changed += (await Promise.all(changes)).filter(Boolean).length;
     onProgress?.(changed);

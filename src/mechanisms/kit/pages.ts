@@ -14,7 +14,14 @@ export interface Paging {
   readonly revision?: number | undefined;
   /** Leaves out the values. */
   readonly keysOnly?: boolean | undefined;
+  /** Selects keys by their values, which must be small. One round trip then examines `SCAN_KEYS`. */
+  readonly where?: ((value: string) => boolean) | undefined;
 }
+
+/** Some of the keys that start with `part`. */
+export type Selection = Pick<Paging, "where"> & { readonly part: string };
+
+const SCAN_KEYS = 1_000;
 
 /**
  * Yields pages of the keys that start with `part` and sort after `afterPart`. Cost: one round trip
@@ -27,7 +34,7 @@ export async function* readPages(
   paging: Paging = { limit: 1_000, isSnapshot: true },
   afterPart: string = part,
 ): AsyncGenerator<{ readonly kvs: readonly KeyValue[]; readonly revision: number }, void> {
-  const { isSnapshot, keysOnly } = paging;
+  const { isSnapshot, keysOnly, where } = paging;
   let last = on.withNamespace(on.key(afterPart));
   const end = prefixEnd(on.withNamespace(on.key(part)));
   let { revision } = paging;
@@ -36,14 +43,16 @@ export async function* readPages(
       kind: "range",
       key: after(last),
       end,
-      limit: paging.limit,
+      limit: where ? SCAN_KEYS : paging.limit,
       revision,
-      keysOnly,
+      keysOnly: where ? false : keysOnly,
       skipCount: true,
     };
     const page = await on.call(request, options);
     if (isSnapshot) revision ??= page.revision;
-    yield { kvs: page.kvs, revision: revision ?? page.revision };
+    const kvs = page.kvs.filter(({ value }) => where?.(value) ?? true);
+    do yield { kvs: kvs.splice(0, paging.limit), revision: revision ?? page.revision };
+    while (kvs.length > 0);
     last = page.kvs.at(-1)?.key ?? last;
     more = page.more;
   }

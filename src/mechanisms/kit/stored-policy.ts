@@ -118,6 +118,8 @@ export class StoredPolicy<P extends object> {
   policy: P | undefined;
   /** Each change replaces this object. */
   record: RecordOf<typeof policyRecord>;
+  /** Called after each change of the record, with the policy that was in force before. */
+  onChange: ((before: P | undefined) => void) | undefined;
   readonly #tx: Tx;
   readonly #key: Bytes;
   readonly #schema: is.Schema<P>;
@@ -182,7 +184,9 @@ export class StoredPolicy<P extends object> {
   #store(next: RecordOf<typeof policyRecord>): void {
     if (JSON.stringify(next) === JSON.stringify(this.record)) return;
     this.#tx.put(this.#key, policyRecord.encode(next));
+    const before = this.policy;
     [this.record, this.policy] = [next, this.#schema.read(next.policy)];
+    this.onChange?.(before);
   }
 }
 

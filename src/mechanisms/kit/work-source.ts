@@ -78,8 +78,8 @@ export type TurnReply<T> =
       readonly pollInMs: number;
       /** The result of `IdleWorkers.add`, if the turn has marked the worker as idle. */
       readonly idleSince?: number | undefined;
-      /** True if the tasks that have not started must be given back. */
-      readonly isPaused?: boolean | undefined;
+      /** Selects the tasks that must be given back unless they have started. */
+      readonly isPaused?: ((task: T) => boolean) | undefined;
       /** True if there will never be more work. */
       readonly isFinished?: boolean | undefined;
     }

@@ -335,7 +335,7 @@ class Worker<T extends Task, J, D> implements WorkerEvents<T> {
         for (const attempt of this.#attempts.values())
           if (attempt.hasStarted) attempt.abort(reason);
       });
-    if (isPaused === true) this.#releaseWaiting();
+    for (const attempt of this.#waiting) if (isPaused?.(attempt.task)) attempt.end(UNSTARTED);
     if (isFinished === true || this.#stopping.signal.aborted) this.#stop();
   }
 

@@ -37,6 +37,7 @@ const PAGES: readonly (readonly [rules: string, page: string, ...programs: strin
   ["[TRANSACT-3]", "several-keys", "move"],
   ["[SHA-3] [SHA-4]", "shards", "carts"],
   ["[STRUCT-6]", "structures", "nodes", "fragments", "seen", "metrics", "heartbeats", "order"],
+  ["[QUE-120] [QUE-124] [SAG-40]", "tenants", "caps", "incident", "onboarding", "namespaces"],
   ["[TOP-1] [TOP-5]", "topics", "orders", "importer"],
   ["[WND-1] [WND-2]", "windows", "clicks"],
 ];

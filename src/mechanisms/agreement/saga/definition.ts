@@ -6,7 +6,7 @@ import { fail } from "../../../base/errors.ts";
 import { formatValue, requireKnownOptions } from "../../../contract/call-options.ts";
 import type { JsonOf } from "../../../contract/json-data.ts";
 import { isDuration, type RetryOptions } from "../../../contract/retry-options.ts";
-import { QUEUE, requirePolicy } from "../../assignment/queue/definition.ts";
+import { QUEUE, type QueueOptions, requirePolicy } from "../../assignment/queue/definition.ts";
 import { type Name, nameText } from "../../kit/name.ts";
 import type { Kind } from "../../kit/object.ts";
 import type { StandardSchema } from "../../kit/standard-schema.ts";
@@ -27,7 +27,15 @@ export type SchemasOf<T> = unknown extends T
   ? NamedSchemas
   : { readonly [N in keyof T & string]: StandardSchema<T[N], JsonOf<T[N]>> };
 
-export interface SagaOptions {
+/** `T` is the input that the steps receive. */
+export interface SagaOptions<T = never> extends Pick<QueueOptions<T>, "weight" | "perTenant"> {
+  /** Returns the tenant of a run. The steps of different tenants take turns. */
+  readonly tenant?: ((input: T) => string) | undefined;
+  /**
+   * While this many steps wait for a worker or a retry, `start` without `tx` throws OVERLOADED
+   * (definite). The steps and compensations of open runs are never refused. Default: no limit.
+   */
+  readonly maxWaiting?: number | undefined;
   /**
    * The retry policy of all compensations, and of the steps that have none of their own. Default: 5
    * attempts, with a delay that doubles from `minMs` (1,000) up to `maxMs` (60,000).
@@ -59,7 +67,7 @@ export interface SagaSchemas<
 }
 
 /** The options of a saga whose types are given as type arguments. */
-export interface SagaOptionsFor<T, Results, Signals> extends SagaOptions {
+export interface SagaOptionsFor<T, Results, Signals> extends SagaOptions<JsonOf<T>> {
   readonly input?: SchemaFor<T> | undefined;
   readonly signals?: SchemaFor<Signals, SchemasFor<Signals>> | undefined;
   readonly results?: SchemaFor<Results, Partial<SchemasFor<Results>>> | undefined;
@@ -85,7 +93,7 @@ export interface SagaDefinition<
  */
 export function defineSaga<In, Out, S extends NamedSchemas, Results extends NamedSchemas>(
   name: Name,
-  options: SagaOptions &
+  options: SagaOptions<NoInfer<Out>> &
     SagaSchemas<In, Out, S, Results> &
     HasSchema<"input" | "signals" | "results">,
 ): SagaDefinition<In, Out, S, Results>;
@@ -97,7 +105,13 @@ export function defineSaga(given: Name, options: SagaOptions = {}): SagaDefiniti
   const name = nameText(given, "saga");
   const object = `saga ${name}`;
   const names = { input: 0, signals: 0, results: 0, retry: 0, timeoutMs: 0, claimMs: 0, keepMs: 0 };
-  requireKnownOptions(object, options, names);
+  requireKnownOptions(object, options, {
+    ...names,
+    tenant: 0,
+    weight: 0,
+    perTenant: 0,
+    maxWaiting: 0,
+  });
   const { keepMs } = options;
   const invalid = (what: string, value: unknown, remedy: string): Error =>
     fail("INVALID", { object, what: `${what} is ${formatValue(value)}`, remedy });

@@ -3,6 +3,7 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import { ranges } from "../../assignment/queue/layout.ts";
+import { largestTenants, type TenantInfo } from "../../assignment/queue/tenant-views.ts";
 import { type Explanation, explanationOf, joinFacts } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
 import { STATE_PARTS } from "./layout.ts";
@@ -22,6 +23,8 @@ export interface SagaExplanation extends Explanation<"saga">, PolicyInfo<SagaOpt
   readonly compensated: number;
   /** The steps that a worker has refused, with one of their runs and the reason. Absent if none. */
   readonly refused?: { readonly steps: number; readonly id: string; readonly why: string };
+  /** The 10 tenants with the most unfinished steps, as in a queue. */
+  readonly tenants?: readonly TenantInfo[] | undefined;
   /** The number of workers. A dead one counts for up to 90 s. */
   readonly workers: number;
   /** The workers by their steps. Only the first entry begins new runs. */
@@ -58,6 +61,7 @@ export async function explainSaga(
   );
   const shared = {
     ...explanationOf("saga", on, summary, trouble),
+    ...(await largestTenants(on, surveyed.largest, call)),
     ...withoutUndefined({ policy, override }),
   };
   return { ...shared, ...runs, needsAttention, ...(refused && { refused }), workers, versions };

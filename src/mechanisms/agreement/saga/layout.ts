@@ -5,12 +5,13 @@
  * - `R<id>`: a run.
  * - `S<state><id>`: an open run, by state.
  * - `S<state><instant><id>`: a finished run, which is kept until the instant.
+ * - `U<tenant>/<id>`: the index of a tenant's runs. The value is the run's state.
  * - `L<id>`: the semantic locks of a run. See `locks.ts`.
  * - `V`: the versions of the workers' code. See `versions.ts`.
  */
 import { utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
-import { encodeInstant } from "../../assignment/queue/layout.ts";
+import { encodeInstant, tenantFields } from "../../assignment/queue/layout.ts";
 import { attemptFields } from "../../kit/attempt-history.ts";
 import { traceparentField } from "../../kit/diagnostics.ts";
 import { record, type StoredRecord } from "../../kit/record.ts";
@@ -99,6 +100,8 @@ export interface Lock {
 export interface Run {
   state: RunState;
   readonly input?: unknown;
+  readonly tenant?: string | undefined;
+  readonly weight?: number | undefined;
   /** Makes the keys of the steps differ from those of any other run, even one with the same id. */
   readonly nonce: string;
   /** The trace context of the call that started the run. */
@@ -213,6 +216,7 @@ export const runRecord: StoredRecord<Run> = record(
   is.struct<Run>({
     state: is.oneOf(...RUN_STATES),
     input: is.optional(is.json),
+    ...tenantFields,
     nonce: is.shortText,
     traceparent: traceparentField,
     startedAt: is.instantMs,
@@ -231,6 +235,11 @@ export const runRecord: StoredRecord<Run> = record(
 /** Returns the key of a run's record. */
 export function runPart(id: string): string {
   return `R${id}`;
+}
+
+/** Returns the start of the index entries of a tenant. */
+export function tenantPart(tenant: string): string {
+  return `U${tenant}/`;
 }
 
 /** Names an action in messages, such as `step charge`. */

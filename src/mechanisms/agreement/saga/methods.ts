@@ -19,7 +19,14 @@ import type { SagaExplanation } from "./explanation.ts";
 import { RUN_STATES, type RunState, STEP_ACTIONS, STEP_STATES } from "./layout.ts";
 import type { RunInfo } from "./run-info.ts";
 import { saga, type SagaHandle } from "./saga.ts";
-import { handlerPolicy, override, policyMethods } from "../../assignment/queue/policy-methods.ts";
+import {
+  handlerPolicy,
+  override,
+  policyMethods,
+  tenantFilter,
+  tenantPolicy,
+  tenants,
+} from "../../assignment/queue/policy-methods.ts";
 
 const step = is.object({
   name: z.string(),
@@ -47,6 +54,7 @@ const stepError = { step: z.string().optional(), error: z.string() };
 const runOutline = {
   id: z.string(),
   state: z.enum(RUN_STATES),
+  tenant: z.string().optional(),
   why: z.string().describe("what the run is doing or waiting for, or how it ended"),
   input: is.userValue.optional(),
   startedAt: is.instant,
@@ -66,6 +74,7 @@ const runResult = z.union([
 ]);
 const policy = is.object({
   ...handlerPolicy,
+  ...tenantPolicy,
   keepMs: is.durationMs.min(1_000).optional().describe("how long a finished run is kept"),
 });
 const explanation = is.object({
@@ -82,6 +91,7 @@ const explanation = is.object({
     .describe("the steps that workers refuse, with one of their runs"),
   policy: policy.optional(),
   override,
+  tenants,
   workers: is.count,
   versions: z
     .array(is.object({ steps: z.array(z.string()), workers: is.count }))
@@ -118,10 +128,11 @@ export const sagaApi: Api = {
       input: {
         input: is.userValue.optional(),
         id: id.optional().describe("start nothing if a run has this id; default: a random id"),
+        tenant: is.word.optional().describe("the steps of different tenants take turns"),
       },
       result: is.accepted.extend({ id }),
-      call: async (at, { input, id }) => {
-        const started = await handle(at).start(input, { id, ...at.options });
+      call: async (at, { input, ...options }) => {
+        const started = await handle(at).start(input, { ...options, ...at.options });
         return { ok: true, duplicate: started.duplicate, id: started.id };
       },
     }),
@@ -130,6 +141,7 @@ export const sagaApi: Api = {
       cost: "2 round trips for 32 runs",
       input: {
         state: runOutline.state.optional().describe("list only runs in this state"),
+        ...tenantFilter,
         ...paging,
       },
       result: pageOf(runOutline),
@@ -190,11 +202,11 @@ export const sagaApi: Api = {
       cost: "2 round trips and 1 flush for 32 runs",
       bulk: true,
       preview: "explain",
-      input: {},
+      input: tenantFilter,
       result: is.ok({ count: is.count.describe("how many runs were retried") }),
-      call: async (at) => ({
+      call: async (at, { tenant }) => ({
         ok: true,
-        count: await handle(at).retryAll({ onProgress: at.onProgress, ...at.options }),
+        count: await handle(at).retryAll({ tenant, onProgress: at.onProgress, ...at.options }),
       }),
     }),
     skip: write({

@@ -6,7 +6,7 @@ import { type Bytes, text } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, Tx } from "../../../contract/procedure.ts";
 import type { ExpireArgs, FoundJob, QueueArgs } from "../../assignment/queue/jobs.ts";
-import { afterInstant, instantOf } from "../../assignment/queue/layout.ts";
+import { afterInstant, instantOf, ranges, tenantFields } from "../../assignment/queue/layout.ts";
 import { cancel, inspect, ripen, settle } from "../../assignment/queue/procedures.ts";
 import {
   claimsOf,
@@ -15,6 +15,7 @@ import {
   type WorkerStep,
   workerStepFields,
 } from "../../assignment/queue/turn.ts";
+import { LARGEST_AMONG } from "../../assignment/queue/tenants.ts";
 import { expireArgs, expireWorker } from "../../assignment/queue/worker-records.ts";
 import { batchProcedure, type BatchProcedure } from "../../kit/batch.ts";
 import { byPrefix, deadlineProcedure } from "../../kit/procedure.ts";
@@ -50,11 +51,17 @@ import { Versions, type WorkerVersion } from "./versions.ts";
 import { type DefinedPolicy, policySchema } from "../../assignment/queue/policy.ts";
 import type { PolicyInfo } from "../../assignment/queue/policy-calls.ts";
 
+const startFields = {
+  input: is.optional(is.json),
+  nonce: is.shortText,
+  policy: is.optional(policySchema),
+  mayRefuse: is.optional(is.flag),
+  traceparent: traceparentField,
+  ...tenantFields,
+};
+
 export type RunRequest =
-  | ({ readonly do: "start"; readonly policy?: DefinedPolicy | undefined } & Pick<
-      Run,
-      "input" | "nonce" | "traceparent"
-    >)
+  | ({ readonly do: "start" } & is.Shape<typeof startFields>)
   /** `replaces` is an earlier value that the sender's schema refuses. */
   | {
       readonly do: "signal";
@@ -65,23 +72,19 @@ export type RunRequest =
   | { readonly do: "cancel" | "compensate"; readonly reason: string }
   | { readonly do: "skip"; readonly step: string; readonly result?: unknown }
   | { readonly do: "delete"; readonly ifFinished?: boolean | undefined }
-  | { readonly do: "retry" | "look" };
+  | { readonly do: "retry"; readonly tenant?: string | undefined }
+  | { readonly do: "look" };
 
 const requestSchema = is.variants<RunRef & RunRequest, "do", "prefix" | "id">(
   "do",
   { prefix: is.prefix, id: runId },
   {
-    start: {
-      input: is.optional(is.json),
-      nonce: is.shortText,
-      policy: is.optional(policySchema),
-      traceparent: traceparentField,
-    },
+    start: startFields,
     signal: { name: stepName, value: is.optional(is.json), replaces: is.optional(is.json) },
     cancel: { reason: is.shortText },
     compensate: { reason: is.shortText },
     skip: { step: is.shortText, result: is.optional(is.json) },
-    retry: {},
+    retry: { tenant: tenantFields.tenant },
     delete: { ifFinished: is.optional(is.flag) },
     look: {},
   },
@@ -127,11 +130,23 @@ export const sagaRequests: BatchProcedure<RunRef & RunRequest, RunReply> = batch
       if (run !== undefined) remove(runs, id);
       const [{ input, nonce, policy, traceparent }, bytes] = [request, jsonBytes(request.input)];
       requireFits("saga", sizeProblem("the input", bytes));
-      runs.jobs.stored.offer(policy);
-      runs.create(id, { input, nonce, keepMs: runs.jobs.policy.keepRunMs, bytes, traceparent });
+      const { tenant, weight, mayRefuse } = request;
+      runs.jobs.withPolicy({ policy, tenant, mayRefuse });
+      runs.create(id, {
+        input,
+        nonce,
+        keepMs: runs.jobs.policy.keepRunMs,
+        bytes,
+        traceparent,
+        tenant,
+        weight,
+      });
       return { is: "ok", policy: policy && runs.jobs.stored.otherThan(policy) };
     }
     if (run === undefined) return { is: "none" };
+    // The deletion of an unreadable run leaves its entry in the index, and its id may be reused.
+    if (request.do === "retry" && run.tenant !== (request.tenant ?? run.tenant))
+      return { is: "none" };
     if (request.do === "look") return look(runs, id, run);
     return runs.change(id, run, (machine) => {
       // A timeout that has passed counts, even if its deadline has not fired yet.
@@ -191,6 +206,7 @@ export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
     return {
       policy: jobs.stored.policy,
       override: jobs.stored.override,
+      largest: jobs.scan(ranges.largest, LARGEST_AMONG).map(({ rest }) => rest),
       versions: new Versions(jobs).live,
       refused: reply?.is === "found" ? reply.found : undefined,
       stuck: id === undefined ? undefined : { id, why: run && shortened(failuresOf(run)) },
@@ -199,6 +215,7 @@ export const survey: BatchProcedure<QueueArgs, Survey> = batchProcedure(
 );
 
 export interface Survey extends PolicyInfo {
+  readonly largest: readonly string[];
   readonly versions: readonly WorkerVersion[];
   readonly refused?: FoundJob | undefined;
   /** `why` is absent if the run is unreadable. */
@@ -248,7 +265,7 @@ export const purge: Procedure<QueueArgs, void> = deadlineProcedure(
         const id = afterInstant(rest);
         const run = runs.read(id);
         jobs.delete(part + rest);
-        if (run !== undefined && entryOf(id, run) === part + rest) jobs.delete(runPart(id));
+        if (run !== undefined && entryOf(id, run) === part + rest) runs.forget(id, run);
         if (--left === 0 || jobs.isPageFull) return again();
       }
   },
@@ -439,7 +456,7 @@ function remove(runs: Runs, id: string, ifFinished = false): RunReply {
     (ifFinished || run.state !== "needs-attention")
   )
     return refuse("open", `is ${run.state}: cancel it first`);
-  jobs.delete(runPart(id));
+  runs.forget(id, run);
   if (run === undefined) for (const state of RUN_STATES) jobs.delete(STATE_PARTS[state] + id);
   else jobs.delete(entryOf(id, run));
   runs.locksOf(id).release();

@@ -1,6 +1,7 @@
 /** The public view of runs. */
 import { type Bytes, text } from "../../../base/bytes.ts";
 import type { FoundJob } from "../../assignment/queue/jobs.ts";
+import { partText } from "../../assignment/queue/layout.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
 import { dateOf, optionalDate } from "../../kit/date-of.ts";
 import { decodeKeyPart } from "../../kit/name.ts";
@@ -52,6 +53,7 @@ export interface StepInfo {
 export interface RunInfo<T = unknown> {
   readonly id: string;
   readonly state: RunState;
+  readonly tenant?: string | undefined;
   /** One line that says what the run is doing or waiting for, or how it ended. */
   readonly why: string;
   /** As the steps receive it. Undefined if the schema refuses it. */
@@ -109,6 +111,7 @@ export function infoOf(id: string, found: FoundRun): RunInfo {
   return withoutUndefined({
     id,
     state,
+    tenant: partText(run.tenant),
     why: whyOf(found),
     input,
     startedAt: dateOf(startedAt),

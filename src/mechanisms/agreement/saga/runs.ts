@@ -29,6 +29,7 @@ import {
   runRecord,
   runPart,
   stageAt,
+  tenantPart,
   type Step,
   type StepAction,
 } from "./layout.ts";
@@ -84,15 +85,15 @@ export class Runs implements JobOwner {
 
   create(
     id: string,
-    given: Pick<Run, "input" | "nonce" | "keepMs" | "bytes" | "traceparent">,
+    given: Pick<Run, "input" | "nonce" | "keepMs" | "bytes" | "traceparent" | "tenant" | "weight">,
   ): void {
-    const [firstJob, startedAt] = [this.#addJob(id, undefined), this.jobs.tx.now];
+    const [firstJob, startedAt] = [this.#addJob(id, given, undefined), this.jobs.tx.now];
     this.#store(id, { state: "running", ...given, startedAt, firstJob, steps: [] }, undefined);
   }
 
   /** Records an event with `change`, advances the run and stores it. */
   change<R>(id: string, run: Run, change: (machine: Machine) => R): R {
-    const [entry, machine] = [entryOf(id, run), new Machine(run, this.#effectsOf(id))];
+    const [entry, machine] = [entryOf(id, run), new Machine(run, this.#effectsOf(id, run))];
     this.#isChanging = true;
     const result = change(machine);
     machine.advance();
@@ -145,6 +146,12 @@ export class Runs implements JobOwner {
     return run && step && assignmentOf(id, run, step);
   }
 
+  /** Deletes a run's record, and its entry in the index of its tenant. */
+  forget(id: string, run: Run | undefined): void {
+    this.jobs.delete(runPart(id));
+    if (run?.tenant) this.jobs.delete(tenantPart(run.tenant) + id);
+  }
+
   locksOf(id: string): Locks {
     const { tx, prefix } = this.jobs;
     return new Locks(tx, { prefix, id }, this.#deadlines.wake);
@@ -173,22 +180,27 @@ export class Runs implements JobOwner {
     if (entry === oldEntry) return;
     if (oldEntry !== undefined) jobs.delete(oldEntry);
     jobs.put(entry, "");
+    if (run.tenant) jobs.put(tenantPart(run.tenant) + id, run.state);
     if (run.endedAt === undefined) return;
     const { tx, prefix } = jobs;
     const purgeAt = retentionDeadlineAt(tx.now, run.endedAt + run.keepMs);
     tx.setDeadline(purgeAt, `${prefix}S`, this.#deadlines.purge, { prefix });
   }
 
-  #addJob(id: string, priority: number | undefined): string {
-    const job = { payload: id, priority, retry: [LOST_CLAIMS_MAX], keep: [] };
+  #addJob(
+    id: string,
+    { tenant, weight }: Pick<Run, "tenant" | "weight">,
+    priority: number | undefined,
+  ): string {
+    const job = { payload: id, priority, tenant, weight, retry: [LOST_CLAIMS_MAX], keep: [] };
     return this.jobs.create(job, { delayMs: 0 });
   }
 
-  #effectsOf(id: string): Effects {
+  #effectsOf(id: string, own: Run): Effects {
     const [{ jobs }, { tx, prefix }] = [this, this.jobs];
     return {
       now: tx.now,
-      addJob: () => this.#addJob(id, BEGUN_PRIORITY),
+      addJob: () => this.#addJob(id, own, BEGUN_PRIORITY),
       cancelJob: (name, reason) => {
         if (!jobs.isCancelled(name)) cancel(jobs, name, reason);
         return jobs.isCancelled(name) ? undefined : (this.#attempts.get(name) ?? { count: 0 });

@@ -6,7 +6,7 @@
  * receivers must deduplicate by `key`. Other runs can see a run's effects before it has finished,
  * unless they take the same semantic lock.
  */
-import { type Bytes, text } from "../../../base/bytes.ts";
+import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { QuorateError } from "../../../base/errors.ts";
 import { randomId } from "../../../base/ports/entropy.ts";
 import { requireCallOptions } from "../../../contract/call-options.ts";
@@ -15,7 +15,9 @@ import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { PAGING } from "../../assignment/queue/job-info.ts";
 import { afterInstant } from "../../assignment/queue/layout.ts";
-import { partOf } from "../../assignment/queue/producer.ts";
+import { splitTenant, type TenantOptions } from "../../assignment/queue/tenant-views.ts";
+import type { Selection } from "../../kit/pages.ts";
+import { partOf, tenantFor } from "../../assignment/queue/producer.ts";
 import { type BulkOptions, changeAll } from "../../kit/bulk.ts";
 import { isDefinition } from "../../kit/definition.ts";
 import { currentTraceparent, traceSend } from "../../kit/diagnostics.ts";
@@ -56,6 +58,7 @@ import {
   sizeProblem,
   STATE_PARTS,
   stepName,
+  tenantPart,
   isWait,
 } from "./layout.ts";
 import { requireSameInput, type RunReply, type RunRequest, sagaRequests } from "./procedures.ts";
@@ -79,6 +82,8 @@ import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
 export interface StartOptions extends TxOptions {
   /** The run's id, up to 512 bytes. Default: a random id. Set it to repeat `start` safely. */
   readonly id?: string | undefined;
+  /** The run's tenant. Default: the result of `tenant` of the definition. */
+  readonly tenant?: string | undefined;
 }
 
 /** `duplicate` is true if a run with this id is open or still kept, so nothing was started. */
@@ -120,6 +125,7 @@ export interface SagaHandle<
   /**
    * Starts a run. Throws INVALID (definite) if the input is invalid, or if a run with this id has
    * another input. Throws TOO_LARGE (definite) above 256 KiB, the limit for all data of a run.
+   * Throws OVERLOADED (definite) at `maxWaiting`.
    */
   start(input: In, options?: StartOptions): Promise<StartedRun<StepResults<S, Results>>>;
   /**
@@ -157,7 +163,7 @@ export interface SagaHandle<
    * Retries every run that needs attention, and returns their count. It is not atomic. Cost: two
    * round trips and one flush per 32 runs.
    */
-  retryAll(options?: BulkOptions): Promise<number>;
+  retryAll(options?: BulkOptions & TenantOptions): Promise<number>;
   /**
    * Continues without the failed step or compensation named `step`. `duplicate` is true if it was
    * skipped before. Throws INVALID (definite) if another step needs attention, or for a result that
@@ -178,13 +184,13 @@ export interface SagaHandle<
   /** Throws LAYOUT (definite) if this version cannot read the run. */
   get(id: string, options?: CallOptions): Promise<RunInfo<Out> | undefined>;
   /** Lists runs. One that changes state meanwhile may be missed. Cost: two round trips per 32. */
-  list(options?: ListOptions<RunState>): AsyncGenerator<Listed<RunInfo<Out>>, void>;
+  list(options?: ListOptions<RunState> & TenantOptions): AsyncGenerator<Listed<RunInfo<Out>>, void>;
   /**
    * Yields a run now, and whenever a step begins or ends, until the run has finished. Only `get`
    * shows the attempts of a step that is still in progress. Cost: one round trip and one watch.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<RunInfo<Out>, void>;
-  /** Counts the runs in each state, and the workers. Cost: two round trips. */
+  /** Counts the runs in each state, and the workers. Cost: two round trips, or three with tenants. */
   explain(options?: CallOptions): Promise<SagaExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
   watch(options?: CallOptions): AsyncGenerator<SagaExplanation, void>;
@@ -217,16 +223,28 @@ class Saga extends PolicyCalls implements SagaHandle {
 
   async #start(given: unknown, options: StartOptions): Promise<StartedRun> {
     const [on, policy] = [this.#on, policyOf(this.#definition)];
-    requireCallOptions(on.object, options, { id: true, tx: true });
+    requireCallOptions(on.object, options, { id: true, tenant: true, tx: true });
     const nonce = randomId(on.layer.entropy);
-    const { id = nonce, tx, signal, timeoutMs } = options;
+    const { id = nonce, tenant, tx, signal, timeoutMs } = options;
     const traceparent = currentTraceparent(on.layer);
-    const prepare = () => this.#storable("input", given, this.#definition.input);
-    const send: OrderedCall<unknown, StartedRun>["send"] = async (input, onSent, left, joining) => {
-      const request = { do: "start", input, nonce, policy, traceparent } as const;
-      const result: StartedRun["result"] = (wait) => this.#result(id, wait, { input });
+    const prepare = async () => {
+      const { stored: input, parsed } = await this.#storable(
+        "input",
+        given,
+        this.#definition.input,
+      );
+      return { input, ...tenantFor(on, this.#definition, parsed as never, { tenant }) };
+    };
+    const send: OrderedCall<Pick<Run, "input">, StartedRun>["send"] = async (
+      run,
+      onSent,
+      left,
+      joining,
+    ) => {
+      const request = { do: "start", ...run, nonce, policy, traceparent } as const;
+      const result: StartedRun["result"] = (wait) => this.#result(id, wait, run);
       if (joining === undefined) {
-        const reply = await this.#send(id, request, left);
+        const reply = await this.#send(id, { ...request, mayRefuse: true }, left);
         if (reply.is === "ok") warnOfOtherPolicy(on, policy, reply.policy);
         return { ok: true, duplicate: reply.is === "exists", id, result };
       }
@@ -300,7 +318,7 @@ class Saga extends PolicyCalls implements SagaHandle {
           ? `Give ${stepName.accepts}.`
           : `The signals of this saga are: ${Object.keys(signals).join(", ")}.`,
       );
-    const value = await this.#storable("signal", given, schema);
+    const { stored: value } = await this.#storable("signal", given, schema);
     if (value === undefined)
       throw this.#on.invalid("the signal has no value", "Give one, such as true.");
     let reply = await this.#send(id, { do: "signal", name, value }, call);
@@ -327,8 +345,10 @@ class Saga extends PolicyCalls implements SagaHandle {
     return toResult(id, await this.#send(id, { do: "retry" }, options));
   }
 
-  retryAll(options?: BulkOptions): Promise<number> {
-    return this.#changeAll("needs-attention", { do: "retry" }, options);
+  async retryAll(given: BulkOptions & TenantOptions = {}): Promise<number> {
+    const [tenant, options] = splitTenant(this.#on, given);
+    const request = { do: "retry", tenant: tenant && utf8(tenant) } as const;
+    return await this.#changeAll("needs-attention", request, options, tenant);
   }
 
   async deleteAll(options: BulkOptions = {}): Promise<number> {
@@ -338,11 +358,16 @@ class Saga extends PolicyCalls implements SagaHandle {
     return done + (await this.#changeAll("compensated", request, { ...options, onProgress }));
   }
 
-  #changeAll(state: RunState, request: RunRequest, options?: BulkOptions): Promise<number> {
-    const part = STATE_PARTS[state];
-    return changeAll(this.#on, part, options, async (rest, call) => {
+  #changeAll(
+    state: RunState,
+    request: RunRequest,
+    options: BulkOptions,
+    tenant?: string,
+  ): Promise<number> {
+    const { part, where } = select(state, tenant);
+    return changeAll(this.#on, { part, where }, options, async (rest, call) => {
       try {
-        return (await this.#send(idIn(state, rest), request, call)).is === "ok";
+        return (await this.#send(idIn(part, rest), request, call)).is === "ok";
       } catch (error) {
         return this.#passOver(this.#on.key(part) + rest, error) ?? false;
       }
@@ -357,7 +382,7 @@ class Saga extends PolicyCalls implements SagaHandle {
     const { signals, results } = this.#definition;
     // A skipped compensation has no result, so only a worker can tell that one is missing.
     const schema = given === undefined ? undefined : schemaOf({ ...signals, ...results }, step);
-    const result = await this.#storable(`result of ${step}`, given, schema);
+    const { stored: result } = await this.#storable(`result of ${step}`, given, schema);
     return toResult(id, await this.#send(id, { do: "skip", step, result }, call));
   }
 
@@ -370,21 +395,24 @@ class Saga extends PolicyCalls implements SagaHandle {
     return reply.is === "found" ? await this.#typed(infoOf(id, reply)) : undefined;
   }
 
-  async *list(options: ListOptions<RunState> = {}): AsyncGenerator<Listed<RunInfo>, void> {
+  async *list(
+    given: ListOptions<RunState> & TenantOptions = {},
+  ): AsyncGenerator<Listed<RunInfo>, void> {
     const on = this.#on;
+    const [tenant, options] = splitTenant(on, given);
     requireListOptions(on, options, RUN_STATES);
-    const { state } = options;
-    const part = state === undefined ? runPart("") : STATE_PARTS[state];
+    const { part, where } = select(options.state, tenant);
     const read = async (key: string, call: CallOptions): Promise<RunInfo | undefined> => {
       const rest = key.slice(on.withNamespace(on.key(part)).length);
-      return await this.get(idIn(state, rest), call).catch((error: unknown) =>
+      const run = await this.get(idIn(part, rest), call).catch((error: unknown) =>
         this.#passOver(key, error),
       );
+      return tenant === undefined || run?.tenant === given.tenant ? run : undefined;
     };
     yield* listItems(on, options, {
       states: RUN_STATES,
       part,
-      paging: PAGING,
+      paging: { ...PAGING, where },
       mayBeLarge: true,
       read: (kvs, call) => Promise.all(kvs.map(({ key }) => read(key, call))),
     });
@@ -433,14 +461,14 @@ class Saga extends PolicyCalls implements SagaHandle {
     return toResult(id, await this.#send(id, { do: action, reason: errorText(reason) }, call));
   }
 
-  /** Returns the JSON form of a value, after checking it. */
-  async #storable(what: string, given: unknown, schema?: StandardSchema): Promise<unknown> {
+  /** Returns the JSON form of a value, and its schema's output. */
+  async #storable(what: string, given: unknown, schema?: StandardSchema) {
     const on = this.#on;
     const copy = toJsonData(given, what);
     if ("problem" in copy) throw on.invalid(copy.problem, JSON_REMEDY);
     requireFits(on.object, sizeProblem(`the ${what}`, jsonBytes(copy.value)));
     const parsed = await validateWithSchema(schema, copy.value);
-    if (!("problem" in parsed)) return copy.value;
+    if (!("problem" in parsed)) return { stored: copy.value, parsed: parsed.value };
     throw on.invalid(
       `the ${what} does not match the schema: ${parsed.problem}`,
       "Fix the value or the schema.",
@@ -461,9 +489,19 @@ class Saga extends PolicyCalls implements SagaHandle {
   }
 }
 
-/** Returns the id of the run whose entry in `state` ends with `rest`. */
-function idIn(state: RunState | undefined, rest: string): string {
-  return text((state === "done" || state === "compensated" ? afterInstant(rest) : rest) as Bytes);
+/** Returns the entries of the runs with this state and tenant. */
+function select(state: RunState | undefined, tenant: string | undefined): Selection {
+  if (tenant === undefined) return { part: state === undefined ? runPart("") : STATE_PARTS[state] };
+  return { part: tenantPart(tenant), where: state && ((value) => value === state) };
+}
+
+/** Returns the id of the run whose entry is `part + rest`. */
+function idIn(part: string, rest: string): string {
+  return text(
+    (part === STATE_PARTS.done || part === STATE_PARTS.compensated
+      ? afterInstant(rest)
+      : rest) as Bytes,
+  );
 }
 
 function toResult<R extends string>(id: string, reply: RunReply): Accepted | Refused<R> {

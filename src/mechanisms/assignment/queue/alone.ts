@@ -5,8 +5,9 @@
  * Invariants:
  * - I1 The job is claimed when it can start, so a pause and the rates apply to it as to any job.
  * - I2 The delay ends by itself if the worker stops reporting.
+ * - I3 Meanwhile the job reserves its share of its tenant's caps. Other jobs could take it for ever.
  */
-import { claimJobs, type ClaimResult } from "./claiming.ts";
+import { awaitWorker, claimJobs, type ClaimResult } from "./claiming.ts";
 import type { Jobs } from "./jobs.ts";
 import { aloneMsOf } from "./layout.ts";
 import type { Turn } from "./turn.ts";
@@ -20,7 +21,7 @@ export function claimForWorker(jobs: Jobs, turn: Turn, awaited: string | undefin
   const { name, job, tries } = found;
   jobs.removeEntry(found);
   if ((turn.busyMs ?? Infinity) < aloneMs) {
-    jobs.delay(name, { ...tries, slot: true }, jobs.tx.now + jobs.policy.claimMs);
+    awaitWorker(jobs, name, tries);
     return { taken: [], isCutShort: false, awaits: name };
   }
   jobs.admit(name, job, { ...tries, slot: true });

@@ -1,4 +1,4 @@
-/** Chooses the jobs that a worker gets, within the limits of the queue and of their keys. */
+/** Chooses the jobs that a worker gets, within the limits of the queue, their tenants and their keys. */
 import {
   aloneMsOf,
   claimText,
@@ -8,6 +8,8 @@ import {
   priorityText,
   ranges,
   readJob,
+  RESERVED,
+  STATE_LETTERS,
   type Tries,
   triesOf,
   triesText,
@@ -16,7 +18,6 @@ import { cancelledAncestorTest, PARENT_CANCELLED } from "./flows.ts";
 import type { FoundJob, Jobs } from "./jobs.ts";
 import { chargeKeyRate, chargeRate, noteStart } from "./key-slots.ts";
 import { promoteMessage } from "./outbox-order.ts";
-import { nextTenant, requeueTenant } from "./tenants.ts";
 import type { Turn } from "./turn.ts";
 
 /** The parts of a job that its worker needs. The store logs each reply, so a small one matters. */
@@ -43,6 +44,8 @@ export interface ClaimedJob extends Pick<
 const PAYLOAD_BYTES = 1_048_576;
 /** A turn skips jobs whose ordering key is rate-limited. It examines this many extra jobs instead. */
 const SKIPPED_MAX = 4;
+/** A worker that takes only one priority looks past this many tenants whose next job has another. */
+const PASSED_MAX = 8;
 
 export function claimedJob(
   name: string,
@@ -102,14 +105,17 @@ type Wanted = Pick<Turn, "want" | "busyMs" | "priority"> & {
 export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimResult {
   const { worker, waiter, want, busyMs = Infinity, priority } = wanted;
   const { claimMs, concurrency, rate } = jobs.policy;
-  const [{ tx }, onlyPriority] = [jobs, priority === undefined ? "" : priorityText(priority)];
+  const [{ tx, tenants }, onlyPriority] = [
+    jobs,
+    priority === undefined ? "" : priorityText(priority),
+  ];
   const taken: ClaimedJob[] = [];
   if (want === 0 || jobs.get(keys.paused) !== undefined) return { taken, isCutShort: false };
   first ??= promoteMessage(jobs);
   const allowed =
     concurrency === undefined ? Infinity : concurrency - jobs.countClaims(concurrency);
   const limit = Math.min(want, allowed);
-  let [bytes, pauseMs, left, hasMetId] = [0, 0, limit + SKIPPED_MAX, false];
+  let [bytes, pauseMs, left, passed, hasMetId] = [0, 0, limit + SKIPPED_MAX, 0, false];
   let awaits: string | undefined;
   const isTurnFull = (): boolean =>
     hasMetId || bytes >= PAYLOAD_BYTES || taken[0]?.aloneMs !== undefined;
@@ -118,7 +124,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
   while (taken.length < limit && !isTurnFull() && pauseMs === 0 && left > 0 && !awaits) {
     const next = first
       ? { tenant: first.job.tenant ?? "", turns: 1, ticketAfter: () => 0 }
-      : nextTenant(jobs);
+      : tenants.next(passed);
     if (next === undefined) break;
     const [{ tenant }, room] = [next, Math.min(limit - taken.length, next.turns, left)];
     let served = 0;
@@ -127,7 +133,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       : jobs.scan(ranges.ready(tenant), room);
     first = undefined;
     for (const { rest, value } of entries) {
-      if (isTurnFull() || !rest.startsWith(onlyPriority)) break;
+      if (isTurnFull() || !rest.startsWith(onlyPriority) || !tenants.mayStart(tenant)) break;
       const name = rest.slice(2);
       const kv = jobs.get(keys.job(name));
       // A reply has room for one job of the largest size, but for little else.
@@ -141,7 +147,7 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
         // Only a worker loop comes back for the job when its other jobs have ended.
         if (worker === undefined) break;
         jobs.delete(ranges.ready(tenant) + rest);
-        jobs.delay((awaits = name), { ...tries, slot: true }, tx.now + claimMs);
+        awaitWorker(jobs, (awaits = name), tries);
         break;
       }
       if (job !== undefined && (job.isUnreadable === true || hasCancelledAncestor(job))) {
@@ -161,12 +167,15 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       if (startsAt === undefined) started = counted;
       jobs.delete(ranges.ready(tenant) + rest);
       served++;
+      if (job === undefined) tenants.track(tenant, name, "");
       if (kv === undefined || job === undefined) continue;
       if (startsAt !== undefined) {
         jobs.delay(name, { ...tries, slot: true }, startsAt);
         continue;
       }
       jobs.addClaim(keys.claim(worker ?? holderOf(name), name), claimText(job, tries, tx.now));
+      tenants.track(tenant, name, STATE_LETTERS.running, STATE_LETTERS.ready);
+      tenants.charge(tenant);
       const salt = jobs.salt(worker ?? waiter);
       taken.push(claimedJob(name, job, tx.commitRevision, tries.count + 1, tries, salt));
       bytes += kv.value.length;
@@ -174,14 +183,20 @@ export function claimJobs(jobs: Jobs, wanted: Wanted, first?: FoundJob): ClaimRe
       // The next job of its key may now be ready, and come before the rest of this scan.
       if ((job.slots ?? 1) > 1) break;
     }
-    requeueTenant(jobs, tenant, served);
-    left -= served;
-    if (served === 0) break;
+    tenants.requeue(tenant, served);
+    if (served > 0 || entries.length === 0 || tenants.get(tenant).isHeld) left -= served || 1;
+    else if (priority === undefined || ++passed > PASSED_MAX) break;
   }
   if (rate !== undefined && taken.length > 0) jobs.put(keys.rate, started.join(" "));
   const isCutShort = isTurnFull() || (limit > 0 && left === 0);
   const isAtLimit = taken.length >= allowed;
   return { taken, pauseMs: pauseMs || undefined, isCutShort, isAtLimit, hasMetId, awaits };
+}
+
+/** Delays a job until its worker can run it alone. See `alone.ts`. */
+export function awaitWorker(jobs: Jobs, name: string, tries: Tries): void {
+  jobs.delay(name, { ...tries, slot: true }, jobs.tx.now + jobs.policy.claimMs);
+  jobs.tenants.track(tries.tenant, name, RESERVED);
 }
 
 /** A result is stored only for `result`, or for the job's parent. */

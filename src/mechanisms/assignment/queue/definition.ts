@@ -31,6 +31,16 @@ export const QUEUE: Kind & { readonly name: "queue" } = {
   requires: { consistency: "linearizable" },
 };
 
+/** The caps of each tenant. In a saga, they count steps. */
+export interface TenantLimits {
+  /** The maximum number of running jobs. Those that wait for a retry do not count. Default: no limit. */
+  readonly concurrency?: number | undefined;
+  /** The maximum rate of job starts. Default: no limit. */
+  readonly rate?: Rate | undefined;
+  /** Like `maxWaiting` of the queue. Default: no limit. */
+  readonly maxWaiting?: number | undefined;
+}
+
 /** `T` is the payload type that the handler receives. */
 export interface QueueOptions<T> {
   /**
@@ -50,6 +60,13 @@ export interface QueueOptions<T> {
    * jobs as a tenant with the default weight of 1.
    */
   readonly weight?: ((tenant: string) => number) | undefined;
+  /** Limits for each tenant. A tenant at its limit delays no other. Default: no limits. */
+  readonly perTenant?: TenantLimits | undefined;
+  /**
+   * While this many jobs wait, `add` throws OVERLOADED (definite). Retries and the jobs of `tx`,
+   * schedules and `onSuccess` count, but are never refused. Default: no limit.
+   */
+  readonly maxWaiting?: number | undefined;
   /** The maximum number of concurrent jobs across all workers. Default: no limit. */
   readonly concurrency?: number | undefined;
   /** The maximum rate of job starts across all workers. Default: no limit. */
@@ -104,6 +121,8 @@ export const LIMIT_OPTIONS: OptionNames<NonNullable<QueueOptions<never>["perKey"
   rate: true,
 };
 
+const NEEDS = { perKey: "key", weight: "tenant", perTenant: "tenant" } as const;
+
 const NAMES: OptionNames<QueueOptions<never> & QueueSchemas> = {
   claimMs: true,
   keepResultMs: true,
@@ -114,6 +133,8 @@ const NAMES: OptionNames<QueueOptions<never> & QueueSchemas> = {
   perKey: true,
   tenant: true,
   weight: true,
+  perTenant: true,
+  maxWaiting: true,
   concurrency: true,
   rate: true,
   retry: true,
@@ -140,12 +161,6 @@ export function defineQueue(name: Name, options: QueueOptions<never> = {}): obje
   const { payload, result } = definition as QueueSchemas;
   requireSchemas(`queue ${definition.name}`, { payload, result });
   requirePolicy(`queue ${definition.name}`, definition);
-  const needsOption = (name: string, remedy: string): Error =>
-    fail("INVALID", { object: `queue ${definition.name}`, what: `${name} is undefined`, remedy });
-  if (definition.perKey !== undefined && definition.key === undefined)
-    throw needsOption("key", "perKey needs a key, such as (payload) => payload.userId.");
-  if (definition.weight !== undefined && definition.tenant === undefined)
-    throw needsOption("tenant", "weight needs a tenant, such as (payload) => payload.tenant.");
   return definition;
 }
 
@@ -163,17 +178,19 @@ export function definitionOf(
 
 /** Throws INVALID for an invalid option. */
 export function requirePolicy(label: string, definition: QueueOptions<never>): void {
-  const { perKey = {}, concurrency, timeoutMs } = definition;
+  const { perKey = {}, perTenant = {}, timeoutMs } = definition;
   requireKnownOptions(`${label}, perKey`, perKey, LIMIT_OPTIONS);
+  requireKnownOptions(`${label}, perTenant`, perTenant, { ...LIMIT_OPTIONS, maxWaiting: true });
   const { claimMs = CLAIM_MS_MIN, keepResultMs = 0, keepFailedMs = 0 } = definition;
   parseRetry(label, RETRY, definition.retry);
-  for (const [what, given] of Object.entries({ rate: definition.rate, "perKey.rate": perKey.rate }))
-    if (given !== undefined && parseRate(given) === undefined)
-      throw invalidValue(label, what, given, RATE_REMEDY);
-  const counts = { concurrency, "perKey.concurrency": perKey.concurrency };
-  for (const [what, given] of Object.entries(counts))
-    if (given !== undefined && !(Number.isSafeInteger(given) && given >= 1))
-      throw invalidValue(label, what, given, "Give a positive whole number.");
+  const limits = { "": definition, "perKey.": perKey, "perTenant.": perTenant };
+  for (const [path, { rate, concurrency, maxWaiting }] of Object.entries<TenantLimits>(limits)) {
+    if (rate !== undefined && parseRate(rate) === undefined)
+      throw invalidValue(label, `${path}rate`, rate, RATE_REMEDY);
+    for (const [what, given] of Object.entries({ concurrency, maxWaiting }))
+      if (given !== undefined && !(Number.isSafeInteger(given) && given >= 1))
+        throw invalidValue(label, path + what, given, "Give a positive whole number.");
+  }
   for (const [what, given] of Object.entries({ keepResultMs, keepFailedMs }))
     if (!isDuration(given))
       throw invalidValue(label, what, given, "Give a duration in milliseconds, at most 100 years.");
@@ -183,4 +200,9 @@ export function requirePolicy(label: string, definition: QueueOptions<never>): v
   for (const what of FUNCTIONS)
     if (!["function", "undefined"].includes(typeof definition[what]))
       throw invalidValue(label, what, definition[what], "Give a function.");
+  for (const [option, name] of Object.entries(NEEDS))
+    if (definition[option as keyof typeof NEEDS] !== undefined && definition[name] === undefined) {
+      const remedy = `${option} needs a ${name}, such as (payload) => payload.userId.`;
+      throw fail("INVALID", { object: label, what: `${name} is undefined`, remedy });
+    }
 }

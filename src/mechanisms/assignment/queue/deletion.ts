@@ -82,7 +82,7 @@ function sweepJob(jobs: Jobs, upTo: number, range: string, rest: string, remove:
     const worker = rest.slice(0, rest.indexOf("/"));
     jobs.delete(keys.worker(worker));
     jobs.idle.remove(worker);
-    jobs.removeClaim(prefix + range + rest);
+    jobs.removeClaim(prefix + range + rest, jobs.get(range + rest)?.value);
     endCancelled(jobs, name);
   } else if (range === ranges.families) {
     detachChildren(jobs, rest, true);

@@ -2,7 +2,7 @@
  * Explains a queue or an outbox. It writes nothing.
  *
  * Cost: two round trips. The first counts the state entries and reads a bounded sample of them. The
- * second reads the oldest job.
+ * second reads the oldest job and the largest tenants.
  */
 import { plural } from "../../../base/plural.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
@@ -23,12 +23,15 @@ import {
   jobAt,
   jobNumber,
   keys,
+  partText,
   ranges,
   SET_ASIDE,
   STATE_LETTERS,
   triesOf,
   workerOf,
 } from "./layout.ts";
+import { LARGEST_AMONG } from "./tenants.ts";
+import { largestTenants, tenantAt, type TenantInfo } from "./tenant-views.ts";
 import { policyRecord } from "../../kit/stored-policy.ts";
 import { withoutUndefined } from "../../kit/results.ts";
 import type { PolicyInfo } from "./policy-calls.ts";
@@ -71,6 +74,10 @@ export interface QueueExplanation<Kind extends string = "queue">
    */
   readonly workers: number;
   readonly paused: boolean;
+  /** The 10 tenants with the most unfinished jobs. Any other has at most a fifth more than the last. */
+  readonly tenants?: readonly TenantInfo[] | undefined;
+  /** Up to 100 paused tenants, first those with ready jobs. Absent if there are none. */
+  readonly pausedTenants?: readonly string[] | undefined;
 }
 
 const OLDEST_AMONG = 256;
@@ -95,6 +102,8 @@ const READS = {
   failed: [STATE_LETTERS.failed, COUNT],
   unreadable: [SET_ASIDE, COUNT],
   refused: [ranges.refused, COUNT],
+  largest: [ranges.largest, { limit: LARGEST_AMONG, skipCount: true }],
+  pausedTenants: [ranges.pausedTenants, { limit: 100, skipCount: true }],
   pause: [keys.paused, { limit: 1 }],
   policy: [keys.policy, { limit: 1, skipCount: true }],
   lastNumber: [keys.lastNumber, { limit: 1 }],
@@ -130,7 +139,14 @@ export async function explainQueue<Kind extends string>(
     overrideSchema.read(stored?.override),
   ];
   const { workers, holders } = workersIn(found.workers);
-  const oldest = await findOldest(found, get);
+  const ranked = found.largest.entries.map(({ rest }) => rest);
+  const [oldest, largest] = await Promise.all([
+    findOldest(found, get),
+    largestTenants(on, ranked, call),
+  ]);
+  const pausedTenants = found.pausedTenants.entries.map(
+    ({ rest }) => partText(tenantAt(rest)) ?? "",
+  );
   const waitedMs = oldest?.state === "ready" && on.layer.clock.wallMs() - Number(oldest.addedAt);
   const waits =
     waitedMs !== false &&
@@ -149,6 +165,7 @@ export async function explainQueue<Kind extends string>(
     counts.failed > 0 && `${counts.failed} failed`,
     refused > 0 && `${refused} refused by a ${worker}'s schema`,
     describeStuck(on, found.delayed, oldest),
+    found.pausedTenants.entries[0]?.rest.startsWith("0") && `tenant ${pausedTenants[0]} is paused`,
   );
   const standstill = counts.ready > 0 && (paused ? "paused" : workers === 0 && `no ${worker}`);
   const trouble =
@@ -163,6 +180,8 @@ export async function explainQueue<Kind extends string>(
     ...(oldest && { oldest: summaryOf(oldest) }),
     workers,
     paused,
+    ...largest,
+    ...(pausedTenants.length > 0 && { pausedTenants }),
     ...withoutUndefined({ policy, override }),
   };
 }

@@ -27,7 +27,6 @@ import {
   refFields,
   type Tries,
   triesOf,
-  triesText,
   type ChildPolicy,
   type Job,
   type JobRef,
@@ -157,7 +156,7 @@ export function newFamily(now: number, runAt: number, { parent }: Job): Family {
 
 /** Makes a parent job wait until its children end. */
 export function block(jobs: Jobs, name: string, family: Family, tries: Tries): void {
-  jobs.put(keys.blocked(name), triesText(tries));
+  jobs.addEntry(keys.blocked(name), name, tries);
   updateParent(jobs, name, family);
 }
 

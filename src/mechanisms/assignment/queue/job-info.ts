@@ -13,13 +13,13 @@ import {
   formatJobId,
   formatJobNumber,
   type JobState,
+  partText,
   queueOf,
   ranges,
 } from "./layout.ts";
 import type { FoundJob } from "./jobs.ts";
 import { type AttemptInfo, attemptInfoOf } from "../../kit/attempt-history.ts";
-import { decodeKeyPart, type Name } from "../../kit/name.ts";
-import { type Bytes, text } from "../../../base/bytes.ts";
+import type { Name } from "../../kit/name.ts";
 import { readJson } from "../../kit/record.ts";
 import type { Mismatch } from "../../kit/typed-values.ts";
 
@@ -52,6 +52,9 @@ export interface JobInfo<T = unknown, Result = unknown> {
   readonly endedAt?: Date | undefined;
   /** The job's ordering key. */
   readonly key?: string | undefined;
+  readonly tenant?: string | undefined;
+  /** Absent if `add` gave none. */
+  readonly priority?: number | undefined;
   /** The number of the job that a parked job waits for, such as `#4`. */
   readonly waitsFor?: string | undefined;
   /**
@@ -108,7 +111,9 @@ export function infoOf({ name, state, job, tries, runAt, notes, by, ahead }: Fou
     endedAt: optionalDate(endedAtOf(job)),
     startedAt: optionalDate(tries.startedAt),
     by,
-    key: job.key === undefined ? undefined : decodeKeyPart(text(job.key as Bytes)),
+    key: partText(job.key),
+    tenant: partText(job.tenant),
+    priority: job.demotedAt === undefined ? job.priority : undefined,
     waitsFor: ahead === undefined ? undefined : formatJobNumber(ahead),
     attempts: tries.count,
     lostClaims: tries.lost ?? 0,

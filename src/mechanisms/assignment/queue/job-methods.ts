@@ -16,7 +16,7 @@ import type { QueueExplanation } from "./explain.ts";
 import type { JobInfo } from "./job-info.ts";
 import { type JobState, STATE_LETTERS } from "./layout.ts";
 import type { QueueHandle } from "./queue.ts";
-import { override, queuePolicy } from "./policy-methods.ts";
+import { override, queuePolicy, tenantFilter, tenants } from "./policy-methods.ts";
 
 /** The methods of a queue that an outbox has too. */
 type SharedMethods = Pick<
@@ -51,6 +51,8 @@ const job = {
   by: z.string().optional().describe("the process that runs it"),
   endedAt: is.instant.optional(),
   key: z.string().optional(),
+  tenant: z.string().optional(),
+  priority: z.int().optional(),
   waitsFor: z.string().optional().describe("the number of the one ahead with the same key or id"),
   attempts: is.count.describe("attempts started, including lost claims"),
   lostClaims: is.count,
@@ -84,6 +86,8 @@ export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
       .optional(),
     workers: is.count,
     paused: z.boolean(),
+    tenants,
+    pausedTenants: z.array(z.string()).optional().describe("up to 100"),
     policy: queuePolicy.optional(),
     override,
   }),
@@ -91,6 +95,11 @@ export const explanation: z.ZodType = explains<QueueExplanation<string>>()(
 
 export function jobMethods(jobs: Jobs): Api["methods"] {
   return { ...readMethods(jobs), ...repairMethods(jobs) };
+}
+
+/** An outbox has no tenants. */
+function filterOf(item: Jobs["item"]): typeof tenantFilter {
+  return item === "job" ? tenantFilter : ({} as typeof tenantFilter);
 }
 
 function readMethods({ item, handle, missing }: Jobs): Api["methods"] {
@@ -114,14 +123,15 @@ function readMethods({ item, handle, missing }: Jobs): Api["methods"] {
       cost: `2 round trips for 16 ${item}s`,
       input: {
         state: state.optional(),
+        ...filterOf(item),
         search: is.word
           .optional()
           .describe("text in the id, key, payload or error; an empty page can have a `next`"),
         ...paging,
       },
       result: pageOf(job),
-      call: (at, { state, search, limit, after }) =>
-        scanPage(at, handle(at).list({ state, after, ...at.options }), limit, containing(search)),
+      call: (at, { search, limit, ...filter }) =>
+        scanPage(at, handle(at).list({ ...filter, ...at.options }), limit, containing(search)),
     }),
   };
 }
@@ -148,11 +158,11 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
       cost: `2 round trips and 1 flush for 32 ${item}s`,
       bulk: true,
       preview: "explain",
-      input: {},
+      input: filterOf(item),
       result: is.ok({ count: is.count }),
-      call: async (at) => ({
+      call: async (at, filter) => ({
         ok: true,
-        count: await handle(at).retryAll({ onProgress: at.onProgress, ...at.options }),
+        count: await handle(at).retryAll({ ...filter, onProgress: at.onProgress, ...at.options }),
       }),
     }),
     cancel: write({
@@ -179,16 +189,16 @@ function repairMethods({ item, handle, retryAll }: Jobs): Api["methods"] {
     pause: write({
       summary: `start no more ${item}s`,
       idempotent: true,
-      input: {},
+      input: filterOf(item),
       result: is.accepted,
-      call: (at) => handle(at).pause(at.options),
+      call: (at, filter) => handle(at).pause({ ...filter, ...at.options }),
     }),
     resume: write({
       summary: `start ${item}s again`,
       idempotent: true,
-      input: {},
+      input: filterOf(item),
       result: is.accepted,
-      call: (at) => handle(at).resume(at.options),
+      call: (at, filter) => handle(at).resume({ ...filter, ...at.options }),
     }),
   };
 }

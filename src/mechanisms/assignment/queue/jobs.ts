@@ -6,7 +6,7 @@
  * - I1 Each job has a record and exactly one state entry.
  * - I2 An unreadable record is never rewritten. Only a cancellation deletes it.
  */
-import { type Bytes, text, utf8 } from "../../../base/bytes.ts";
+import { after, type Bytes, text, utf8 } from "../../../base/bytes.ts";
 import { fail } from "../../../base/errors.ts";
 import type { Procedure, ProcedureName, Tx } from "../../../contract/procedure.ts";
 import type { KeyValue } from "../../../contract/requests.ts";
@@ -17,6 +17,7 @@ import { readJson } from "../../kit/record.ts";
 import { count, type Schema } from "../../kit/schema.ts";
 import { definitionId } from "../../kit/stored-policy.ts";
 import type { Start } from "../../kit/when.ts";
+import { Backlog } from "./backlog.ts";
 import { endingOf, type HowEnded, storeEnding } from "./endings.ts";
 import { countFailed } from "./failed-ids.ts";
 import { block, detachChildren, newFamily, notifyParent } from "./flows.ts";
@@ -44,7 +45,7 @@ import {
   triesText,
 } from "./layout.ts";
 import { addNotice, type FailedJob } from "./notices.ts";
-import { addTenant, requeueTenant } from "./tenants.ts";
+import { Tenants } from "./tenants.ts";
 import { StoredPolicy } from "../../kit/stored-policy.ts";
 import {
   applyDefaults,
@@ -64,8 +65,8 @@ const KEPT_STEP_MS = 1_000;
 const JOBS_PER_WAKE_UP = 36;
 /** An ended job may be deleted late, by up to this fraction of its retention period. */
 const LATE_SHARE = 1 / 64;
-/** A deadline may read 96 times. After this many reads, the rest is enough for one more job. */
-const PAGE_READS = 44;
+/** A deadline may read and write 96 times each. After this many, the rest is enough for one more job. */
+const PAGE_KEYS = 44;
 const SALT_LENGTH = 10;
 
 export interface Entry {
@@ -114,6 +115,11 @@ export interface QueueArgs {
   readonly prefix: string;
 }
 
+export interface RipenArgs extends QueueArgs {
+  /** If set, the deadline applies a new policy instead. It has reached this tenant. */
+  readonly reviewed?: string | undefined;
+}
+
 export interface SettleArgs extends QueueArgs {
   readonly name: string;
   /**
@@ -141,7 +147,7 @@ export interface JobOwner {
 
 /** The procedures that `Jobs` schedules to run later. */
 export interface Deadlines {
-  readonly ripen: Procedure<QueueArgs, void>;
+  readonly ripen: Procedure<RipenArgs, void>;
   readonly settle: Procedure<SettleArgs, void>;
   readonly expire: ProcedureName<ExpireArgs>;
 }
@@ -150,6 +156,8 @@ export class Jobs {
   readonly tx: Tx;
   readonly prefix: string;
   readonly idle: IdleWorkers;
+  readonly tenants: Tenants = new Tenants(this);
+  readonly backlog: Backlog = new Backlog(this);
   /** Set during a turn. Jobs that become ready wake nobody, because that turn may claim them. */
   isInTurn = false;
   /** Set in a step that deletes the queue. Its jobs leave no endings. */
@@ -159,7 +167,8 @@ export class Jobs {
   readonly deadlines: Deadlines;
   readonly owner: JobOwner | undefined;
   /** Shared with the queues that `other` returns. */
-  #read = { bytes: 0, count: 0 };
+  #used = { bytes: 0, reads: 0, writes: 0 };
+  #queues: Map<string, Jobs> | undefined;
   /** Whether any running job is cancelled. One read of this replaces a read for each job. */
   #hasCancelled: boolean | undefined;
   /** False once it is known that the queue does not count its claims. */
@@ -178,13 +187,24 @@ export class Jobs {
   /** Returns the jobs of another queue in the same transaction. */
   other(prefix: string): Jobs {
     if (prefix === this.prefix) return this;
-    const other = new Jobs(this.tx, prefix, this.deadlines);
-    other.#read = this.#read;
+    // Each instance remembers counts, so a queue must have only one.
+    const queues = (this.#queues ??= new Map<string, Jobs>([[this.prefix, this]]));
+    const other = queues.get(prefix) ?? new Jobs(this.tx, prefix, this.deadlines);
+    [other.#used, other.#queues] = [this.#used, queues.set(prefix, other)];
     return other;
   }
 
   get stored(): StoredPolicy<DefinedPolicy> {
-    return (this.#stored ??= new StoredPolicy(this.tx, this.prefix + keys.policy, policySchema));
+    if (this.#stored !== undefined) return this.#stored;
+    const stored = new StoredPolicy(this.tx, this.prefix + keys.policy, policySchema);
+    stored.onChange = (before) => {
+      const { maxWaiting, perTenant } = stored.policy ?? {};
+      const recounts = (maxWaiting === undefined) !== (before?.maxWaiting === undefined);
+      if (recounts) this.backlog.reset();
+      const hasOtherCaps = JSON.stringify(perTenant) !== JSON.stringify(before?.perTenant);
+      if ((recounts || hasOtherCaps) && this.lastNumber !== 0) this.scheduleReview();
+    };
+    return (this.#stored = stored);
   }
 
   /** The policy in force, with the override and the defaults. */
@@ -198,9 +218,10 @@ export class Jobs {
     return this.#applied.policy;
   }
 
-  /** True once a deadline has read so much that it must leave other jobs to its next run. */
+  /** True once a deadline has done so much that it must leave other jobs to its next run. */
   get isPageFull(): boolean {
-    return this.#read.bytes >= PAGE_BYTES || this.#read.count >= PAGE_READS;
+    const { bytes, reads, writes } = this.#used;
+    return bytes >= PAGE_BYTES || Math.max(reads, writes) >= PAGE_KEYS;
   }
 
   /** Returns undefined if the key does not exist or its value does not match `schema`. */
@@ -218,22 +239,27 @@ export class Jobs {
   }
   get(part: string): KeyValue | undefined {
     const kv = this.tx.get((this.prefix + part) as Bytes);
-    this.#read.count++;
-    this.#read.bytes += kv?.value.length ?? 0;
+    this.#used.reads++;
+    this.#used.bytes += kv?.value.length ?? 0;
     return kv;
   }
   put(part: string, value: string): void {
     this.tx.put((this.prefix + part) as Bytes, value as Bytes);
+    this.#used.writes++;
+    this.backlog.note(part, 1);
   }
   delete(part: string): void {
     this.tx.delete((this.prefix + part) as Bytes);
+    this.#used.writes++;
+    this.backlog.note(part, -1);
   }
-  /** Returns the first `limit` entries whose keys start with `part`, in key order, up to `part + before`. */
-  scan(part: string, limit: number, before?: string): readonly Entry[] {
+  /** Returns the first `limit` entries whose keys start with `part`, and whose rest is within the bounds. */
+  scan(part: string, limit: number, before?: string, last?: string): readonly Entry[] {
     const from = (this.prefix + part) as Bytes;
-    this.#read.count++;
+    this.#used.reads++;
+    const start = last === undefined ? from : after((from + last) as Bytes);
     return this.tx
-      .range(from, before === undefined ? prefixEnd(from) : ((from + before) as Bytes), { limit })
+      .range(start, before === undefined ? prefixEnd(from) : ((from + before) as Bytes), { limit })
       .map(({ key, value, modRevision }) => ({ rest: key.slice(from.length), value, modRevision }));
   }
 
@@ -302,8 +328,14 @@ export class Jobs {
     this.#changeClaims(1);
   }
 
-  /** Deletes a claim. `key` is its whole key. */
-  removeClaim(key: string): void {
+  /** Deletes a claim. `key` is its whole key. Its `value` names its tenant. */
+  removeClaim(key: string, value: Bytes | undefined): void {
+    this.tenants.track(
+      value && triesOf(value).tenant,
+      key.slice(key.lastIndexOf("/") + 1),
+      "",
+      STATE_LETTERS.running,
+    );
     this.tx.delete(key as Bytes);
     this.#changeClaims(-1);
   }
@@ -378,18 +410,32 @@ export class Jobs {
     return waits ?? { name, state: "running", job, tries: { count: 0 } };
   }
 
+  /** Stores the state entry of a job that has none, and is not running. */
+  addEntry(
+    entry: string,
+    name: string,
+    tries: Tries,
+    tenant: string | undefined = tries.tenant,
+  ): void {
+    this.put(entry, triesText(tenant === tries.tenant ? tries : { ...tries, tenant }));
+    this.tenants.track(tenant, name, entry.charAt(0));
+  }
+
   /** Deletes the state entry of a job that is not running. */
   removeEntry({ name, state, job, entry = "" }: FoundJob): void {
     this.delete(entry);
-    if (state === "ready") requeueTenant(this, job.tenant ?? "", 0);
+    if (state === "ready") this.tenants.requeue(job.tenant ?? "", 0);
     if (state === "delayed") this.delete(keys.delay(name));
   }
 
   /**
    * Returns the job that a producer gets under the policy in force. Throws INVALID if the producer has
-   * no definition, and has left out what a definition would compute.
+   * no definition, and has left out what a definition would compute. See also `Backlog.requireRoom`.
    */
-  withPolicy({ policy: own, mayRefuse, retry: ownRetry, ...job }: JobRequest): NewJob {
+  withPolicy(
+    { policy: own, mayRefuse, retry: ownRetry, ...job }: JobRequest,
+    replaced?: Job,
+  ): NewJob {
     this.stored.offer(own);
     for (const part of own === undefined && mayRefuse ? (["key", "tenant"] as const) : [])
       if (this.stored.policy?.[part] && job[part] === undefined) {
@@ -400,6 +446,7 @@ export class Jobs {
           remedy: `Give ${part}, or use the definition.`,
         });
       }
+    if (mayRefuse) this.backlog.requireRoom(job.tenant, replaced);
     const { retry, keep, timeoutMs, slots, keyRate: rate } = this.policy;
     const applied = {
       retry: withRetry(retry, ownRetry),
@@ -425,9 +472,11 @@ export class Jobs {
     this.put(keys.lastNumber, String(number));
     this.put(keys.job(name), stored);
     this.giveId(name, job.id, earlier);
-    if (job.isParent === true) block(this, name, newFamily(this.tx.now, runAt, job), { count: 0 });
-    else if (runAt > this.tx.now) this.delay(name, { count: 0 }, runAt);
-    else this.admit(name, job, { count: 0 });
+    this.tenants.track(job.tenant, name, "", "");
+    const tries = { count: 0, tenant: job.tenant };
+    if (job.isParent === true) block(this, name, newFamily(this.tx.now, runAt, job), tries);
+    else if (runAt > this.tx.now) this.delay(name, tries, runAt);
+    else this.admit(name, job, tries);
     return name;
   }
 
@@ -440,21 +489,20 @@ export class Jobs {
     const tries = slot === true ? { ...before, slot: undefined } : before;
     const [, earlier] = this.holdersOf(job.id);
     if (earlier !== undefined && this.find(earlier)?.state === "running")
-      return this.put(keys.parkedForId(name), triesText(tries));
+      return this.addEntry(keys.parkedForId(name), name, tries, job.tenant);
     if (key !== undefined && slot !== true && !takeSlot(this, name, key, job.slots))
-      return this.put(keys.parked(key, name), triesText(tries));
+      return this.addEntry(keys.parked(key, name), name, tries, job.tenant);
     this.ready(name, job, tries);
   }
 
-  /** Marks a job as ready to be claimed, and wakes a worker if one is needed. See `addTenant`. */
+  /** Marks a job as ready to be claimed, and wakes a worker if one is needed. See `addReady`. */
   ready(name: string, job: Job, tries: Tries, ticket = 0): void {
-    const { tenant = "", weight, priority, demotedAt } = job;
+    const { tenant = "", weight = 1, priority, demotedAt } = job;
     if (demotedAt !== undefined) this.put(keys.demoted(demotedAt, name), "");
-    this.put(keys.ready(tenant, priority, name), triesText(tries));
-    const isFirst = addTenant(this, tenant, weight, ticket);
-    if (this.isInTurn) return;
-    if (isFirst) this.idle.wake();
-    else if (jobNumber(name) % JOBS_PER_WAKE_UP === 0) this.idle.wakeAnother();
+    this.addEntry(keys.ready(tenant, priority, name), name, tries, job.tenant);
+    const isBehindOthers = this.tenants.addReady(tenant, weight, ticket);
+    if (isBehindOthers && !this.isInTurn && jobNumber(name) % JOBS_PER_WAKE_UP === 0)
+      this.idle.wakeAnother();
   }
 
   /** Wakes one more worker if jobs are ready, and the queue is not paused. */
@@ -468,7 +516,7 @@ export class Jobs {
   }
 
   delay(name: string, tries: Tries, atMs: number): void {
-    this.put(keys.timed("delayed", atMs, name), triesText(tries));
+    this.addEntry(keys.timed("delayed", atMs, name), name, tries);
     this.put(keys.delay(name), encodeInstant(atMs));
     this.scheduleRipen("delayed", atMs);
   }
@@ -494,13 +542,13 @@ export class Jobs {
       if (is === "failed") countFailed(this, job, 1);
       const until = this.tx.now + keepMs;
       this.put(keys.job(name), jobRecord.encode({ ...job, end: { is, result, until } }));
-      this.put(keys.timed(is, until, name), triesText(tries));
+      this.addEntry(keys.timed(is, until, name), name, tries, job.tenant);
       this.scheduleRipen(is, until);
     } else if (is === "done") this.forget(name, job);
     else {
       const why = is === "failed" ? tries.error : (reason ?? end.reason);
       const how = { is: end.isReplaced ? "replaced" : is, why, endedAt: this.tx.now } as const;
-      this.forget(name, job, how, is === "cancelled");
+      this.forget(name, { ...job, tenant: job.tenant ?? tries.tenant }, how, is === "cancelled");
     }
     if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
     notifyParent(this, name, job, {
@@ -528,11 +576,12 @@ export class Jobs {
    * The caller must already have deleted the job's state entry.
    */
   setAside(name: string, job: Job, tries: Tries, hasSlot: boolean): void {
-    const { count, lost, refusedAt, wasClaimed } = tries;
+    const { count, lost, refusedAt, wasClaimed, tenant } = tries;
     if (refusedAt !== undefined) this.delete(keys.refused(name));
-    if (this.isCancelled(name)) return this.end(name, job, { count }, { is: "cancelled" }, hasSlot);
+    if (this.isCancelled(name))
+      return this.end(name, job, { count, tenant }, { is: "cancelled" }, hasSlot);
     const error = `this version cannot read the record ${text((this.prefix + keys.job(name)) as Bytes)}`;
-    this.put(SET_ASIDE + name, triesText({ count, lost, error, wasClaimed }));
+    this.addEntry(SET_ASIDE + name, name, { count, lost, error, wasClaimed, tenant }, job.tenant);
     this.#handOverId(name, job);
     if (job.key !== undefined && hasSlot) freeSlot(this, name, job.key);
   }
@@ -546,7 +595,17 @@ export class Jobs {
     if (job.isParent === true) detachChildren(this, name, cancelsChildren);
     if (job.hasNotes === true) this.delete(keys.notes(name));
     this.delete(keys.job(name));
+    this.tenants.track(job.tenant, name, "");
     if (how === undefined || !storeEnding(this, name, job, how)) this.dropId(name, job.id);
+  }
+
+  /** Sets the deadline that applies a new policy to the backlog, and to the tenants after `reviewed`. */
+  scheduleReview(reviewed = ""): void {
+    const { tx, prefix } = this;
+    tx.setDeadline(tx.now, prefix + keys.usage(reviewed), this.deadlines.ripen, {
+      prefix,
+      reviewed,
+    });
   }
 
   settleAt(atMs: number, name: string, children?: SettleArgs["children"]): void {

@@ -15,6 +15,7 @@ import { type Job, jobName, jobNumber, keys, ranges, triesOf } from "./layout.ts
 
 /** The maximum number of parked entries that are read to find one whose job exists. */
 const UNPARK_MAX = 2;
+const ALGORITHM = "sliding-counter";
 
 /**
  * The current usage of an ordering key: its occupied concurrency slots and its rate-limit state.
@@ -25,7 +26,7 @@ interface KeyUsage {
   readonly holder: number;
   /** 1 while that job bars later ones, and otherwise 0. */
   readonly bars: number;
-  /** The tenant's ticket after the latest start, or 0. See `addTenant`. */
+  /** The tenant's ticket after the latest start, or 0. See `addReady`. */
   readonly ticket: number;
   readonly rate: State;
 }
@@ -130,26 +131,46 @@ export function chargeKeyRate(jobs: Jobs, { key, rate }: Job): number | undefine
  * the earliest start time instead.
  */
 export function chargeRate(state: State, now: number, rate: readonly number[]): State | number {
-  const policy = ratePolicy(rate);
-  const rules = RULES[policy.algorithm];
-  const at = rules.availableAt(state, now, policy, 1);
-  return at > now ? at : rules.take(state, now, policy, 1, at);
+  const at = rateAllowsAt(state, now, rate, 1);
+  return at > now ? at : RULES[ALGORITHM].take(state, now, ratePolicy(rate), 1, at);
 }
 
-/** Takes back what a claim at `claimedAt` has counted against the rates of its key and its queue. */
-export function refundRates(jobs: Jobs, { key, rate }: Job, claimedAt: number): void {
+/** Returns the earliest time at which a rate allows this many starts together. */
+export function rateAllowsAt(
+  state: State,
+  now: number,
+  rate: readonly number[],
+  starts: number,
+): number {
+  const policy = ratePolicy(rate);
+  return starts > policy.count
+    ? Infinity
+    : RULES[ALGORITHM].availableAt(state, now, policy, starts);
+}
+
+/** Takes back the start that was counted at `atMs`. */
+export function refundRate(
+  state: State,
+  now: number,
+  rate: readonly number[],
+  atMs: number,
+): State {
+  const [rules, policy] = [RULES[ALGORITHM], ratePolicy(rate)];
+  return rules.refund(state, now, policy, 1, rules.mark(state, policy, atMs));
+}
+
+/** Takes back what a claim at `claimedAt` has counted against the rates of its key, tenant and queue. */
+export function refundRates(jobs: Jobs, { key, rate, tenant }: Job, claimedAt: number): void {
   const queueRate = jobs.policy.rate;
-  const refund = (state: State, policy: Policy): State => {
-    const rules = RULES[policy.algorithm];
-    return rules.refund(state, jobs.tx.now, policy, 1, rules.mark(state, policy, claimedAt));
-  };
+  const { now } = jobs.tx;
+  jobs.tenants.charge(tenant, claimedAt);
   if (queueRate !== undefined)
-    jobs.put(keys.rate, refund(jobs.numbers(keys.rate), ratePolicy(queueRate)).join(" "));
+    jobs.put(keys.rate, refundRate(jobs.numbers(keys.rate), now, queueRate, claimedAt).join(" "));
   if (key === undefined || rate === undefined) return;
   const usage = keyUsage(jobs, key);
-  setKeyUsage(jobs, key, { ...usage, rate: refund(usage.rate, ratePolicy(rate)) });
+  setKeyUsage(jobs, key, { ...usage, rate: refundRate(usage.rate, now, rate, claimedAt) });
 }
 
 function ratePolicy([count = 1, periodMs = 1]: readonly number[]): Policy {
-  return { algorithm: "sliding-counter", count, periodMs, burst: count };
+  return { algorithm: ALGORITHM, count, periodMs, burst: count };
 }

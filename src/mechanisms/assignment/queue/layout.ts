@@ -16,14 +16,19 @@
  * - `n`: the last job number assigned.
  * - `nr`: the number of claimed jobs. It exists only once `concurrency` needs it, and while it is not 0.
  * - `nd`: the highest job number that a deletion of the queue has reached.
+ * - `nw`: the number of waiting jobs, if the queue has `maxWaiting`. See `backlog.ts`.
  * - `ns`: the random part of the effect keys, from the id of the first worker that claimed a job.
  * - `u<id>`: the latest job with this id, and then the earlier one if that still runs.
  * - `F<id>`: how many failed jobs have this id, and the number of the latest job that replaced them.
  * - `v<job>`: how a deleted job has ended. `s<instant><job>`: when that is forgotten.
  * - `k<key>`: the usage of an ordering key. See `KeyUsage`.
  * - `z<instant><key>`: when the rate-limit state of an idle key expires.
- * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that have ready jobs.
- * - `g<tenant>`: a tenant's ticket, which is its position in the tenant queue.
+ * - `t<ticket>/<tenant>`: the tenant queue, which orders the tenants that may start a job.
+ * - `g<tenant>`: a tenant's record. See `Tenant`.
+ * - `Tj<tenant>/<job>`: the index of a tenant's jobs. The value is the letter of the job's state.
+ * - `Ts<rank>/<tenant>`: the tenants with unfinished jobs, largest first.
+ * - `Tt<instant><tenant>`: when a tenant's rate is checked again.
+ * - `Tp<0 or 1>/<tenant>`: a paused tenant, with 0 if it has ready jobs. `Tr<tenant>`: it has claims.
  * - `w<worker>`: a worker and the deadline of its claims. See also `CALLER_SIGN`.
  * - `b/<worker>`: an idle worker. `b`: the worker that was woken. See `IdleWorkers` in the kit.
  * - `x<job>`: why a running job was cancelled.
@@ -66,16 +71,39 @@ export const STATE_LETTERS = {
 } as const;
 export type JobState = keyof typeof STATE_LETTERS;
 
+/** The letters of the jobs that `maxWaiting` counts, in key order. No other key begins with one. */
+export const WAITING_LETTERS: readonly string[] = ["d", "h", "p", "r"];
+/** In a tenant's index: delayed, and with a share of the tenant's caps. See `alone.ts`. */
+export const RESERVED = "D";
+
 /** The entries whose keys begin with an instant, in the order in which `ripen` visits them. */
-export const TIMED_KINDS = ["delayed", "done", "failed", "idleKey", "ending", "notice"] as const;
+export const TIMED_KINDS = [
+  "tenant",
+  "delayed",
+  "done",
+  "failed",
+  "idleKey",
+  "ending",
+  "notice",
+] as const;
 export type TimedKind = (typeof TIMED_KINDS)[number];
 
-const TIMED_LETTERS = { ...STATE_LETTERS, idleKey: "z", ending: "s", notice: "!" } as const;
+const TIMED_LETTERS = {
+  ...STATE_LETTERS,
+  idleKey: "z",
+  ending: "s",
+  notice: "!",
+  tenant: "Tt",
+} as const;
 
 /** What the keys of each range begin with. */
 export const ranges = {
   jobs: "j",
   tenants: "t",
+  largest: "Ts",
+  pausedTenants: "Tp",
+  pausing: "Tr",
+  ofTenant: (tenant: string): string => `Tj${tenant}/`,
   workers: "w",
   idle: "b",
   cancelled: "x",
@@ -103,6 +131,7 @@ export const keys = {
   claim: (worker: string, job: string): string => ranges.claims(worker) + job,
   lastNumber: "n",
   running: "nr",
+  waiting: "nw",
   salt: "ns",
   lastDeleted: "nd",
   id: (id: string): string => `u${id}`,
@@ -110,7 +139,7 @@ export const keys = {
   ending: (job: string): string => `v${job}`,
   keyUsage: (key: string): string => `k${key}`,
   tenant: (ticket: string, tenant: string): string => `${ranges.tenants}${ticket}/${tenant}`,
-  ticket: (tenant: string): string => `g${tenant}`,
+  usage: (tenant: string): string => `g${tenant}`,
   worker: (worker: string): string => ranges.workers + worker,
   idle: (worker: string): string => `${ranges.idle}/${worker}`,
   cancelled: (job: string): string => ranges.cancelled + job,
@@ -195,6 +224,11 @@ export interface JobRequest extends Chosen {
   readonly mayRefuse?: boolean | undefined;
 }
 
+export const tenantFields = {
+  tenant: is.optional(is.bytes),
+  weight: is.optional(is.between(0.1, 10_000)),
+};
+
 export const PRIORITY_MAX = 500;
 /** The transaction that ends a job stores it again, with its progress, log and 128 KiB of history. */
 const JOB_MARGIN_BYTES: number = 512 << 10;
@@ -222,8 +256,7 @@ const requestFields: is.FieldsOf<Chosen> = {
   traceparent: traceparentField,
   id: is.optional(is.bytes),
   priority: is.optional(is.integerBetween(-PRIORITY_MAX, PRIORITY_MAX)),
-  tenant: is.optional(is.bytes),
-  weight: is.optional(is.between(0.1, 10_000)),
+  ...tenantFields,
   key: is.optional(is.bytes),
   timeoutMs: is.optional(is.durationMs),
   isParent: is.optional(is.flag),
@@ -314,6 +347,8 @@ export interface Tries {
   readonly wasClaimed?: true | undefined;
   /** Set if this delayed job still counts against the concurrency limit of its ordering key. */
   readonly slot?: true | undefined;
+  /** A copy of the job's tenant, whose counts must stay right if the record is damaged. */
+  readonly tenant?: string | undefined;
 }
 
 const ALONE_MS_MIN = 60_000;
@@ -329,8 +364,8 @@ export function aloneMsOf({ lost = 0, cleared = 0 }: Tries): number | undefined 
 }
 
 export function triesText(tries: Tries): Bytes {
-  const { count, error, slot, history, wasClaimed } = tries;
-  const isNew = count === 0 && (error ?? slot ?? history ?? wasClaimed) === undefined;
+  const { count, error, slot, history, wasClaimed, tenant } = tries;
+  const isNew = count === 0 && (error ?? slot ?? history ?? wasClaimed ?? tenant) === undefined;
   return utf8(isNew ? "0" : JSON.stringify(tries));
 }
 
@@ -348,6 +383,7 @@ const triesSchema = is.either(
     history: is.optional(historySchema),
     wasClaimed: is.optional(is.oneOf(true)),
     slot: is.optional(is.oneOf(true)),
+    tenant: is.optional(is.bytes),
   }),
 );
 
@@ -363,8 +399,10 @@ export function claimText(job: Job, before: Tries, startedAt: number): Bytes {
 
 export const PLAIN = "!";
 
-function isPlain({ id, key, parent, isParent, hasNotes, keep }: Job): boolean {
-  return (id ?? key ?? parent ?? isParent ?? hasNotes) === undefined && (keep[0] ?? 0) === 0;
+function isPlain({ id, key, tenant, parent, isParent, hasNotes, keep }: Job): boolean {
+  return (
+    (id ?? key ?? tenant ?? parent ?? isParent ?? hasNotes) === undefined && (keep[0] ?? 0) === 0
+  );
 }
 
 const NO_TRIES: Tries = { count: 0 };

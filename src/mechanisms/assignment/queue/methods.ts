@@ -12,7 +12,7 @@ import { CHILD_POLICIES, PRIORITY_MAX } from "./layout.ts";
 import { PAGE_JOBS } from "./procedures.ts";
 import { type ChildJob, PARTS_MAX } from "./producer.ts";
 import { type BulkJob, queue, type QueueHandle } from "./queue.ts";
-import { policyMethods, queuePolicy } from "./policy-methods.ts";
+import { policyMethods, queuePolicy, tenantFilter } from "./policy-methods.ts";
 
 const handle = (at: Target): QueueHandle => queue(at, at.name);
 
@@ -151,11 +151,15 @@ export const queueApi: Api = {
       destructive: true,
       preview: "explain",
       positional: ["state"],
-      input: { state },
+      input: { state, ...tenantFilter },
       result: is.ok({ count: is.count }),
-      call: async (at, { state }) => ({
+      call: async (at, { state, tenant }) => ({
         ok: true,
-        count: await handle(at).cancelAll(state, { onProgress: at.onProgress, ...at.options }),
+        count: await handle(at).cancelAll(state, {
+          tenant,
+          onProgress: at.onProgress,
+          ...at.options,
+        }),
       }),
     }),
   },

@@ -21,12 +21,28 @@ export const handlerPolicy = {
   claimMs: durationMs.min(CLAIM_MS_MIN).optional().describe("how long a claim lasts"),
 };
 
+const maxWaiting = is.positive.optional().describe("new work is refused while this many wait");
+
+export const tenantPolicy = {
+  tenant: present.describe("each job or run needs a tenant"),
+  weight: present.describe("the definition gives tenants a weight"),
+  perTenant: is
+    .object({ ...limits, maxWaiting })
+    .optional()
+    .describe("the limits of each tenant"),
+  maxWaiting,
+};
+export const tenantFilter = { tenant: is.word.optional().describe("only those of this tenant") };
+export const tenants = z
+  .array(is.object({ tenant: z.string(), waiting: is.count, running: is.count }))
+  .optional()
+  .describe("the 10 tenants with the most unfinished jobs or steps");
+
 export const queuePolicy = is.object({
   ...limits,
   key: present.describe("each job or message needs a key"),
   perKey: is.object(limits).optional().describe("the limits of each key"),
-  tenant: present.describe("each job needs a tenant"),
-  weight: present.describe("the definition gives tenants a weight"),
+  ...tenantPolicy,
   ...handlerPolicy,
   keepResultMs: durationMs.optional().describe("how long a result is kept; default 0"),
   keepFailedMs: durationMs.optional().describe("how long a failed job is kept; default 14 days"),

@@ -38,6 +38,8 @@ export const policyFields: is.FieldsOf<DefinedPolicy> = {
   perKey: is.optional(is.shape(limits)),
   tenant: present,
   weight: present,
+  perTenant: is.optional(is.shape({ ...limits, maxWaiting: is.optional(is.positive) })),
+  maxWaiting: is.optional(is.positive),
   retry: is.optional(retrySchema),
   timeoutMs: duration,
   claimMs: is.optional(is.between(1, 1e13)),
@@ -68,6 +70,10 @@ export interface QueuePolicy {
   readonly keyRate?: readonly [count: number, periodMs: number] | undefined;
   readonly concurrency?: number | undefined;
   readonly rate?: readonly [count: number, periodMs: number] | undefined;
+  readonly maxWaiting?: number | undefined;
+  readonly tenantConcurrency?: number | undefined;
+  readonly tenantRate?: QueuePolicy["rate"];
+  readonly tenantMaxWaiting?: number | undefined;
   readonly claimMs: number;
   readonly timeoutMs?: number | undefined;
 }
@@ -88,6 +94,10 @@ export function applyDefaults(prefix: string, policy: DefinedPolicy = {}): Queue
     keyRate: rateOf(policy.perKey?.rate),
     concurrency: policy.concurrency,
     rate: rateOf(policy.rate),
+    maxWaiting: policy.maxWaiting,
+    tenantConcurrency: policy.perTenant?.concurrency,
+    tenantRate: rateOf(policy.perTenant?.rate),
+    tenantMaxWaiting: policy.perTenant?.maxWaiting,
     claimMs: policy.claimMs ?? 10_000,
     timeoutMs: policy.timeoutMs ?? (isOutbox || prefix.startsWith("saga/") ? 30_000 : undefined),
   };

@@ -39,6 +39,7 @@ import {
   type FoundJob,
   type JobToAdd,
   type QueueArgs,
+  type RipenArgs,
   type SettleArgs,
 } from "./jobs.ts";
 import { expireKeyUsage, slotHolder } from "./key-slots.ts";
@@ -115,7 +116,7 @@ export type QueueStep = QueueArgs &
     | ({ readonly do: "sweep" } & SweepStep)
     /** With `state`, it spares a job that somebody has retried since the caller listed it. */
     | { readonly do: "delete"; readonly name: string; readonly state?: Ended | undefined }
-    | { readonly do: "pause" | "resume" }
+    | { readonly do: "pause" | "resume"; readonly tenant?: string | undefined }
   );
 
 const queueStep = is.variants<QueueStep, "do", "prefix">(
@@ -139,8 +140,8 @@ const queueStep = is.variants<QueueStep, "do", "prefix">(
       range: is.optional(is.bytes),
       rest: is.optional(is.bytes),
     },
-    pause: {},
-    resume: {},
+    pause: { tenant: is.optional(is.key) },
+    resume: { tenant: is.optional(is.key) },
   },
 );
 
@@ -186,11 +187,16 @@ type StepReply =
 const PAGE = 8;
 
 /** Releases jobs whose delay has passed, and deletes expired job records and rate-limit state. */
-export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
-  "assignment/queue/ripen@2",
-  is.shape({ prefix: is.prefix }),
-  (tx, { prefix }) => {
+export const ripen: Procedure<RipenArgs, void> = deadlineProcedure(
+  "assignment/queue/ripen@3",
+  is.shape({ prefix: is.prefix, reviewed: is.optional(is.bytes) }),
+  (tx, { prefix, reviewed }) => {
     const jobs = jobsOf(tx, prefix);
+    if (reviewed !== undefined) {
+      const last = jobs.tenants.review(reviewed);
+      if (last !== reviewed || jobs.backlog.countPage()) jobs.scheduleReview(last);
+      return;
+    }
     let left = PAGE;
     for (const kind of TIMED_KINDS) {
       const front = left === 0 ? [] : jobs.scan(ranges.timed(kind), left);
@@ -200,6 +206,7 @@ export const ripen: Procedure<QueueArgs, void> = deadlineProcedure(
         if (jobs.isPageFull) return tx.setDeadline(tx.now, prefix, ripen, { prefix });
         jobs.delete(ranges.timed(kind) + rest);
         const name = afterInstant(rest);
+        if (kind === "tenant") jobs.tenants.update(name);
         if (kind === "idleKey") expireKeyUsage(jobs, name);
         if (kind === "delayed") jobs.delete(keys.delay(name));
         if (kind === "ending") deleteEnding(jobs, name);
@@ -317,14 +324,8 @@ export const queueSteps: BatchProcedure<QueueStep, QueueReply> = batchProcedure(
       case "look":
         return inspect(jobs, nameOf(jobs, step.name));
       case "pause":
-        if (jobs.get(keys.paused) !== undefined) return { is: "ok", duplicate: true };
-        jobs.put(keys.paused, "");
-        return { is: "ok" };
       case "resume":
-        if (jobs.get(keys.paused) === undefined) return { is: "ok", duplicate: true };
-        jobs.delete(keys.paused);
-        jobs.wakeIfReady();
-        return { is: "ok" };
+        return setPaused(jobs, step.do === "pause", step.tenant);
     }
   },
 );
@@ -351,6 +352,16 @@ function changePolicy(jobs: Jobs, step: PolicyStep): QueueReply {
   return { is: "ok", duplicate };
 }
 
+function setPaused(jobs: Jobs, isPaused: boolean, tenant: string | undefined): QueueReply {
+  const wasPaused = tenant ? jobs.tenants.get(tenant).isPaused : jobs.get(keys.paused);
+  if (Boolean(wasPaused) === isPaused) return { is: "ok", duplicate: true };
+  if (tenant) jobs.tenants.update(tenant, { isPaused: Number(isPaused) });
+  else if (isPaused) jobs.put(keys.paused, "");
+  else jobs.delete(keys.paused);
+  if (!isPaused) jobs.wakeIfReady();
+  return { is: "ok" };
+}
+
 function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "do">): QueueReply {
   const owner = ownerOf(jobs, job.id, replace === true ? "replace" : "add");
   if (job.isParent === true && owner.action === "refuse") requireComplete(jobs, owner.name);
@@ -359,7 +370,8 @@ function add(jobs: Jobs, { job, atMs, delayMs, replace, parts }: Omit<AddStep, "
     endWaiting(jobs, owner.found, { is: "cancelled", isReplaced: true });
   if (owner.action === "delete" && owner.found !== undefined)
     keepNotice(jobs, owner.name, owner.found.job, () => void cancel(jobs, owner.name, ""));
-  const name = jobs.create(jobs.withPolicy(job), { atMs, delayMs }, owner.running);
+  const replaced = owner.action === "remove" ? owner.found?.job : undefined;
+  const name = jobs.create(jobs.withPolicy(job, replaced), { atMs, delayMs }, owner.running);
   if (replace === true && job.id !== undefined) replaceFailed(jobs, name, job.id);
   if (job.isParent !== true) return { is: "added", name };
   return extend(jobs, [{ prefix: jobs.prefix, name }], parts ?? []);
@@ -516,7 +528,7 @@ function retry(jobs: Jobs, name: string): QueueReply {
     return { is: "children", why };
   }
   const { history, wasClaimed } = found.tries;
-  const tries = { count: 0, history, wasClaimed };
+  const tries = { count: 0, history, wasClaimed, tenant: job.tenant };
   jobs.removeEntry(found);
   jobs.put(keys.job(name), jobRecord.encode(job));
   if (end !== undefined) countFailed(jobs, job, -1);

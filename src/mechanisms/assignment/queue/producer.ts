@@ -23,7 +23,7 @@ import { keyPart, type Name } from "../../kit/name.ts";
 import { objectOf, type PrimitiveObject } from "../../kit/object.ts";
 import { validateWithSchema } from "../../kit/standard-schema.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
-import { definitionOf, QUEUE, type QueueDefinition } from "./definition.ts";
+import { definitionOf, QUEUE, type QueueDefinition, type QueueOptions } from "./definition.ts";
 import { policyOf, RETRY } from "./policy.ts";
 import type { FlowPart } from "./flows.ts";
 import type { JobToAdd } from "./jobs.ts";
@@ -123,13 +123,8 @@ export async function prepareJob<Out>(
       `the payload does not match the schema: ${parsed.problem}`,
       "Fix the payload or the schema.",
     );
-  const { key = definition.key?.(parsed.value), tenant = definition.tenant?.(parsed.value) } =
-    options;
-  const { weight = tenant === undefined ? undefined : definition.weight?.(tenant) } = options;
-  if (weight !== undefined && !(typeof weight === "number" && weight >= 0.1 && weight <= 10_000))
-    throw on.invalid(`weight is ${formatValue(weight)}`, "Give a number, 0.1 to 10,000.");
-  if (weight !== undefined && tenant === undefined)
-    throw on.invalid("weight needs a tenant", "Give tenant, or define the queue with one.");
+  const { key = definition.key?.(parsed.value) } = options;
+  const { tenant, weight } = tenantFor(on, definition, parsed.value, options);
   const { retry, attemptTimeoutMs: timeoutMs } = options;
   if (retry !== undefined) parseRetry(on.object, RETRY, retry);
   requireHandlerTimeout(on.object, timeoutMs);
@@ -143,11 +138,27 @@ export async function prepareJob<Out>(
     weight,
     traceparent: currentTraceparent(on.layer),
     id: partOf(on, "id", id),
-    tenant: partOf(on, "tenant", tenant),
+    tenant,
     key: partOf(on, "key", key),
     isParent: children.length > 0 || undefined,
   };
   return { job, ...start };
+}
+
+/** Returns the stored tenant and weight of a job or a run. Throws INVALID for invalid ones. */
+export function tenantFor<T>(
+  on: PrimitiveObject,
+  definition: QueueOptions<T>,
+  value: T,
+  options: JobPolicy,
+): Pick<JobPolicy, "tenant" | "weight"> {
+  const { tenant = definition.tenant?.(value) } = options;
+  const { weight = tenant === undefined ? undefined : definition.weight?.(tenant) } = options;
+  if (weight !== undefined && !(typeof weight === "number" && weight >= 0.1 && weight <= 10_000))
+    throw on.invalid(`weight is ${formatValue(weight)}`, "Give a number, 0.1 to 10,000.");
+  if (weight !== undefined && tenant === undefined)
+    throw on.invalid("weight needs a tenant", "Give tenant, or define the queue with one.");
+  return { tenant: partOf(on, "tenant", tenant), weight };
 }
 
 /** Returns the result of `add`. `id` is in its stored form. */

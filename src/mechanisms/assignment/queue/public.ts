@@ -11,7 +11,13 @@ export type {
   QueueExtended,
   Settled,
 } from "./claim-types.ts";
-export type { QueueDefinition, QueueOptions, QueueOptionsFor, QueueSchemas } from "./definition.ts";
+export type {
+  QueueDefinition,
+  QueueOptions,
+  QueueOptionsFor,
+  QueueSchemas,
+  TenantLimits,
+} from "./definition.ts";
 export type { JobHolder, QueueExplanation } from "./explain.ts";
 export type { ChildInfo, ChildQueue, FollowedJob, JobInfo } from "./job-info.ts";
 export type { ChildPolicy, JobState } from "./layout.ts";
@@ -29,6 +35,7 @@ export type {
   Retried,
 } from "./queue.ts";
 export type { Handler, JobFacts, RunningJob } from "./running-job.ts";
+export type { TenantInfo, TenantOptions } from "./tenant-views.ts";
 export type { ChildJobs } from "./child-types.ts";
 export type { PolicyOf } from "./policy.ts";
 export type { PolicyOverride } from "./policy-calls.ts";

@@ -87,6 +87,9 @@ import {
   PAGING,
 } from "./job-info.ts";
 import type { Handler, JobTask, RunningJob } from "./running-job.ts";
+import { splitTenant, type TenantOptions } from "./tenant-views.ts";
+import type { Selection } from "../../kit/pages.ts";
+import { utf8 } from "../../../base/bytes.ts";
 import { QueueSource } from "./worker.ts";
 import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, WORK_OPTIONS, type WorkOptions } from "../../kit/worker.ts";
@@ -162,7 +165,8 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
   extends ClaimMethods<Out, ResultIn>, PolicyMethods<QueueOptions<never>> {
   readonly name: string;
   /**
-   * Adds a job. Throws INVALID for an invalid payload. The jobs of one connection, or of one `tx`,
+   * Adds a job. Throws INVALID for an invalid payload, and OVERLOADED (definite) at `maxWaiting`.
+   * The jobs of one connection, or of one `tx`,
    * are added in the order of the calls, even if you do not await each call. Await a call with
    * `children`, or on an edge runtime, before you make the next one.
    *
@@ -212,12 +216,12 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
    */
   retry(id: string, options?: CallOptions): Promise<Retried>;
   /** Requeues all failed jobs and returns their count. Works page by page, so it is not atomic. */
-  retryAll(options?: BulkOptions): Promise<number>;
+  retryAll(options?: BulkOptions & TenantOptions): Promise<number>;
   /**
    * Cancels the jobs that are in `state` now, and returns their count. Works page by page, so it is
    * not atomic. Jobs that are `failed` or `done` are deleted.
    */
-  cancelAll(state: JobState, options?: BulkOptions): Promise<number>;
+  cancelAll(state: JobState, options?: BulkOptions & TenantOptions): Promise<number>;
   /** Deletes a job that is done or has failed, with its result. */
   deleteJob(id: string, options?: CallOptions): Promise<Accepted | Refused<"not-found" | "open">>;
   /**
@@ -233,7 +237,9 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
    * Lists jobs as an async iterable. A job that changes state during the listing may be missed.
    * Cost: two round trips per 16 jobs.
    */
-  list(options?: ListOptions<JobState>): AsyncGenerator<Listed<JobInfo<Out, ResultOut>>, void>;
+  list(
+    options?: ListOptions<JobState> & TenantOptions,
+  ): AsyncGenerator<Listed<JobInfo<Out, ResultOut>>, void>;
   /** Lists the children of a job. Yields nothing once the job has been deleted. */
   children<Result = unknown>(
     id: string,
@@ -246,10 +252,10 @@ export interface QueueHandle<In = unknown, Out = In, ResultIn = unknown, ResultO
    * queue is deleted.
    */
   follow(id: string, options?: CallOptions): AsyncGenerator<FollowedJob<Out, ResultOut>, void>;
-  /** Stops all workers from starting jobs until `resume` is called. */
-  pause(options?: CallOptions): Promise<Accepted>;
-  /** Lets the workers start jobs again. */
-  resume(options?: CallOptions): Promise<Accepted>;
+  /** Stops all workers from starting jobs, or those of one tenant, until `resume` is called. */
+  pause(options?: TenantOptions): Promise<Accepted>;
+  /** Ends a pause. The pause of the queue and those of its tenants are independent. */
+  resume(options?: TenantOptions): Promise<Accepted>;
   /** Counts the jobs in each state, and the workers. Cost: one round trip, or two if jobs wait. */
   explain(options?: CallOptions): Promise<QueueExplanation>;
   /** Yields the explanation now and after each change, at most once a second. */
@@ -480,13 +486,18 @@ export class Queue<K extends string> extends Claims<unknown> {
     return (reply.exists === true ? stillOpen : notFound)(`${this.#on.itemName} ${id}`);
   }
 
-  async *list(options: ListOptions<JobState> = {}): AsyncGenerator<Listed<JobInfo>, void> {
-    const part = options?.state === undefined ? ranges.jobs : this.#letterOf(options.state);
+  async *list(
+    given: ListOptions<JobState> & TenantOptions = {},
+  ): AsyncGenerator<Listed<JobInfo>, void> {
+    const [tenant, options] = splitTenant(this.#on, given);
+    const all: Selection = { part: tenant === undefined ? ranges.jobs : ranges.ofTenant(tenant) };
+    const { part, where } =
+      options?.state === undefined ? all : this.#select(options.state, tenant);
     requireListOptions(this.#on, options, Object.keys(STATE_LETTERS));
     const jobs = listItems(this.#on, options, {
       states: Object.keys(STATE_LETTERS),
       part,
-      paging: LIST_PAGING,
+      paging: { ...LIST_PAGING, where },
       mayBeLarge: true,
       read: (kvs, call) =>
         Promise.all(kvs.map(({ key }) => this.#getStored(this.#numberAt(part, key), call))),
@@ -562,13 +573,15 @@ export class Queue<K extends string> extends Claims<unknown> {
     throw fail("TIMEOUT", { object: this.#on.object, what, remedy, outcome: "definite" });
   }
 
-  async pause(options?: CallOptions): Promise<Accepted> {
+  async pause(given: TenantOptions = {}): Promise<Accepted> {
+    const [tenant, options] = splitTenant(this.#on, given);
     // Staged calls only add jobs, so a pause need not wait for a backlog of them.
-    const step = { do: "pause", prefix: this.#on.prefix } as const;
+    const step = { do: "pause", prefix: this.#on.prefix, tenant: tenant && utf8(tenant) } as const;
     return toAccepted(await this.#on.unordered.step(queueSteps, step, options));
   }
-  async resume(options?: CallOptions): Promise<Accepted> {
-    return toAccepted(await this.#step({ do: "resume" }, options));
+  async resume(given: TenantOptions = {}): Promise<Accepted> {
+    const [tenant, options] = splitTenant(this.#on, given);
+    return toAccepted(await this.#step({ do: "resume", tenant: tenant && utf8(tenant) }, options));
   }
 
   async explain(options: CallOptions = {}): Promise<QueueExplanation<K>> {
@@ -588,23 +601,29 @@ export class Queue<K extends string> extends Claims<unknown> {
 
   async #changeAll(
     state: JobState,
-    options: BulkOptions,
+    given: BulkOptions & TenantOptions,
     change: (id: string, call: CallOptions) => Promise<boolean>,
   ): Promise<number> {
-    const letter = this.#letterOf(state);
-    return await changeAll(this.#on, letter, options, (rest, call) =>
-      change(formatJobNumber(jobAt(letter, rest)), call),
+    const [tenant, options] = splitTenant(this.#on, given);
+    const selection = this.#select(state, tenant);
+    return await changeAll(this.#on, selection, options, (rest, call) =>
+      change(formatJobNumber(jobAt(selection.part.charAt(0), rest)), call),
     );
   }
 
-  #numberAt(letter: string, key: string): string {
-    const { length } = this.#on.withNamespace(this.#on.key(letter));
-    return formatJobNumber(jobAt(letter, key.slice(length)));
+  #numberAt(part: string, key: string): string {
+    const { length } = this.#on.withNamespace(this.#on.key(part));
+    return formatJobNumber(jobAt(part.charAt(0), key.slice(length)));
   }
 
-  #letterOf(state: JobState): string {
-    if (Object.hasOwn(STATE_LETTERS, state)) return STATE_LETTERS[state];
-    throw this.#on.invalidValue("state", state, `Use ${Object.keys(STATE_LETTERS).join(", ")}.`);
+  /** Returns the entries of the jobs in a state. */
+  #select(state: JobState, tenant: string | undefined): Selection {
+    if (!Object.hasOwn(STATE_LETTERS, state))
+      throw this.#on.invalidValue("state", state, `Use ${Object.keys(STATE_LETTERS).join(", ")}.`);
+    const letter = STATE_LETTERS[state];
+    if (tenant === undefined) return { part: letter };
+    if (state === "ready") return { part: ranges.ready(tenant) };
+    return { part: ranges.ofTenant(tenant), where: (value) => value.toLowerCase() === letter };
   }
 
   /** Converts a job id, or a job number such as `#17`, to the form that the backend expects. */

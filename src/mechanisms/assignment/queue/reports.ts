@@ -92,7 +92,7 @@ export function applyReport(
   receipt?: string,
 ): boolean {
   if (jobs.owner === undefined && isPlainSuccess(jobs, report, claim)) {
-    jobs.removeClaim(claim.key);
+    jobs.removeClaim(claim.key, claim.value);
     jobs.delete(keys.job(report.job));
     return true;
   }
@@ -100,7 +100,7 @@ export function applyReport(
   if (job === undefined) return false;
   if (report.is === "progress") storeNotes(jobs, job, report);
   else {
-    jobs.removeClaim(claim.key);
+    jobs.removeClaim(claim.key, claim.value);
     const tries = triesOf(claim.value);
     applyOutcome(jobs, job, receipt === undefined ? tries : { ...tries, receipt }, report, by);
   }
@@ -129,9 +129,9 @@ export function applyLateReport(jobs: Jobs, report: Report, receipt?: string): b
     return false;
   }
   // Take back what the expiry has recorded.
-  const { lost = 1, history = [], count, cleared, refusedAt, wasClaimed } = found.tries;
+  const { lost = 1, history = [], count, cleared, refusedAt, wasClaimed, tenant } = found.tries;
   const [earlier, { by = "", startedAt } = {}] = [history.slice(0, -1), history.at(-1)];
-  const counts = { count, lost: lost - 1, cleared };
+  const counts = { count, lost: lost - 1, cleared, tenant };
   const error = earlier.at(-1)?.error;
   const tries = { ...counts, history: earlier, error, startedAt, refusedAt, receipt, wasClaimed };
   jobs.removeEntry(found);

@@ -1,12 +1,21 @@
 /**
- * The tenant queue, which decides whose jobs are claimed next.
+ * The tenants of a queue within a transaction: their counts, their caps, and the tenant queue, which
+ * decides whose jobs are claimed next. Jobs without a tenant share the tenant "". It takes turns
+ * too, but has no index, counts or caps.
  *
- * Invariant: a tenant is in the tenant queue if and only if it has ready jobs.
+ * Invariants:
+ * - I1 A tenant is in the tenant queue if and only if it has ready jobs and is not held.
+ * - I2 A tenant with ready jobs is held while it is paused, at its concurrency or out of rate. After
+ *   a change of policy, `review` restores this. A claim checks the caps itself.
+ * - I3 A tenant's counts are those of its index. They are kept without caps too, so that a new cap
+ *   finds them right.
+ * - I4 The other keys of a tenant follow from its record. An idle tenant has none.
  *
  * Source: start-time fair queueing (Goyal, Vin, Cheng 1996).
  */
-import type { Entry, Jobs } from "./jobs.ts";
-import { keys, ranges } from "./layout.ts";
+import type { Jobs } from "./jobs.ts";
+import { chargeRate, rateAllowsAt, refundRate } from "./key-slots.ts";
+import { keys, ranges, RESERVED, STATE_LETTERS, WAITING_LETTERS } from "./layout.ts";
 
 /**
  * The tenant with the lowest ticket number is served next. Serving one job adds
@@ -15,31 +24,25 @@ import { keys, ranges } from "./layout.ts";
 const TICKETS_PER_JOB = 1_000_000;
 const TICKET_DIGITS = 10;
 const TICKET_KEPT_MAX = 36 ** (TICKET_DIGITS - 1);
+/** A tenant moves in the index of sizes this often while its size doubles. */
+const SIZES_PER_DOUBLING = 4;
+/** The index orders tenants only roughly, so this many of its entries are compared. */
+export const LARGEST_AMONG = 32;
+const REVIEW_PAGE = 16;
 
-/**
- * Adds a tenant to the tenant queue unless it is there. Returns true if that queue was empty.
- *
- * A tenant whose other jobs are parked leaves the queue at each start, although it is not idle.
- * `kept` is the ticket that it had then, or 0.
- */
-export function addTenant(
-  jobs: Jobs,
-  tenant: string,
-  weight: number | undefined,
-  kept: number,
-): boolean {
-  if (jobs.get(keys.ticket(tenant)) !== undefined) return false;
-  const [first] = jobs.scan(ranges.tenants, 1);
-  // An idle tenant joins as if it had just been served, so that it gains nothing by coming back.
-  const asIdle = (first === undefined ? 0 : ticketOf(first)) + ticketsFor(1, weight);
-  let ticket = kept > 0 && kept < TICKET_KEPT_MAX ? Math.round(kept) : asIdle;
-  if (first !== undefined) {
-    // The others have moved on meanwhile. The first is at most one job ahead of the last one served.
-    const earliest = ticketOf(first) - ticketsFor(1, Number(first.value));
-    ticket = Math.min(asIdle, ticket < earliest ? earliest : ticket);
-  }
-  enqueueTenant(jobs, tenant, ticket, weight);
-  return first === undefined;
+const FIELDS = ["hasReady", "ticket", "weight", "isHeld", "isPaused", "checkAt"] as const;
+const COUNTS = ["waiting", "running", "reserved"] as const;
+const STORED = [...FIELDS, ...COUNTS];
+
+/** Flags are 0 or 1. `checkAt` is when the rate allows a start again, or when its state expires. */
+export type Tenant = Record<(typeof STORED)[number], number> & { rate: readonly number[] };
+
+/** Decodes a tenant's record. A damaged number counts as 0. */
+export function tenantOf(value = ""): Tenant {
+  const all = value.split(" ", 256).map((each) => (+each > 0 && +each < 2 ** 53 ? +each : 0));
+  const tenant = { rate: all.slice(STORED.length) as Tenant["rate"] } as Tenant;
+  STORED.forEach((field, at) => (tenant[field] = all[at] ?? 0));
+  return tenant;
 }
 
 interface NextTenant {
@@ -50,47 +53,179 @@ interface NextTenant {
   readonly ticketAfter: (served: number) => number;
 }
 
-/** Returns the next tenant to serve. */
-export function nextTenant(jobs: Jobs): NextTenant | undefined {
-  const [first, second] = jobs.scan(ranges.tenants, 2);
-  if (first === undefined) return undefined;
-  const tenant = first.rest.slice(TICKET_DIGITS + 1);
-  const ticketAfter = (served: number): number =>
-    ticketOf(first) + ticketsFor(served, Number(first.value)) || 0;
-  if (second === undefined) return { tenant, turns: Infinity, ticketAfter };
-  const ahead = ticketOf(second) - ticketOf(first);
-  const turns = Math.floor(ahead / ticketsFor(1, Number(first.value))) + 1;
-  // A damaged ticket or weight gives NaN or a negative number.
-  return { tenant, turns: turns >= 1 ? turns : 1, ticketAfter };
+export class Tenants {
+  readonly #jobs: Jobs;
+  /** What was read or written, by tenant and by job. Repeated reads would count against the limit. */
+  readonly #records = new Map<string, Tenant>();
+  readonly #letters = new Map<string, string>();
+
+  constructor(jobs: Jobs) {
+    this.#jobs = jobs;
+  }
+
+  get(name: string): Readonly<Tenant> {
+    const tenant = this.#records.get(name) ?? tenantOf(this.#jobs.get(keys.usage(name))?.value);
+    this.#records.set(name, tenant);
+    return tenant;
+  }
+
+  /** Records the letter of a job's new state, or "" if it is gone. `from` saves a read of the old one. */
+  track(name: string | undefined, job: string, to: string, from?: string): void {
+    if (!name) return;
+    const [jobs, key] = [this.#jobs, ranges.ofTenant(name) + job];
+    const old = from ?? this.#letters.get(job) ?? jobs.get(key)?.value ?? "";
+    this.#letters.set(job, to);
+    if (to === old) return;
+    if (to === "") jobs.delete(key);
+    else jobs.put(key, to);
+    const next = { ...this.get(name) };
+    for (const count of countsOf(old)) next[count] = Math.max(0, next[count] - 1);
+    for (const count of countsOf(to)) next[count]++;
+    this.update(name, next);
+  }
+
+  /**
+   * Notes that a tenant has a ready job. Returns true if it was in the tenant queue, or has joined
+   * others there, so that no worker was woken.
+   *
+   * A tenant whose other jobs are parked leaves the queue at each start, although it is not idle.
+   * `ticket` is the one that it had then, or 0.
+   */
+  addReady(name: string, weight: number, ticket: number): boolean {
+    const isFirst = !this.get(name).hasReady && this.update(name, { hasReady: 1, weight, ticket });
+    return !isFirst && !this.get(name).isHeld;
+  }
+
+  /** Returns the tenant to serve, after the first `passed` ones. */
+  next(passed: number): NextTenant | undefined {
+    const [first, second] = this.#front(passed + 2).slice(passed);
+    if (first === undefined) return undefined;
+    const { key, tenant, ticket, weight } = first;
+    if (!keysOf(tenant, this.get(tenant)).has(key)) {
+      // The entry or the record is damaged. Nothing else would remove the entry.
+      this.#jobs.delete(key);
+      this.update(tenant, { hasReady: 0 });
+    }
+    const ahead = Math.max(0, (second?.ticket ?? Infinity) - ticket);
+    const turns = Math.floor(ahead / ticketsFor(1, weight)) + 1;
+    return { tenant, turns, ticketAfter: (served) => ticket + ticketsFor(served, weight) };
+  }
+
+  /**
+   * Moves a tenant back in the tenant queue after `served` of its jobs were taken. Removes the
+   * tenant if it has no ready jobs left.
+   */
+  requeue(name: string, served: number): void {
+    const { ticket, weight, isHeld } = this.get(name);
+    const hasReady = this.#jobs.scan(ranges.ready(name), 1).length;
+    // The only tenant keeps its position, which saves the writes.
+    const moves = hasReady && served > 0 && (isHeld || this.#front(2).length > 1);
+    this.update(name, { hasReady, ticket: ticket + (moves ? ticketsFor(served, weight) : 0) });
+  }
+
+  mayStart(name: string): boolean {
+    return name === "" || this.#startsAt(this.get(name)) <= this.#jobs.tx.now;
+  }
+
+  /** Counts a start against the tenant's rate. With `claimedAt`, takes back the start at that time. */
+  charge(name: string | undefined, claimedAt?: number): void {
+    const rate = name ? this.#jobs.policy.tenantRate : undefined;
+    if (!name || rate === undefined) return;
+    const given = [this.get(name).rate, this.#jobs.tx.now, rate] as const;
+    const state = claimedAt === undefined ? chargeRate(...given) : refundRate(...given, claimedAt);
+    if (typeof state !== "number") this.update(name, { rate: state });
+  }
+
+  /** Applies the policy to a page of the tenants after `last`. Returns the last one that it reached. */
+  review(last: string): string {
+    for (const { rest, value } of this.#jobs.scan(keys.usage(""), REVIEW_PAGE, undefined, last)) {
+      if (this.#jobs.isPageFull) break;
+      this.#records.set(rest, tenantOf(value));
+      this.update((last = rest));
+    }
+    return last;
+  }
+
+  /** Changes a tenant, and holds or releases it. Returns true if it has joined an empty tenant queue. */
+  update(name: string, changes?: Partial<Tenant>): boolean {
+    const [jobs, { now }, before] = [this.#jobs, this.#jobs.tx, this.get(name)];
+    const next = { ...before, ...changes };
+    const [startsAt, [expiresAt = 0]] = [
+      name && next.hasReady ? this.#startsAt(next) : 0,
+      next.rate,
+    ];
+    next.isHeld = Number(startsAt > now);
+    const checkAt = next.hasReady + next.waiting + next.running > 0 ? startsAt : expiresAt;
+    next.checkAt = checkAt > now && checkAt < Infinity ? checkAt : 0;
+    if (next.checkAt && next.checkAt !== before.checkAt) jobs.scheduleRipen("delayed", checkAt);
+    const isFirst = isQueued(next) && !isQueued(before) && this.#join(next);
+    const [old, wanted] = [keysOf(name, before), keysOf(name, next)];
+    for (const key of old.keys()) if (!wanted.has(key)) jobs.delete(key);
+    for (const [key, value] of wanted) if (old.get(key) !== value) jobs.put(key, value);
+    this.#records.set(name, next);
+    if (isFirst && !jobs.isInTurn) jobs.idle.wake();
+    return isFirst;
+  }
+
+  /** Returns when a tenant may start a job. Infinity means that time alone changes nothing. */
+  #startsAt({ isPaused, running, reserved, rate }: Tenant): number {
+    const { tenantConcurrency = Infinity, tenantRate } = this.#jobs.policy;
+    if (isPaused || running + reserved >= tenantConcurrency) return Infinity;
+    return tenantRate ? rateAllowsAt(rate, this.#jobs.tx.now, tenantRate, 1 + reserved) : 0;
+  }
+
+  /** Gives a tenant the ticket with which it joins the tenant queue. Returns true if that is empty. */
+  #join(tenant: Tenant): boolean {
+    const [[first], kept] = [this.#front(1), Math.round(tenant.ticket)];
+    // An idle tenant joins as if it had just been served, so that it gains nothing by coming back.
+    const asIdle = (first?.ticket ?? 0) + ticketsFor(1, tenant.weight);
+    tenant.ticket = kept > 0 && kept < TICKET_KEPT_MAX ? kept : asIdle;
+    if (first === undefined) return true;
+    // The others have moved on meanwhile. The first is at most one job ahead of the last one served.
+    const earliest = first.ticket - ticketsFor(1, first.weight);
+    tenant.ticket = Math.min(asIdle, Math.max(earliest, tenant.ticket));
+    return false;
+  }
+
+  #front(limit: number) {
+    return this.#jobs.scan(ranges.tenants, limit).map(({ rest, value }) => ({
+      key: ranges.tenants + rest,
+      tenant: rest.slice(TICKET_DIGITS + 1),
+      ticket: Number.parseInt(rest.slice(0, TICKET_DIGITS), 36) || 0,
+      weight: Number(value),
+    }));
+  }
 }
 
-/**
- * Moves a tenant back in the tenant queue after `served` of its jobs were taken. Removes the
- * tenant if it has no ready jobs left.
- */
-export function requeueTenant(jobs: Jobs, tenant: string, served: number): void {
-  const ticket = jobs.get(keys.ticket(tenant))?.value;
-  if (ticket === undefined) return;
-  const weight = Number(jobs.get(keys.tenant(ticket, tenant))?.value ?? 1);
-  const isEmpty = jobs.scan(ranges.ready(tenant), 1).length === 0;
-  // The tenant keeps its position if none of its jobs were taken, or if it is the only tenant.
-  if (!isEmpty && (served === 0 || jobs.scan(ranges.tenants, 2).length === 1)) return;
-  jobs.delete(keys.tenant(ticket, tenant));
-  jobs.delete(keys.ticket(tenant));
-  if (!isEmpty)
-    enqueueTenant(jobs, tenant, Number.parseInt(ticket, 36) + ticketsFor(served, weight), weight);
+/** Returns the keys and values of a tenant, apart from the index of its jobs. */
+function keysOf(name: string, tenant: Tenant): ReadonlyMap<string, string> {
+  const { hasReady, ticket, weight, isPaused, checkAt, waiting, running, rate } = tenant;
+  const [all, size] = [new Map<string, string>(), waiting + running];
+  if (hasReady + size + isPaused + checkAt === 0) return all;
+  all.set(keys.usage(name), [...STORED.map((field) => tenant[field]), ...rate].join(" "));
+  if (isQueued(tenant))
+    all.set(keys.tenant(ticket.toString(36).padStart(TICKET_DIGITS, "0"), name), String(weight));
+  if (size > 0)
+    all.set(
+      `${ranges.largest}${999 - Math.floor(SIZES_PER_DOUBLING * Math.log2(size))}/${name}`,
+      "",
+    );
+  if (checkAt) all.set(keys.timed("tenant", checkAt, name), "");
+  if (isPaused) all.set(`${ranges.pausedTenants}${hasReady ? 0 : 1}/${name}`, "");
+  if (isPaused && running) all.set(ranges.pausing + name, "");
+  return all;
 }
 
-function enqueueTenant(jobs: Jobs, tenant: string, at: number, weight = 1): void {
-  const ticket = at.toString(36).padStart(TICKET_DIGITS, "0");
-  jobs.put(keys.tenant(ticket, tenant), String(weight));
-  jobs.put(keys.ticket(tenant), ticket);
+function isQueued({ hasReady, isHeld }: Tenant): boolean {
+  return hasReady > 0 && !isHeld;
 }
 
-function ticketsFor(jobs: number, weight = 1): number {
-  return Math.max(1, Math.round((jobs * TICKETS_PER_JOB) / weight));
+function countsOf(letter: string): readonly (typeof COUNTS)[number][] {
+  if (letter === RESERVED) return ["waiting", "reserved"];
+  if (letter === STATE_LETTERS.running) return ["running"];
+  return WAITING_LETTERS.includes(letter) ? ["waiting"] : [];
 }
 
-function ticketOf({ rest }: Entry): number {
-  return Number.parseInt(rest.slice(0, TICKET_DIGITS), 36);
+function ticketsFor(jobs: number, weight: number): number {
+  return Math.max(1, Math.round((jobs * TICKETS_PER_JOB) / (weight >= 0.1 ? weight : 1)));
 }

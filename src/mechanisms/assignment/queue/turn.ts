@@ -59,8 +59,8 @@ export type TurnResult =
       readonly hasRate?: true | undefined;
       /** When to ask again, in ms, because the queue's rate limit then allows another job. */
       readonly pauseMs?: number | undefined;
-      /** Set if the worker has claims in a paused queue. */
-      readonly isPaused?: true | undefined;
+      /** If the worker has earlier claims: true in a paused queue, or else the paused tenants with claims. */
+      readonly paused?: true | readonly string[] | undefined;
       /** Set if `stopsAtId` has stopped the turn. */
       readonly hasMetId?: true | undefined;
       /** Set if the worker is idle, so it is woken when there is work. */
@@ -107,6 +107,8 @@ export const IDLE_MS = 90_000;
 export const IDLE_TURN_MS: number = IDLE_MS * RENEW_SHARE;
 /** The maximum number of claimed jobs that `claimsOf` reads. */
 const CLAIMS_MAX = 10_000;
+/** On etcd, each paused tenant that a turn reads is one of 128 conditions. */
+const PAUSING_MAX = 32;
 
 /** Functions that tests replace to inject bugs. */
 export interface QueueRules {
@@ -129,7 +131,7 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
   const before = workerOf(jobs.get(keys.worker(worker)));
   if (before === undefined ? turn !== 1 : before.turn >= turn) return { is: "lost" };
   const definition = leaves === true ? before?.definition : arrive(jobs, step.policy);
-  const { claimMs, rate } = jobs.policy;
+  const { claimMs, rate, tenantRate } = jobs.policy;
   jobs.isInTurn = true;
   jobs.idle.arrive(worker);
   confirmNotices(jobs, step.told ?? []);
@@ -164,15 +166,21 @@ export function takeTurn(jobs: Jobs, step: Turn): TurnResult {
     tokenBase: tx.tokenBase,
     jobs: taken,
     policy: jobs.stored.otherThan(step.policy),
-    hasRate: rate && true,
+    hasRate: (rate ?? tenantRate) && true,
     ...(result.hasMetId === true && { hasMetId: true as const }),
     ...(failures.length > 0 && { failures }),
-    ...(claims > 0 && jobs.get(keys.paused) !== undefined && { isPaused: true as const }),
+    paused: claims > taken.length ? pausedIn(jobs) : undefined,
   } as const;
   if (isIdle) return { ...claimed, ...goIdle(jobs, worker, step, result) };
   if (isAtLimit !== true) jobs.wakeIfReady();
   if (leaves === true) wakeForNotices(jobs);
   return claimed;
+}
+
+function pausedIn(jobs: Jobs): true | readonly string[] | undefined {
+  if (jobs.get(keys.paused) !== undefined) return true;
+  const tenants = jobs.scan(ranges.pausing, PAUSING_MAX).map(({ rest }) => rest);
+  return tenants.length > 0 ? tenants : undefined;
 }
 
 /** Marks a worker as idle, because it got fewer jobs than it wanted. See `TurnResult`. */

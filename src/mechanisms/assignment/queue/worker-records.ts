@@ -101,7 +101,7 @@ export function expireWorker(jobs: Jobs, args: ExpireArgs, page: number = ENDED_
   for (const [at, { rest: name, value, modRevision }] of claims.entries()) {
     const job = jobs.job(name);
     if (at > 0 && jobs.isPageFull) return again();
-    jobs.removeClaim(prefix + keys.claim(worker, name));
+    jobs.removeClaim(prefix + keys.claim(worker, name), value);
     if (job === undefined) continue;
     loseClaim(jobs, name, job, { ...triesOf(value), lostClaim: modRevision }, by, record?.claims);
   }

@@ -116,7 +116,7 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     }
     if (this.#progress.size > 0) this.#events.flush();
     const idleTurnMs = Math.max(IDLE_TURN_MS, (this.#restMs ?? 0) * RENEW_SHARE);
-    const { tokenBase, idleSince, isPaused, pauseMs = idleTurnMs } = reply;
+    const { tokenBase, idleSince, paused, pauseMs = idleTurnMs } = reply;
     const taskOf = (job: ClaimedJob): JobTask => {
       const { name, attempt, attempts, lost = 0, aloneMs, claimIsStart = reply.hasRate } = job;
       const id = formatJobId(name, job);
@@ -148,6 +148,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
       task: taskOf(job),
     }));
     const pollInMs = full ? FULL_PAUSE_MS : idleSince === undefined ? 0 : pauseMs;
+    const isPaused =
+      paused && (({ job }: JobTask) => paused === true || paused.includes(job.tenant ?? ""));
     return { is: "ok", tasks, failures, idleSince, isPaused, pollInMs };
   }
 
@@ -197,8 +199,8 @@ export abstract class JobSource<J> implements kit.WorkSource<JobTask, J, JobData
     // If the unanswered turn is still in flight, the backend will ignore it after this newer one.
     const knows = Object.fromEntries(request.held().map(({ job }) => [job.name, job.claim]));
     const claims = await this.call({ do: "claims", worker, knows }, { timeoutMs });
-    const { failures, isPaused, hasRate } = reply;
-    return claims.is === "claimed" ? { ...claims, failures, isPaused, hasRate } : claims;
+    const { failures, paused, hasRate } = reply;
+    return claims.is === "claimed" ? { ...claims, failures, paused, hasRate } : claims;
   }
 
   #rename(): void {

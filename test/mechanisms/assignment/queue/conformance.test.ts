@@ -14,6 +14,7 @@ import {
   retryCases,
 } from "./job-cases.ts";
 import { schemaCases } from "./schema-cases.ts";
+import { tenantCases } from "./tenant-cases.ts";
 
 const suites = [
   claimCases,
@@ -22,6 +23,7 @@ const suites = [
   reportCases,
   orderCases,
   limitCases,
+  tenantCases,
   flowCases,
   claimByIdCases,
   deleteCases,

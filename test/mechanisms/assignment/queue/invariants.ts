@@ -7,6 +7,7 @@ import {
   workerOf,
 } from "../../../../src/mechanisms/assignment/queue/layout.ts";
 import type { Quorate } from "../../../../src/sdk/quorate.ts";
+import { checkTenants } from "./tenant-invariants.ts";
 
 interface Entry {
   readonly key: string;
@@ -16,10 +17,9 @@ interface Entry {
 /**
  * Asserts that each job has a record and exactly one state entry, and that all counts are correct.
  */
-export function checkInvariants(entries: Iterable<Entry>, prefix: string): void {
+export function checkInvariants(entries: Iterable<Entry>, prefix: string, isReviewed = true): void {
   const states = new Map<string, string[]>();
   const [slots, slotsTaken] = [new Map<string, number>(), new Map<string, number>()];
-  const [ready, tickets] = [new Set<string>(), new Map<string, string>()];
   const [held, holds] = [new Map<string, number>(), new Map<string, number>()];
   const parked = new Set<string>();
   const all = [...entries].filter(({ key }) => key.startsWith(prefix));
@@ -31,7 +31,8 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
         : [];
     }),
   );
-  const has = (part: string): boolean => all.some(({ key }) => key === prefix + part);
+  const values = new Map(all.map(({ key, value }) => [key.slice(prefix.length), value]));
+  const has = (part: string): boolean => values.has(part);
   const add = (map: Map<string, number>, name: string, by: number): void =>
     void map.set(name, (map.get(name) ?? 0) + by);
   for (const { key, value } of all) {
@@ -45,7 +46,6 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
       assert.ok(job, `${letter}${rest} has no record`);
       const { slot } = triesOf(value);
       if (job.key !== undefined && ("rc".includes(letter) || slot === true)) add(slots, job.key, 1);
-      if (letter === "r") ready.add(before);
       if (letter === "c") add(held, before, 1);
       if (letter === "p" && before !== "") parked.add(before);
       if (letter === "p" && before === "")
@@ -56,7 +56,6 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
     }
     if (letter === "k" && !value.startsWith("0"))
       add(slotsTaken, rest, Number(value.split(" ")[0]));
-    if (letter === "t") tickets.set(after, before);
     if (letter === "w") add(holds, rest, workerOf({ value })?.claims ?? NaN);
     if (letter === "m" && value.includes('"isCancelled":true')) continue;
     if (letter === "m" && value.includes('"above"') && !jobs.has(rest)) continue;
@@ -89,17 +88,22 @@ export function checkInvariants(entries: Iterable<Entry>, prefix: string): void 
   const claims = [...held.values()].reduce((sum, count) => sum + count, 0);
   assert.equal(Number(counter ?? claims), claims, "the counter of claims");
   assert.deepEqual(slotsTaken, slots, "slots of ordering keys");
-  assert.deepEqual(new Set(tickets.keys()), ready, "tenants in the tenant queue");
+  checkTenants(values, isReviewed);
   for (const [worker, count] of holds)
     assert.equal(held.get(worker) ?? 0, count, "claims of a worker");
   for (const key of parked)
     assert.ok(slots.has(key), `${key} has parked jobs, but no slot is taken`);
 }
 
-/** Reads the keys of the queue `name` and checks its invariants. */
-export async function checkQueue(q: Quorate, name: string): Promise<void> {
-  const prefix = utf8(`q/${name}/`);
-  const end = `${prefix.slice(0, -1)}0` as Bytes;
-  const { kvs } = await q.commitment.keyspace.call({ kind: "range", key: prefix, end });
-  checkInvariants(kvs, prefix);
+/** Reads the keys of the queue or saga `name` at one revision. */
+export async function readQueue(q: Quorate, name: string, kind = "q"): Promise<readonly Entry[]> {
+  const { keyspace, prefix } = q.commitment;
+  const [key, end] = [utf8(`${prefix}${kind}/${name}/`), utf8(`${prefix}${kind}/${name}0`)];
+  const { kvs } = await keyspace.call({ kind: "range", key, end });
+  return kvs.map((kv) => ({ key: kv.key.slice(prefix.length), value: kv.value }));
+}
+
+/** Reads the keys of the queue `name` and checks its invariants. See `checkTenants` for `isReviewed`. */
+export async function checkQueue(q: Quorate, name: string, isReviewed = true): Promise<void> {
+  checkInvariants(await readQueue(q, name), utf8(`q/${name}/`), isReviewed);
 }

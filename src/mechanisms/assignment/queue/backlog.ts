@@ -1,0 +1,83 @@
+/**
+ * Enforces `maxWaiting`. A queue counts its waiting jobs only while its policy has that limit. The
+ * jobs that wait when the limit appears are counted in pages, by a deadline and by each add.
+ *
+ * Invariant: the counter is the number of waiting jobs whose state entry sorts up to its cursor.
+ */
+import { fail } from "../../../base/errors.ts";
+import type { Jobs } from "./jobs.ts";
+import { keys, partText, queueOf, WAITING_LETTERS } from "./layout.ts";
+
+/** On etcd, each key of a page is one of 128 conditions. */
+const PAGE = 32;
+/** The cursor that sorts after all state entries. */
+const COUNTED = "~";
+
+export class Backlog {
+  readonly #jobs: Jobs;
+  #counter: readonly [count: number, cursor: string] | undefined;
+
+  constructor(jobs: Jobs) {
+    this.#jobs = jobs;
+  }
+
+  /** Call this when the queue creates or deletes the key `part`. */
+  note(part: string, by: 1 | -1): void {
+    if (!WAITING_LETTERS.includes(part.charAt(0)) || !this.#jobs.policy.maxWaiting) return;
+    const [count, cursor] = this.#read();
+    if (part <= cursor) this.#store(count + by, cursor);
+  }
+
+  /** Call this when the limit appears or goes. */
+  reset(): void {
+    this.#counter = undefined;
+    this.#jobs.delete(keys.waiting);
+  }
+
+  /** Counts the next page. Returns false once all jobs are counted. */
+  countPage(): boolean {
+    if (!this.#jobs.policy.maxWaiting || this.#read()[1] === COUNTED) return false;
+    const [count, cursor] = this.#read();
+    const found: string[] = [];
+    for (const letter of WAITING_LETTERS) {
+      if (letter < cursor.charAt(0) || found.length === PAGE) continue;
+      const last = cursor.startsWith(letter) ? cursor.slice(1) : "";
+      for (const { rest } of this.#jobs.scan(letter, PAGE - found.length, undefined, last))
+        found.push(letter + rest);
+    }
+    this.#store(count + found.length, found[PAGE - 1] ?? COUNTED);
+    return found.length === PAGE;
+  }
+
+  /** Throws OVERLOADED unless a job of `tenant` fits. `replaced` is a waiting job whose place it takes. */
+  requireRoom(tenant?: string, replaced?: { readonly tenant?: string | undefined }): void {
+    const { maxWaiting, tenantMaxWaiting: most = Infinity } = this.#jobs.policy;
+    if (tenant && tenant !== replaced?.tenant && this.#jobs.tenants.get(tenant).waiting >= most)
+      throw refusal(this.#jobs, "perTenant.maxWaiting", most, partText(tenant));
+    this.countPage();
+    if (maxWaiting && !replaced && this.#read()[0] >= maxWaiting)
+      throw refusal(this.#jobs, "maxWaiting", maxWaiting);
+  }
+
+  /** A missing or damaged counter starts again. */
+  #read(): readonly [count: number, cursor: string] {
+    if (this.#counter !== undefined) return this.#counter;
+    const stored = this.#jobs.get(keys.waiting)?.value ?? "";
+    const [, count = 0, cursor = ""] = /^(\d{1,15}) (.+)$/s.exec(stored) ?? [];
+    return (this.#counter = [Number(count), cursor]);
+  }
+
+  #store(count: number, cursor: string): void {
+    this.#counter = [count, cursor];
+    this.#jobs.put(keys.waiting, `${count} ${cursor}`);
+  }
+}
+
+function refusal(jobs: Jobs, option: string, maxWaiting: number, tenant?: string): Error {
+  return fail("OVERLOADED", {
+    object: "queue",
+    what: `${queueOf(jobs)} has no room${tenant ? ` for tenant ${tenant}` : ""}: ${option} is ${maxWaiting}`,
+    remedy: "Try again when the workers have caught up, or raise the limit.",
+    details: { maxWaiting, ...(tenant && { tenant }) },
+  });
+}
