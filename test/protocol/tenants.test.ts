@@ -159,7 +159,7 @@ test("[PRO-16] a tenant's schedule has one job at a time", async (t) => {
   for (const more of [{ overlap: "allow" }, { everyMs: 999 }])
     assert.equal((await ask("schedule/addTo", { ...plan, ...more }))["code"], "INVALID");
   await ask("schedule/addTo", plan);
-  assert.equal((await acme.schedule("s").explain()).overlap, "wait");
+  assert.equal((await acme.schedule("s").explain()).policy?.overlap, "wait");
 });
 
 test("[PRO-17] a tenant at its bound of streams can still call, and others still wait", async (t) => {

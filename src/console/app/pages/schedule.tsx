@@ -19,7 +19,7 @@ export function SchedulePage({ subject }: { readonly subject: Subject }) {
   return (
     <ObjectFrame subject={subject} live={useObject<Schedule>(subject)} buttons={buttons}>
       {(schedule) => {
-        const { times, overlap, misfire, queue, backfill, skipped, next, paused } = schedule;
+        const { policy, queue, backfill, skipped, next, paused } = schedule;
         const addsTo = queue && <a href={linkTo({ page: "queue", name: queue })}>{queue}</a>;
         return (
           <div className="split">
@@ -44,7 +44,7 @@ export function SchedulePage({ subject }: { readonly subject: Subject }) {
             </div>
             <Card title="Plan">
               <div className="padded">
-                <Facts facts={{ ...times, addsTo, overlap, misfire, skipped, backfill }} />
+                <Facts facts={{ ...policy, addsTo, skipped, backfill }} />
               </div>
             </Card>
           </div>

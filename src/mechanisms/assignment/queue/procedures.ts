@@ -274,7 +274,7 @@ export const settle: Procedure<SettleArgs, void> = deadlineProcedure(
   byPrefix,
 );
 
-function jobsOf(tx: Tx, prefix: string): Jobs {
+export function jobsOf(tx: Tx, prefix: string): Jobs {
   return new Jobs(tx, prefix, { ripen, settle, expire });
 }
 

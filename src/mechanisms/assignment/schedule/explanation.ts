@@ -7,28 +7,16 @@ import {
   joinFacts,
 } from "../../kit/explanation.ts";
 import type { PrimitiveObject } from "../../kit/object.ts";
-import type { ScheduleTimes } from "./plan.ts";
+import { policyOf, type SchedulePolicy } from "./plan.ts";
 import type { ScheduleReply } from "./procedures.ts";
 import type { ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
-import {
-  jobId,
-  LATE_MS,
-  loadOwedTimes,
-  loadPlannedTimes,
-  type NextTime,
-  oneShotTime,
-} from "./times.ts";
-
-/** A delay is stored as the time at which it ends. */
-type StoredTimes = Exclude<ScheduleTimes, { readonly delayMs: number }>;
+import { jobId, LATE_MS, loadOwedTimes, loadPlannedTimes, type NextTime } from "./times.ts";
 
 /** The holder is the worker that has claimed the current run. */
 export interface ScheduleExplanation extends Explanation<"schedule">, ScheduleStatus {
-  /** When the schedule runs, as stored in the backend. Undefined if the schedule does not exist. */
-  readonly times?: StoredTimes | undefined;
-  readonly overlap?: "skip" | "wait" | "allow" | undefined;
-  readonly misfire?: "latest" | "all" | "skip" | undefined;
+  /** The policy in force, with `at` in place of a delay. Undefined if the schedule does not exist. */
+  readonly policy?: SchedulePolicy | undefined;
   /** The queue that the schedule adds jobs to. */
   readonly queue?: string | undefined;
   /** The next five planned times. Empty while the schedule is paused. */
@@ -49,15 +37,8 @@ export async function explainSchedule(
   const next: { plannedAt: Date }[] = [];
   for (let at = nextTime(now); !paused && at !== undefined && next.length < 5; at = nextTime(at))
     next.push({ plannedAt: dateOf(at) });
-  const { overlap, misfire, target } = plan;
-  const details = {
-    times: timesOf(state),
-    overlap,
-    misfire,
-    queue: target?.queue,
-    next,
-    ...status,
-  };
+  const { target } = plan;
+  const details = { policy: policyOf(plan, state.since), queue: target?.queue, next, ...status };
   const lateMs = now - dueSince(state, (await loadOwedTimes(state)).regular);
   const cause = target === undefined ? "no worker has started the run" : "no job was added";
   const trouble = joinFacts(
@@ -97,7 +78,7 @@ function dueSince(state: ScheduleState, nextTime: NextTime): number {
 
 /** Returns a line such as `cron 0 2 * * * (UTC); adds to queue reports; next 2026-03-02T02:00:00.000Z`. */
 function summarize(details: Details, isBetweenAttempts: boolean): string {
-  const { times, queue, paused, next, running, last, added, skipped, backfill } = details;
+  const { policy: times, queue, paused, next, running, last, added, skipped, backfill } = details;
   const at = (date: Date | undefined): string => date?.toISOString() ?? "none";
   const facts = [
     times && "cron" in times && `cron ${times.cron} (${times.timeZone})`,
@@ -130,11 +111,4 @@ const UNITS = [
 function formatInterval(ms: number): string {
   const [unit, size] = UNITS.find(([, each]) => ms % each === 0) ?? ["ms", 1];
   return `${ms / size} ${unit}`;
-}
-
-function timesOf({ plan, since }: ScheduleState): StoredTimes {
-  const { cron, timeZone = "UTC", everyMs } = plan.times;
-  const at = oneShotTime(plan.times, since) ?? 0;
-  if (cron !== undefined) return { cron, timeZone };
-  return everyMs === undefined ? { at: dateOf(at) } : { everyMs };
 }

@@ -13,6 +13,7 @@ import {
   type Target,
   write,
 } from "../../kit/method.ts";
+import type { Accepted } from "../../kit/results.ts";
 import { scheduleDescriptor } from "./descriptor.ts";
 import type { ScheduleExplanation } from "./explanation.ts";
 import type { ScheduleOptions } from "./plan.ts";
@@ -29,6 +30,20 @@ const misfire = z
   .enum(["latest", "all", "skip"])
   .optional()
   .describe("which missed times to run; default latest");
+const timing = {
+  cron: is.word.max(256).optional().describe("five fields, or six with seconds first"),
+  timeZone: is.word.optional().describe("the zone of cron, such as Europe/Berlin; default UTC"),
+  everyMs: is.positive.optional().describe("instead of cron: a fixed interval"),
+  at: is.instant.optional().describe("instead of cron: once, at this time"),
+  delayMs: is.durationMs.optional().describe("instead of cron: once, after this delay"),
+  overlap,
+  misfire,
+};
+const retry = is
+  .object({ attempts: is.positive, minMs: is.durationMs, maxMs: is.durationMs })
+  .partial()
+  .optional()
+  .describe("how workers retry a run");
 const run = {
   plannedAt,
   startedAt: is.instant,
@@ -41,15 +56,14 @@ const run = {
 const range = { firstAt: is.instant, lastAt: is.instant };
 const explanation = is.object({
   ...is.explanation,
-  times: z
+  policy: z
     .union([
-      is.object({ cron: z.string(), timeZone: z.string().optional() }),
-      is.object({ everyMs: is.positive }),
-      is.object({ at: is.instant }),
+      is.object({ cron: z.string(), timeZone: z.string().optional(), overlap, misfire, retry }),
+      is.object({ everyMs: is.positive, overlap, misfire, retry }),
+      is.object({ at: is.instant, overlap, misfire, retry }),
+      is.object({ delayMs: is.durationMs, overlap, misfire, retry }),
     ])
     .optional(),
-  overlap,
-  misfire,
   queue: z.string().optional().describe("the queue that it adds jobs to"),
   next: z.array(is.object({ plannedAt })).describe("the next five planned times"),
   paused: z.boolean(),
@@ -102,26 +116,34 @@ export const scheduleApi: Api = {
       idempotent: true,
       positional: ["queue", "payload"],
       input: {
-        queue: is.word.describe("the queue's name; its jobs get the default options"),
+        queue: is.word.describe("the queue's name; its jobs get its stored policy"),
         payload: is.userValue.optional(),
-        cron: is.word.max(256).optional().describe("five fields, or six with seconds first"),
-        timeZone: is.word
-          .optional()
-          .describe("the zone of cron, such as Europe/Berlin; default UTC"),
-        everyMs: is.positive.optional().describe("instead of cron: a fixed interval"),
-        at: is.instant.optional().describe("instead of cron: once, at this time"),
-        delayMs: is.durationMs.optional().describe("instead of cron: once, after this delay"),
-        overlap,
-        misfire,
+        key: is.key.optional().describe("the key of its jobs"),
+        tenant: is.key.optional().describe("the tenant of its jobs"),
+        ...timing,
       },
       result: is.accepted,
       // The handle checks that exactly one of the timing options is given.
-      call: (at, { queue, payload, ...options }) =>
-        schedule(at, at.name, bounded(at, options) as ScheduleOptions).addTo(
-          queue,
-          payload,
-          at.options,
-        ),
+      call: async (at, { queue, payload, key, tenant, ...options }) => {
+        const defined = schedule(at, at.name, bounded(at, options) as ScheduleOptions);
+        // No process stands behind a request, so it is an explicit change, which nothing supersedes.
+        return (await defined.addTo(queue, payload, {
+          key,
+          tenant,
+          replace: true,
+          ...at.options,
+        })) as Accepted;
+      },
+    }),
+    setPolicy: write({
+      summary: "replace the whole stored policy",
+      idempotent: true,
+      room: "quota",
+      positional: ["policy"],
+      input: { policy: is.object({ ...timing, retry }) },
+      result: toggled,
+      call: (at, { policy }) =>
+        handle(at).setPolicy(bounded(at, policy) as ScheduleOptions, at.options),
     }),
     runNow: write({
       summary: "run it once now, besides its planned times",

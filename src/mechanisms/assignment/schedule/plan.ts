@@ -10,7 +10,7 @@ import {
 } from "../../../contract/retry-options.ts";
 import { parseWhen, type When } from "../../kit/when.ts";
 import { type Plan, RETRY } from "./state.ts";
-import { type FormerTimes, latestTime, loadPlannedTimes } from "./times.ts";
+import { type FormerTimes, latestTime, loadPlannedTimes, oneShotTime } from "./times.ts";
 
 /** When a schedule runs. */
 export type ScheduleTimes =
@@ -28,7 +28,10 @@ export type ScheduleTimes =
       readonly everyMs: number;
     }
   | {
-      /** Runs once at this time. A time in the past counts as missed (see `misfire`). */
+      /**
+       * Runs once at this time. A time in the past counts as missed (see `misfire`). It does not run
+       * if the schedule has already begun that time or a later one.
+       */
       readonly at: Date;
     }
   | {
@@ -40,8 +43,8 @@ export type ScheduleTimes =
       readonly delayMs: number;
     };
 
-/** Give exactly one of `cron`, `everyMs`, `at` and `delayMs`. */
-export type ScheduleOptions = ScheduleTimes & {
+/** What a schedule stores. Give exactly one of `cron`, `everyMs`, `at` and `delayMs`. */
+export type SchedulePolicy = ScheduleTimes & {
   /**
    * The policy for planned times that become due before the previous run or job has ended.
    * - `skip`: skip them.
@@ -64,6 +67,10 @@ export type ScheduleOptions = ScheduleTimes & {
    * at least three. Only for `work`: with `addTo`, the queue's options apply.
    */
   readonly retry?: RetryOptions | undefined;
+};
+
+/** The policy, and the options that each worker has for itself. */
+export type ScheduleOptions = SchedulePolicy & {
   /**
    * The timeout of one attempt. On timeout, the attempt fails and its signal aborts. Later runs do
    * not wait for the work to return. Default: no limit. Only for `work`.
@@ -145,6 +152,17 @@ export function planOf(on: PrimitiveObject, options: ScheduleOptions): Plan {
     delayMs: delayMs && Math.ceil(delayMs),
   };
   return { times, overlap, misfire, ...parseRetry(on.object, RETRY, retry) };
+}
+
+/** Returns a plan in the words of the options. With `since`, a delay is the time at which it ends. */
+export function policyOf(plan: Plan, since?: number): SchedulePolicy {
+  const { times, overlap, misfire, attempts, minMs, maxMs, target } = plan;
+  const { cron, timeZone = "UTC", everyMs, delayMs } = times;
+  const others = { overlap, misfire, ...(!target && { retry: { attempts, minMs, maxMs } }) };
+  if (cron !== undefined) return { cron, timeZone, ...others };
+  if (everyMs !== undefined) return { everyMs, ...others };
+  if (delayMs !== undefined && since === undefined) return { delayMs, ...others };
+  return { at: dateOf(oneShotTime(times, since ?? 0) ?? 0), ...others };
 }
 
 /** Logs the overdue times that a change has dropped. Only a client has the parser to find them. */

@@ -9,16 +9,18 @@
  * - I3 Only a schedule that adds jobs to a queue has a deadline. It has exactly one, unless it is
  *   paused or has no planned time left.
  *
- * Cost: each step reads at most five keys and writes at most four, unless it cancels a job.
+ * Cost: each step reads at most five keys and writes at most four, unless it cancels a job or looks
+ * at the holders of definitions.
  */
-import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import type { Bytes } from "../../../base/bytes.ts";
+import { fail } from "../../../base/errors.ts";
 import type { ProcedureName, Tx } from "../../../contract/procedure.ts";
 import { batchProcedure, type BatchProcedure, unwrapStep } from "../../kit/batch.ts";
 import { prefixEnd, prefixOf } from "../../kit/name.ts";
 import { tokenBase } from "../../kit/token.ts";
 import { QUEUE } from "../queue/definition.ts";
-import { jobRecord, keys, ranges, requireRoom } from "../queue/layout.ts";
-import { queueSteps } from "../queue/procedures.ts";
+import { jobRecord, keys, ranges } from "../queue/layout.ts";
+import { jobsOf, queueSteps } from "../queue/procedures.ts";
 import {
   type Failure,
   failureFields,
@@ -26,6 +28,7 @@ import {
   LOST_ERROR,
   withAttempt,
 } from "../../kit/attempt-history.ts";
+import { define, type Define, defineFields, type Later, readHolders } from "./define.ts";
 import {
   type Added,
   planSchema,
@@ -36,10 +39,10 @@ import {
   type Plan,
   type ScheduleState,
   type Skipped,
+  type Target,
   UNTOLD_MAX,
 } from "./state.ts";
 import {
-  changeTimes,
   isRunRequested,
   LATE_MS,
   markBusy,
@@ -53,7 +56,14 @@ import type { KeyValue } from "../../../contract/requests.ts";
 
 export type ScheduleStep = { readonly key: string } & (
   | { readonly do: "look" }
-  | { readonly do: "define"; readonly plan: Plan }
+  | ({ readonly do: "define" } & Define)
+  /** Replaces the plan, apart from its target. The flags say which options the caller has given. */
+  | {
+      readonly do: "set";
+      readonly plan: Plan;
+      readonly hasOverlap: boolean;
+      readonly hasRetry: boolean;
+    }
   /** Claims the planned time `at`, or takes over a run whose claim has expired. */
   | {
       readonly do: "claim";
@@ -90,7 +100,8 @@ const scheduleStep = is.variants<ScheduleStep, "do", "key">(
   { key: is.key },
   {
     look: {},
-    define: { plan: planSchema },
+    define: defineFields,
+    set: { plan: planSchema, hasOverlap: is.flag, hasRetry: is.flag },
     claim: {
       last: is.number,
       at: is.optional(is.instantMs),
@@ -119,6 +130,7 @@ export interface ScheduleReply {
   readonly ok: boolean;
   /** True if the record was already in the requested state. */
   readonly duplicate?: boolean | undefined;
+  readonly later?: Later | undefined;
   /** The former times that `define` had no room for. */
   readonly dropped?: FormerTimes | undefined;
   /** The fencing token of a claim is `tokenBase + revision`. */
@@ -143,21 +155,24 @@ export const FIRE: ProcedureName<FireArgs> = {
 
 /** Applies a batch of schedule operations from the callers in one process. */
 export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchProcedure(
-  "assignment/schedule/steps@4",
+  "assignment/schedule/steps@5",
   scheduleStep,
   (tx, step) => {
-    if (step.do !== "define") tx.useReserve("work");
+    if (step.do !== "define" || step.how === "repeat") tx.useReserve("work");
     const key = step.key as Bytes;
     const kv = tx.get(key);
     if (step.do === "delete") return remove(tx, key, kv);
     const before = kv === undefined ? undefined : scheduleState.decode(kv);
-    const after = step.do === "define" ? define(tx, step.plan, before) : change(tx, step, before);
+    const { after, later } =
+      step.do === "define" ? define(tx, step, before) : { after: change(tx, step, before) };
+    const target = step.do === "define" && step.how !== "repeat" ? step.plan.target : undefined;
+    if (target !== undefined && after?.plan !== before?.plan) requireAddable(tx, target);
     if (after !== undefined && after !== before) store(tx, key, after);
     const ok = after !== undefined && didClaim(step, after);
     const state = after ?? before;
     const dropped =
       before && after && after.since !== before.since
-        ? endTimes(before, after.since).dropped
+        ? endTimes(before, Math.floor(tx.now)).dropped
         : undefined;
     // Only a claim needs the commit revision, so other operations do not ask for it. On third-party
     // backends, operations that ask for it cannot share a commit.
@@ -166,7 +181,8 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
         now: tx.now,
         state,
         ok,
-        duplicate: after === before,
+        duplicate: "plan" in step ? after?.plan === before?.plan : after === before,
+        later,
         dropped,
         revision: 0,
         tokenBase: 0,
@@ -174,6 +190,12 @@ export const scheduleSteps: BatchProcedure<ScheduleStep, ScheduleReply> = batchP
     return { now: tx.now, state, ok, revision: tx.commitRevision, tokenBase: tokenBase(tx) };
   },
 );
+
+/** No caller could be told when a job is added. So a missing key or tenant throws INVALID now. */
+function requireAddable(tx: Tx, { queue, job }: Target): void {
+  const prefix = queuePrefix(queue);
+  if (job.policy === undefined && tx.may("read", prefix)) jobsOf(tx, prefix).withPolicy(job);
+}
 
 export function queuePrefix(queue: string): Bytes {
   return prefixOf(QUEUE.keyPrefix ?? QUEUE.name, queue);
@@ -256,6 +278,8 @@ function remove(tx: Tx, key: Bytes, kv: KeyValue | undefined): ScheduleReply {
   const state = kv && scheduleState.read(kv);
   if (state?.dueAt !== undefined) tx.cancelDeadline(state.dueAt, key);
   tx.delete(key);
+  // Further holders go with their sessions.
+  if (state?.definitions) for (const holder of readHolders(tx, key, "", 64)) tx.delete(holder.key);
   return { now: tx.now, ok: kv !== undefined, revision: 0, tokenBase: 0 };
 }
 
@@ -267,15 +291,18 @@ function didClaim(step: ScheduleStep, { run }: ScheduleState): boolean {
   return step.do !== "claim" || run?.claim === step.claim;
 }
 
-/** Applies a schedule's configuration. An identical configuration changes nothing. */
-function define(tx: Tx, plan: Plan, state: ScheduleState | undefined): ScheduleState {
-  const same = (a: unknown, b: unknown): boolean => JSON.stringify(a) === JSON.stringify(b);
-  if (state !== undefined && same(state.plan, plan)) return state;
-  // The transaction that adds a job also stores the schedule, which has a copy of it.
-  if (plan.target !== undefined) requireRoom(tx, utf8(JSON.stringify(plan.target)), 2);
-  const timesOf = ({ times: { timeZone = "UTC", ...others } }: Plan): unknown => [timeZone, others];
-  if (state !== undefined && same(timesOf(state.plan), timesOf(plan))) return { ...state, plan };
-  return changeTimes(state, plan, Math.floor(tx.now));
+function setPolicy(
+  tx: Tx,
+  { key, plan, hasOverlap, hasRetry }: ScheduleStep & { readonly do: "set" },
+  state: ScheduleState,
+): ScheduleState | undefined {
+  const { target } = state.plan;
+  if (target ? hasRetry : plan.overlap === "allow") {
+    const what = `cannot use ${target ? "retry with addTo" : 'overlap "allow" with work()'}`;
+    throw fail("INVALID", { object: "schedule", what, remedy: "Leave that option out." });
+  }
+  const overlap = target && !hasOverlap ? "allow" : plan.overlap;
+  return define(tx, { key, plan: { ...plan, overlap, target }, how: "set" }, state).after;
 }
 
 /** Returns the state after a step, or undefined if the step no longer applies. */
@@ -286,6 +313,7 @@ function change(
 ): ScheduleState | undefined {
   const { now } = tx;
   if (state === undefined || step.do === "look") return state;
+  if (step.do === "set") return setPolicy(tx, step, state);
   const { run, paused = false } = state;
   if (step.do === "told") {
     const untold = state.untold?.filter(({ at }) => at !== step.at);

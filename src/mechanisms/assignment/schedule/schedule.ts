@@ -7,6 +7,7 @@
  *
  * Source: "Distributed Periodic Scheduling with Cron" (Google, Site Reliability Engineering, 2016).
  */
+import { requireCallOptions } from "../../../contract/call-options.ts";
 import type { CallOptions } from "../../../contract/keyspace.ts";
 import type { OnCommitment } from "../../../contract/layer.ts";
 import { dateOf } from "../../kit/date-of.ts";
@@ -19,8 +20,15 @@ import { type Accepted, type Deleted, deleteResult, notFound } from "../../kit/r
 import { instantMs } from "../../kit/when.ts";
 import type { WorkerEvents } from "../../kit/work-source.ts";
 import { startWorker, type Work, type WorkOptions } from "../../kit/worker.ts";
+import { Declaration } from "./declaration.ts";
 import { explainSchedule, type ScheduleExplanation } from "./explanation.ts";
-import { planOf, requireCron, type ScheduleOptions, warnOfDropped } from "./plan.ts";
+import {
+  planOf,
+  requireCron,
+  type ScheduleOptions,
+  type SchedulePolicy,
+  warnOfDropped,
+} from "./plan.ts";
 import { scheduleSteps } from "./procedures.ts";
 import { scheduleState, type Plan, type ScheduleState } from "./state.ts";
 import { type ScheduleStatus, statusOf } from "./status.ts";
@@ -41,6 +49,18 @@ export type RunRequested =
   /** "busy": a backfill is under way. */
   | Refused<"not-found" | "paused" | "busy">;
 
+export interface AddToOptions extends CallOptions {
+  /**
+   * Stores the schedule whatever was stored before. Use it for a change that a user or a script makes,
+   * and not for a schedule that each pod declares when it starts. Default: false.
+   */
+  readonly replace?: boolean | undefined;
+  /** The key of the jobs. Default: the result of `key` of the queue's definition. */
+  readonly key?: string | undefined;
+  /** The tenant of the jobs. Default: the result of `tenant` of the queue's definition. */
+  readonly tenant?: string | undefined;
+}
+
 /** The maximum number of planned times in one backfill. */
 const BACKFILL_MAX = 10_000;
 /** One lookup of a cron expression can take a millisecond. */
@@ -50,8 +70,8 @@ export interface ScheduleHandle {
   readonly name: string;
   /**
    * Stores the schedule and starts a worker. The worker runs `work` at each planned time that no
-   * other process has claimed, one run at a time. The most recently stored schedule applies to all
-   * processes.
+   * other process has claimed, one run at a time. The definition that appeared last applies to all
+   * processes. An earlier one returns 25 s after the workers of the later one have stopped.
    *
    * The worker also stops when no planned time is left. `done` rejects with INVALID if the cron
    * expression or time zone is invalid.
@@ -63,7 +83,9 @@ export interface ScheduleHandle {
    * Stores a schedule that adds one job to `queue` at each planned time, even after this process
    * has exited. The job's `plannedAt` holds the time.
    *
-   * The latest call wins, and an identical call changes nothing, so it is safe to retry after any
+   * A new definition replaces the stored one. One that the schedule has had before is taken for that of
+   * an old pod, and is `superseded` unless you give `replace`. It still applies if this process outlives
+   * those with the later one. An identical call changes nothing, so it is safe to retry after any
    * error. Throws INVALID (definite) if the times never occur or the payload is invalid.
    *
    * Cost: one round trip and flush.
@@ -71,8 +93,18 @@ export interface ScheduleHandle {
   addTo<In, Out>(
     queue: QueueDefinition<In, Out> | Name,
     payload: NoInfer<In>,
+    options?: AddToOptions,
+  ): Promise<Accepted | Refused<"superseded">>;
+  /**
+   * Replaces the whole stored policy, by default with that of this handle. The queue and the payload
+   * stay. Processes whose definitions have appeared before do not undo that. It is safe to repeat.
+   *
+   * Cost: one round trip and flush.
+   */
+  setPolicy(
+    policy?: SchedulePolicy,
     options?: CallOptions,
-  ): Promise<Accepted>;
+  ): Promise<Accepted | Refused<"not-found">>;
   /**
    * Requests one extra run, whose `plannedAt` is the backend's current time. Returns once the
    * request is stored. The run waits only for a run in progress, and no planned time is skipped
@@ -156,7 +188,11 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
         new ScheduleSource(object, stored, options ?? {}, events);
       return startWorker(object, createSource, work, given);
     },
-    addTo: async (queue, payload, call) => {
+    addTo: async (queue, payload, given = {}) => {
+      requireCallOptions(object.object, given, { replace: true, key: true, tenant: true });
+      const { replace = false, key: jobKey, tenant, ...call } = given;
+      if (typeof replace !== "boolean")
+        throw object.invalidValue("replace", replace, "Give true or false.");
       const { overlap = "allow", retry, timeoutMs, claimMs } = options ?? {};
       if ((retry ?? timeoutMs ?? claimMs) !== undefined)
         throw object.invalid(
@@ -164,21 +200,24 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
           "Give them in the definition of the queue.",
         );
       const definition = definitionOf(queue);
-      const { job } = await prepareJob(
-        objectOf(on, QUEUE, definition.name),
-        definition,
-        payload,
-        {},
-      );
+      const to = objectOf(on, QUEUE, definition.name);
+      const { job } = await prepareJob(to, definition, payload, { key: jobKey, tenant });
       // Each run starts its own trace. Otherwise one trace would grow for as long as the schedule.
       const untraced = { ...job, traceparent: undefined };
       const target = { queue: definition.name, job: untraced, schedule: object.name };
-      const adding = { ...requirePlan(), overlap, target };
-      await requireCron(object, adding.times);
-      const stored = await object.step(scheduleSteps, { do: "define", key, plan: adding }, call);
-      if (stored.dropped !== undefined) await warnOfDropped(object, stored.dropped);
-      return { ok: true, duplicate: stored.duplicate === true };
+      const declaration = new Declaration(object, { ...requirePlan(), overlap, target });
+      const { later, duplicate = false } = await declaration.store(replace, call);
+      if (later === undefined) return { ok: true, duplicate };
+      const why = `${object.object} has had this definition, and now has a later one: to go back, give replace: true`;
+      return { ok: false, reason: "superseded", why };
     },
+    setPolicy: async (policy, call) =>
+      await setPolicy(
+        object,
+        policy === undefined ? requirePlan() : planOf(object, policy),
+        policy ?? { ...options, timeoutMs: undefined, claimMs: undefined },
+        call,
+      ),
     runNow: async (call) => {
       const { ok, duplicate = false, state } = await step("run-now", call);
       if (ok && state?.backfill !== undefined)
@@ -199,6 +238,22 @@ export function schedule(on: OnCommitment, name: Name, options?: ScheduleOptions
     watch: (call) =>
       watchKey(object, key, call, ({ kv }) => statusOf(kv && scheduleState.decode(kv))),
   };
+}
+
+async function setPolicy(
+  on: PrimitiveObject,
+  plan: Plan,
+  { overlap, retry, timeoutMs, claimMs }: Partial<ScheduleOptions>,
+  call?: CallOptions,
+): Promise<Accepted | Refused<"not-found">> {
+  if ((timeoutMs ?? claimMs) !== undefined)
+    throw on.invalid("does not store timeoutMs and claimMs", "Give them to each worker.");
+  await requireCron(on, plan.times);
+  const given = { hasOverlap: overlap !== undefined, hasRetry: retry !== undefined };
+  const step = { do: "set", key: on.key("state"), plan, ...given } as const;
+  const { ok, duplicate = false, dropped } = await on.step(scheduleSteps, step, call);
+  if (dropped !== undefined) await warnOfDropped(on, dropped);
+  return ok ? { ok, duplicate } : notFound(on.object);
 }
 
 /** Returns the past planned times in a range, or undefined if the schedule does not exist. */

@@ -2,6 +2,7 @@
 import { historySchema } from "../../kit/attempt-history.ts";
 import { record, type RecordOf } from "../../kit/record.ts";
 import * as is from "../../kit/schema.ts";
+import { appearedFields, type Appeared, DEFINITIONS_MAX } from "../../kit/stored-policy.ts";
 import { newJobSchema } from "../queue/layout.ts";
 
 /** The defaults of the option `retry`. */
@@ -86,6 +87,16 @@ export const scheduleState = record(
   "schedule",
   is.shape({
     plan: planSchema,
+    /** Absent until the first change. With its `since`, a rollback does not begin a `delayMs` again. */
+    definitions: is.optional(
+      is.list(
+        is.struct<Appeared & { since?: number | undefined }>({
+          ...appearedFields,
+          since: is.optional(is.count),
+        }),
+        DEFINITIONS_MAX,
+      ),
+    ),
     /** When `plan.times` was first stored or last changed. */
     since: is.count,
     /** The times from before a change, oldest first. They applied after `from`, and up to `to`. */
@@ -97,6 +108,8 @@ export const scheduleState = record(
     ),
     /** Every planned time up to and including this time was claimed or skipped. */
     last: is.number,
+    /** The latest planned time that has begun. No change moves `last` before it. */
+    begun: is.optional(is.number),
     /**
      * The current run. The worker's claim expires at `until`. After that, the worker can still
      * report its outcome unless another worker has taken over. `claim` is "" between attempts.

@@ -121,12 +121,13 @@ export function endTimes(
 export function changeTimes(
   state: ScheduleState | undefined,
   plan: Plan,
-  since: number,
+  now: number,
+  since: number = now,
 ): ScheduleState {
   const start = startOf(plan.times, since);
   if (state === undefined) return { plan, since, last: start };
-  const { former } = endTimes(state, since);
-  const last = Math.min(former[0]?.from ?? start, start);
+  const { former } = endTimes(state, now);
+  const last = Math.max(Math.min(former[0]?.from ?? start, start), state.begun ?? -Infinity);
   return { ...state, plan, since, last, former, busy: start < since ? undefined : state.busy };
 }
 
@@ -255,8 +256,8 @@ export function markStarted(state: ScheduleState, at: number, isBackfill: boolea
       to: each.to,
       backfill: countsAsExtra(each, at - state.last),
     }));
-    const former = at < state.since ? state.former : undefined;
-    return { ...state, last: at, former, busy: busy && joinPeriods(busy) };
+    const former = state.former?.some(({ to }) => at < to) ? state.former : undefined;
+    return { ...state, last: at, begun: at, former, busy: busy && joinPeriods(busy) };
   }
   const { backfill } = state;
   const isOver = backfill === undefined || at >= backfill.to;

@@ -18,10 +18,12 @@ import type { PrimitiveObject } from "../../kit/object.ts";
 import { type FencingToken, fencingToken } from "../../kit/token.ts";
 import { isTransient } from "../../kit/transient.ts";
 import type * as kit from "../../kit/work-source.ts";
-import { requireCron, type ScheduleOptions, warnOfDropped } from "./plan.ts";
+import { Declaration } from "./declaration.ts";
+import { idOfPlan } from "./define.ts";
+import type { ScheduleOptions } from "./plan.ts";
 import { POLL_MS_MAX, type ScheduleReply, type ScheduleStep, scheduleSteps } from "./procedures.ts";
 import { type Plan, type ScheduleState, scheduleState } from "./state.ts";
-import { decide, type Decision, loadOwedTimes } from "./times.ts";
+import { decide, type Decision, loadOwedTimes, oneShotTime } from "./times.ts";
 
 /** The argument passed to the work function. */
 export interface ScheduledRun {
@@ -56,14 +58,14 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   readonly claimMs: number;
   readonly watches: readonly ((signal: AbortSignal) => Promise<void>)[] = [
     (signal) => this.#watch(signal),
+    (signal) => this.#declaration.keep(signal),
   ];
   readonly #on: PrimitiveObject;
   readonly #events: kit.WorkerEvents;
   readonly #timeoutMs: number | undefined;
-  /** The configuration, until it is stored. If another process changes it later, that applies. */
-  #plan: Plan | undefined;
-  readonly #ownPlan: Plan;
-  /** The epoch in which the schedule was last seen. If it is missing in a later one, it was lost. */
+  readonly #declaration: Declaration;
+  #isDeclared = false;
+  /** The epoch in which the schedule was last seen. */
   #epoch = 0;
   /** The claim of the last outcome. It is in the record again if the store has lost that outcome. */
   #reported: string | undefined;
@@ -84,7 +86,7 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     { claimMs = CLAIM_MS, timeoutMs }: Pick<ScheduleOptions, "claimMs" | "timeoutMs">,
     events: kit.WorkerEvents,
   ) {
-    [this.#on, this.#plan, this.#ownPlan, this.#events] = [on, plan, plan, events];
+    [this.#on, this.#declaration, this.#events] = [on, new Declaration(on, plan), events];
     [this.claimMs, this.#timeoutMs] = [claimMs, timeoutMs];
   }
 
@@ -138,13 +140,10 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   }
 
   async #claimNext(): Promise<Reply> {
-    const plan = this.#plan;
-    if (plan !== undefined) await requireCron(this.#on, plan.times);
     if (this.#on.layer.clock.monotonicMs() - this.#seenAt > OUTAGE_MS) this.#seen = undefined;
     const isFresh = this.#seen === undefined;
-    const seen = this.#seen ?? (await this.#step(plan ? { do: "define", plan } : { do: "look" }));
-    [this.#plan, this.#seen] = [undefined, undefined];
-    if (isFresh && seen.dropped !== undefined) await warnOfDropped(this.#on, seen.dropped);
+    const seen = this.#seen ?? (await this.#step(this.#isDeclared ? { do: "look" } : "declare"));
+    this.#seen = undefined;
     const reply = await this.#actOn(seen).catch((error: unknown) => {
       if (isTransient(error)) this.#seen = seen;
       throw error;
@@ -154,9 +153,8 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
   }
 
   async #actOn({ state, now }: ScheduleReply): Promise<Reply> {
-    const isLost = state === undefined && this.#epoch !== epochOf(this.#on.layer);
-    if (isLost) this.#plan = this.#ownPlan;
-    if (state === undefined) return waitFor(isLost ? 0 : undefined);
+    if (!this.#isDeclared) return waitFor(0);
+    if (state === undefined) return waitFor(undefined);
     const { run, last } = state;
     if (state.paused === true) return waitFor(Infinity);
     if (run !== undefined) {
@@ -168,7 +166,14 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     // Another process has called `addTo`, so the backend now fires the schedule.
     if (state.plan.target !== undefined) return waitFor(Infinity);
     const next = await this.#decide(state, now);
-    if (next.do === "wait") return waitFor(next.until === undefined ? undefined : next.until - now);
+    if (next.do === "wait") {
+      if (next.until !== undefined) return waitFor(next.until - now);
+      // A rollback may bring repeating times back. A single run that was moved has had its turn.
+      const { times } = this.#declaration.plan;
+      const mayReturn =
+        oneShotTime(times, 0) === undefined && idOfPlan(state.plan) !== this.#declaration.id;
+      return waitFor(mayReturn ? Infinity : undefined);
+    }
     if (next.do === "run") {
       const backfilled = next.backfill ? state.backfill?.last : undefined;
       return await this.#take({ last, at: next.at, backfilled });
@@ -217,12 +222,18 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
     return { is: "ok", tasks: [task], pollInMs: 0 };
   }
 
-  async #step(step: Step, timeoutMs?: number): Promise<ScheduleReply> {
-    const given = { key: this.#on.key("state"), ...step } as ScheduleStep;
+  async #step(step: Step | "declare", timeoutMs?: number): Promise<ScheduleReply> {
+    const key = this.#on.key("state");
     const { clock } = this.#on.layer;
     const [hadFailed, sentAt] = [this.#hasFailed, clock.monotonicMs()];
     this.#hasFailed = true;
-    const reply = await this.#on.step(scheduleSteps, given, { timeoutMs });
+    const reply =
+      step === "declare"
+        ? await this.#declaration.store()
+        : await this.#on.step(scheduleSteps, { key, ...step } as ScheduleStep, { timeoutMs });
+    // In a new epoch, the store may have lost this definition.
+    this.#isDeclared =
+      step === "declare" || (this.#isDeclared && this.#epoch === epochOf(this.#on.layer));
     [this.#hasFailed, this.#latest, this.#seenAt] = [false, reply, clock.monotonicMs()];
     if (reply.state !== undefined) this.#epoch = epochOf(this.#on.layer);
     // A backend that is away may hold a request back instead of failing it.
@@ -233,8 +244,13 @@ export class ScheduleSource implements kit.WorkSource<RunTask, ScheduledRun, nev
 
   async #watch(signal: AbortSignal): Promise<void> {
     let before: string | undefined;
+    let definedBefore: string | undefined;
     for await (const { kv } of follow(this.#on, this.#on.key("state"), { signal })) {
-      const { run, busy: _, ...others } = (kv && scheduleState.read(kv)) ?? {};
+      const state = kv && scheduleState.read(kv);
+      const { run, busy: _, ...others } = state ?? {};
+      const defined = state?.definitions && JSON.stringify([state.plan, state.definitions]);
+      if (defined !== definedBefore) this.#declaration.notice();
+      definedBefore = defined;
       // The renewal of a claim is no reason to take a turn.
       const signature = JSON.stringify([others, run?.claim, run?.attempt]);
       if (signature === before) continue;

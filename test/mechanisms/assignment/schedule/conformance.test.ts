@@ -1,5 +1,8 @@
 /** Conformance tests for schedules. Tests that span more time are in test/mechanisms/assignment. */
 import assert from "node:assert/strict";
+import { utf8 } from "../../../../src/base/bytes.ts";
+import { prefixEnd } from "../../../../src/mechanisms/kit/name.ts";
+import { until as waitUntil } from "../../../support/until.ts";
 import { QuorateError } from "../../../../src/base/errors.ts";
 import type { ScheduledRun, ScheduleExplanation, Quorate } from "../../../../src/sdk/index.ts";
 import { until as eventually } from "../../../support/until.ts";
@@ -76,6 +79,27 @@ for (const variant of variants) {
       assert.equal((await a.schedule("single").delete()).ok, false);
       await work();
       assert.equal(runs, 2);
+    });
+
+    test("[SCH-27] [SCH-30] an earlier definition needs an explicit call while a later one is held", async ({
+      a,
+      b,
+    }) => {
+      const [old, fresh] = [{ everyMs: 3_600_000 }, { everyMs: 7_200_000 }];
+      const store = (q: Quorate, times: typeof old) =>
+        despiteContention(() => q.schedule("deployed", times).addTo("unused", null));
+      await store(a, old);
+      await store(b, fresh);
+      const key = utf8(`${a.commitment.prefix}schedule/deployed/state/`);
+      const holders = { kind: "range", key, end: prefixEnd(key) } as const;
+      await waitUntil(
+        async () => (await a.commitment.keyspace.call(holders)).count === 1,
+        () => "no holder",
+      );
+      assert.equal((await store(a, old)).ok, false);
+      await despiteContention(() => a.schedule("deployed").setPolicy(old));
+      assert.deepEqual(await store(a, old), { ok: true, duplicate: true });
+      await despiteContention(() => a.schedule("deployed").delete());
     });
 
     test("[SCH-10] no run starts while the schedule is paused", async ({ a, b }) => {

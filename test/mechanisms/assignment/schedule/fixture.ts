@@ -35,7 +35,7 @@ export class ScheduleStore {
 
   define(times: Plan["times"], policy: Partial<Omit<Plan, "times">> = {}): void {
     const plan = { overlap: "skip", misfire: "latest", attempts: 3, times, ...policy } as const;
-    this.step({ do: "define", plan });
+    this.step({ do: "define", plan, how: "set" });
   }
 
   addTo(times: Plan["times"], policy: Partial<Plan> = {}, payload: unknown = null): void {

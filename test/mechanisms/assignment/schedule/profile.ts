@@ -53,7 +53,7 @@ nightly.work(({ plannedAt }) => console.log("the report for", plannedAt));`,
     },
     work: (q, settings, handler, stop) =>
       scheduleOf(q, settings).work(handler, { ...stop, onError }).done,
-    isReady: async (q, settings) => (await scheduleOf(q, settings).explain()).times !== undefined,
+    isReady: async (q, settings) => (await scheduleOf(q, settings).explain()).policy !== undefined,
     hasEnded: async (q, settings) => (await scheduleOf(q, settings).explain()).last !== undefined,
     hasTimeout: true,
   },

@@ -4,7 +4,7 @@ import type { Draw } from "../../swarm/draw.ts";
 export const FEATURES = [
   ...["addTo", "cron", "overlap", "misfire", "retry", "timeoutMs", "claimMs", "keepResultMs"],
   ...["slow", "throw", "ignoreSignal", "stop", "outage", "close", "kill", "freeze"],
-  ...["pause", "runNow", "backfill", "change"],
+  ...["pause", "runNow", "backfill", "change", "setPolicy"],
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -16,7 +16,9 @@ export interface Behaviour {
 }
 
 export type Step =
-  | { readonly do: "start" | "pause" | "resume" | "runNow" | "change" }
+  | { readonly do: "start" | "pause" | "resume" | "runNow" | "setPolicy" | "replace" }
+  /** The pods that start from now on have this release, which may be an earlier one. */
+  | { readonly do: "change"; readonly release: number }
   | { readonly do: "behave"; readonly options: Behaviour }
   | { readonly do: "advance" | "outage"; readonly ms: number }
   | { readonly do: "stop" | "close" | "kill"; readonly worker: number }
@@ -84,7 +86,8 @@ export function generate(draw: Draw<Feature>): Program {
     ["outage", 2, () => ({ do: "outage", ms: ms() })],
     ["pause", 1, () => ({ do: "pause" })],
     ["pause", 2, () => ({ do: "resume" })],
-    ["change", 2, () => ({ do: "change" })],
+    ["change", 2, () => ({ do: "change", release: draw.below(4) })],
+    ["setPolicy", 1, () => ({ do: draw.pick(["setPolicy", "replace"] as const) })],
     ["runNow", 2, () => ({ do: "runNow" })],
     ["backfill", 1, () => ({ do: "backfill", back: 1 + draw.below(3), count: 1 + draw.below(8) })],
   ]);

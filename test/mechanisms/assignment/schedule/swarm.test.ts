@@ -4,9 +4,11 @@ import { swarmTest } from "../../swarm/swarm.ts";
 import type { Process, World } from "../../swarm/world.ts";
 import { type Behaviour, FEATURES, generate, type Program, type Step } from "./swarm-program.ts";
 import { type Attempt, History, type Worker } from "./swarm-promises.ts";
+import { EXPLICIT, Releases, SPELLINGS } from "./swarm-releases.ts";
 
 interface Pod extends Worker {
   readonly process: Process;
+  readonly release: number;
   readonly stop: AbortController;
 }
 
@@ -28,9 +30,31 @@ class Deployment {
   readonly #history: History;
   #hasBackfilled = false;
   #changes = 0;
+  #release = 0;
+  readonly #releases: Releases;
+  /** The processes that have called `addTo`. */
+  readonly #installers: Pick<Pod, "process" | "release">[] = [];
 
   constructor(world: World, program: Program, history: History) {
     [this.#world, this.#program, this.#history] = [world, program, history];
+    this.#releases = new Releases(world);
+  }
+
+  /** Only in virtual time does the test know the order in which the releases have appeared. */
+  get #checksReleases(): boolean {
+    return this.#world.isExact && this.#program.options.cron === true && this.#changes > 0;
+  }
+
+  /** With `addTo`, a rollback ends when the other pods have gone and one of its release has started. */
+  async endDeployment(withinMs: number): Promise<void> {
+    if (!this.#checksReleases) return;
+    for (const { process } of this.#installers.splice(0)) process.kill();
+    await this.take({ do: "start" });
+    const running = this.#program.options.addTo ? this.#installers : this.#pods;
+    await this.#releases.checkEnd(
+      running.map(({ release }) => release),
+      withinMs,
+    );
   }
 
   async take(step: Step): Promise<void> {
@@ -39,7 +63,8 @@ class Deployment {
     if (step.do === "behave") this.behaviour = step.options;
     else if (step.do === "advance") await world.advance(step.ms);
     else if (step.do === "start") await this.#start();
-    else if (step.do === "change") this.#changes = Math.min(this.#changes + 1, CHANGES_MAX);
+    else if (step.do === "change" || step.do === "setPolicy" || step.do === "replace")
+      await this.#change(step);
     else if (step.do === "runNow") await this.#runNow();
     else if (step.do === "backfill") await this.#backfill(step.back, step.count);
     else if (step.do === "pause" || step.do === "resume") {
@@ -51,7 +76,26 @@ class Deployment {
         pauses.push({ from: world.now(), to: Infinity });
       if (step.do === "resume" && open !== undefined) open.to = world.now();
     } else if (this.#program.options.addTo !== true) await this.#disturb(step);
+    else if ("worker" in step) this.#installers.splice(step.worker, 1)[0]?.process.kill();
     await world.advance(0);
+    const healthy = this.#program.options.addTo
+      ? this.#installers
+      : this.#pods.filter(({ faults }) => faults.length === 0);
+    if (this.#checksReleases)
+      await this.#releases.checkNotBefore(healthy.map(({ release }) => release));
+  }
+
+  async #change(step: Step): Promise<void> {
+    const [world, program] = [this.#world, this.#program];
+    if (++this.#changes > CHANGES_MAX) return;
+    if (step.do === "change") return void (this.#release = step.release);
+    const schedule = world.q.schedule("s", optionsOf(program, EXPLICIT));
+    const call: Promise<{ readonly ok: boolean }> =
+      step.do === "replace" && program.options.addTo
+        ? schedule.addTo(queueOf(program), null, { replace: true })
+        : schedule.setPolicy();
+    world.check("true-replies", (await world.wait(step.do, call)).ok, () => step.do);
+    this.#releases.note(EXPLICIT);
   }
 
   /** Not for `addTo`: only a healthy worker shows the test when each job was added. */
@@ -81,11 +125,19 @@ class Deployment {
 
   async #start(): Promise<void> {
     const [world, program] = [this.#world, this.#program];
-    if (program.options.addTo) await declare(world, program, this.#changes);
+    const release = this.#release;
+    if (program.options.addTo && this.#installers.length < PODS_MAX) {
+      const process = await world.start();
+      const schedule = process.q.schedule("s", optionsOf(program, release));
+      await world.wait("addTo", schedule.addTo(queueOf(program), null));
+      this.#installers.push({ process, release });
+      this.#releases.note(release);
+    }
     if (this.#pods.length >= (program.options.addTo ? 1 : PODS_MAX)) return;
     const [process, stop] = [await world.start(), new AbortController()];
-    const pod: Pod = { process, stop, from: world.now(), to: Infinity, faults: [] };
+    const pod: Pod = { process, release, stop, from: world.now(), to: Infinity, faults: [] };
     this.#pods.push(pod);
+    this.#releases.note(release);
     this.#history.workers.push(pod);
     const onError = (_: unknown, run: Run, { isFinal }: { readonly isFinal: boolean }): void =>
       this.#end(run, isFinal ? "failed" : "retry");
@@ -96,7 +148,7 @@ class Deployment {
         .work((job) => this.#handle(pod, job, undefined), { ...options, concurrency: 1_000 });
     else
       process.q
-        .schedule("s", optionsOf(program, this.#changes))
+        .schedule("s", optionsOf(program, release))
         .work((run) => this.#handle(pod, run, run.token), options);
   }
 
@@ -157,14 +209,11 @@ class Deployment {
   }
 }
 
-/** Each change spells the expression differently. The store takes that for new times. */
-function optionsOf({ everyMs, options }: Program, changes: number) {
+function optionsOf({ everyMs, options }: Program, release: number) {
   const { addTo: _, keepResultMs: __, cron, ...policies } = options;
   return {
     ...policies,
-    ...(cron
-      ? { cron: `*/${everyMs / 1_000} ${changes % 2 ? "0-59" : "*"} * * * *` }
-      : { everyMs }),
+    ...(cron ? { cron: `*/${everyMs / 1_000} ${SPELLINGS[release]} * * *` } : { everyMs }),
   };
 }
 
@@ -173,12 +222,13 @@ function queueOf({ options: { keepResultMs } }: Program) {
 }
 
 /** Stores the schedule without running anything. */
-async function declare(world: World, program: Program, changes = 0): Promise<void> {
-  const schedule = world.q.schedule("s", optionsOf(program, changes));
+async function declare(world: World, program: Program): Promise<void> {
+  const schedule = world.q.schedule("s", optionsOf(program, 0));
   if (program.options.addTo) return void (await schedule.addTo(queueOf(program), null));
   const stop = new AbortController();
   const { done } = schedule.work(() => {}, { signal: stop.signal });
-  for await (const _ of schedule.watch()) if ((await schedule.explain()).times !== undefined) break;
+  for await (const _ of schedule.watch())
+    if ((await schedule.explain()).policy !== undefined) break;
   stop.abort();
   await done;
 }
@@ -207,13 +257,17 @@ async function run(world: World, drawn: Program): Promise<void> {
   const withinMs = 40 * program.everyMs + 200_000 + 6 * (endedAt - first);
   const hasDrained = await world.until(isOver, withinMs);
   world.check("work-drains", hasDrained, () => "a request or a planned time is still waiting");
+  await deployment.endDeployment(withinMs);
   history.checkAll(declaredAt, endedAt);
   const { trouble = "" } = await schedule.explain();
   world.check("trouble-ends", !trouble.includes("overdue"), () => trouble);
 }
 
-swarmTest("[SCH-1] [SCH-8] [SCH-9] [SCH-21] [SCH-25] a schedule keeps the promises of its guide", {
-  features: FEATURES,
-  generate,
-  run,
-});
+swarmTest(
+  "[SCH-1] [SCH-8] [SCH-9] [SCH-21] [SCH-25] [SCH-27] a schedule keeps the promises of its guide",
+  {
+    features: FEATURES,
+    generate,
+    run,
+  },
+);

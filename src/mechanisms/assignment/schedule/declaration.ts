@@ -1,0 +1,157 @@
+/**
+ * A process's part in a deployment: it keeps its definition alive, and brings it back in a rollback.
+ *
+ * Invariants:
+ * - I1 A definition that is in force causes no requests, apart from the heartbeat of the session.
+ * - I2 A process takes over only after the later definitions were gone for `GRACE_MS` without an outage.
+ * - I3 A call of `addTo` that has applied never takes over, because a user may have moved the schedule
+ *   since. One that was superseded does, unless the schedule has changed again.
+ */
+import type { Bytes } from "../../../base/bytes.ts";
+import { idle, sleep } from "../../../base/ports/clock.ts";
+import { onAbort } from "../../../base/ports/on-abort.ts";
+import type { CallOptions, Keyspace } from "../../../contract/keyspace.ts";
+import type { PrimitiveObject } from "../../kit/object.ts";
+import { retryRelease } from "../../kit/retry-release.ts";
+import { asIndefinite } from "../../kit/retry-waiting.ts";
+import { keepWatching } from "../../kit/run-loop.ts";
+import { warnOfOtherPolicy } from "../../kit/stored-policy.ts";
+import { type Define, holdDefinition, idOfPlan } from "./define.ts";
+import { policyOf, requireCron, warnOfDropped } from "./plan.ts";
+import { type ScheduleReply, scheduleSteps } from "./procedures.ts";
+import type { Plan } from "./state.ts";
+
+const POLL_MS = 5_000;
+const GRACE_MS = 20_000;
+const INSTALLED_MAX = 1_000;
+
+/** The changed schedules that each connection has installed with `addTo`, by their prefix. */
+const INSTALLED = new WeakMap<Keyspace, Installed>();
+type Installed = Map<string, { readonly id: string; readonly stop: AbortController }>;
+
+export class Declaration {
+  readonly plan: Plan;
+  readonly id: string;
+  readonly #on: PrimitiveObject;
+  #reply: ScheduleReply | undefined;
+  /** The definition that has superseded a call of `addTo`, while that call waits. */
+  #waitsFor: string | undefined;
+  #goneSince = Infinity;
+  #news = new AbortController();
+
+  constructor(on: PrimitiveObject, plan: Plan) {
+    [this.#on, this.plan, this.id] = [on, plan, idOfPlan(plan)];
+  }
+
+  /** Sends the definition for the first time. A worker must also run `keep`. */
+  async store(replace = false, call?: CallOptions): Promise<ScheduleReply> {
+    const [on, { layer }, isWorker] = [this.#on, this.#on, this.plan.target === undefined];
+    await requireCron(on, this.plan.times);
+    const installed: Installed = INSTALLED.get(layer.keyspace) ?? new Map();
+    INSTALLED.set(layer.keyspace, installed);
+    const name = on.withNamespace(on.prefix);
+    const how = replace ? "set" : layer.keyspace.spansRequests && "unheld";
+    const reply = await this.#send({ how, replaces: installed.get(name)?.id }, call);
+    this.#waitsFor = reply.later && reply.state && idOfPlan(reply.state.plan);
+    if (reply.state?.definitions !== undefined) this.notice();
+    installed.get(name)?.stop.abort();
+    if (isWorker || how !== undefined || !(this.#needsKey || this.#waits)) return reply;
+    if (installed.size >= INSTALLED_MAX) {
+      if (reply.later === undefined)
+        await this.#send({ how: "unheld" }, call).catch((error: unknown) =>
+          Promise.reject(asIndefinite(error)),
+        );
+      return reply;
+    }
+    const stop = new AbortController();
+    installed.set(name, { id: this.id, stop });
+    onAbort(stop.signal, () => installed.delete(name));
+    onAbort(
+      stop.signal,
+      onAbort(layer.closing, () => stop.abort()),
+    );
+    void keepWatching(layer, (signal) => this.keep(signal), stop.signal);
+    return reply;
+  }
+
+  /** Call it when the stored definitions have changed. */
+  notice(): void {
+    this.#news.abort();
+  }
+
+  /** Runs until `signal` aborts, the session ends or a request fails. */
+  async keep(signal: AbortSignal): Promise<void> {
+    const [on, { layer }, key] = [this.#on, this.#on, this.#on.key("state")];
+    await this.#repeatWhile(
+      () => !this.#needsKey || layer.keyspace.spansRequests === true,
+      [signal],
+    );
+    if (signal.aborted) return;
+    const session = await layer.session(signal);
+    const holder = `${this.id}/${session.lease}.${session.nextHold()}`;
+    try {
+      await on.run(holdDefinition, { key, holder, lease: String(session.lease) });
+      await this.#repeatWhile(() => true, [signal, session.signal]);
+    } finally {
+      this.notice();
+      if (!layer.closing.aborted && !session.signal.aborted)
+        await retryRelease(layer, session, () => on.delete(`${key}/${holder}` as Bytes));
+    }
+  }
+
+  /** The oldest definition has no other to keep out. */
+  get #needsKey(): boolean {
+    return (this.#reply?.state?.definitions?.findIndex(({ id }) => id === this.id) ?? 0) > 0;
+  }
+
+  get #waits(): boolean {
+    const mayWait = this.plan.target === undefined || this.#waitsFor !== undefined;
+    return mayWait && (this.#reply?.later ?? "set") !== "set";
+  }
+
+  async #repeatWhile(goesOn: () => boolean, ends: readonly AbortSignal[]): Promise<void> {
+    const { layer } = this.#on;
+    while (goesOn()) {
+      const { signal, stop } = layer.anySignal([...ends, this.#news.signal]);
+      if (this.#waits) await sleep(idle(layer.clock), POLL_MS, signal);
+      else if (!signal.aborted)
+        await new Promise((resolve) => onAbort(signal, () => resolve(null)));
+      stop();
+      if (ends.some(({ aborted }) => aborted)) return;
+      this.#news = new AbortController();
+      await this.#repeat().catch((error: unknown) => {
+        this.notice();
+        throw error;
+      });
+    }
+  }
+
+  async #repeat(): Promise<void> {
+    if (this.#reply === undefined) return;
+    const before = this.#reply.now;
+    const { now, later, state } = await this.#send({ how: "repeat" });
+    const from = state && idOfPlan(state.plan);
+    if (later === "set" || from !== this.#waitsFor) this.#waitsFor = undefined;
+    const isSteady = later === "gone" && now - before < 2 * POLL_MS;
+    this.#goneSince = isSteady ? Math.min(this.#goneSince, now) : Infinity;
+    if (from === undefined || !this.#waits || now - this.#goneSince < GRACE_MS) return;
+    const taken = await this.#send({ how: "repeat", takeover: { from, until: now + POLL_MS } });
+    if (taken.later === undefined) [this.#waitsFor, this.#goneSince] = [undefined, Infinity];
+  }
+
+  async #send(fields: Omit<Define, "plan">, call?: CallOptions): Promise<ScheduleReply> {
+    const [on, { plan }] = [this.#on, this];
+    const step = { do: "define", key: on.key("state"), plan, ...fields } as const;
+    const reply = (this.#reply = await on.step(scheduleSteps, step, call));
+    const { later, state, dropped } = reply;
+    if (later && state && (fields.how !== "repeat" || plan.target === undefined))
+      warnOfOtherPolicy(on, describe(plan), describe(state.plan));
+    if (dropped !== undefined) await warnOfDropped(on, dropped);
+    return reply;
+  }
+}
+
+/** Two plans may differ only in their payloads, which must not reach a log. */
+function describe(plan: Plan): object {
+  return { ...policyOf(plan), queue: plan.target?.queue, id: idOfPlan(plan) };
+}

@@ -1,0 +1,115 @@
+/**
+ * Decides which definition of a schedule is in force. A definition is alive while a process holds a
+ * key for it with its session. A schedule that has never changed has no list and no such keys.
+ *
+ * Invariants:
+ * - I1 Only an explicit call brings an earlier definition back while a later one is alive.
+ * - I2 An outage ends all sessions. So an earlier definition also needs `takeover`, which its
+ *   process sends only after it has waited for the others to return.
+ * - I3 A repeated request creates no schedule. If its definition is unknown, that counts as the oldest.
+ */
+import { type Bytes, utf8 } from "../../../base/bytes.ts";
+import type { Tx } from "../../../contract/procedure.ts";
+import type { KeyValue } from "../../../contract/requests.ts";
+import { prefixEnd } from "../../kit/name.ts";
+import { lockProcedure } from "../../kit/procedure.ts";
+import * as is from "../../kit/schema.ts";
+import { definitionId, Definitions } from "../../kit/stored-policy.ts";
+import { requireRoom } from "../queue/layout.ts";
+import { type Plan, planSchema, type ScheduleState } from "./state.ts";
+import { changeTimes } from "./times.ts";
+
+export const defineFields = {
+  plan: planSchema,
+  /**
+   * - `set`: an explicit call.
+   * - `unheld`: the process will hold no key, so its definition stays alive until a new one appears.
+   * - `repeat`: the process has sent this definition before.
+   */
+  how: is.optional(is.oneOf("set", "unheld", "repeat")),
+  /** The definition that the same process has installed before. It may always replace that one. */
+  replaces: is.optional(is.text),
+  /** Lets the request replace the definition `from`, unless it arrives after `until`. */
+  takeover: is.optional(is.shape({ from: is.text, until: is.number })),
+};
+export type Define = is.Shape<typeof defineFields>;
+
+/** The state of the later definitions, if they keep the caller's out of force. */
+export type Later = "set" | "alive" | "gone";
+
+/** A change of the queue's own policy does not make a new definition of the schedule. */
+export function idOfPlan({ target, ...plan }: Plan): string {
+  return definitionId([plan, target?.queue, { ...target?.job, policy: undefined }]);
+}
+
+/** Returns up to `limit` of the keys that are held for the definitions whose ids begin with `id`. */
+export function readHolders(tx: Tx, key: string, id: string, limit: number): readonly KeyValue[] {
+  const prefix = `${key}/${id}` as Bytes;
+  return tx.range(prefix, prefixEnd(prefix), { limit });
+}
+
+/** Returns the state after the request. It is the same object if nothing changes. */
+export function define(
+  tx: Tx,
+  { key, plan, how, replaces, takeover }: Define & { readonly key: string },
+  state: ScheduleState | undefined,
+): { readonly after: ScheduleState | undefined; readonly later?: Later } {
+  if (state === undefined) return { after: how === "repeat" ? state : withPlan(tx, plan, state) };
+  const [id, inForce] = [idOfPlan(plan), idOfPlan(state.plan)];
+  if (id === inForce && state.definitions === undefined) return { after: state };
+  const definitions = new Definitions<NonNullable<ScheduleState["definitions"]>[number]>(
+    state.definitions ?? [{ id: inForce }],
+    tx.now,
+    (each) => readHolders(tx, key, `${each.id}/`, 1).length > 0,
+  );
+  const rankOf = (of: string): number => definitions.all.findIndex((each) => each.id === of);
+  const isExplicit = how === "set" || (replaces === inForce && id !== inForce);
+  if (isExplicit) definitions.set({ id });
+  else if (id !== inForce && (how === "repeat" || rankOf(id) >= 0)) {
+    const newest = definitions.newerThan(id).at(-1);
+    if (newest !== undefined) return { after: state, later: newest.isSet ? "set" : "alive" };
+    const hasWaited = takeover?.from === inForce && tx.now <= takeover.until;
+    if (rankOf(id) <= rankOf(inForce) && !hasWaited) return { after: state, later: "gone" };
+  }
+  const own = definitions.arrive({ id });
+  if (how === "set" || how === "unheld") own.isSet = true;
+  if (id === inForce)
+    return {
+      after: isSame(definitions.all, state.definitions)
+        ? state
+        : { ...state, definitions: definitions.all },
+    };
+  const replaced = definitions.find(inForce);
+  if (replaced !== undefined && state.plan.times.delayMs !== undefined)
+    replaced.since = state.since;
+  const after = withPlan(tx, plan, state, isExplicit ? undefined : own.since);
+  return { after: { ...after, definitions: definitions.all } };
+}
+
+function withPlan(
+  tx: Tx,
+  plan: Plan,
+  state: ScheduleState | undefined,
+  since?: number,
+): ScheduleState {
+  // The transaction that adds a job also stores the schedule, which has a copy of it.
+  if (plan.target !== undefined) requireRoom(tx, utf8(JSON.stringify(plan.target)), 2);
+  const timesOf = ({ times: { timeZone = "UTC", ...others } }: Plan): unknown => [timeZone, others];
+  if (state !== undefined && isSame(timesOf(state.plan), timesOf(plan))) return { ...state, plan };
+  return changeTimes(state, plan, Math.floor(tx.now), since);
+}
+
+function isSame(a: unknown, b: unknown): boolean {
+  return JSON.stringify(a) === JSON.stringify(b);
+}
+
+/** Keeps a definition alive for as long as a session. `holder` begins with its id and a slash. */
+export const holdDefinition = lockProcedure(
+  "assignment/schedule/hold@1",
+  is.shape({ key: is.key, holder: is.key, lease: is.leaseId }),
+  (tx, { key, holder, lease }): void => {
+    if (tx.get(key as Bytes) !== undefined)
+      tx.put(`${key}/${holder}` as Bytes, "" as Bytes, { lease: BigInt(lease) });
+  },
+  ({ key }) => key,
+);

@@ -1,0 +1,171 @@
+/** Tests which definition of a schedule is in force through deployments, in virtual time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { utf8 } from "../../../../src/base/bytes.ts";
+import type { Quorate, ScheduleOptions } from "../../../../src/sdk/index.ts";
+import { type Virtual, virtual } from "../../../../src/testing/index.ts";
+import { upTo } from "../../../support/shorthands.ts";
+
+const START = Date.parse("2026-01-01T00:00:00Z");
+const at = (second: number) => ({ at: new Date(START + second * 1_000) });
+const every = (seconds: number) => ({ cron: `*/${seconds} * * * * *` });
+const [OLD, NEW, NEWER] = [every(10), every(15), every(20)];
+/** What the guide promises for a rollback, and the lifetime of a dead process's session. */
+const [ROLLBACK_MS, SESSION_MS] = [25_100, 10_000];
+
+async function assertInForce(q: Quorate, times: object, name = "s"): Promise<void> {
+  const { policy } = await q.schedule(name).explain();
+  assert.deepEqual(policy, { ...policy, ...times });
+}
+
+async function countKeys({ commitment }: Quorate): Promise<number> {
+  const range = { key: utf8("schedule/"), end: utf8("schedule0"), countOnly: true };
+  return (await commitment.keyspace.call({ kind: "range", ...range })).count;
+}
+
+function deploymentOf(world: Virtual, how: "work" | "addTo") {
+  const { q, clock } = world;
+  const ran: number[] = [];
+  const run = ({ plannedAt }: { readonly plannedAt?: Date | undefined }): void =>
+    void ran.push((Number(plannedAt) - START) / 1_000);
+  q.queue("jobs").work(run);
+  const start = async (options: ScheduleOptions) => {
+    const pod = await world.another("pod");
+    const schedule = pod.q.schedule("s", options);
+    if (how === "work") schedule.work(run).done.catch(() => {});
+    else await schedule.addTo("jobs", null);
+    await clock.advance(1);
+    return { ...pod, close: () => clock.runUntil(pod.q.close()) };
+  };
+  const expectAfter = async (ms: number, times: object): Promise<void> => {
+    await clock.advance(ms);
+    await assertInForce(q, times);
+  };
+  return { ran, start, expectAfter };
+}
+
+for (const how of ["work", "addTo"] as const) {
+  test(`[SCH-27] [SCH-28] ${how}: old, new, one old pod again, rollback and newer run each time once`, async () => {
+    await using world = await virtual({ strict: true });
+    const { ran, start, expectAfter } = deploymentOf(world, how);
+    const old = await start(OLD);
+    await expectAfter(22_000, OLD);
+    const [first, second] = [await start(NEW), await start(NEW)];
+    await old.close();
+    await expectAfter(30_000, NEW);
+    await start(OLD);
+    await first.close();
+    await expectAfter(61_000, NEW);
+    await second.close();
+    await expectAfter(ROLLBACK_MS, OLD);
+    await expectAfter(15_000, OLD);
+    const newer = await start(NEWER);
+    await expectAfter(30_000, NEWER);
+    assert.deepEqual(ran, [10, 20, 30, 45, 60, 75, 90, 105, 120, 135, 140, 150, 160, 180]);
+    await start(OLD);
+    newer.kill();
+    await expectAfter(SESSION_MS + ROLLBACK_MS, OLD);
+    assert.equal(new Set(ran).size, ran.length);
+  });
+
+  test(`[SCH-27] ${how}: an outage that ends all sessions brings no old definition back`, async () => {
+    await using world = await virtual();
+    const { start, expectAfter } = deploymentOf(world, how);
+    const pods = [await start(OLD), await start(NEW), await start(OLD)];
+    pods.forEach((pod, index) => pod.pause(index === 1 ? 70_000 : 60_000));
+    await expectAfter(60_000, NEW);
+    await start(OLD);
+    for (const _ of upTo(12)) await expectAfter(4_000, NEW);
+  });
+
+  for (const single of [at(1), { delayMs: 1_000 }])
+    test(`[SCH-29] ${how}: neither an old pod nor a rollback repeats a run with ${Object.keys(single)[0]}`, async () => {
+      await using world = await virtual();
+      const { ran, start, expectAfter } = deploymentOf(world, how);
+      await start(single);
+      await world.clock.advance(2_000);
+      const next = await start(at(3_600));
+      await start(single);
+      await expectAfter(40_000, at(3_600));
+      await next.close();
+      await expectAfter(40_000, at(1));
+      for (const times of [at(3_600), at(1)]) await world.q.schedule("s").setPolicy(times);
+      await expectAfter(5_000, at(1));
+      assert.deepEqual(ran, [1]);
+    });
+
+  test(`[SCH-30] ${how}: setPolicy stays until a new definition appears`, async () => {
+    await using world = await virtual({ strict: true });
+    const { start, expectAfter } = deploymentOf(world, how);
+    await start(OLD);
+    for (const duplicate of [false, true])
+      assert.deepEqual(await world.q.schedule("s", NEW).setPolicy(), { ok: true, duplicate });
+    await start(OLD);
+    await expectAfter(60_000, { ...NEW, overlap: how === "work" ? "skip" : "allow" });
+    await start(NEWER);
+    await expectAfter(0, NEWER);
+    const wrong = how === "work" ? ({ overlap: "allow" } as const) : { retry: { attempts: 1 } };
+    await assert.rejects(world.q.schedule("s").setPolicy({ ...OLD, ...wrong }), /INVALID/);
+    await world.q.schedule("s").delete();
+    await world.clock.advance(10_000);
+    assert.equal(await countKeys(world.q), 0);
+  });
+}
+
+test("[SCH-27] workers that kept running take over from a worker that was stopped", async () => {
+  await using world = await virtual();
+  const { start, expectAfter } = deploymentOf(world, "work");
+  await start(OLD);
+  const stop = new AbortController();
+  world.q.schedule("s", NEW).work(() => {}, { signal: stop.signal });
+  await expectAfter(40_000, NEW);
+  stop.abort();
+  await expectAfter(ROLLBACK_MS, OLD);
+});
+
+test("[SCH-28] a reminder moves back in the same process or with replace, and never by itself", async () => {
+  await using world = await virtual();
+  const { start, expectAfter } = deploymentOf(world, "addTo");
+  const [a, b, c] = [at(1_000), at(2_000), at(3_000)];
+  const move = (times: ScheduleOptions, replace = false) =>
+    world.q.schedule("s", times).addTo("jobs", null, { replace });
+  await move(a);
+  await (await start(b)).close();
+  await expectAfter(60_000, b);
+  assert.match(JSON.stringify(await move(a)), /"superseded".*replace: true/);
+  await (await start(c)).close();
+  await expectAfter(60_000, c);
+  assert.ok((await move(a, true)).ok);
+  await expectAfter(60_000, a);
+  for (const times of [at(4_000), a]) assert.ok((await move(times)).ok);
+  await expectAfter(60_000, a);
+});
+
+test("[SCH-28] reminders cause no requests while they wait, and a process holds at most 1,000 keys", async (t) => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  const store = (second: number) =>
+    clock.runUntil(
+      Promise.all(upTo(1_010).map((n) => q.schedule(`r${n}`, at(second)).addTo("jobs", null))),
+    );
+  await store(1_000);
+  assert.equal(await countKeys(q), 1_010);
+  await store(2_000);
+  await clock.advance(1_000);
+  assert.equal(await countKeys(q), 2_010);
+  const { mock } = t.mock.method(q.commitment.keyspace, "run");
+  await (await world.another("old")).q.schedule("r1009", at(1_000)).addTo("jobs", null);
+  await clock.advance(120_000);
+  assert.equal(mock.callCount(), 0);
+  await assertInForce(q, at(2_000), "r1009");
+});
+
+test("[SCH-18] addTo with the name of a queue needs what the queue's policy needs", async () => {
+  await using world = await virtual();
+  const { q, clock } = world;
+  await q.queue("jobs", { key: String }).add(1);
+  await assert.rejects(q.schedule("s", at(1)).addTo("jobs", 2), /INVALID.*needs a key/);
+  await q.schedule("s", at(1)).addTo("jobs", 2, { key: "1" });
+  await clock.advance(2_000);
+  assert.equal((await q.queue("jobs").explain()).parked, 1);
+});
