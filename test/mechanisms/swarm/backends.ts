@@ -1,8 +1,10 @@
 /** The backends on which swarms run: the embedded store in virtual time, PostgreSQL and Redis. */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Client } from "pg";
 import { connect, type Quorate } from "../../../src/sdk/index.ts";
 import { virtual } from "../../../src/testing/index.ts";
 import { postgresMissing, startPostgres } from "../../backends/postgres/postgres-process.ts";
+import { addJob } from "../../backends/postgres/transactions/add-job.ts";
 import { redisMissing, startRedis } from "../../backends/redis/redis-process.ts";
 import type { Stage, Transaction } from "./world.ts";
 
@@ -135,6 +137,8 @@ async function openReal(url: string, transaction: Transaction | undefined): Prom
     clockErrorMs: () => (url.startsWith("postgres") ? 2 + roundTripMs : 0),
     slackMs: 5_000,
     transaction,
+    addJob:
+      transaction && ((tx, args) => addJob(tx as Client, { ...args, namespace: [namespace] })),
     connect: open,
     now: Date.now,
     sleep: (ms) => sleep(ms, undefined, { ref: false }),

@@ -27,11 +27,15 @@ export interface Connection {
 
 export type Transaction = <T>(work: (tx: SqlTransaction) => Promise<T>) => Promise<T>;
 
+/** Calls the SQL function `add_job` in the program's namespace, and returns the job's id. */
+export type AddJob = (tx: SqlTransaction, args: object) => Promise<string>;
+
 /** A backend with its clock. Each program gets an empty store or namespace. */
 export interface Stage {
   readonly q: Primitives;
   readonly slackMs: number;
   readonly transaction: Transaction | undefined;
+  readonly addJob?: AddJob | undefined;
   connect(service: string): Promise<Connection>;
   now(): number;
   stallMs(): number;
@@ -53,6 +57,7 @@ export class World {
   readonly slackMs: number;
   /** Commits if `work` resolves, and rolls back if it throws. Undefined without SQL. */
   readonly transaction: Transaction | undefined;
+  readonly addJob: AddJob | undefined;
   readonly log: string[] = [];
   violation: Violation | undefined;
   readonly #stage: Stage;
@@ -61,6 +66,7 @@ export class World {
 
   constructor(stage: Stage) {
     ({ q: this.q, slackMs: this.slackMs, transaction: this.transaction } = stage);
+    this.addJob = stage.addJob;
     this.#stage = stage;
     this.#startedAt = stage.now();
   }

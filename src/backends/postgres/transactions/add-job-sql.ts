@@ -51,9 +51,10 @@ end $$;
 -- Adds a job when the caller's transaction commits, and returns its id.
 create or replace function ${schema}.add_job(queue text, payload jsonb default null, id text default null,
   replace boolean default null, delay interval default null, at timestamptz default null, priority integer default null,
-  key text default null, tenant text default null, namespace text[] default null)
+  key text default null, tenant text default null, weight float8 default null, namespace text[] default null)
 returns text language plpgsql set search_path = ${schema}, pg_temp set extra_float_digits = 1 as $$
 declare
+  -- Variables would inherit the collation of an argument, and some collations allow no search.
   store text collate "default" := (select m.id || current_database() from meta m);
   space text collate "default" := array_to_string(array(select '${NAMESPACES}/' || ${keyPart("part")} || '/' from unnest(namespace) part), '');
   prefix text := '${QUEUE.keyPrefix}/' || ${keyPart("queue")} || '/';
@@ -70,6 +71,8 @@ begin
   ${refuse("ascii(id) = ascii('#')", "id begins with #, as job numbers do", "Give another id.")}
   ${refuse("replace and id is null", "replace needs an id", "Give the id of the job to be replaced.")}
   ${refuse(`priority not between -${PRIORITY_MAX} and ${PRIORITY_MAX}`, "priority is out of range", `Give -${PRIORITY_MAX} to ${PRIORITY_MAX}.`)}
+  ${refuse("weight not between 0.1 and 10000", "weight is out of range", "Give 0.1 to 10,000.")}
+  ${refuse("weight is not null and tenant is null", "weight needs a tenant", "Pass tenant too.")}
   ${refuse("at is not null and delay is not null", "at and delay are both set", "Give one of them.")}
   ${refuse(`delay_ms not between 0 and ${DURATION_MS_MAX}`, "delay is out of range", "Give 0 to 100 years.")}
   ${refuse("not isfinite(at) or at >= '5000-01-01Z'", "at is out of range", "Give a finite time before the year 5000.")}
@@ -91,7 +94,7 @@ begin
   id := coalesce(id, gen_random_uuid()::text);
   select json_object_agg(name, value) into job from (values ('payload', payload::json), ('priority', to_json(priority)),
     ('id', ${byteString("id")}), ('key', ${byteString(keyPart("key"))}),
-    ('tenant', ${byteString(keyPart("tenant"))})) fields (name, value) where value is not null;
+    ('weight', to_json(weight)), ('tenant', ${byteString(keyPart("tenant"))})) fields (name, value) where value is not null;
   select json_object_agg(name, value) into step from (values ('do', '"add"'), ('prefix', ${byteString("prefix")}),
     ('job', job), ('replace', to_json(replace)), ('delayMs', to_json(coalesce(delay_ms, 0))),
     ('atMs', to_json(ceil(extract(epoch from at)::numeric * 1000)))) fields (name, value) where value is not null;

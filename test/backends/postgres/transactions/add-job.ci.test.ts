@@ -40,6 +40,7 @@ const CALLS = fc.record({
   id: name.filter((id) => !id.startsWith("#")),
   key: maybe(name),
   tenant: maybe(name),
+  weight: maybe(fc.double({ min: 0.1, max: 10_000, noNaN: true })),
   replace: maybe(fc.boolean()),
   priority: maybe(fc.integer({ min: -500, max: 500 })),
   when: maybe(
@@ -58,6 +59,8 @@ const REFUSED: readonly [object, RegExp][] = [
   [{ id: "#1" }, /begins with #/],
   [{ key: "/".repeat(171) }, /key is .* long/],
   [{ tenant: "" }, /tenant is empty/],
+  [{ tenant: "t", weight: Number.NaN }, /weight is out/],
+  [{ weight: 2 }, /needs a tenant/],
   [{ replace: true }, /needs an id/],
   [{ priority: -501 }, /priority/],
   [{ at: "now", delay: "0" }, /both/],
@@ -83,6 +86,7 @@ describe("add_job", { skip: postgresMissing, timeout: 120_000 }, () => {
     const isSame = fc.asyncProperty(
       CALLS,
       async ({ queue, namespace, payload, when, ...options }) => {
+        if (options.tenant === undefined) options.weight = undefined;
         const [at, delayMs] = typeof when === "number" ? [undefined, when] : [when, undefined];
         const q = namespace.reduce<Primitives>((outer, each) => outer.namespace(each), fixture.q);
         await q.queue(queue).add(payload, { ...options, at, delayMs, tx });
@@ -124,6 +128,50 @@ describe("add_job", { skip: postgresMissing, timeout: 120_000 }, () => {
     assert.deepEqual(seen, [{ purchase: 1 }, { purchase: 2 }]);
   });
 
+  test("[UTX-19] under traffic, jobs get the policy of old, new, one old pod again, rollback and newer", async () => {
+    await using q = await connect(fixture.url);
+    await using sql = await fixture.begin("; commit");
+    const [queue, attemptsOf] = ["deployed", new Map<string, number>()];
+    const pod = (attempts: number): (() => Promise<unknown>) => {
+      const [jobs, stop] = [q.queue(queue, { retry: { attempts } }), new AbortController()];
+      const { done } = jobs.work(
+        async ({ id, maxAttempts, payload }) => {
+          attemptsOf.set(id, maxAttempts);
+          if (payload === "traffic") await jobs.add(payload, { delayMs: 20 });
+        },
+        { signal: stop.signal },
+      );
+      return () => (stop.abort(), done);
+    };
+    const assertInForce = async (attempts: number, pods: number): Promise<void> => {
+      await until(
+        async () => {
+          const { workers, policy } = await q.queue(queue).explain();
+          return workers === pods && policy?.retry?.attempts === attempts;
+        },
+        () => `release ${attempts} with ${pods} pods`,
+      );
+      const id = await addJob(sql, { queue });
+      await until(
+        () => attemptsOf.has(id),
+        () => "the job starts",
+      );
+      assert.equal(attemptsOf.get(id), attempts);
+    };
+    await q.queue(queue).add("traffic");
+    const endOld = pod(1);
+    await assertInForce(1, 1);
+    const endNew = pod(2);
+    await assertInForce(2, 2);
+    await endOld();
+    pod(1);
+    await assertInForce(2, 2);
+    await endNew();
+    await assertInForce(1, 1);
+    pod(3);
+    await assertInForce(3, 2);
+  });
+
   test("[UTX-20] it refuses each invalid argument", async () => {
     for (const [args, message] of REFUSED)
       await assert.rejects(addJob(fixture.admin, { queue: "bad", ...args }), {
@@ -139,7 +187,7 @@ describe("add_job", { skip: postgresMissing, timeout: 120_000 }, () => {
 
   test("[UTX-20] [UTX-21] the policy refuses a call, but no job that was accepted before it", async () => {
     const to = { queue: "ü/\\%", namespace: ["é/"] };
-    const policy = { key: String, tenant: String, retry: { attempts: 1 } };
+    const policy = { key: String, tenant: String, retry: { attempts: 1 }, maxWaiting: 1 };
     const jobs = fixture.q.namespace("é/").queue(define.queue(to.queue, policy));
     await using early = await fixture.begin();
     await addJob(early, to);
@@ -164,7 +212,11 @@ describe("add_job", { skip: postgresMissing, timeout: 120_000 }, () => {
 
   test("[UTX-21] jobs at all limits are added, replaced and completed", async () => {
     const [queue, part] = ["q".repeat(1_492), "p".repeat(512)];
-    const jobs = fixture.q.queue(queue);
+    const jobs = fixture.q.queue(queue, {
+      tenant: String,
+      perTenant: { concurrency: 1, rate: "99/s" },
+    });
+    await jobs.setPolicy();
     const fields = Array.from({ length: 99_999 }, (_, at) => `"${at}":{}`);
     const longest = { queue, id: part, key: part, tenant: part, replace: true, priority: 500 };
     for (const payload of [`{${fields.join()}}`, `"${"ü".repeat((3 << 18) - 1)}"`, nested(200)]) {

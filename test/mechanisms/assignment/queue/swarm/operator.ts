@@ -6,6 +6,7 @@ import type {
   JobInfo,
   JobState,
   QueueHandle,
+  SqlTransaction,
   TxOptions,
 } from "../../../../../src/sdk/index.ts";
 import { take } from "../../../../support/shorthands.ts";
@@ -43,7 +44,9 @@ export class Operator {
     const payload = { n: job.n, pad: "x".repeat(spec.padBytes ?? 0) };
     // Reference: with `tx`, a job whose id is in use "is dropped even though `add` returned
     // `duplicate: false`".
-    const canStage = spec.tx && children.length === 0 && (replace || id === undefined);
+    const addBySql = this.#sqlFor(spec, payload, replace);
+    const canStage =
+      (spec.tx || addBySql) && children.length === 0 && (replace || id === undefined);
     const transaction = canStage ? world.transaction : undefined;
     job.isRolledBack = transaction !== undefined && spec.rollsBack === true;
     if (replace && !job.isRolledBack) for (const old of earlier) this.#name(old, "replaced");
@@ -53,7 +56,7 @@ export class Operator {
         : await this.#queue.add(payload, { ...options, children, ...call });
     const adding =
       transaction?.(async (tx) => {
-        const staged = await add({ tx });
+        const staged = await (addBySql?.(tx) ?? add({ tx }));
         if (job.isRolledBack) throw ROLLBACK;
         return staged;
       }) ?? add({});
@@ -81,6 +84,31 @@ export class Operator {
       old.stoppedAt = world.now() + (view.get(old)?.state === "running" ? ledger.fillMs : 0);
     // On a real backend, a later job could take the id before an observer's first read.
     if (spec.isObserved && ledger.isExact) this.#observe(job, added.id);
+  }
+
+  /** `add_job` relies on the stored policy, which needs a key. */
+  #sqlFor(spec: JobSpec, payload: Payload, replace: boolean | undefined) {
+    const [{ world, jobs }, { id, priority, delayMs = 0 }] = [this.#ledger, spec];
+    const { key, tenant, weight } = this.#ledger.policyOf(spec);
+    const fits = key !== undefined && spec.padBytes === undefined;
+    const [{ addJob }, isStored] = [world, jobs.some((job) => job.acceptedAt && !job.isDeleted)];
+    if (!spec.sql || addJob === undefined || !fits || !isStored) return undefined;
+    const args = {
+      queue: "jobs",
+      payload,
+      id,
+      replace,
+      priority,
+      key,
+      tenant,
+      weight,
+      delay: `${delayMs} ms`,
+    };
+    return async (tx: SqlTransaction): Promise<Added> => ({
+      ok: true,
+      duplicate: false,
+      id: await addJob(tx, args),
+    });
   }
 
   #childrenOf(parent: Entry): (ChildJob & { payload: Payload; queue?: undefined; children: [] })[] {

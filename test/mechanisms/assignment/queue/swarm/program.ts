@@ -5,7 +5,7 @@ import type { Draw } from "../../../swarm/draw.ts";
 export const FEATURES = [
   ...(["keepResultMs", "keepFailedMs", "timeoutMs", "claimMs", "concurrency", "rate"] as const),
   ...(["id", "replace", "delayMs", "priority", "key", "perKey", "keyRate", "tenant"] as const),
-  ...(["tx", "large", "flow", "largeFlow", "onSuccess", "progress", "observe"] as const),
+  ...(["tx", "sql", "large", "flow", "largeFlow", "onSuccess", "progress", "observe"] as const),
   ...(["slow", "throw", "reject", "ignoreSignal", "batches", "batchWait", "claim"] as const),
   ...(["cancel", "retry", "cancelAll", "retryAll", "pause", "backlog", "delete"] as const),
   ...(["stop", "close", "kill", "pauseProcess", "hang", "crash"] as const),
@@ -24,6 +24,8 @@ export type JobSpec = Some<{
   key: string;
   tenant: string;
   tx: boolean;
+  /** On PostgreSQL, the SQL function adds the job if it can. */
+  sql: boolean;
   rollsBack: boolean;
   /** The job is added with `addMany`, unless it has children. */
   isInList: boolean;
@@ -190,6 +192,7 @@ function drawJob(draw: Draw<Feature>): JobSpec {
     key: draw.sometimes("key", () => draw.pick(["a", "a", "b"])),
     tenant: draw.sometimes("tenant", () => draw.pick(["gold", "free"])),
     tx: draw.sometimes("tx", () => true),
+    sql: draw.sometimes("sql", () => true),
     isInList: draw.sometimes("addMany", () => true),
     rollsBack: rarely("tx", 4, true),
     padBytes: rarely("large", 150, draw.pick([1_100_000, 2_200_000, 3_669_000, 4_194_000])),
